@@ -22,7 +22,7 @@ def cluster():
 
 @pytest.fixture
 def endpoints(cluster):
-    """The admin endpoint of each member by id. They know each other and need TOKEN."""
+    """Admin endpoints by member id. Each has the others' addresses and requires TOKEN."""
     admins = free_addresses(cluster.stores)
     with contextlib.ExitStack() as stack:
         yield {

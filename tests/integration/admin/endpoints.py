@@ -1,4 +1,4 @@
-"""Requests to an admin endpoint, with any headers."""
+"""An HTTP client helper for admin endpoints."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BEARER = {"Authorization": f"Bearer {TOKEN}"}
 
 
 def ask(endpoint, path, request=None, headers=None):
-    """The status and the JSON of the answer to a POST, or to a GET if there is no request."""
+    """POST `request`, or send a GET if it is None. Return the status and the JSON body."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", endpoint.port, timeout=HANG_S)) as connection:
         method, body = ("GET", None) if request is None else ("POST", json.dumps(request))
         connection.request(method, path, body, {"Content-Type": "application/json", **(headers or {})})

@@ -44,7 +44,7 @@ def browser():
 
 @pytest.fixture
 def page(browser):
-    """A tab in which any error of a script, and any violation of the content security policy, fails the test."""
+    """A browser tab that fails the test on any script error or content security policy violation."""
     errors = []
     with browser.new_context(viewport={"width": 1180, "height": 800}) as context:
         tab = context.new_page()
@@ -73,7 +73,7 @@ def tab_to(page, control):
     pytest.fail(f"the keyboard does not reach {control}")
 
 
-def test_a_follower_shows_the_whole_group_and_its_peer_errors(page, cluster, endpoints):
+def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoints):
     for _ in range(50):
         cluster.stores[1].increment("visits")
         cluster.stores[3].get("visits")
@@ -111,7 +111,7 @@ def test_the_heading_names_the_cluster_unless_it_has_the_default_name(page, tmp_
         expect(page).to_have_title(title)
 
 
-def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_token):
+def test_page_can_be_operated_with_the_keyboard_alone(page, store, with_token):
     store.set_many({"shop:new-checkout": b"false", "shop:limits": b'{"cart": 50}', "other": b"1"})
     store.set("shop:session:4f2a", b'{"user": 42}', ex=1800)
     page.emulate_media(color_scheme="dark")
@@ -141,14 +141,14 @@ def test_the_keyboard_alone_unlocks_searches_and_switches(page, store, with_toke
         switch.focus()
 
     store["shop:new-checkout"] = b"changed elsewhere"
-    page.keyboard.press("Space")  # the page's updates have left the focus on the switch
+    page.keyboard.press("Space")  # page updates must not move the focus off the switch
     expect(page.locator("#key-message")).to_contain_text("was not switched")
     expect(page.locator("#key-rows")).to_contain_text("changed elsewhere")
     page.get_by_role("button", name="Forget the token").press("Enter")
     expect(page.locator("body")).not_to_contain_text("shop:")
 
 
-def test_stored_text_stays_text_and_fits_a_phone_in_light_and_dark(page, store, without_token):
+def test_page_escapes_stored_markup_fits_a_phone_and_supports_dark_mode(page, store, without_token):
     store.set_many({MARKUP: MARKUP.encode(), "W" * 200: b"W" * 2000, "a-flag": b"true"})
     page.set_viewport_size({"width": 360, "height": 740})
     with store.lock(MARKUP, ttl=60):
@@ -161,7 +161,7 @@ def test_stored_text_stays_text_and_fits_a_phone_in_light_and_dark(page, store, 
         expect(page.locator("body")).to_have_css("background-color", background)
 
 
-def test_a_problem_names_its_key_only_with_the_token_and_stays_text(page, store, with_token):
+def test_problem_details_require_the_token_and_are_escaped(page, store, with_token):
     problems.report(store._backend, "setting_invalid", b"key", MARKUP, lasting=True)
     try:
         page.goto(f"http://127.0.0.1:{with_token.port}/")
@@ -176,7 +176,7 @@ def test_a_problem_names_its_key_only_with_the_token_and_stays_text(page, store,
     expect(page.locator("#summary")).to_contain_text("The group is working")
 
 
-def test_a_foreign_name_for_loopback_shows_no_keys(page, store, without_token):
+def test_dns_rebinding_does_not_expose_keys(page, store, without_token):
     store["private"] = b"1"
     page.goto(f"http://rebound.test:{without_token.port}/")
     expect(page.get_by_role("alert")).to_contain_text("has no admin token")
@@ -192,7 +192,7 @@ class Shop:
 
 @pytest.fixture
 def shop(tmp_path, monkeypatch):
-    """A service with a failed job, a mistyped flag, a limit that refuses and a lock. Yields its store and settings."""
+    """Yield the store and settings of a service with a failed job, a mistyped flag, an exceeded limit and a lock."""
     monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
     monkeypatch.setattr(settings_catalog, "SETTLING_S", 0)
     with (
@@ -215,13 +215,13 @@ def shop(tmp_path, monkeypatch):
 
 def unlock(page, endpoint):
     page.goto(f"http://127.0.0.1:{endpoint.port}/")
-    expect(page.get_by_label("Admin token")).to_be_visible()  # `focus` does not wait for that
+    expect(page.get_by_label("Admin token")).to_be_visible()  # `focus` does not wait for visibility
     page.get_by_label("Admin token").focus()
     enter(page, TOKEN)
 
 
 @pytest.mark.parametrize("width", [1180, 360])
-def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, shop, width):
+def test_operator_can_fix_a_mistyped_flag_and_rerun_a_failed_job(page, shop, width):
     store, settings = shop
     page.set_viewport_size({"width": width, "height": 800})
     headline, job = page.locator("#summary h2"), page.locator("#schedule-rows tbody tr", has_text="invoices")
@@ -256,7 +256,7 @@ def test_an_operator_mends_a_mistyped_flag_and_runs_a_failed_job_again(page, sho
         expect(headline).to_have_text("The group is working")
 
 
-def test_a_store_without_a_member_has_facts_and_its_editor_overwrites_no_change(page, shop):
+def test_remote_store_page_shows_status_and_rejects_conflicting_edits(page, shop):
     store, _ = shop
     row = page.locator("#setting-rows tbody tr", has_text="shop/banner")
     with (
@@ -288,7 +288,7 @@ def test_a_store_without_a_member_has_facts_and_its_editor_overwrites_no_change(
         expect(page.locator("#summary h2")).to_have_text("The store does not answer")
 
 
-def test_a_host_with_several_groups_shows_them_all(page):
+def test_page_shows_all_groups_of_a_host(page):
     with LocalCluster(1, groups=3) as cluster:
         store = ShardedCoordinator.over(cluster.engines[1]).kv
         for number in range(9):

@@ -1,4 +1,4 @@
-"""The collector for `prometheus_client`, over every kind of store."""
+"""The `prometheus_client` collector, tested with each kind of store."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def registry_of(store):
     return registry
 
 
-def test_it_reports_the_service_the_process_and_a_member_on_this_machine(store, monkeypatch):
+def test_collector_reports_service_process_and_local_member_metrics(store, monkeypatch):
     monkeypatch.setattr("tenure._observation.store_report.PROBE_S", HANG_S)
     monkeypatch.setattr("tenure._observation.store_report.INSPECTION_S", HANG_S)
     monkeypatch.setattr("tenure.prometheus.PROBE_S", HANG_S)
@@ -99,12 +99,12 @@ def test_it_reports_the_service_the_process_and_a_member_on_this_machine(store, 
 
 def test_a_lost_lock_is_counted(store):
     with store.lock("report") as lock:
-        lock._latest().until = 1e-9  # as after a pause of the process
+        lock._latest().until = 1e-9  # simulate a process pause
     assert registry_of(store).get_sample_value("tenure_locks_lost_total", PROCESS) == 1
 
 
 @pytest.mark.speed
-def test_a_member_without_a_majority_reports_what_it_has_in_time(cluster):
+def test_scrape_without_a_quorum_returns_local_metrics_promptly(cluster):
     store = cluster.followers[0]
     store["kept"] = b"1"
     for id in [id for id, other in cluster.stores.items() if other is not store]:
@@ -131,7 +131,7 @@ import tenure.prometheus
 """
 
 
-def test_a_store_imports_neither_optional_package_and_the_collector_names_its_own(tmp_path):
+def test_optional_packages_are_not_imported_and_collector_gives_install_hint(tmp_path):
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, tmp_path], env=environment(), capture_output=True, check=False
     )

@@ -1,4 +1,4 @@
-"""The admin endpoint, the collector and backups over a coordinator, and the counts of lease reads."""
+"""The admin endpoint, collector, backups and lease read counters of a `Coordinator`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tenure.prometheus import Collector
 
 from .endpoints import ask
 
-LONG_LEASE = dataclasses.replace(STABLE, election_timeout_s=3600.0)  # no stall turns a hit into a miss
+LONG_LEASE = dataclasses.replace(STABLE, election_timeout_s=3600.0)  # so that stalls cause no lease misses
 
 
 class Journal:
@@ -52,7 +52,7 @@ def sampler(source):
     return registry.get_sample_value
 
 
-def test_a_machine_of_ones_own_has_an_endpoint_metrics_and_backups(tmp_path):
+def test_custom_state_machine_supports_admin_endpoint_metrics_and_backups(tmp_path):
     with LocalCluster(1, machine=Journal) as cluster:
         coordinator = Coordinator(cluster.engines[1])
         coordinator.dispatch(b"one line")
@@ -71,14 +71,14 @@ def test_a_machine_of_ones_own_has_an_endpoint_metrics_and_backups(tmp_path):
         assert cluster.machines[1].text == b"one line"
 
 
-def test_only_open_advises_sharing(tmp_path):
+def test_directory_locked_error_from_an_engine_does_not_suggest_sharing(tmp_path):
     with LocalCluster(1, directory=tmp_path), pytest.raises(DirectoryLocked) as caught:
         LocalCluster(1, directory=tmp_path)
     assert "shared" not in str(caught.value).replace(str(tmp_path), "")
 
 
 @pytest.mark.parametrize(("id", "expected"), [(1, (7, 0)), (2, (0, 7))])
-def test_each_read_from_python_is_one_hit_or_one_miss(id, expected):
+def test_each_python_read_counts_as_one_lease_hit_or_miss(id, expected):
     with LocalCluster(config=LONG_LEASE) as cluster, tenure.admin.serve(cluster.stores[id]) as endpoint:
         store = cluster.stores[id]
         store["key"] = b"1"
@@ -113,7 +113,7 @@ def test_a_process_counts_its_reads_of_a_shared_store(tmp_path):
 
 
 @pytest.mark.parametrize(("id", "expected"), [(1, (3, 0)), (2, (0, 3))])
-def test_each_consistent_dynamodb_read_is_one_hit_or_one_miss(id, expected):
+def test_each_consistent_dynamodb_read_counts_as_one_lease_hit_or_miss(id, expected):
     with (
         LocalCluster(config=LONG_LEASE) as cluster,
         tenure.admin.serve(cluster.stores[id]) as endpoint,
@@ -135,7 +135,7 @@ def test_each_consistent_dynamodb_read_is_one_hit_or_one_miss(id, expected):
             )
         before = lease_reads(endpoint, "dynamodb")
         client.get_item(TableName="texts", Key={"id": {"S": "a"}}, ConsistentRead=True)
-        client.get_item(TableName="blobs", Key={"id": {"B": b"a"}}, ConsistentRead=True)  # leaves the compiled path
+        client.get_item(TableName="blobs", Key={"id": {"B": b"a"}}, ConsistentRead=True)  # falls back to Python
         client.scan(TableName="texts", ConsistentRead=True)
         client.get_item(TableName="texts", Key={"id": {"S": "a"}})
         hits, misses = lease_reads(endpoint, "dynamodb")
@@ -143,7 +143,7 @@ def test_each_consistent_dynamodb_read_is_one_hit_or_one_miss(id, expected):
 
 
 @pytest.mark.parametrize("text", [b"", b"one line"])
-def test_commands_leave_the_directory_of_ones_own_machine_alone(tmp_path, text):
+def test_cli_refuses_to_open_a_custom_state_machine_directory(tmp_path, text):
     with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
         if text:
             cluster.engines[1].propose(text)
@@ -155,7 +155,7 @@ def test_commands_leave_the_directory_of_ones_own_machine_alone(tmp_path, text):
         assert Coordinator(cluster.engines[1]).read(lambda journal: journal.text) == text
 
 
-def test_another_engine_has_an_endpoint_and_metrics():
+def test_third_party_engine_supports_admin_endpoint_and_metrics():
     coordinator = Coordinator(DurationEngine())
     assert sampler(coordinator)("tenure_reachable") == 1
     with tenure.admin.serve(coordinator) as endpoint:
@@ -165,7 +165,7 @@ def test_another_engine_has_an_endpoint_and_metrics():
         assert ask(endpoint, "/v1/transfer-leader", {}) == (200, {"leader": 2})
 
 
-def test_recover_advises_starting_ones_own_machine(tmp_path):
+def test_recover_prints_restart_hint_for_a_custom_state_machine(tmp_path):
     with LocalCluster(1, machine=Journal, directory=tmp_path) as cluster:
         cluster.engines[1].propose(b"one line")
     command = ["recover", f"{tmp_path}/1", "--address", "127.0.0.1:7101"]

@@ -1,4 +1,4 @@
-"""A store at its limit shows in the log, the status, the page, the metrics and INFO."""
+"""A full store is reported in the log, status, admin page, metrics and INFO."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CONFIG = replace(STABLE, max_memory_bytes=LIMIT)
 
 
 def fill(write):
-    """Write until that has been refused many times."""
+    """Keep writing well past the memory limit."""
     for number in range(80):
         with contextlib.suppress(StoreFull):
             write(f"key/{number}", b"v" * 20_000)
@@ -57,7 +57,7 @@ def test_a_full_store_is_reported_until_it_has_space_again(tmp_path, caplog, by_
             info = client.info("memory")
         assert info["used_memory"] == pytest.approx(info["maxmemory"], rel=0.05)
 
-        time.sleep(0.6)  # another check passes
+        time.sleep(0.6)  # wait for one more check
         store.delete(*(f"key/{number}" for number in range(40)))
         wait_until(lambda: len(logged()) > 1, "the end of the warning", ignoring=NO_ANSWER)
         assert logged() == [("store_full", "WARNING"), ("store_free", "INFO")]

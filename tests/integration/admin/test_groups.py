@@ -1,4 +1,4 @@
-"""A host with several groups: what speaks for the host covers them all, and what reaches only the first says so."""
+"""Admin commands, metrics and the admin page on a host with several groups."""
 
 from __future__ import annotations
 
@@ -69,15 +69,15 @@ def registry_of(source):
     return registry
 
 
-def test_leaders_are_spread_given_up_and_gathered_from_any_member(hosts):
-    printed = run("transfer-leader", "--spread", "--admin", hosts.admins[3])  # which leads nothing
+def test_transfer_leader_can_spread_drain_and_gather_leaders(hosts):
+    printed = run("transfer-leader", "--spread", "--admin", hosts.admins[3])  # member 3 leads no group
     assert sorted(leaders(hosts).values()) == [2, 2, 3]
     assert "member 2 leads 2 of 7 groups" in printed
     terms = [group.status().term for group in hosts.engines[1].groups]
     run("transfer-leader", "--spread", "--admin", hosts.admins[1])
     assert [group.status().term for group in hosts.engines[1].groups] == terms, "an even spread is left alone"
 
-    for _ in range(2):  # a repetition must not send leaders back
+    for _ in range(2):  # the second run must not move leaders back
         run("transfer-leader", "--admin", hosts.admins[2])
         assert 2 not in leaders(hosts)
         assert [group.try_lease_read() for group in hosts.engines[2].groups] == [None] * GROUPS
@@ -87,7 +87,7 @@ def test_leaders_are_spread_given_up_and_gathered_from_any_member(hosts):
     assert leaders(hosts) == {2: GROUPS}
 
 
-def test_a_spread_leaves_out_a_stopped_member_and_bad_requests_move_nothing(hosts):
+def test_spread_skips_stopped_members_and_invalid_requests_move_no_leader(hosts):
     for request in ({"spread": 1}, {"spread": True, "target": 2}, {"target": 9}):
         assert ask(hosts.endpoints[1], "/v1/transfer-leader", request)[0] == 400
     assert leaders(hosts) == {1: GROUPS}
@@ -121,7 +121,7 @@ def test_status_snapshots_and_metrics_cover_every_group(hosts):
     assert registry_of(hosts.stores[1]).get_sample_value("tenure_keys") == 40
 
 
-def test_a_host_is_unhealthy_while_a_later_group_has_no_leader():
+def test_host_is_unhealthy_while_any_group_has_no_leader():
     config = dataclasses.replace(SHORT_PROMISES, election_timeout_s=3600.0)
     with LocalCluster(groups=3, config=config) as cluster:
         cluster.stop_all(graceful=False)
@@ -163,7 +163,7 @@ def test_the_page_lists_each_key_once_with_the_value_that_get_returns(sharded):
         assert store.get_many(names[:9]) == [b"false"] * 8 + [b"true"]
 
 
-def test_the_page_shows_and_changes_the_service_of_every_group(sharded):
+def test_page_manages_locks_jobs_and_settings_in_every_group(sharded):
     store = sharded.kv
     name = next(name for name in "abcdefgh" if sharded.group_of(name) is sharded.groups[2])
     assert sharded.group_of("flags/size") is not sharded.groups[2]
@@ -181,7 +181,7 @@ def test_the_page_shows_and_changes_the_service_of_every_group(sharded):
         wait_until(lambda: flags.size == 5)
 
 
-def test_what_no_single_member_can_report_is_refused(sharded):
+def test_admin_rejects_bare_engines_and_groups_from_different_engines(sharded):
     with LocalCluster(1, config=STABLE) as other:
         apart = ShardedCoordinator([sharded.groups[0], Coordinator(other.engines[1])])
         for take in (tenure.admin.serve, Collector):
@@ -192,7 +192,7 @@ def test_what_no_single_member_can_report_is_refused(sharded):
 
 
 @pytest.mark.parametrize("paused", [2, 3])
-def test_a_transfer_without_a_target_sends_no_leader_to_the_member_that_was_asked(hosts, paused):
+def test_transfer_without_a_target_never_picks_the_contacted_member(hosts, paused):
     for expected in (5 - paused, 1):
         run("transfer-leader", "--admin", hosts.admins[paused])
         assert leaders(hosts) == {expected: GROUPS}

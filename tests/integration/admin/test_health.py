@@ -31,11 +31,11 @@ from tenure.coordinator import Coordinator
 from tenure.errors import TenureError
 
 UNHEALTHY_AFTER_S = 10.0
-GREETING_S = 2.0  # a link counts as silent since its last byte
+GREETING_S = 2.0  # link silence is measured from the last byte
 
 
 def ask(endpoint, path="/health", method="GET"):
-    """The status, and the JSON of the body if it has one."""
+    """Return the status and the JSON body, if any."""
     with contextlib.closing(http.client.HTTPConnection("127.0.0.1", endpoint.port, timeout=HANG_S)) as connection:
         connection.request(method, path)
         reply = connection.getresponse()
@@ -43,7 +43,7 @@ def ask(endpoint, path="/health", method="GET"):
 
 
 def await_reasons(endpoint):
-    """Wait for a 503, and return the members that its notices name, by code."""
+    """Wait for a 503 and return the affected members for each notice code."""
 
     def reasons():
         status, answer = ask(endpoint)
@@ -101,7 +101,7 @@ class Gated:
         return [None] * len(batch)
 
 
-def test_a_member_is_healthy_once_it_has_caught_up_and_later_lag_changes_nothing():
+def test_member_becomes_healthy_after_catching_up_and_stays_healthy_when_lagging():
     config = replace(NO_ELECTIONS, apply_limit_s=HANG_S, snapshot_every=0)
     with LocalCluster(3, config=config, machine=Gated) as cluster:
         cluster.stop(3)
@@ -123,7 +123,7 @@ def test_a_member_is_healthy_once_it_has_caught_up_and_later_lag_changes_nothing
 
 
 @pytest.mark.parametrize("groups", [1, 3])
-def test_a_member_that_cannot_ask_its_leader_after_a_restart_is_not_healthy(groups):
+def test_restarted_member_is_unhealthy_until_it_reaches_the_leader(groups):
     with Network() as network, LocalCluster(3, config=NO_ELECTIONS, network=network, groups=groups) as cluster:
         cluster.stop(3)
         network.cut((3, 1), (3, 2))
@@ -151,7 +151,7 @@ def test_a_learner_whose_leader_has_stepped_down_is_unhealthy():
         leader = cluster.leader_id()
         cluster.kill(other := 3 - leader)
         wait_until(lambda: await_reasons(endpoints[3]))
-        if cluster.engines[3].leader == leader:  # unless a stall has moved the leadership meanwhile
+        if cluster.engines[3].leader == leader:  # a stall may have caused a leader change
             assert await_reasons(endpoints[3]) == {"leader_silent": [3, leader]}
         cluster.start(other)
         wait_until(lambda: ask(endpoints[3]) == (200, {"healthy": True}))
@@ -191,7 +191,7 @@ def test_only_the_leader_answers_health_leader_with_200():
             assert ask(connected, "/health/leader")[0] == 503
 
 
-def test_the_manuals_haproxy_sends_clients_to_the_leader(tmp_path):
+def test_documented_haproxy_config_routes_clients_to_the_leader(tmp_path):
     if (haproxy := shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin")) is None:
         pytest.skip("needs haproxy")
     (block,) = parsed("docs/operations.md", "Behind a load balancer")
@@ -208,7 +208,7 @@ def test_the_manuals_haproxy_sends_clients_to_the_leader(tmp_path):
 
             return {port_reached() for _ in range(6)} == {cluster.port(id, "redis")}
 
-        environment = {"PATH": os.environ["PATH"]}  # without a sanitizer's library
+        environment = {"PATH": os.environ["PATH"]}  # do not preload a sanitizer
         with Process([haproxy, "-db", "-f", file], log=tmp_path / "haproxy.log", env=environment):
             first = cluster.leader_id()
             wait_until(lambda: serves_only(first), ignoring=(OSError, EOFError))

@@ -1,4 +1,4 @@
-"""`tenure.open(admin=...)`: the endpoint starts, moves and ends with the member."""
+"""The lifecycle of the endpoint started by `tenure.open(admin=...)`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tenure.errors import InvalidArgument
 from .endpoints import TOKEN
 
 
-def test_members_know_each_other_and_their_endpoints_end_with_them(tmp_path):
+def test_admin_endpoint_reports_on_peers_and_closes_with_the_store(tmp_path):
     a, b, c, d = free_addresses("abcd").values()
     group = {"cluster": "shop", "members": {1: a, 2: b}, "admin": {1: c, 2: d}}
     with tenure.open(tmp_path / "1", **group), tenure.open(tmp_path / "2", member_id=2, **group):
@@ -39,7 +39,7 @@ def test_members_know_each_other_and_their_endpoints_end_with_them(tmp_path):
 
 
 @pytest.mark.parametrize("knows_the_others", [True, False])
-def test_the_status_shows_every_member_and_waits_for_a_voter(tmp_path, knows_the_others):
+def test_status_lists_every_member_and_fails_while_a_voter_is_down(tmp_path, knows_the_others):
     free = list(free_addresses(range(6)).values())
     members, admins = dict(enumerate(free[:3], 1)), dict(enumerate(free[3:], 1))
     group = {"cluster": "shop", "members": members, "config": replace(STABLE, shutdown_timeout_s=2.0)}
@@ -65,7 +65,7 @@ def test_the_status_shows_every_member_and_waits_for_a_voter(tmp_path, knows_the
         assert status("--wait", "0.2") == (1, states | {str(other): down})
 
 
-def test_bad_arguments_are_named_and_leave_the_directory_free(tmp_path):
+def test_invalid_admin_arguments_raise_and_leave_the_directory_unlocked(tmp_path):
     for arguments in ({"admin": {2: "127.0.0.1:0"}}, {"admin": 7131}, {"admin": "127.0.0.1:0", "admin_token": "short"}):
         with pytest.raises(InvalidArgument, match=r"^admin"):
             tenure.open(tmp_path, **arguments)
@@ -79,7 +79,7 @@ with tenure.open(sys.argv[1], shared=True, admin=sys.argv[2], admin_token=sys.ar
 """
 
 
-def test_the_endpoint_and_its_token_follow_a_shared_member(tmp_path):
+def test_admin_endpoint_and_token_survive_a_shared_member_takeover(tmp_path):
     address = free_addresses([1])[1]
     command = [sys.executable, "-c", HOLDER, tmp_path, address, TOKEN]
     with Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment()) as holder:

@@ -1,4 +1,4 @@
-"""The requests that the admin page makes to its member, and which of them are answered."""
+"""The HTTP routes used by the admin page, and their access control."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_stored_data_needs_the_token_even_on_loopback(with_token, path):
     assert ask(with_token, path, {}, {"Authorization": "Bearer another-token-altogether"})[0] == 401
 
 
-def test_the_token_works_under_any_name_and_behind_a_proxy(with_token):
+def test_token_is_accepted_with_any_host_header_and_behind_a_proxy(with_token):
     assert ask(with_token, "/page/keys", {}, BEARER | {"Host": "admin.test", "Via": "1.1 proxy"})[0] == 200
 
 
@@ -50,12 +50,12 @@ def test_the_token_works_under_any_name_and_behind_a_proxy(with_token):
         ({"Content-Type": "text/plain"}, 415),
     ],
 )
-def test_without_a_token_only_this_machine_sees_stored_data(without_token, headers, status):
+def test_without_a_token_only_local_requests_can_read_stored_data(without_token, headers, status):
     assert [ask(without_token, path, {}, headers)[0] for path in ROUTES[:2]] == [status, status]
 
 
 @pytest.mark.parametrize("headers", [{"X-Forwarded-For": "192.0.2.1"}, {"Via": "1.1 proxy"}, {"Host": "public.test"}])
-def test_without_a_token_a_proxy_gets_no_backup_and_changes_nothing(without_token, headers):
+def test_without_a_token_proxied_admin_operations_are_forbidden(without_token, headers):
     for path in ("/v1/backup", "/v1/snapshot", "/v1/transfer-leader", "/v1/members"):
         status, answer = ask(without_token, path, {}, headers)
         assert (status, "no admin token" in answer["error"]["message"]) == (403, True)
@@ -64,19 +64,19 @@ def test_without_a_token_a_proxy_gets_no_backup_and_changes_nothing(without_toke
     assert ask(without_token, "/v1/members")[0] == 200
 
 
-def test_without_a_token_the_name_that_the_member_listens_on_is_local_too(store):
-    """Debian gives the machine's name a loopback address. The resolver reads this name as one, too."""
+def test_without_a_token_the_listen_hostname_counts_as_local(store):
+    """0X7F000001 resolves to a loopback address, as the hostname does on Debian."""
     with tenure.admin.serve(store, "0X7F000001:0") as endpoint:
         assert ask(endpoint, "/v1/members", None, {"Host": "0x7f000001:9"})[0] == 200
         assert ask(endpoint, "/v1/members", None, {"Host": "0x7f000001:9", "Via": "1.1 proxy"})[0] == 403
         assert ask(endpoint, "/v1/members", None, {"Host": "rebound.test"})[0] == 403
 
 
-def test_with_the_token_a_proxy_may_use_the_operations(with_token):
+def test_with_the_token_proxied_admin_operations_are_allowed(with_token):
     assert ask(with_token, "/v1/members", None, BEARER | {"Host": "admin.test", "Via": "1.1 proxy"})[0] == 200
 
 
-def test_without_a_token_an_endpoint_for_other_machines_shows_no_data():
+def test_without_a_token_a_non_loopback_endpoint_serves_no_data():
     headers = Message()
     headers["Host"] = "localhost"
     with pytest.raises(HttpRefusal, match="no admin token"):
@@ -91,7 +91,7 @@ def test_the_public_view_of_the_group_has_no_stored_data(store, with_token):
     assert "secret-" not in json.dumps(group)
 
 
-def test_keys_of_every_type_are_listed_briefly(store, without_token):
+def test_key_listing_summarizes_values_of_every_type(store, without_token):
     with redis.Redis.from_url(f"redis://{store.engine.redis_address}/3") as client:
         client.set("a", b"\xff\n" + "é\u202e".encode(), ex=1000)
         client.set("b" * 5000, b"x" * 100_000)
@@ -115,7 +115,7 @@ def test_keys_of_every_type_are_listed_briefly(store, without_token):
     assert answer["databases"][3] == 7
 
 
-def test_pages_have_each_key_of_a_prefix_once(store, without_token):
+def test_pagination_returns_each_matching_key_once(store, without_token):
     names = [f"paged:{number:03}" for number in range(120)]
     store.set_many(dict.fromkeys(["paged", *names, "paged;"], b""))
     pages = [ask(without_token, "/page/keys", {"prefix": "paged:", "offset": at})[1] for at in range(0, 200, 50)]
@@ -125,7 +125,7 @@ def test_pages_have_each_key_of_a_prefix_once(store, without_token):
 @pytest.mark.parametrize(
     ("path", "body"),
     [
-        ("/page/keys", {"database": 16}),  # the group's own, with the hashes of passwords
+        ("/page/keys", {"database": 16}),  # the internal database, which holds password hashes
         ("/page/keys", {"offset": -1}),
         ("/page/keys", {"prefix": 1}),
         ("/page/flag", {"key": "no hex", "expected": "true"}),
@@ -137,7 +137,7 @@ def test_bad_requests_are_refused(with_token, path, body):
     assert ask(with_token, path, body, BEARER)[0] == 400
 
 
-def test_a_switch_needs_the_token_keeps_the_ttl_and_overwrites_no_change(store, with_token, without_token):
+def test_flag_toggle_requires_the_token_keeps_the_ttl_and_detects_conflicts(store, with_token, without_token):
     store.set(b"flag\xff", b"true\n", ex=1000)
     flag = ask(without_token, "/page/keys", {"prefix": "flag"})[1]["keys"][0]["flag"]
     request = {"key": flag["key"], "expected": flag["value"]}
@@ -180,10 +180,10 @@ def test_a_lock_and_a_permit_are_revoked_by_their_tokens(store, with_token, with
         assert listed()[0]["holder"] == lock.holder
 
 
-def test_a_change_of_leader_is_one_lapse_and_outlasts_the_former_leader(cluster, endpoints):
+def test_leader_change_is_reported_as_one_lease_lapse_even_without_the_old_leader(cluster, endpoints):
     old = cluster.wait_for_leader()
     new, term = old % 3 + 1, cluster.engines[old].status().term
-    cluster.stores[new].increment("n")  # by now, the leader of a new group tells its time, from which a lapse is dated
+    cluster.stores[new].increment("n")  # ensures that the leader is sending its time, which is used to date a lapse
     cluster.engines[old].transfer_leadership(new)
 
     def told():
@@ -195,7 +195,7 @@ def test_a_change_of_leader_is_one_lapse_and_outlasts_the_former_leader(cluster,
     wait_until(lambda: told() == [(None, "handed_over", new)], "the successor's record remains", ignoring=NO_ANSWER)
 
 
-def test_an_admin_address_that_hangs_or_misleads_gives_no_report(cluster, without_token):
+def test_unresponsive_or_wrong_admin_address_is_shown_as_a_missing_report(cluster, without_token):
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         admins = {2: f"127.0.0.1:{hanging.getsockname()[1]}", 3: f"127.0.0.1:{without_token.port}"}
         with tenure.admin.serve(cluster.stores[1], admins=admins) as endpoint:

@@ -1,4 +1,4 @@
-"""The problems that running processes post: in `tenure status`, /status, /metrics and the page's summary."""
+"""Problems reported by processes appear in `tenure status`, /status, /metrics and the admin page."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ def status_lines(endpoint, token=None):
     return [line for line in done.output.splitlines() if line.startswith((PROCESS, "and "))]
 
 
-def test_every_kind_has_a_sentence():
+def test_every_problem_kind_has_a_description():
     assert set(PROBLEMS) == set(problems.KINDS)
 
 
-def test_a_passing_notice_replaces_a_lasting_one_whose_removal_is_on_its_way(cluster, endpoints):
+def test_transient_notice_replaces_a_lasting_notice_that_is_being_removed(cluster, endpoints):
     backend, endpoint = cluster.followers[0]._backend, endpoints[1]
 
     def messages():
@@ -60,7 +60,7 @@ def test_a_passing_notice_replaces_a_lasting_one_whose_removal_is_on_its_way(clu
     wait_until(lambda: not messages())
 
 
-def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpoints):
+def test_every_member_reports_an_invalid_setting_until_it_is_fixed(cluster, endpoints):
     store = cluster.followers[0]
     settings = store.settings("private/", dataclasses.make_dataclass("Model", [("size", int, 1)]))
     store.json["private/size"] = "many"
@@ -84,7 +84,7 @@ def test_every_member_shows_a_mistyped_setting_until_it_is_mended(cluster, endpo
     wait_until(lambda: not listed(endpoint) and settings.size == 2)
 
 
-def test_without_a_token_only_this_machine_sees_names_also_through_another_member(cluster):
+def test_without_a_token_problem_details_are_hidden_from_proxied_requests(cluster):
     admins = free_addresses([1, 2])
     with (
         tenure.admin.serve(cluster.stores[1], admins[1], admins=admins) as first,
@@ -97,7 +97,7 @@ def test_without_a_token_only_this_machine_sees_names_also_through_another_membe
             assert "private" not in json.dumps(ask(first, path, headers={"X-Forwarded-For": "127.0.0.1"}))
 
 
-def test_many_problems_are_counted_and_their_text_is_escaped(store, without_token):
+def test_long_problem_list_is_truncated_and_escaped(store, without_token):
     for number in range(13):
         problems.report(store._backend, "job_overdue", b"%02d" % number, "[red]:smile:\n\x1b[2J", lasting=False)
     wait_until(lambda: 'tenure_problems{kind="job_overdue"} 13\n' in metrics(without_token))

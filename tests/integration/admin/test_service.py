@@ -1,4 +1,4 @@
-"""The service's part of the page and of /metrics, through a member's endpoint and through that of any other store."""
+"""Jobs, settings, rate limits and locks on the admin page and in /metrics, for members and other stores."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def member(tmp_path):
 
 @pytest.fixture
 def service(member):
-    """The store of the service, which is not the one that serves the page."""
+    """The application's store, separate from the one that serves the page."""
     with tenure.connect(member.engine.redis_address, timeout=HANG_S) as store:
         yield store
 
@@ -106,7 +106,7 @@ def metrics(endpoint):
     return {name: float(value) for name, value in lines}
 
 
-def test_a_failed_job_is_the_headline_until_a_run_that_the_page_asks_for_succeeds(service, endpoint):
+def test_headline_shows_a_failed_job_until_a_manual_run_succeeds(service, endpoint):
     may_end = threading.Event()
 
     @service.every(RARELY, name="invoices")
@@ -148,7 +148,7 @@ def test_a_failed_job_is_the_headline_until_a_run_that_the_page_asks_for_succeed
     assert 0.05 <= found['tenure_job_last_duration_seconds{schedule="invoices"}'] < 60
 
 
-def test_a_run_that_begins_while_the_page_is_read_shows_its_process(service, monkeypatch):
+def test_job_that_starts_during_a_page_request_is_listed_with_its_process(service, monkeypatch):
     has_begun, may_end = threading.Event(), threading.Event()
     read_rows = observed.schedule_rows
 
@@ -173,7 +173,7 @@ def test_a_run_that_begins_while_the_page_is_read_shows_its_process(service, mon
     assert (row["state"], row["process"]) == ("running", {"host": socket.gethostname(), "pid": os.getpid()})
 
 
-def test_the_status_names_failed_and_late_jobs_and_survives_odd_records(member):
+def test_status_lists_failed_and_late_jobs_and_tolerates_malformed_records(member):
     member["tenure:schedule:late"] = Record(1, "done", 1, 1, None, "03:00", "UTC").encode()
     member["tenure:schedule:old"] = b'{"due_ms": 1, "state": "failed", "attempt": 1, "token": 1, "error": "\\u001b[2J"}'
     member[b'tenure:schedule:"odd\\\xff'] = Record(1, [], 1, 1, {"a": 1}, ["x"], 7).encode()
@@ -186,7 +186,7 @@ def test_the_status_names_failed_and_late_jobs_and_survives_odd_records(member):
         assert ask(endpoint, "/page/run", {"id": b"late".hex()})[0] == 403
 
 
-def test_the_status_explains_its_columns_where_scripts_do_not_read(member):
+def test_status_prints_its_column_legend_to_stderr(member):
     with tenure.admin.serve(member) as endpoint:
         done = tenure_command("status", f"127.0.0.1:{endpoint.port}")
     heading, _, row = done.stdout.strip().splitlines()
@@ -234,7 +234,7 @@ def test_settings_are_listed_with_their_defaults_and_errors_and_can_be_edited(se
         assert ask(endpoint, "/page/setting", wrong, BEARER)[0] == 400
 
 
-def test_only_the_first_process_writes_a_field_and_a_new_default_replaces_it(member, service, monkeypatch):
+def test_settings_catalog_is_rewritten_only_when_a_default_changes(member, service, monkeypatch):
     def model(default):
         return dataclasses.make_dataclass("Model", [("size", int, default)])
 
@@ -287,7 +287,7 @@ def test_a_pydantic_model_is_described_without_its_secrets():
     assert json.loads(fields["long"].encode())["default"].startswith('"éé')
 
 
-def test_limits_that_refuse_and_holders_of_locks_are_listed(service, endpoint):
+def test_exceeded_rate_limits_and_lock_holders_are_listed(service, endpoint):
     assert [bool(service.limit("login:ada", 1, per=60)) for _ in range(3)] == [True, False, False]
     assert [bool(service.limit("export", 1, per=3600, exact=True)) for _ in range(2)] == [True, False]
     assert service.limit("search", 1, per=60)
@@ -310,7 +310,7 @@ def test_limits_that_refuse_and_holders_of_locks_are_listed(service, endpoint):
     assert 0.04 < found["tenure_lock_oldest_seconds"] < 60
 
 
-def test_a_flood_of_refused_keys_costs_few_writes(member):
+def test_number_of_reported_rate_limited_keys_is_capped(member):
     with tenure.admin.serve(member, token=TOKEN) as endpoint:
         assert not any(member.limit(f"client:{number}", 0, per=60) for number in range(1000))
         wait_until(
@@ -319,7 +319,7 @@ def test_a_flood_of_refused_keys_costs_few_writes(member):
         assert listed(endpoint, "limits")["total"] == limit_refusals.MAX_POSTED
 
 
-def test_a_store_without_a_member_shows_its_backends_facts_and_metrics_and_an_outage(member, service, monkeypatch):
+def test_remote_store_endpoint_reports_backend_status_metrics_and_outages(member, service, monkeypatch):
     address = member.engine.redis_address
     with tenure.admin.serve(service) as endpoint:
         assert ask(endpoint, "/page/group")[1]["store"]["facts"] == [["Members", address], ["Asks", address]]
@@ -342,13 +342,13 @@ def test_a_store_without_a_member_shows_its_backends_facts_and_metrics_and_an_ou
         assert (ask(endpoint, "/health")[0], metrics(endpoint)["tenure_reachable"]) == (503, 0)
 
 
-def test_the_endpoint_of_any_store_has_the_guards_of_a_members(service):
+def test_remote_store_endpoint_enforces_admin_token_requirements(service):
     for arguments, named in (({"address": "0.0.0.0:0"}, "admin_token"), ({"token": "short"}, "admin_token")):
         with pytest.raises(InvalidArgument, match=named):
             tenure.admin.serve(service, **arguments)
 
 
-def test_a_store_with_a_replica_but_no_engine_of_its_own_lists_keys(tmp_path):
+def test_shared_store_endpoint_lists_keys_and_toggles_flags(tmp_path):
     with tenure.open(tmp_path, shared=True) as store, tenure.admin.serve(store, token=TOKEN) as endpoint:
         store["flag"] = b"true"
         assert listed(endpoint, "has_keys")

@@ -61,15 +61,15 @@ def findings(short_run):
 
 
 @pytest.mark.figures
-def test_it_ends_in_time(short_run):
+def test_short_run_finishes_within_45_seconds(short_run):
     took_less(short_run[2], 45)
 
 
-def test_a_short_run_ends_by_saying_that_it_is_rough(short_run):
+def test_short_run_warns_that_its_figures_are_rough(short_run):
     assert short_run[1].stdout.splitlines()[-1].startswith("These figures are rough")
 
 
-def test_every_finding_has_the_promised_shape(findings):
+def test_every_json_result_has_the_documented_fields(findings):
     for finding in findings:
         assert finding.keys() >= FIELDS
         assert isinstance(finding["value"], float | int)
@@ -89,7 +89,7 @@ def test_every_finding_has_the_promised_shape(findings):
             )
 
 
-def test_ratio_and_result_follow_from_the_numbers(findings):
+def test_ratios_and_goal_outcomes_match_the_measured_values(findings):
     checked = 0
     for finding in findings:
         if finding["reference"] is None:
@@ -109,7 +109,7 @@ def test_ratio_and_result_follow_from_the_numbers(findings):
     assert checked >= 10
 
 
-def test_what_is_measured(findings):
+def test_report_contains_every_expected_measurement(findings):
     names = [finding["name"] for finding in findings]
     assert len(set(names)) == len(names)
     for part in (
@@ -124,7 +124,7 @@ def test_what_is_measured(findings):
         assert part in names
 
 
-def test_it_begins_with_a_lease_read_against_read_index(short_run, findings):
+def test_report_starts_by_comparing_lease_reads_with_read_index(short_run, findings):
     first = findings[0]
     assert (first["name"], first["reference_name"]) == ("lease_read() against ReadIndex", "ReadIndex")
     assert first["turns"]
@@ -133,24 +133,24 @@ def test_it_begins_with_a_lease_read_against_read_index(short_run, findings):
     assert re.match(r"lease_read\(\) against ReadIndex .* ReadIndex +(1/[\d,.]+|0\.\d\d)", row)
 
 
-def test_a_lease_read_is_far_below_a_quorum_round_and_that_is_below_a_durable_write(findings):
+def test_latency_increases_from_lease_read_to_read_index_to_durable_write(findings):
     found = {finding["name"]: finding["value"] for finding in findings}
     read_us, write_us = found["ReadIndex p50"], found["durable write p50"]
     assert found["lease_read(), live leader"] / 1e3 < read_us / 20
-    assert read_us < write_us * 3  # memory may stand in for a disk where this runs
+    assert read_us < write_us * 3  # the test directory may be on a RAM disk
 
 
-def test_a_follower_with_a_grant_does_not_ask_its_leader(findings):
+def test_follower_read_is_ten_times_faster_with_a_grant(findings):
     found = {finding["name"]: finding["value"] for finding in findings}
     assert found["kv.get(), follower with a grant"] / 1e3 < found["kv.get(), follower, p50"] / 10
 
 
-def test_writes_of_many_callers_share_a_sync(findings):
+def test_concurrent_writes_share_an_fsync(findings):
     found = {finding["name"]: finding["value"] for finding in findings}
     assert 2 < found["writes per fdatasync, 64 callers"] <= 64
 
 
-def test_redis_is_named_with_its_version_and_its_processor_time_is_measured(short_run, findings):
+def test_redis_comparison_reports_version_and_cpu_time(short_run, findings):
     if gone := redis.missing():
         lacking(gone)
     found = {finding["name"]: finding for finding in findings}
@@ -181,7 +181,7 @@ def test_terms_are_explained_and_goals_are_shown_only_on_request(short_run):
     assert re.search(r"slow +2 +us +value <= 1 +missed", console.export_text())
 
 
-def test_the_pictures_are_there_and_the_page_needs_nothing_else(short_run):
+def test_plot_option_writes_a_png_and_a_self_contained_html_page(short_run):
     pytest.importorskip("matplotlib")
     pictures = short_run[0] / "pictures"
     assert (pictures / "latency.png").read_bytes().startswith(b"\x89PNG")
@@ -195,13 +195,13 @@ def test_the_pictures_are_there_and_the_page_needs_nothing_else(short_run):
     ]
 
 
-def test_nothing_is_left_behind(short_run):
+def test_benchmark_leaves_no_process_running(short_run):
     plain = {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}  # ps hangs with a sanitizer
     left = subprocess.run(["ps", "-wweo", "args"], capture_output=True, text=True, check=True, env=plain).stdout
     assert str(short_run[0]) not in left  # other tests run benchmarks at the same time
 
 
-def test_a_missing_extra_gets_a_sentence(tmp_path):
+def test_missing_extra_prints_install_hint(tmp_path):
     (tmp_path / "matplotlib.py").write_text("raise ModuleNotFoundError('no', name='matplotlib')\n")
     path = os.pathsep.join(filter(None, (str(tmp_path), os.environ.get("PYTHONPATH", ""))))
     done = tenure("bench", "--plot", str(tmp_path / "p"), env={"PYTHONPATH": path})
@@ -211,7 +211,7 @@ def test_a_missing_extra_gets_a_sentence(tmp_path):
 
 
 @pytest.mark.parametrize("option", ["--json", "--plot"])
-def test_a_folder_that_cannot_take_the_results_is_refused_before_the_run(tmp_path, option):
+def test_unwritable_output_path_is_rejected_before_the_run(tmp_path, option):
     pytest.importorskip("matplotlib")
     (tmp_path / "file").touch()
     done = tenure("bench", "--leases", option, str(tmp_path / "file" / "below" / "found"))

@@ -1,4 +1,4 @@
-"""The comparisons with etcd: their requests arrive, every version starts, and a missing program is named."""
+"""The etcd comparison benchmarks: load generation, version differences and missing programs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ VALUE_BYTES = 200  # its length needs two bytes in a protocol buffer
 SHORT_LOAD = redis.Load(requests=500, pipelined_requests=0, rounds=1, limit_s=0.0)
 SHORT_EFFORT = etcd_comparison.Effort(rounds=1, scale=0.02, watched=5)
 
-# Behaves as etcd 3.6 does at its start, and then is the installed one.
+# Mimics etcd 3.6's option handling, then runs the installed etcd.
 ETCD_WITHOUT_KEYS_API = """#!/bin/sh
 case "$*" in
   --version) echo "etcd Version: 3.6.4" ;;
@@ -56,7 +56,7 @@ def peer(installed, tmp_path_factory):
 
 @pytest.fixture
 def only(installed, tmp_path, monkeypatch):
-    """Leaves only the named programs on the PATH, and an etcd that is the given script."""
+    """Restrict PATH to the named programs and, optionally, a fake etcd script."""
 
     def keep(*names, etcd_script=None):
         directory = tmp_path / "bin"
@@ -79,12 +79,12 @@ def fetch(peer, path, body=None):
 
 
 def stored(peer):
-    """How often the key of the gRPC loads was written, and its value."""
+    """Return the write count and value of the gRPC benchmark key."""
     answer = fetch(peer, "/v3/kv/range", {"key": base64.b64encode(etcd_clients.GRPC_KEY).decode()})
     return next(((int(one["version"]), base64.b64decode(one["value"])) for one in answer.get("kvs", [])), (0, None))
 
 
-def test_what_is_missing_is_named(monkeypatch, tmp_path):
+def test_missing_programs_are_listed(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     expected = "etcd side by side: etcd and h2load (or wrk) and redis-benchmark not found"
     assert etcd.missing() == etcd.missing_for_writes() == expected
@@ -93,20 +93,20 @@ def test_what_is_missing_is_named(monkeypatch, tmp_path):
 @pytest.mark.parametrize(
     ("version", "offered"), [("3.4.23", True), ("3.5.30", True), ("3.6.0-rc.1", False), ("3.10.0", False)]
 )
-def test_the_keys_api_ends_with_3_6(version, offered):
+def test_keys_api_is_unavailable_from_etcd_3_6(version, offered):
     assert etcd_cluster.offers_keys_api(version) is offered
 
 
-def test_both_clusters_write_what_they_count(live, peer):
+def test_reported_writes_actually_reach_both_clusters(live, peer):
     if not peer.members.has_keys_api:
         pytest.skip(f"etcd {peer.members.version} has no keys API")
     rate, cost = etcd.compare(live, peer, SHORT_LOAD)
     with Redis(port=live.on_leader("redis_port")) as client:
         assert client.info("stats")["total_commands_processed"] >= 1000
     assert rate.reference_name == f"etcd {peer.members.version}, keys API"
-    assert fetch(peer, "/v2/stats/store")["setsSuccess"] > 0.5 * rate.reference  # of a load of a second
+    assert fetch(peer, "/v2/stats/store")["setsSuccess"] > 0.5 * rate.reference  # the load runs for a second
     assert rate.value > 0
-    assert 10 < cost.reference < 3 * 1e6 * (os.cpu_count() or 1) / rate.reference  # no more than the machine has
+    assert 10 < cost.reference < 3 * 1e6 * (os.cpu_count() or 1) / rate.reference  # bounded by the available CPUs
 
 
 @pytest.mark.parametrize(("method", "writes"), [("Put", 100), ("Txn", 100), ("Range", 0)])
@@ -117,13 +117,13 @@ def test_every_grpc_call_takes_effect(peer, method, writes):
     assert stored(peer) == (before + writes, b"v" * VALUE_BYTES)
 
 
-def test_refused_grpc_calls_are_not_counted_as_answers(peer, monkeypatch):
+def test_failed_grpc_calls_are_not_counted_as_successes(peer, monkeypatch):
     monkeypatch.setattr(etcd_clients, "GRPC_KEY", b"")
     with pytest.raises(RuntimeError, match="only 0 of 10 Put calls to etcd succeeded"):
         peer.grpc("Put", 10, 1)
 
 
-def test_each_rate_through_grpc_has_the_members_processor_time(live, peer):
+def test_each_grpc_throughput_row_has_a_cpu_time_row(live, peer):
     report = etcd_comparison.measure(live, peer, SHORT_EFFORT, lambda what, done: None)
     *rows, watch = report.findings
     assert not report.skipped
@@ -135,7 +135,7 @@ def test_each_rate_through_grpc_has_the_members_processor_time(live, peer):
     assert watch.reference_samples.n == SHORT_EFFORT.watched
 
 
-def test_without_h2load_the_gateway_is_asked_and_the_report_says_so(live, peer, only):
+def test_without_h2load_the_benchmark_falls_back_to_the_json_gateway(live, peer, only):
     only("wrk", "redis-benchmark")
     report = etcd_comparison.measure(live, peer, SHORT_EFFORT, lambda what, done: None)
     assert [row.reference_name for row in report.findings] == [f"etcd {peer.members.version}, JSON gateway"] * 9
@@ -152,13 +152,13 @@ def test_without_the_keys_api_writes_go_through_grpc(live, only, tmp_path):
     assert rate.reference_name == "etcd 3.6.4, gRPC"
 
 
-def test_without_the_keys_api_and_h2load_the_row_is_left_out_with_its_reason(only):
+def test_write_benchmark_is_skipped_without_the_keys_api_and_h2load(only):
     only("wrk", "redis-benchmark", etcd_script=ETCD_WITHOUT_KEYS_API)
     assert etcd.missing() is None
     assert "etcd 3.6.4 has no keys API, and gRPC needs h2load" in etcd.missing_for_writes()
 
 
-def test_an_etcd_that_does_not_start_is_quoted(only, tmp_path):
+def test_etcd_startup_error_includes_its_output(only, tmp_path):
     only(etcd_script=ETCD_WITHOUT_KEYS_API.replace("3.6.4", "3.5.0"))
     with pytest.raises(RuntimeError, match="status 2: flag provided but not"), etcd_cluster.three_members(tmp_path):
         pass

@@ -1,4 +1,4 @@
-"""`tenure bench --leases` runs, counts quorum rounds, and fails on a stale read. No speed is judged."""
+"""`tenure bench --leases` runs, counts quorum rounds, and fails on a stale read. Speed is not checked."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def short_run(tmp_path_factory):
     return folder, done.stdout, json.loads((folder / "found.json").read_text())
 
 
-def test_a_short_run_ends_by_saying_that_it_is_rough(short_run):
+def test_short_run_warns_that_its_figures_are_rough(short_run):
     assert short_run[1].splitlines()[-1].startswith("These figures are rough")
 
 
@@ -56,8 +56,8 @@ def test_every_call_is_measured_under_every_load_and_delay(short_run):
         assert (row["lease"]["writes"] > 0) == (row["read_index"]["writes"] > 0) == (row["load"] == "beside writers")
 
 
-def test_read_index_asks_a_quorum_across_the_delay_and_a_lease_does_not(short_run):
-    """A slow machine only adds to a delay, and may let a lease lapse now and then."""
+def test_read_index_needs_a_quorum_round_trip_and_a_lease_read_does_not(short_run):
+    """The bounds hold on a slow machine, where delays grow and leases may lapse."""
     found = short_run[2]
     assert all(trip["p50_ns"] > 2 * trip["delay_ms"] * MS for trip in found["round_trips"])
     for row in found["rows"]:
@@ -75,7 +75,7 @@ def test_the_lease_ends_between_its_last_read_and_the_new_leaders_first_write(sh
     assert timeline["failed_reads"] > 0
 
 
-def test_it_prints_tables_draws_two_plots_and_removes_its_members(short_run):
+def test_run_prints_tables_draws_two_plots_and_cleans_up(short_run):
     folder, printed, _ = short_run
     assert "for the clock" in printed
     assert "Stale reads: 0 of" in printed
@@ -112,7 +112,7 @@ def test_a_read_is_stale_if_it_misses_a_write_that_was_acknowledged_before_it_be
 
 
 class LeaderWithoutFence:
-    """Takes the place of the leader's process. It answers from its memory, whether it holds a lease or not."""
+    """A faulty leader that answers reads from memory without checking its lease."""
 
     def __init__(self, name, factory, *arguments):
         self._member = member = factory(*arguments)
@@ -126,7 +126,7 @@ class LeaderWithoutFence:
 def test_a_leader_that_ignores_its_lease_is_caught(tmp_path):
     with cluster.Cluster(tmp_path, "lease", LeaderWithoutFence) as members:
         recorded, has_led = attempt(members)
-        while not has_led:  # the machine has stalled before the cut
+        while not has_led:  # retry if a stall preceded the partition
             recorded, has_led = attempt(members)
     assert set(recorded.stale_reads) & set(recorded.lease_reads)
 
@@ -170,13 +170,13 @@ def test_options_that_do_not_apply_are_refused(other):
     assert CliRunner().invoke(bench, ["--leases", *other]).exit_code == 2
 
 
-def test_a_call_whose_extra_is_missing_says_what_to_install(monkeypatch):
+def test_call_with_a_missing_extra_gives_an_install_hint(monkeypatch):
     monkeypatch.setattr(cluster, "find_spec", lambda name: None)
     assert cluster.lacking_extra("get") is None
     assert cluster.lacking_extra("Lua script").endswith("pip install lupa")
 
 
-def test_a_percentile_needs_enough_calls():
+def test_percentile_is_none_with_too_few_samples():
     assert side_of(*range(1, 1000)).percentiles_ns() == {"p50": 500, "p99": 990, "p99.9": None}
     assert side_of(*range(1, 1001)).percentiles_ns()["p99.9"] == 999
 
@@ -190,18 +190,18 @@ def test_a_row_shows_the_round_with_the_median_ratio():
     assert (saved["lease"]["p50_ns"], saved["read_index"]["p50_ns"], saved["ratio"]) == (400, 80_000, 200)
 
 
-def test_ratios_of_any_size_are_numbers():
+def test_ratios_are_formatted_without_scientific_notation():
     assert list(map(times, (1.254, 22.44, 99.96, 1000.4, 85_000))) == ["1.25", "22.4", "100", "1,000", "85,000"]
 
 
-def test_a_stall_counts_against_the_calls_that_were_due_meanwhile():
+def test_latency_includes_time_spent_queued_behind_a_stall():
     stalls = iter([0.1])
     timings = timed([lambda: time.sleep(next(stalls, 0))], Load("fixed", rate=100), 0.05)
     assert len(timings) == 5
     assert all(timing >= (100 - 10 * number) * MS for number, timing in enumerate(timings))
 
 
-def test_a_wrong_reply_is_an_error_and_not_a_timing():
+def test_error_reply_raises_instead_of_being_timed():
     near, far = socket.socketpair()
     with near, far:
         far.sendall(b"-ERR no leader\r\n")
@@ -210,14 +210,14 @@ def test_a_wrong_reply_is_an_error_and_not_a_timing():
 
 
 def test_a_member_without_a_majority_times_out_for_every_client(tmp_path):
-    """That makes `pytest benchmarks` skip the case."""
+    """`pytest benchmarks` skips a case that times out."""
     with cluster.Cluster(tmp_path, "read_index") as members, ThreadPoolExecutor() as threads:
         members.cut_off_leader()
         calls = [threads.submit(clients.once, one) for one in (members.write, *members.exchanges.values())]
         assert [type(call.exception()) for call in calls] == [TimeoutError] * 4
 
 
-def test_the_relay_keeps_bytes_back_during_a_cut_and_then_delivers_them_in_order():
+def test_relay_buffers_bytes_during_a_partition_and_delivers_them_in_order():
     with contextlib.ExitStack() as stack:
         listener = stack.enter_context(socket.create_server((HOST, 0)))
         relay = stack.enter_context(contextlib.closing(Relay([listener.getsockname()[1]])))

@@ -1,4 +1,4 @@
-"""The parts of the benchmark, each by itself: percentiles, remote objects, the skeleton, compiled callers."""
+"""Benchmark components: percentiles, remote objects, the baseline cluster and load generators."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ from tenure._store.machine import KeyValueMachine
 @pytest.mark.parametrize(
     ("fraction", "expected"), [(0.0, 1), (0.1, 1), (0.11, 2), (0.5, 5), (0.9, 9), (0.99, 10), (1, 10)]
 )
-def test_a_percentile_is_a_value_that_occurred(fraction, expected):
+def test_percentile_returns_a_sample_without_interpolating(fraction, expected):
     assert percentile(range(1, 11), fraction) == expected
 
 
-def test_a_summary_takes_values_in_any_order():
+def test_summarize_accepts_unsorted_values():
     summary = summarize([5, 1, 3])
     assert (summary.n, summary.min, summary.p50, summary.max) == (3, 1, 3, 5)
 
 
-def test_a_goal_is_judged_by_ratio_or_value():
+def test_goal_can_bound_either_the_ratio_or_the_value():
     finding = Finding("x", 3.0, "us", reference=2.0, goal=Goal("ratio", "<=", 1.3), floor=Goal("value", ">=", 3.0))
     assert (finding.ratio, finding.met, finding.floor_met) == (1.5, False, True)
     with pytest.raises(ValueError, match="no ratio"):
         _ = Finding("x", 3.0, "us", goal=Goal("ratio", "<=", 1.3)).met
 
 
-def test_a_machine_that_slows_down_in_the_middle_changes_no_ratio():
+def test_slowdown_midway_does_not_change_the_ratio():
     finding = found_in_turns("x", "us", [(2.0, 1.0), (2.0, 1.0), (8.0, 4.0), (8.0, 4.0), (8.0, 1.0)], "y")
     assert (finding.value, finding.reference, finding.ratio) == (8.0, 4.0, 2.0)
     assert finding.turns == (2.0, 2.0, 2.0, 2.0, 8.0)
@@ -57,19 +57,19 @@ def test_a_machine_that_slows_down_in_the_middle_changes_no_ratio():
         ([(9, 1), (8, 4), (1, 1), (6, 2)], (8, 4)),
     ],
 )
-def test_the_round_with_the_median_ratio_is_shown_and_of_two_the_earlier(rounds, shown):
+def test_median_round_picks_the_median_ratio_and_prefers_the_earlier_round(rounds, shown):
     assert median_round(rounds) == shown
     assert median_round(pair[::-1] for pair in rounds) == shown[::-1]
 
 
-def test_the_lease_and_read_index_keep_their_colours_in_any_company():
+def test_lease_and_read_index_always_get_the_same_plot_colours():
     for names in (["lease read", "ReadIndex"], ["ReadIndex", "a", "b", "c", "d", "durable write", "lease read"]):
         colours = {shape.name: colour for shape, colour in picture.coloured([Shape(name, [1]) for name in names])}
         assert (colours.pop("lease read"), colours.pop("ReadIndex")) == (picture.LEASE, picture.READ_INDEX)
         assert not {picture.LEASE, picture.READ_INDEX} & set(colours.values())
 
 
-def test_the_candidate_that_ran_second_begins_the_next_turn():
+def test_candidates_swap_order_in_each_round():
     calls: list[str] = []
 
     def called(name: str) -> int:
@@ -78,10 +78,10 @@ def test_the_candidate_that_ran_second_begins_the_next_turn():
 
     assert list(in_turns(3, 60.0, lambda: called("ours"), lambda: called("theirs"))) == [(2, 1), (3, 4), (6, 5)]
     assert calls == ["theirs", "ours", "ours", "theirs", "theirs", "ours"]
-    assert len(list(in_turns(3, -1.0, lambda: 0, lambda: 0))) == 1  # no time for more
+    assert len(list(in_turns(3, -1.0, lambda: 0, lambda: 0))) == 1  # time limit exceeded
 
 
-def test_processor_time_is_that_of_every_thread():
+def test_processor_time_includes_every_thread():
     def compute() -> None:
         end = time.thread_time() + 0.2
         while time.thread_time() < end:
@@ -96,7 +96,7 @@ def test_processor_time_is_that_of_every_thread():
     assert 0.35 < processor_seconds([os.getpid()]) - before < 1.0
 
 
-def test_a_remote_object_answers_fails_and_goes_on():
+def test_remote_object_remains_usable_after_an_exception():
     remote = Remote("thing", dict, {"a": 1})
     try:
         assert remote.call("get", "a") == 1
@@ -108,7 +108,7 @@ def test_a_remote_object_answers_fails_and_goes_on():
 
 
 @pytest.mark.parametrize("late", [b"late", b"\xff"], ids=["result", "exception"])
-def test_a_late_answer_is_not_taken_for_the_next(tmp_path, late):
+def test_late_reply_is_not_mistaken_for_the_next_reply(tmp_path, late):
     os.mkfifo(pipe := tmp_path / "pipe")
     remote = Remote("thing", type(pipe), pipe)
     try:
@@ -131,7 +131,7 @@ def test_a_factory_that_raises_is_reported():
         remote.close()
 
 
-def test_the_leader_has_a_core_to_itself_where_there_is_a_second_one():
+def test_leader_gets_a_dedicated_core_when_there_are_several():
     assert placement.apart([3, 5, 8], 3).cores == ({3}, {5}, {8})
     assert placement.apart([3, 5], 3).cores == ({3}, {5}, {5})
     assert placement.apart([3], 3).cores == ({3}, {3}, {3})
@@ -139,7 +139,7 @@ def test_the_leader_has_a_core_to_itself_where_there_is_a_second_one():
     assert placement.anywhere([3, 5], 3).cores == ({3, 5}, {3, 5}, {3, 5})
 
 
-def test_every_thread_of_a_process_is_put_where_it_belongs(bare):
+def test_placement_sets_the_cpu_affinity_of_every_thread(bare):
     cores = placement.own_cores()
     try:
         placement.apart(cores, 3).apply(bare.processes)
@@ -158,18 +158,18 @@ def bare(tmp_path_factory):
     cluster.close()
 
 
-def test_the_skeleton_times_every_round(bare):
+def test_bare_cluster_returns_one_timing_per_operation(bare):
     reads, writes = bare.reads(50), bare.writes(10)
     assert len(reads) == 50
     assert len(writes) == 10
     assert all(0 < value < 5e9 for value in [*reads, *writes])
 
 
-def test_a_write_of_the_skeleton_costs_more_than_its_read(bare):
-    assert min(bare.writes(50)) > min(bare.reads(50))  # other load can raise either median
+def test_bare_cluster_write_is_slower_than_its_read(bare):
+    assert min(bare.writes(50)) > min(bare.reads(50))  # medians are too sensitive to load
 
 
-def test_without_followers_a_call_of_the_skeleton_fails(tmp_path):
+def test_bare_cluster_read_fails_without_followers(tmp_path):
     cluster = BareCluster(tmp_path, 64)
     try:
         cluster.reads(1)
@@ -182,7 +182,7 @@ def test_without_followers_a_call_of_the_skeleton_fails(tmp_path):
         cluster.close()
 
 
-def test_the_skeleton_refuses_what_cannot_run():
+def test_skeleton_host_rejects_invalid_arguments():
     with pytest.raises(ValueError, match="peers"):
         SkeletonHost([], -1, 1024, 128, 128)
     with pytest.raises(ValueError, match="frame"):
@@ -191,7 +191,7 @@ def test_the_skeleton_refuses_what_cannot_run():
         SkeletonHost([(-1, -1)], -1, 1024, 128, 128)
 
 
-def test_a_skeleton_that_was_not_started_measures_nothing():
+def test_skeleton_host_measure_raises_before_start():
     reading, writing = os.pipe()
     try:
         host = SkeletonHost([(writing, reading)], -1, 1024, 128, 128)
@@ -214,7 +214,7 @@ def p50_and_p99(ours, theirs):
     return findings_of(Series("x", "reads", placement.anywhere([0], 3), "", (P50, P99)), ours, theirs)
 
 
-def test_one_stall_in_a_short_round_is_not_its_p99():
+def test_one_stall_per_short_round_does_not_inflate_p99():
     rounds = Rounds()
     for turn in range(20):
         rounds.add(array("q", [400 + turn] * 98 + [12_000 if turn < 12 else 500]))
@@ -222,7 +222,7 @@ def test_one_stall_in_a_short_round_is_not_its_p99():
     assert (p50.value, p99.value) == (0.409, 0.5)
 
 
-def test_a_machine_that_changes_its_speed_in_one_round_does_not_change_the_ratio():
+def test_speed_change_within_one_round_does_not_change_the_ratio():
     ours, theirs = Rounds(), Rounds()
     for own, reference in [(48, 40), (48, 40), (96, 40), (96, 80), (96, 80)]:
         ours.add(array("q", [own] * 100))
@@ -232,7 +232,7 @@ def test_a_machine_that_changes_its_speed_in_one_round_does_not_change_the_ratio
     assert p99.turns == ()
 
 
-def test_commands_are_a_function_of_their_seed():
+def test_generated_commands_are_determined_by_the_seed():
     def hash_of(seed):
         machine = KeyValueMachine()
         apply_all(machine, evaluated(100, value_bytes=8, key_space=1000, seed=seed))
@@ -241,7 +241,7 @@ def test_commands_are_a_function_of_their_seed():
     assert hash_of(1) == hash_of(1) != hash_of(2)
 
 
-def test_more_distinct_keys_than_there_are_is_refused():
+def test_more_distinct_keys_than_the_key_space_is_rejected():
     with pytest.raises(ValueError, match="fewer keys"):
         Commands(11, value_bytes=1, key_space=10, distinct=True)
 
@@ -250,7 +250,7 @@ def test_more_distinct_keys_than_there_are_is_refused():
     ("count", "named"),
     [(1, ["p50"]), (999, ["p50"]), (1000, ["p50", "p99"]), (9999, ["p50", "p99"]), (10_000, ["p50", "p99", "p99.9"])],
 )
-def test_a_picture_shows_only_percentiles_with_ten_slower_calls(count, named):
+def test_plot_marks_a_percentile_only_with_ten_samples_above_it(count, named):
     timings = range(1, count + 1)
     assert [name for name, _ in picture.marks(timings)] == named
     assert picture.tail(timings)[-1][1] in ([1] if count == 1 else range(count - 13, count - 8))

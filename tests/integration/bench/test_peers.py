@@ -1,4 +1,4 @@
-"""The parts of `make peers` that need no peer. The release check runs the whole comparison."""
+"""The parts of `make peers` that need no other server. The release check runs the full comparison."""
 
 from __future__ import annotations
 
@@ -21,6 +21,6 @@ def test_every_write_must_be_synced_on_enough_members(counts, durable_copies, is
     assert syncs.are_enough(counts, 100, durable_copies) is is_accepted
 
 
-def test_the_order_alternates_and_a_candidate_of_two_rows_runs_once():
+def test_order_alternates_and_duplicate_candidates_run_once_per_round():
     clock = iter(range(6))
     assert comparisons.alternate("abca", 2, lambda _: next(clock)) == {"a": [0, 5], "b": [1, 4], "c": [2, 3]}

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.
 FOLDER = ROOT / "benchmarks"
 NO_SCRIPTS = {"conftest", "distributions", "observers", "options", "worker_pauses"}
 SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.startswith("test_")} - NO_SCRIPTS)
-# The last thing that each one prints, with its figure.
+# A pattern for the last result that each script prints.
 ENDS = {
     "apply": r"get of one key, Python, ns +\d",
     "attached": r"holder killed, leader of three +\d",
@@ -67,7 +67,7 @@ NEEDS = {
 
 
 def run(*arguments, cwd):
-    # pytest-benchmark measures nothing in what it takes for a worker of xdist.
+    # pytest-benchmark disables timing if it detects an xdist worker.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_XDIST")}
     command = [sys.executable, *arguments]
     done = subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True, check=False)
@@ -76,7 +76,7 @@ def run(*arguments, cwd):
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
-def test_a_script_has_a_quick_mode(name, tmp_path):
+def test_each_benchmark_script_runs_in_quick_mode(name, tmp_path):
     if name in NEEDS and not shutil.which(NEEDS[name]):
         pytest.skip(f"needs {NEEDS[name]}")
     if name == "postgresql":
@@ -84,8 +84,8 @@ def test_a_script_has_a_quick_mode(name, tmp_path):
     assert re.search(ENDS[name], run(FOLDER / f"{name}.py", "--quick", cwd=tmp_path), re.MULTILINE)
 
 
-def test_the_benchmark_of_classes_runs_beside_another_tenure(tmp_path):
-    """The other one is a release if `make mixed` has compiled one."""
+def test_replicated_benchmark_can_compare_against_another_build(tmp_path):
+    """Compares against a release if `make mixed` has built one."""
     built = sorted((ROOT / "build/previous").glob(f"3dd9f532*-{sys.implementation.cache_tag}{sys.abiflags}/whole"))
     beside = built[0].with_name("src") if built else PACKAGES
     printed = run(FOLDER / "replicated.py", "--quick", "--beside", beside, cwd=tmp_path)
@@ -125,7 +125,7 @@ def test_the_microbenchmarks_print_reads_side_by_side_and_save_them(tmp_path):
     assert min(delayed["extra_info"]["p50_ns"], delayed["extra_info"]["round_trip_ns"]) > 20e6
 
 
-def test_the_microbenchmarks_give_other_columns_and_every_round_on_request(tmp_path):
+def test_microbenchmarks_honour_column_and_save_data_options(tmp_path):
     arguments = ["--benchmark-columns=max", "--benchmark-save-data", "--benchmark-json=reads.json"]
     arguments += ["--benchmark-max-time=0.001", "-p", "no:cacheprovider"]
     printed = run("-m", "pytest", FOLDER / "test_fence.py", *arguments, cwd=tmp_path)
@@ -139,13 +139,13 @@ def test_the_microbenchmarks_give_other_columns_and_every_round_on_request(tmp_p
     ("name", "row", "bound"),
     [("fence", "Python ratio", 0.95), ("fence", "compiled ratio", 1.15), ("machine_read", "ratio", 2.0)],
 )
-def test_a_lease_check_costs_little_more_than_what_it_must_contain(name, row, bound, tmp_path):
-    runs = (run(FOLDER / f"{name}.py", cwd=tmp_path) for _ in range(3))  # the noise of a machine only ever adds
+def test_lease_check_cost_stays_close_to_its_baseline(name, row, bound, tmp_path):
+    runs = (run(FOLDER / f"{name}.py", cwd=tmp_path) for _ in range(3))  # best of three, to reduce noise
     best = min(float(re.search(rf"^{row} +([\d.]+)", printed, re.MULTILINE)[1]) for printed in runs)
     fast_enough(best <= bound, f"the {row} is {best}, and the bound is {bound}")
 
 
-def test_numpy_draws_the_same_distribution_as_plain_python():
+def test_numpy_density_matches_the_pure_python_version():
     from tenure._bench import picture
 
     density = runpy.run_path(FOLDER / "distributions.py")["density"]
@@ -161,7 +161,7 @@ def test_a_narrow_distribution_is_not_drawn_beyond_its_slowest_call():
     assert (min(drawn), max(drawn)) == pytest.approx((170, 183), rel=0.025)
 
 
-def test_the_interval_of_a_ratio_narrows_with_the_rounds_and_ignores_a_stall():
+def test_confidence_interval_narrows_with_more_rounds_and_ignores_outliers():
     interval = runpy.run_path(FOLDER / "distributions.py")["ratio_with_interval"]
     rounds = [(2.0, 2.0 * ratio) for ratio in range(90, 111)]
     assert interval([(1.0, 7.0), (3.0, 21.0)]) == (7, 7, 7)

@@ -1,4 +1,4 @@
-"""Compiles a guest against tenure's C interface, as its own author would."""
+"""Builds a third-party extension against tenure's C interface."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HERE = Path(__file__).parent
 
 
 def build_guest(folder: Path, include: Path) -> Path:
-    """Compile the guest as its own author would, against the package in `include`; returns the module's file."""
+    """Compile `guest.pyx` against the package in `include` and return the module's path."""
     (folder / "guest.pyx").write_text((HERE / "guest.pyx").read_text())
     (folder / "setup.py").write_text(
         textwrap.dedent(f"""
@@ -29,7 +29,7 @@ def build_guest(folder: Path, include: Path) -> Path:
     built = subprocess.run(
         [sys.executable, "setup.py", "build_ext", "--inplace"],
         cwd=folder,
-        env={name: value for name, value in os.environ.items() if name != "LD_PRELOAD"},  # no sanitizer in a compiler
+        env={name: value for name, value in os.environ.items() if name != "LD_PRELOAD"},  # do not preload a sanitizer
         capture_output=True,
         text=True,
         check=False,

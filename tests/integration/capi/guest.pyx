@@ -77,18 +77,18 @@ cdef class Reader:
             capi.tenure_fence_release(self.handle)
 
     def read(self) -> int:
-        """One fence without the GIL: the applied index, or -1."""
+        """Check the lease without the GIL. Return the applied index, or -1."""
         cdef int64_t index
         with nogil:
             index = capi.tenure_fence_try_lease_read(self.handle)
         return index
 
     def read_locally(self) -> int:
-        """The same, but a grant will do."""
+        """Like `read`, but also accepts a follower's grant."""
         return capi.tenure_fence_try_local_read(self.handle)
 
     def read_until_refused(self, int64_t at_most) -> int:
-        """Fences in a loop that never takes the GIL; returns how many held before the first refusal."""
+        """Check the lease in a loop without the GIL. Return the number of successes before the first failure."""
         cdef int64_t held = 0
         with nogil:
             while held < at_most and capi.tenure_fence_try_lease_read(self.handle) >= 0:
@@ -102,14 +102,14 @@ cdef class Reader:
         return capi.tenure_fence_lease_remaining_ns(self.handle)
 
     def retain_and_release(self, int64_t count) -> None:
-        """Take and give back references, as a server does that hands the handle to its threads."""
+        """Retain and release the handle, like a server that shares it between threads."""
         cdef int64_t _i
         with nogil:
             for _i in range(count):
                 capi.tenure_fence_release(capi.tenure_fence_retain(self.handle))
 
     def get(self, bytes key, double max_age=0):
-        """The value, ASK or MISSING. It learns the size first, as a server with a small buffer would."""
+        """Return the value, ASK or MISSING. Queries the size first, like a server with a small buffer."""
         size = self.get_into(key, bytearray(), max_age)
         if size < 0:
             return size
@@ -127,7 +127,7 @@ cdef class Reader:
         return size
 
     def read_counter(self, size_t capacity, double max_age=0):
-        """Read the key `counter` until `stop`, without the GIL. Its values repeat one number of eight bytes, which grows.
+        """Read `counter` without the GIL until `stop` is called. Each value is an increasing 8-byte number, repeated.
 
         Returns how many reads were answered, and how many of those were torn or went back in time.
         """
@@ -151,7 +151,7 @@ cdef class Reader:
         return answered, wrong
 
     def read_after_killing(self, int child, bytes key):
-        """Keeps the GIL throughout, so that no thread of tenure can react. Returns the result of each kind of read."""
+        """Kill `child` and try each kind of read, holding the GIL throughout so that tenure's threads cannot react."""
         kill_and_wait(child)
         return (
             capi.tenure_fence_try_get(self.handle, key, len(key), 0, NULL, 0),
@@ -175,7 +175,7 @@ cdef class Reader:
         self.stopped.store(True)
 
     def exit_after_reads_without_system_calls(self, bytes key, double max_age):
-        """Ends the process: 0 if a read found the value, 1 if none did, 2 if system calls cannot be forbidden."""
+        """Exit with 0 if a read found the value, 1 if none did, or 2 if seccomp is unavailable."""
         cdef const char* name = key
         cdef size_t name_size = len(key)
         cdef char value[64]
@@ -189,7 +189,7 @@ cdef class Reader:
             exit_now(0 if found else 1)
 
     def start_child_without_handlers(self, bytes key) -> int:
-        """Fork as no library notices. The child exits with 0 if it is told to ask. Returns its id."""
+        """Fork without running atfork handlers and return the pid. The child exits with 0 if its reads return ASK."""
         cdef const char* name = key
         cdef size_t name_size = len(key)
         cdef char value[64]

@@ -86,6 +86,6 @@ def test_the_example_answers_while_python_holds_the_gil(tmp_path):
     follow_the_manual(Path(sys.executable), tmp_path)
 
 
-@pytest.mark.timeout(1800)  # it may wait until the wheel is built
+@pytest.mark.timeout(1800)  # may have to wait for the wheel build
 def test_the_example_is_built_against_a_fresh_wheel(installed_python, tmp_path):
     follow_the_manual(installed_python, tmp_path)

@@ -28,7 +28,7 @@ def member() -> tuple[Lease, AppliedIndex, Fence]:
     return lease, applied, Fence(lease, applied)
 
 
-def test_a_guest_reads_under_the_lease_and_only_then(
+def test_extension_read_succeeds_only_while_the_lease_is_valid(
     guest: ModuleType, member: tuple[Lease, AppliedIndex, Fence]
 ) -> None:
     lease, applied, fence = member
@@ -55,8 +55,8 @@ def test_the_handle_outlives_the_python_objects(guest: ModuleType) -> None:
     assert reader.read() == 3
 
 
-def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, AppliedIndex, Fence]) -> None:
-    """The loop ends because this thread, which needs the GIL for it, withdraws the lease while the loop runs."""
+def test_read_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, AppliedIndex, Fence]) -> None:
+    """The loop only ends when this thread invalidates the lease, which requires the GIL."""
     lease, _, fence = member
     reader = guest.Reader(fence)
 
@@ -72,16 +72,14 @@ def test_the_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, A
 
 
 @pytest.mark.parametrize("other", [None, 1, Lease(), AppliedIndex()])
-def test_other_objects_are_refused_by_name(guest: ModuleType, other: object) -> None:
+def test_unsupported_object_raises_type_error_naming_its_type(guest: ModuleType, other: object) -> None:
     with pytest.raises(TypeError, match=f"takes a store, .* not {type(other).__name__}$"):
         guest.Reader(other)
 
 
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(1800)  # the first test that needs the wheel waits until it is built
-def test_a_guest_built_against_the_wheel_runs_where_the_wheel_is_installed(
-    installed_python: Path, tmp_path: Path
-) -> None:
+def test_extension_builds_and_runs_against_the_installed_wheel(installed_python: Path, tmp_path: Path) -> None:
     (site,) = installed_python.parent.parent.glob("lib/python*/site-packages")
     build_guest(tmp_path, site)
     program = """

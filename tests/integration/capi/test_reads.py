@@ -1,4 +1,4 @@
-"""Reads of keys through the C interface, from real members: what is answered, and when the guest must ask."""
+"""Key reads through the C interface: when they are served from memory and when they return ASK."""
 
 from __future__ import annotations
 
@@ -33,18 +33,18 @@ SLOW_CLOCKS = {"acpi_pm", "hpet", "jiffies", "xen"}
 
 
 def answer(guest, reader, key, max_age=0):
-    """The first answer from memory. On a busy machine, a lease may lapse for a moment."""
+    """Retry until a read is served from memory. A lease can lapse briefly on a busy machine."""
     return wait_until(lambda: [] if (found := reader.get(key, max_age)) == guest.ASK else [found])[0]
 
 
 def mapped_stores():
-    """The files in memory that this process maps, by inode."""
+    """Return the inodes of the memfd files mapped by this process."""
     return {line.split()[4] for line in Path("/proc/self/maps").read_text().splitlines() if "memfd:tenure" in line}
 
 
 @contextmanager
 def reading_threads(reader, capacity, max_age=0):
-    """Threads that read `counter` until the block ends. None may see a torn value, or an older one than before."""
+    """Read `counter` on two threads during the block, and check that no value is torn or goes backwards."""
     with ThreadPoolExecutor(2) as pool:
         threads = [pool.submit(reader.read_counter, capacity, max_age) for _ in range(2)]
         try:
@@ -125,14 +125,14 @@ def test_each_group_has_its_own_keys(guest):
         assert answer(guest, guest.Reader(first), b"key") == guest.MISSING
 
 
-def test_another_state_machine_has_a_lease_but_no_keys(guest):
+def test_custom_state_machine_supports_lease_checks_but_not_key_reads(guest):
     with LocalCluster(1, machine=Ledger) as cluster:
         reader = guest.Reader(cluster.engines[1])
         assert wait_until(lambda: reader.read() > 0)
         assert reader.get(b"key") == guest.ASK
 
 
-def test_a_connection_always_asks(guest, own):
+def test_remote_store_handle_always_returns_ask(guest, own):
     own["key"] = b"value"
     with tenure.connect(own.engine.redis_address, timeout=HANG_S) as connection:
         reader = guest.Reader(connection)
@@ -140,14 +140,14 @@ def test_a_connection_always_asks(guest, own):
         assert reader.get(b"key", FOR_EVER) == reader.read() == guest.ASK
 
 
-def test_a_value_that_does_not_fit_leaves_the_buffer_alone(guest, own):
+def test_too_small_buffer_is_not_modified(guest, own):
     own["key"] = b"12345"
     reader, small, exact = guest.Reader(own), bytearray(4), bytearray(5)
     wait_until(lambda: reader.get_into(b"key", small) == reader.get_into(b"key", exact) == 5)
     assert (small, exact) == (bytes(4), b"12345")
 
 
-def test_what_python_refuses_is_left_to_python(guest, own):
+def test_wrong_type_or_negative_max_age_returns_ask(guest, own):
     host, _, port = own.engine.redis_address.rpartition(":")
     with redis.Redis(host, int(port)) as client:
         client.sadd("set", "element")
@@ -169,7 +169,7 @@ def test_a_key_is_not_read_after_its_ttl(guest, store):
     assert answer(guest, reader, b"lasting") == b"value"
 
 
-def test_a_follower_answers_only_within_max_age(guest):
+def test_follower_serves_reads_only_within_max_age(guest):
     with LocalCluster(3) as cluster:
         follower = cluster.followers[0]
         follower["key"] = b"value"
@@ -184,7 +184,7 @@ def test_a_follower_answers_only_within_max_age(guest):
         assert reader.get(b"key", FOR_EVER) == b"value"
 
 
-def test_a_follower_answers_under_a_grant(guest):
+def test_follower_serves_reads_while_it_has_a_grant(guest):
     with LocalCluster(3, config=replace(STABLE, reads="everywhere", promise_s=0.5)) as cluster:
         follower = cluster.followers[0]
         cluster.leader["key"] = b"value"
@@ -195,11 +195,11 @@ def test_a_follower_answers_under_a_grant(guest):
         for id, store in list(cluster.stores.items()):
             if store is not follower:
                 cluster.stop(id, graceful=False)
-        time.sleep(0.5)  # no grant outlasts the promises
+        time.sleep(0.5)  # grants expire within `promise_s`
         assert reader.get(b"key") == reader.read_locally() == guest.ASK
 
 
-def test_a_deposed_leader_asks(guest):
+def test_deposed_leader_returns_ask(guest):
     with LocalCluster(3) as cluster:
         leader, successor = cluster.leader, cluster.followers[0]
         leader["key"] = b"old"
@@ -210,7 +210,7 @@ def test_a_deposed_leader_asks(guest):
         assert reader.lease_remaining_ns() == 0
 
 
-def test_after_close_a_handle_asks_for_ever(guest, store):
+def test_handle_returns_ask_after_close(guest, store):
     store["key"] = b"value"
     reader = guest.Reader(store)
     assert answer(guest, reader, b"key", FOR_EVER) == b"value"
@@ -222,7 +222,7 @@ def test_after_close_a_handle_asks_for_ever(guest, store):
         assert one.lease_remaining_ns() == 0
 
 
-def test_closing_a_coordinator_leaves_the_handles_of_its_engine(guest, own):
+def test_closing_a_coordinator_does_not_invalidate_engine_handles(guest, own):
     own["key"] = b"value"
     coordinator = Coordinator(own.engine, close_engine=False)
     closed, of_its_keys = guest.Reader(coordinator), guest.Reader(coordinator.kv)
@@ -232,8 +232,7 @@ def test_closing_a_coordinator_leaves_the_handles_of_its_engine(guest, own):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_store_is_closed_and_freed_under_its_readers(guest, tmp_path, shared):
-    """Fails when a handle keeps the mapping."""
+def test_closing_a_store_during_reads_unmaps_its_memory(guest, tmp_path, shared):
     before, size = mapped_stores(), 1 << 20
     store = tenure.open(tmp_path, shared=shared)
     count(store, [1], size)
@@ -247,7 +246,7 @@ def test_a_store_is_closed_and_freed_under_its_readers(guest, tmp_path, shared):
         wait_until(lambda: gc.collect() >= 0 and mapped.isdisjoint(mapped_stores()))
 
 
-def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, attached):
+def test_handle_works_again_after_a_takeover_and_one_python_read(guest, holder, attached):
     size = 1 << 16
     collect_garbage()
     count(attached, [1], size)
@@ -255,7 +254,7 @@ def test_after_a_takeover_one_get_makes_the_handle_read_again(guest, holder, att
     with reading_threads(reader, size, FOR_EVER):
         count(attached, range(2, 50), size)
         assert reader.read_after_killing(holder.pid, b"counter") == (guest.ASK, guest.ASK, guest.ASK, 0)
-        wait_until(lambda: len(mapped - mapped_stores()) >= 2)  # the store and the slot page, without any call
+        wait_until(lambda: len(mapped - mapped_stores()) >= 2)  # the store and the slot page get unmapped
         attached.set("key", b"new", timeout=40)
         assert attached.get("key", timeout=40) == b"new"
         assert answer(guest, reader, b"key") == b"new"
@@ -305,7 +304,7 @@ def worker_with(guest, directory):
 
 @pytest.mark.uninstrumented  # ThreadSanitizer cannot start threads after such a fork
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_forked_child_asks_and_does_not_wait_for_its_parents_readers(guest, tmp_path, shared):
+def test_forked_child_gets_ask_and_does_not_wait_for_parent_readers(guest, tmp_path, shared):
     with worker_with(guest, tmp_path) as worker:
         assert worker.do(IN_A_CHILD.format(shared=shared)) == ([0] * 6, True)
 
@@ -328,9 +327,9 @@ was_paused, reading.result() == b"v" * 4000
 """
 
 
-@pytest.mark.uninstrumented  # a sanitizer has its own handler for faults
+@pytest.mark.uninstrumented  # sanitizers install their own SIGSEGV handler
 @pytest.mark.parametrize("shared", [False, True])
-def test_close_waits_for_a_read_that_is_under_way(guest, tmp_path, shared):
+def test_close_waits_for_a_read_in_progress(guest, tmp_path, shared):
     with worker_with(guest, tmp_path) as worker:
         assert worker.do(CLOSED_IN_MID_READ.format(shared=shared)) == (False, True)
 
@@ -360,7 +359,7 @@ def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest,
         try:
             worker.do(f"import guest, concurrent.futures as f; {OPEN}; reader = guest.Reader(store)")
             worker.do(f"reading = f.ThreadPoolExecutor().submit(reader.read_counter, {size}, 1e6); None")
-            time.sleep(0.5)  # for some undisturbed reads
+            time.sleep(0.5)  # let some reads complete
             for _ in range(100):
                 time.sleep(0.03)
                 worker.send_signal(signal.SIGSTOP)
@@ -378,7 +377,7 @@ def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest,
     fast_enough(answered > 0, "the reader never finished a copy between two stops")
 
 
-def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
+def test_handle_works_again_after_a_failed_member_is_reopened(guest, own):
     reader = guest.Reader(own)
     own["key"] = b"before"
     assert answer(guest, reader, b"key") == b"before"
@@ -397,7 +396,7 @@ def test_a_handle_follows_a_member_that_is_opened_again(guest, own):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_over_postgresql_a_handle_reads_leased_prefixes_and_recent_copies(guest, shared):
+def test_postgresql_handle_serves_leased_prefixes_and_max_age_reads(guest, shared):
     with tenure.open(new_store(), read_mostly=["flags/"], shared=shared) as store:
         reader = guest.Reader(store)
         store.set_many({"flags/a": b"leased", "other": b"recent"})

@@ -17,7 +17,7 @@ from tenure.errors import TenureError
 
 FAST = {"tick_s": 0.01, "heartbeat_s": 0.03, "election_timeout_s": 0.3}
 STABLE_FLAGS = [f"--set={name}={value}" for name, value in settings_of(STABLE).items()]
-NO_ANSWER = (TenureError, OSError)  # of a member that is starting, or has ended
+NO_ANSWER = (TenureError, OSError)  # raised while a member is starting or stopped
 
 
 def environment() -> dict[str, str]:
@@ -36,7 +36,7 @@ def tenure(*arguments: str, timeout: float = 2 * HANG_S) -> subprocess.Completed
 
 
 class Served:
-    """One `tenure serve` with these arguments. `ServedCluster` runs several from one file."""
+    """A single `tenure serve` process. Use `ServedCluster` for several."""
 
     def __init__(self, *arguments: str, log: Path) -> None:
         self.log = log

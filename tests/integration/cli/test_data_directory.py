@@ -1,4 +1,4 @@
-"""The commands for keys on a data directory: shared, stopped, held by a process that does not share, or mistyped."""
+"""Key commands on a data directory that is shared, stopped, exclusively locked or mistyped."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def directory(tmp_path):
 
 @pytest.fixture
 def run(directory):
-    """The variable names no member: the option must win over it."""
+    """TENURE_REDIS is invalid, so --directory must take precedence."""
     return lambda *arguments: CliRunner().invoke(
         app, [*arguments, "--directory", str(directory)], env={"TENURE_REDIS": "no address"}
     )
@@ -62,7 +62,7 @@ def test_every_command_opens_a_stopped_store(directory, run, named, has_name):
         assert dict(store.items()) == {b"a": b"1", b"c": b"3"}
 
 
-def test_a_command_attaches_to_a_shared_store_and_leaves_it_alone(directory, named):
+def test_command_attaches_to_a_shared_store_without_restarting_its_member(directory, named):
     with tenure.open(directory, shared=True, config=tenure.Config(max_unit_bytes=100), **named) as store:
         term = store.engine.status().term
         done = processes.tenure("set", "a", "1", "--directory", str(directory))
@@ -70,7 +70,7 @@ def test_a_command_attaches_to_a_shared_store_and_leaves_it_alone(directory, nam
         assert (store["a"], store.holder_pid, store.engine.status().term) == (b"1", os.getpid(), term)
 
 
-def test_a_service_starts_with_its_own_settings_while_a_command_holds_the_member(directory, named):
+def test_service_settings_apply_even_if_a_command_opened_the_store_first(directory, named):
     tenure.open(directory, **named).close()
     command = [*processes.TENURE, "watch", "--count", "1", "--json", "--directory", str(directory)]
     with Process(
@@ -85,7 +85,7 @@ def test_a_service_starts_with_its_own_settings_while_a_command_holds_the_member
             assert store["a"] == b"1"
 
 
-def test_a_mistyped_directory_gets_no_store(directory, run):
+def test_mistyped_directory_does_not_create_a_store(directory, run):
     assert (run("set", "a", "1").exit_code, directory.exists()) == (2, False)
     directory.mkdir()
     done = run("set", "a", "1")
@@ -93,20 +93,20 @@ def test_a_mistyped_directory_gets_no_store(directory, run):
     assert "holds no store" in done.output
 
 
-def test_exactly_one_way_is_needed(directory, run):
+def test_exactly_one_store_location_option_is_required(directory, run):
     directory.mkdir()
     for done in (run("keys", "--redis", "no address"), CliRunner().invoke(app, ["keys"], env={"TENURE_REDIS": None})):
         assert (done.exit_code, "one of --redis, --directory" in done.output) == (2, True)
 
 
-def test_a_store_that_is_not_shared_is_explained(directory, run):
+def test_error_for_an_unshared_store_suggests_alternatives(directory, run):
     with tenure.open(directory) as store:
         done = run("set", "a", "1")
         assert (done.exit_code, "--redis" in done.output, "shared=True" in done.output) == (1, True, True)
         assert store.get("a") is None
 
 
-def test_a_stopped_member_needs_a_majority(tmp_path, directory, run):
+def test_command_on_a_stopped_member_requires_a_majority(tmp_path, directory, run):
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
     with tenure.open(tmp_path / "other", member_id=2, **group):
         with tenure.open(directory, member_id=1, **group) as store:
@@ -117,18 +117,18 @@ def test_a_stopped_member_needs_a_majority(tmp_path, directory, run):
         assert (done.exit_code, "Start a majority" in done.output) == (1, True)
 
 
-def test_a_sole_member_needs_neither_its_port_nor_its_secret(directory, run, named):
+def test_command_on_a_single_member_store_needs_no_port_or_secret(directory, run, named):
     tenure.open(directory, **named).close()
     with socket.create_server(("127.0.0.1", int(named["members"][7].rpartition(":")[2]))):
         assert run("set", "a", "1").exit_code == 0
     roster = members_file.read(directory)
-    public = dataclasses.replace(roster.entries[0], address="192.0.2.1:7101")  # its own: it is never dialled
+    public = dataclasses.replace(roster.entries[0], address="192.0.2.1:7101")  # never dialled
     members_file.write(directory, dataclasses.replace(roster, entries=(public,)))
     assert run("get", "a").output == "1\n"
     assert members_file.read(directory).addresses == {7: public.address}
 
 
-def test_a_member_that_cannot_join_its_group_is_explained(directory, run):
+def test_error_for_a_busy_peer_port_suggests_starting_the_service(directory, run):
     members = free_addresses([1, 2])
     tenure.open(directory, cluster="shop", members=members).close()
     with socket.create_server(("127.0.0.1", int(members[1].rpartition(":")[2]))):
@@ -137,7 +137,7 @@ def test_a_member_that_cannot_join_its_group_is_explained(directory, run):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-def test_root_leaves_only_files_of_the_services_user(directory, run):
+def test_command_run_as_root_preserves_file_ownership(directory, run):
     tenure.open(directory).close()
     for path in (directory, *directory.rglob("*")):
         os.chown(path, 4321, 4321)

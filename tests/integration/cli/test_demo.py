@@ -1,4 +1,4 @@
-"""`tenure demo`, as scripts and people see it."""
+"""`tenure demo`: plain and terminal output."""
 
 from __future__ import annotations
 
@@ -31,18 +31,18 @@ def facts(line: str) -> dict[str, str]:
 
 
 def with_more_time(attempt, seconds: int):
-    """The result of the first run that got far enough. A demo ends by the clock, however slow the machine is."""
+    """Retry with longer durations until a run gets far enough, since the machine may be slow."""
     for factor in (1, 2, 4, 8):
         if result := attempt(str(factor * seconds)):
             return result
     raise AssertionError(f"the demo did not get far enough in {factor * seconds} s")
 
 
-def test_plain_lines_for_scripts(tmp_path):
+def test_plain_mode_prints_machine_readable_samples(tmp_path):
     def attempt(seconds):
         kept = tmp_path / f"kept-{seconds}"
         done = tenure("demo", "--plain", "--seconds", seconds, "--dir", str(kept))
-        assert "exited unexpectedly" not in done.stdout + done.stderr  # more time must not hide a crash
+        assert "exited unexpectedly" not in done.stdout + done.stderr  # a retry must not hide a crash
         samples = [facts(line) for line in done.stdout.splitlines() if line.startswith("t=")]
         assert {sample["stale"] for sample in samples} == {"0"}, done.stdout + done.stderr
         led = [one for one in samples if one["leader"] in "123" and one["lease_ms"] != "0" and int(one["hits"]) > 100]
@@ -57,7 +57,7 @@ def test_plain_lines_for_scripts(tmp_path):
     assert not [line for line in done.stdout.splitlines() if line.startswith("FAIL")]
     assert (kept / "cluster.toml").exists()
     assert (kept / "member-1.log").read_text()
-    # The table for people is on the other stream, so the output for programs ends as it always did.
+    # The summary table goes to stderr, which keeps stdout stable for scripts.
     assert done.stdout.endswith("all members stopped cleanly\n")
     heading, lease, read_index, ratio = done.stderr.splitlines()[-4:]
     assert heading.split()[-3:] == ["median", "p99", "calls"]
@@ -67,7 +67,7 @@ def test_plain_lines_for_scripts(tmp_path):
 
 
 @pytest.mark.parametrize("how", ["pause", "kill"])
-def test_the_fail_over_of_a_leader(how):
+def test_failover_events_are_printed_in_order(how):
     with start_demo("--fail-leader", "--how", how) as demo:
         output = read_until(demo, "follows member")
         demo.send_signal(signal.SIGINT)
@@ -82,7 +82,7 @@ def test_the_fail_over_of_a_leader(how):
     assert re.search(r"ok .* the old lease was over at least \d+ ms before member", output)
 
 
-def test_events_and_the_summary_fit_a_narrow_page():
+def test_events_and_summary_fit_in_120_columns():
     with start_demo("--fail-leader", "--events") as demo:
         output = read_until(demo, "follows member")
         demo.send_signal(signal.SIGINT)
@@ -93,9 +93,9 @@ def test_events_and_the_summary_fit_a_narrow_page():
 
 
 def in_a_terminal(columns, lines, *arguments, until=None):
-    """Return all that the demo draws, and the lines of each frame but the last, which the summary follows.
+    """Run the demo in a pty. Return its output and the lines of each frame except the last.
 
-    It gets Ctrl-C once it has drawn the text `until` in two frames.
+    Sends SIGINT once `until` has appeared in two frames.
     """
     master, slave = pty.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
@@ -122,13 +122,13 @@ def assert_whole(frames, columns, lines):
 
 
 @pytest.mark.parametrize("size", [(80, 24), (80, 42)])
-def test_a_fail_over_fits_the_terminal(size):
+def test_failover_display_fits_the_terminal(size):
     _, frames = in_a_terminal(*size, "--fail-leader", until=b"follows member")
     assert_whole(frames, *size)
     assert all(part in "".join(frames[-1]) for part in ("leader of term", "follows member", "stale reads", "http://"))
 
 
-def test_in_a_terminal_of_80_by_24_it_draws_a_picture():
+def test_dashboard_fits_an_80_by_24_terminal():
     def attempt(seconds):
         text, frames = in_a_terminal(80, 24, "--seconds", seconds)
         return "quorum read" in text and (text, frames)
@@ -148,8 +148,7 @@ def test_in_a_terminal_of_80_by_24_it_draws_a_picture():
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_leaves_nothing_behind(tmp_path, number):
-    """A closed terminal, or `timeout`."""
+def test_sigterm_and_sighup_remove_temporary_files(tmp_path, number):
     log = tmp_path / "log"
     with Process([*TENURE, "demo"], log=log, env=environment() | {"TMPDIR": str(tmp_path)}) as demo:
         wait_until(lambda: "Redis" in log.read_text(), "it says what it does, without a terminal too")
@@ -157,7 +156,7 @@ def test_a_signal_leaves_nothing_behind(tmp_path, number):
     assert list(tmp_path.iterdir()) == [log]
 
 
-def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
+def test_unexpected_member_exit_fails_the_demo(tmp_path):
     with start_demo("--seconds", "300", "--dir", str(tmp_path)) as demo:
         victim = wait_for_member(demo, tmp_path)
         os.kill(victim, signal.SIGKILL)
@@ -167,10 +166,10 @@ def test_a_member_that_dies_by_itself_fails_the_demo(tmp_path):
     assert not members_of(tmp_path)
 
 
-def test_ctrl_c_ends_an_endless_demo_with_its_summary(tmp_path):
+def test_ctrl_c_stops_the_demo_and_prints_the_summary(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
         read_until(demo, "leader=[123]")
-        # The summary fails unless a call of each kind has succeeded. A latency is shown after the first one.
+        # The summary requires one successful call of each kind, so wait until every latency is shown.
         read_until(demo, " hits=[1-9].* linearizable_read_p50.* write_p50.* redis_get_p50.* redis_incr_p50")
         demo.send_signal(signal.SIGINT)
         output, _ = demo.communicate(timeout=HANG_S)
@@ -186,7 +185,7 @@ def test_members_do_not_outlive_a_demo_that_is_killed(tmp_path):
     wait_until(lambda: not members_of(tmp_path), "the members end")
 
 
-def test_a_fail_over_needs_time():
+def test_fail_leader_requires_at_least_12_seconds():
     done = tenure("demo", "--seconds", "5", "--fail-leader")
     assert done.returncode == 2
     assert "needs at least 12 s" in done.stderr
@@ -211,7 +210,7 @@ def members_of(directory) -> list[int]:
 
 
 def wait_for_member(demo, directory) -> int:
-    """The process of a member, once all three write their logs."""
+    """Wait until all three members have started, and return one pid."""
 
     def have_started() -> bool:
         assert demo.poll() is None, demo.stdout.read()
@@ -223,7 +222,7 @@ def wait_for_member(demo, directory) -> int:
 
 
 def read_until(demo, pattern: str) -> str:
-    """The output up to the end of the next line that matches."""
+    """Return the output up to and including the next matching line."""
     lines = []
 
     def has_matched() -> bool:
@@ -237,7 +236,7 @@ def read_until(demo, pattern: str) -> str:
     return "".join(lines)
 
 
-# ------------------------------------------------------------------------------------------------- the picture itself
+# ---------------------------------------------------------------------------------------------------------- rendering
 
 
 def failover(**instants: int) -> Failover:
@@ -252,14 +251,14 @@ def failover(**instants: int) -> Failover:
     )
 
 
-def test_a_successor_elected_inside_the_old_lease_is_not_safe():
+def test_election_before_the_old_lease_expires_is_flagged_as_unsafe():
     assert not failover(elected_ns=1 + 769_000_000).safe
     assert not failover(elected_ns=1 + 770_000_000).safe
     assert failover(elected_ns=2 + 770_000_000).safe
     assert not failover().safe
 
 
-def test_a_story_is_told_in_order_of_time():
+def test_failover_timeline_is_chronological():
     told = failover(
         new=2, new_term=4, elected_ns=900_000_001, first_write_ns=950_000_001, first_lease_read_ns=940_000_001
     ).story()
@@ -268,7 +267,7 @@ def test_a_story_is_told_in_order_of_time():
 
 
 @pytest.mark.parametrize(("left", "cells"), [(0, 0), (385, 8), (770, 16), (2000, 16)])
-def test_a_lease_bar_drains(left, cells):
+def test_lease_bar_is_proportional_to_the_remaining_time(left, cells):
     bar = lease_bar(left * 1_000_000, 770_000_000, "green").plain
     assert bar.count("█") == cells
     assert bar.startswith("█" * cells + "·" * (16 - cells))
@@ -305,8 +304,8 @@ def test_every_role_fits_into_80_columns(role):
     assert all(part in text for part in (role, "770 ms", "lease or grant remaining"))
 
 
-def test_a_member_that_has_only_said_that_it_is_ready_can_be_drawn(tmp_path):
-    """The first picture is often drawn before the first report has come."""
+def test_member_can_be_rendered_from_its_ready_line_alone(tmp_path):
+    """The first frame is often drawn before any status report arrives."""
     member = Member(id=1, peer="p", admin="a", redis="r", log_path=tmp_path / "log")
     line = '{"ready": true, "member": 1, "pid": 7, "redis": "127.0.0.1:7121", "admin": "127.0.0.1:7131"}\n'
     read_ready_line(member, io.StringIO(line), threading.Event())

@@ -1,4 +1,4 @@
-"""The commands on a stopped member's directory that has several groups, or that a restore has just made."""
+"""Commands on a stopped member's directory that has several groups or was just restored."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_a_backup_of_a_directory_has_all_its_groups(tmp_path):
         refusal = run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", exit_code=1)
         assert "use --admin" in refusal
         assert "shared=True" not in refusal
-    longest = ("--timeout", 60)  # that `backup` accepts
+    longest = ("--timeout", 60)  # the maximum for `backup`
     assert "with 3 groups" in run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", *longest)
     run("restore", tmp_path / "saved", tmp_path / "new/1")
     run("backup", tmp_path / "again", "--url", tmp_path / "new/1", *longest)
@@ -48,7 +48,7 @@ def test_a_backup_of_a_directory_has_all_its_groups(tmp_path):
         assert dict(ShardedCoordinator.over(cluster.engines[1]).kv.items()) == KEYS
 
 
-def test_the_commands_for_keys_reach_every_group(tmp_path):
+def test_key_commands_cover_every_group(tmp_path):
     with LocalCluster(1, groups=3, directory=tmp_path, config=SHORT_PROMISES) as cluster:
         fill(cluster)
         sharded = ShardedCoordinator.over(cluster.engines[1])
@@ -65,7 +65,7 @@ def test_the_commands_for_keys_reach_every_group(tmp_path):
 
 
 @pytest.mark.parametrize("members", ["4", "4,5"])
-def test_commands_read_a_restored_directory_if_its_member_is_alone(tmp_path, members):
+def test_commands_read_a_restored_directory_only_for_a_single_member_cluster(tmp_path, members):
     with tenure.open(tmp_path / "old") as store:
         store["key"] = b"value"
     run("backup", tmp_path / "saved", "--url", tmp_path / "old")
@@ -94,7 +94,7 @@ def test_recover_describes_and_keeps_every_group(tmp_path):
         assert dict(ShardedCoordinator.over(engine).kv.items(timeout=HANG_S)) == KEYS
 
 
-def test_recover_keeps_the_number_of_groups_although_the_log_lacks_the_last(tmp_path):
+def test_recover_keeps_the_group_count_when_the_last_group_has_no_entries(tmp_path):
     LocalCluster(1, groups=2, directory=tmp_path).close()
     directory = tmp_path / "1"
     members_file.write(directory, dataclasses.replace(members_file.read(directory), groups=3))

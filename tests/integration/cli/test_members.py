@@ -1,4 +1,4 @@
-"""Hosts that join, learn, are promoted, are removed and come back: real processes, driven by the commands."""
+"""Membership changes through the CLI, with real processes: join, promote, remove and rejoin."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TOKEN = "correct-horse-battery-staple"
 
 
 class Hosts(ServedCluster):
-    """A cluster of three from a file, and hosts that join it."""
+    """A three-member cluster that more hosts can join."""
 
     def __init__(self, folder, *, config=STABLE, token=False):
         (folder / "token").write_text(TOKEN)
@@ -69,7 +69,7 @@ def hosts_with_elections(tmp_path):
 
 
 def write(hosts, count):
-    """`count` acknowledged writes, by a Redis client of the leader's."""
+    """Write `count` keys through the leader's Redis port."""
     host, port = hosts.address(hosts.leader_id(), "redis").split(":")
     with socket.create_connection((host, int(port)), timeout=HANG_S) as client, client.makefile("rb") as replies:
         for begin in range(0, count, 100):
@@ -77,7 +77,7 @@ def write(hosts, count):
             assert [replies.readline() for _ in range(100)] == [b"+OK\r\n"] * 100
 
 
-def test_a_host_joins_with_one_command_and_votes(hosts):
+def test_host_joins_as_a_voter_with_one_command(hosts):
     joined = hosts.join(4)
     assert joined.ready["member"] == 4
     assert joined.ready["cluster"] == "test"
@@ -90,7 +90,7 @@ def test_a_host_joins_with_one_command_and_votes(hosts):
     hosts.whole()
     hosts.converge()
 
-    # It is a member like any other: it leads, and continues when two of the others are gone.
+    # The new member can lead, and the cluster survives the departure of two original members.
     assert hosts.command("transfer-leader", "4") == {"leader": 4}
     hosts.command("members", "remove", "3")
     hosts.stop(3)
@@ -98,8 +98,7 @@ def test_a_host_joins_with_one_command_and_votes(hosts):
     assert hosts.leader_id() in (1, 4)
 
 
-def test_a_host_joins_a_member_that_is_embedded_in_a_program(tmp_path):
-    """It uses the same command as for joining `tenure serve`."""
+def test_host_can_join_an_embedded_member(tmp_path):
     peer, admin, newcomer, redis = (f"127.0.0.1:{port}" for port in free_ports(4))
     with (
         open_store(tmp_path / "1", members={1: peer}, member_id=1, cluster="shop", config=STABLE) as store,
@@ -156,7 +155,7 @@ def test_hosts_join_and_restart_after_a_founding_learner_was_removed(tmp_path):
         hosts.converge()
 
 
-def test_a_member_that_joined_restarts_without_a_new_invitation(hosts_with_elections):
+def test_joined_member_remains_a_voter_after_a_full_cluster_restart(hosts_with_elections):
     hosts = hosts_with_elections
     hosts.join(4)
     for id in (1, 2, 3, 4):
@@ -166,21 +165,21 @@ def test_a_member_that_joined_restarts_without_a_new_invitation(hosts_with_elect
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
-def test_a_member_that_joined_is_ready_before_the_others_are_back(hosts_with_elections):
-    """Fails when its command, which still says `--join`, is more than a restart."""
+def test_joined_member_restarts_while_all_other_members_are_down(hosts_with_elections):
+    """On a restart, `--join` must not start another join."""
     hosts = hosts_with_elections
     hosts.join(4)
-    assert tenure("snapshot", "--admin", hosts.address(4, "admin")).returncode == 0  # that it votes is certain there
+    assert tenure("snapshot", "--admin", hosts.address(4, "admin")).returncode == 0  # persists its voter status
     for id in (1, 2, 3, 4):
         hosts.stop(id)
     assert hosts.join(4, "--join-timeout", "1").ready["member"] == 4
-    time.sleep(2)  # the timeout passes
+    time.sleep(2)  # outlast --join-timeout
     hosts.start_all([1, 2])
     hosts.leader_id()
     wait_until(lambda: hosts.status(4)["state"] in ("leader", "follower"), "the member takes part")
 
 
-def test_a_host_that_is_killed_while_it_joins_finishes_when_it_starts_again(hosts):
+def test_join_interrupted_by_a_kill_resumes_on_restart(hosts):
     write(hosts, 5000)
     hosts.arguments[4] = hosts.join_flags(4)
     has_reached = [
@@ -196,7 +195,7 @@ def test_a_host_that_is_killed_while_it_joins_finishes_when_it_starts_again(host
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
-def test_a_host_that_lost_its_directory_comes_back_by_the_same_command(hosts):
+def test_host_that_lost_its_directory_rejoins_with_the_same_command(hosts):
     hosts.join(4)
     hosts.kill(4)
     shutil.rmtree(hosts.folder / "4")
@@ -209,7 +208,7 @@ def test_a_host_that_lost_its_directory_comes_back_by_the_same_command(hosts):
     hosts.whole()
 
 
-def test_the_settings_file_names_a_cluster_whose_members_have_changed(hosts):
+def test_commands_accept_the_settings_file_after_membership_changes(hosts):
     by_file = ("--url", str(hosts.file), "--timeout", "60")
     hosts.kill(2)
     shutil.rmtree(hosts.folder / "2")
@@ -228,7 +227,7 @@ def test_the_settings_file_names_a_cluster_whose_members_have_changed(hosts):
     assert "saved cluster test" in tenure("backup", str(hosts.folder / "saved"), *by_file).stdout
 
 
-def test_an_empty_directory_is_not_let_in_under_an_id_that_was_removed(hosts):
+def test_join_with_a_removed_id_and_an_empty_directory_is_rejected(hosts):
     hosts.join(4)
     hosts.kill(4)
     shutil.rmtree(hosts.folder / "4")
@@ -240,7 +239,7 @@ def test_an_empty_directory_is_not_let_in_under_an_id_that_was_removed(hosts):
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 5]
 
 
-def test_a_removed_member_does_not_come_back(hosts):
+def test_removed_member_cannot_rejoin(hosts):
     hosts.join(4)
     hosts.stop(4)
     hosts.command("members", "remove", "4")
@@ -250,7 +249,7 @@ def test_a_removed_member_does_not_come_back(hosts):
     assert "Traceback" not in done.stderr
 
 
-def test_changes_that_make_no_sense_are_refused(hosts):
+def test_invalid_membership_changes_are_rejected(hosts):
     for arguments, code in [
         (("promote", "1"), "not_a_learner"),
         (("promote", "9"), "unknown_member"),
@@ -260,7 +259,7 @@ def test_changes_that_make_no_sense_are_refused(hosts):
         assert hosts.command("members", *arguments, expect=1)["error"]["code"] == code
 
 
-def test_a_leader_that_is_removed_hands_over(hosts):
+def test_removed_leader_transfers_leadership(hosts):
     leader = hosts.leader_id()
     made = hosts.command("members", "remove", str(leader))
     assert leader not in made["voters"]
@@ -269,7 +268,7 @@ def test_a_leader_that_is_removed_hands_over(hosts):
     hosts.whole()
 
 
-def test_a_member_takes_a_snapshot_when_it_is_told_to(hosts):
+def test_snapshot_command_writes_a_snapshot(hosts):
     write(hosts, 100)
     id = hosts.leader_id()
     answer = json.loads(tenure("snapshot", "--json", "--admin", hosts.address(id, "admin")).stdout)
@@ -278,14 +277,14 @@ def test_a_member_takes_a_snapshot_when_it_is_told_to(hosts):
     assert list((hosts.folder / str(id)).glob("snap-*"))
 
 
-def test_a_token_guards_it_all(tmp_path):
+def test_membership_commands_require_the_admin_token(tmp_path):
     with Hosts(tmp_path, token=True) as hosts:
         assert tenure("members", "list", *hosts.admins()).returncode == 1
         hosts.join(4)
         assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
-def test_a_host_without_an_invitation_exits_with_2(tmp_path):
+def test_join_exits_with_status_2_when_the_cluster_is_unreachable(tmp_path):
     hosts = Hosts(tmp_path)
     done = tenure("serve", *hosts.join_flags(4))
     assert done.returncode == 2

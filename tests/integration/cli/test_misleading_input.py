@@ -1,4 +1,4 @@
-"""Password files with several lines, and names of directories that mean something else than a folder."""
+"""Multi-line password files, and directory arguments that are URLs or start with a tilde."""
 
 import os
 from pathlib import Path
@@ -20,7 +20,7 @@ ALONE = {"cluster": "shop", "members": {"1": {"peer": "127.0.0.1:7101"}}, "direc
 
 @pytest.fixture(autouse=True)
 def work(tmp_path, monkeypatch):
-    """An empty working directory, beside the home directory."""
+    """An empty working directory, outside the home directory."""
     (tmp_path / "work").mkdir()
     monkeypatch.chdir(tmp_path / "work")
     monkeypatch.setenv("HOME", str(tmp_path / "home"))
@@ -38,7 +38,7 @@ def run(*arguments):
     return CliRunner().invoke(app, arguments, catch_exceptions=False)
 
 
-def test_a_password_of_two_lines_keeps_working_and_both_sides_warn(caplog):
+def test_two_line_password_works_with_a_warning_on_server_and_client(caplog):
     file = private("# ours\nsesame\n")
     password = parse_settings(ALONE | {"redis_password_file": file}).redis_password
     assert password == "# ours\nsesame"
@@ -53,7 +53,7 @@ def test_empty_lines_around_a_password_cause_no_warning(caplog):
     assert caplog.text == ""
 
 
-def test_a_token_of_two_lines_is_refused_by_members_and_commands():
+def test_two_line_token_is_rejected_by_members_and_commands():
     file = private(f"{'new' * 8}\n{'old' * 8}\n")
     with pytest.raises(InvalidArgument, match="private has 2 lines"):
         parse_settings(ALONE | {"admin_token_file": file})
@@ -82,7 +82,7 @@ def test_an_access_key_that_continues_on_the_next_line_causes_a_warning(caplog):
     ("name", "cause"),
     [(URL, "is a URL"), (URL + "x" * 300, "is a URL"), ("~no-such-user/data", "not a known home directory")],
 )
-def test_a_name_that_is_no_folder_is_refused_and_makes_nothing(start, name, cause):
+def test_url_or_unknown_home_as_directory_is_rejected_and_creates_nothing(start, name, cause):
     with pytest.raises(InvalidArgument, match=cause) as caught:
         start(name)
     assert "sesame" not in str(caught.value)
@@ -92,12 +92,12 @@ def test_a_name_that_is_no_folder_is_refused_and_makes_nothing(start, name, caus
 @pytest.mark.parametrize(
     "command", ["log verify", "log dump", "upgrade", f"restore {os.devnull}", "demo --dir", "bench --plot"]
 )
-def test_commands_refuse_a_url(command):
+def test_commands_reject_a_url_as_a_directory(command):
     refused = run(*command.split(), URL)
     assert (refused.exit_code, "is a URL" in refused.output, list(Path().iterdir())) == (2, True, [])
 
 
-def test_a_tilde_is_the_home_directory_everywhere(tmp_path):
+def test_tilde_expands_to_the_home_directory(tmp_path):
     with tenure.open("~/data") as store:
         assert Path(store.engine.directory) == tmp_path / "home" / "data"
     assert run("log", "verify", "~/data").exit_code == 0
@@ -107,7 +107,9 @@ def test_a_tilde_is_the_home_directory_everywhere(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["~/data", URL])
-def test_a_store_that_exists_under_such_a_name_stays_in_use(name, work, tmp_path, monkeypatch, caplog):
+def test_existing_directory_literally_named_like_a_url_or_tilde_is_still_used(
+    name, work, tmp_path, monkeypatch, caplog
+):
     with tenure.open(work / name) as store:
         store["kept"] = b"1"
     with tenure.open(name) as store:

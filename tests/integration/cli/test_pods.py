@@ -1,4 +1,4 @@
-"""Three members that behave like a StatefulSet's pods: fixed names, changing addresses, no name before its pod."""
+"""Three members that behave like StatefulSet pods: fixed names, changing addresses, no DNS record while down."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PODS = (1, 2, 3)
 
 
 class Pods:
-    """Each start of a pod gets a new address, which only its host name reveals."""
+    """A pod gets a new IP address on each start, discoverable only through DNS."""
 
     def __init__(self, names: Names) -> None:
         self.names = names
@@ -68,7 +68,7 @@ class Pods:
 
 
 @own_names
-def test_a_first_start_in_order_and_a_rolling_restart_with_new_addresses(names: Names) -> None:
+def test_cluster_survives_ordered_startup_and_a_rolling_restart_with_new_addresses(names: Names) -> None:
     pods = Pods(names)
     try:
         pods.start(1)

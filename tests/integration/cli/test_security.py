@@ -1,4 +1,4 @@
-"""A cluster as it is set up between machines: secret, certificates, password and token, all in files."""
+"""A secured cluster that reads its secret, certificates, password and token from files."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def local(address: str) -> str:
     return address.replace("0.0.0.0", "127.0.0.1")
 
 
-def test_a_cluster_for_other_machines(serve, tmp_path):
+def test_secured_cluster_works_with_tls_password_and_token(serve, tmp_path):
     file, authority = cluster_file(tmp_path)
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]
     admins = [local(member.admin) for member in members]
@@ -87,7 +87,7 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
                   "--token-file", str(tmp_path / "token"))  # fmt: skip
     assert len(json.loads(told.stdout)["members"]) == 3, told.stderr
     (dialled := tmp_path / "dialled.toml").write_text(local(file.read_text()))
-    told = tenure("members", "list", "--json", "--timeout", "60", "--url", str(dialled))  # it names both files
+    told = tenure("members", "list", "--json", "--timeout", "60", "--url", str(dialled))  # supplies the CA and token
     assert len(json.loads(told.stdout)["members"]) == 3, told.stderr
     tenure("status", "--wait", "60", "--url", str(dialled))
     taken = tenure("snapshot", "--timeout", "60", "--url", str(dialled))
@@ -106,7 +106,7 @@ def test_a_cluster_for_other_machines(serve, tmp_path):
         assert client.get("colour") == b"green"
 
 
-def test_status_names_an_expired_certificate_as_the_reason(serve, tmp_path):
+def test_status_reports_an_expired_certificate(serve, tmp_path):
     own, expired = Authority(tmp_path).issue("localhost"), str(tmp_path / "expired.crt")
     openssl("x509", "-in", own.certificate, "-key", own.key, "-clrext", "-days", "0", "-out", expired)
     endpoint = "1=127.0.0.1:{},admin=127.0.0.1:{}".format(*free_ports(2))
@@ -119,7 +119,7 @@ def test_status_names_an_expired_certificate_as_the_reason(serve, tmp_path):
     )
 
 
-def test_a_newcomer_is_invited_by_https_and_needs_the_secret(serve, tmp_path):
+def test_joining_over_https_requires_credentials(serve, tmp_path):
     file, authority = cluster_file(tmp_path)
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]
     peer, admin = free_ports(2)
@@ -133,7 +133,7 @@ def test_a_newcomer_is_invited_by_https_and_needs_the_secret(serve, tmp_path):
     assert fourth.ready["member"] == 4
 
 
-def test_a_secret_is_made_renewed_and_never_overwritten(tmp_path):
+def test_secret_command_creates_and_rotates_but_never_overwrites(tmp_path):
     file = tmp_path / "cluster.secret"
     assert tenure("secret", str(file)).returncode == 0
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
@@ -152,7 +152,7 @@ def test_a_secret_is_made_renewed_and_never_overwritten(tmp_path):
     assert tenure("secret", str(tmp_path / "none"), "--add").returncode == 1
 
 
-def test_a_secret_is_not_added_if_members_would_refuse_the_file(tmp_path):
+def test_secret_add_fails_when_the_file_has_too_many_secrets(tmp_path):
     file, secrets = tmp_path / "cluster.secret", [str(n) * 32 for n in range(8)]
     file.write_text("\n".join(secrets))
     file.chmod(0o600)
@@ -160,7 +160,7 @@ def test_a_secret_is_not_added_if_members_would_refuse_the_file(tmp_path):
     assert read_secrets(file) == secrets
 
 
-def test_what_is_lacking_for_other_machines_is_said(tmp_path):
+def test_non_loopback_listener_requires_a_private_secret_file(tmp_path):
     flags = ["--id", "1", "--cluster", "c", "--directory", str(tmp_path / "d")]
     (port,) = free_ports(1)
     done = tenure("serve", *flags, "--peer", f"127.0.0.1:{port}", "--listen", f"0.0.0.0:{port}")

@@ -39,7 +39,7 @@ def serve(tmp_path):
 
 
 def alone(tmp_path, *more: str) -> list[str]:
-    """The flags of a cluster of one."""
+    """Flags for a single-member cluster."""
     peer, admin, redis = free_ports(3)
     return [
         "--id", "1", "--cluster", "alone", "--directory", str(tmp_path / "alone"),
@@ -50,12 +50,12 @@ def alone(tmp_path, *more: str) -> list[str]:
 
 @pytest.fixture
 def unstarted(tmp_path):
-    """Three members of one file."""
+    """A three-member cluster, not yet started."""
     with contextlib.closing(ServedCluster(tmp_path)) as cluster:
         yield cluster
 
 
-def test_one_member_from_flags_serves_leads_and_stops(serve, tmp_path):
+def test_single_member_starts_from_flags_and_stops_cleanly(serve, tmp_path):
     member = serve(*alone(tmp_path, "--exercise", "200"))
     assert member.ready["ready"] is True
     assert member.ready["member"] == 1
@@ -72,7 +72,7 @@ def test_one_member_from_flags_serves_leads_and_stops(serve, tmp_path):
     assert [event["state"] for event in report["events"] if event["event"] == "role"][-1] == "leader"
     assert member.end() == 0
     assert "stopped" in member.log.read_text()
-    assert member.process.stdout.read() == ""  # standard output is the ready line and nothing else
+    assert member.process.stdout.read() == ""  # stdout contains only the ready line
 
 
 def test_redis_clients_are_served(serve, tmp_path):
@@ -88,7 +88,7 @@ def test_redis_clients_are_served(serve, tmp_path):
     wait_until(lambda: member.status()["redis"]["commands"] >= 2, "the commands are counted")
 
 
-def test_redis_clients_are_served_by_threads(serve, tmp_path):
+def test_redis_clients_are_spread_across_io_threads(serve, tmp_path):
     member = serve(*alone(tmp_path, "--io-threads", "2"))
     host, port = member.ready["redis"].split(":")
     wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
@@ -110,13 +110,13 @@ def test_redis_clients_are_served_by_threads(serve, tmp_path):
         assert 'tenure_redis_thread_busy_seconds_total{thread="1"} ' in metrics
 
 
-def test_threads_for_redis_clients_that_make_no_sense_are_refused(tmp_path):
+def test_out_of_range_io_threads_is_rejected(tmp_path):
     done = tenure("serve", *alone(tmp_path, "--io-threads", "1000"))
     assert done.returncode == 2
     assert "io_threads" in done.stderr
 
 
-def test_what_was_acknowledged_survives_a_kill(serve, tmp_path):
+def test_acknowledged_writes_survive_sigkill(serve, tmp_path):
     flags = alone(tmp_path)
     member = serve(*flags, "--exercise", "200")
     wait_until(lambda: member.status().get("keys") == 1, "a key", ignoring=NO_ANSWER)
@@ -129,7 +129,7 @@ def test_what_was_acknowledged_survives_a_kill(serve, tmp_path):
     )
 
 
-def test_the_load_ends_on_sigusr1(serve, tmp_path):
+def test_sigusr1_stops_the_exercise_load(serve, tmp_path):
     member = serve(*alone(tmp_path, "--exercise", "500"))
     wait_until(lambda: member.status().get("fences", {}).get("writes", 0) > 1, "load", ignoring=NO_ANSWER)
     member.process.send_signal(signal.SIGUSR1)
@@ -143,7 +143,7 @@ def test_the_load_ends_on_sigusr1(serve, tmp_path):
     assert member.end() == 0
 
 
-def test_three_members_from_one_file_and_their_status(tmp_path):
+def test_status_reports_all_members_and_fails_when_one_is_down(tmp_path):
     with ServedCluster(tmp_path) as cluster:
         admins = {id: cluster.address(id, "admin") for id in cluster.members}
         cluster.converge()
@@ -165,7 +165,7 @@ def test_three_members_from_one_file_and_their_status(tmp_path):
         assert "no answer" in shown.stdout
 
 
-def test_status_waits_until_the_cluster_is_whole(unstarted):
+def test_status_wait_blocks_until_all_members_are_up(unstarted):
     first = unstarted.start(1).ready["admin"]
     begin = time.monotonic()
     assert tenure("status", "--wait", "1", "--timeout", "0.5", first).returncode == 1
@@ -198,8 +198,8 @@ def test_a_member_without_its_peers_is_not_healthy(serve, unstarted):
     assert member.end(signal.SIGINT) == 0
 
 
-def test_a_second_signal_ends_it_at_once(tmp_path):
-    """The first one waits for a write that no quorum can acknowledge; the second does not."""
+def test_second_signal_forces_an_immediate_exit(tmp_path):
+    """After the first signal, shutdown waits for a write that cannot commit."""
     with ServedCluster(tmp_path, config=replace(STABLE, election_timeout_s=3600, shutdown_timeout_s=3600)) as cluster:
         leader = cluster.leader_id()
         for id in cluster.others(leader):
@@ -215,7 +215,7 @@ def test_a_second_signal_ends_it_at_once(tmp_path):
             assert cluster.processes[leader].stop() == 128 + signal.SIGTERM
 
 
-def test_it_stops_with_the_process_that_holds_its_input(serve, tmp_path):
+def test_until_input_ends_stops_the_server_when_stdin_closes(serve, tmp_path):
     member = serve(*alone(tmp_path, "--until-input-ends"))
     member.process.stdin.close()
     assert member.process.wait(HANG_S) == 0
@@ -242,7 +242,7 @@ def test_a_directory_in_use_is_refused(serve, tmp_path):
         (["--set", "x"], "NAME=VALUE"),
     ],
 )
-def test_settings_that_are_of_no_use(tmp_path, monkeypatch, arguments, said):
+def test_invalid_settings_exit_with_status_2_and_no_traceback(tmp_path, monkeypatch, arguments, said):
     monkeypatch.chdir(tmp_path)
     done = tenure("serve", *arguments)
     assert done.returncode == 2
@@ -251,7 +251,7 @@ def test_settings_that_are_of_no_use(tmp_path, monkeypatch, arguments, said):
     assert done.stdout == ""
 
 
-def test_a_taken_admin_address_leaves_nothing_open(serve, tmp_path):
+def test_admin_address_in_use_fails_startup_and_unlocks_the_directory(serve, tmp_path):
     flags = alone(tmp_path)
     admin = flags[flags.index("--admin") + 1].split(":")
     with socket.create_server((admin[0], int(admin[1]))):
@@ -280,7 +280,7 @@ def test_help_imports_no_simulator_and_no_host():
         assert name in done.stdout
 
 
-def test_idle_clients_cost_nothing_but_refusals(serve, tmp_path):
+def test_excess_idle_connections_are_refused_without_breaking_writes_or_snapshots(serve, tmp_path):
     member = serve(*alone(tmp_path, "--set=snapshot_every=2"))
     wait_until(lambda: member.status()["state"] == "leader", "a leader", ignoring=NO_ANSWER)
     address = ("127.0.0.1", int(member.ready["redis"].rpartition(":")[2]))
@@ -300,4 +300,4 @@ def test_idle_clients_cost_nothing_but_refusals(serve, tmp_path):
         )
         status = member.status()
         assert status["counters"]["snapshots_failed"] == 0
-        assert 256 < status["redis"]["clients"] < 512  # the soft limit was raised, and some are kept for the rest
+        assert 256 < status["redis"]["clients"] < 512  # the soft limit was raised; some descriptors are reserved

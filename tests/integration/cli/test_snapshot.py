@@ -1,4 +1,4 @@
-"""`tenure snapshot` with a settings file reaches every member, or says which one it has missed."""
+"""`tenure snapshot` with a settings file snapshots every member and reports any failures."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ UNSET = dict.fromkeys(("TENURE_ADMIN", "TENURE_ADMIN_TOKEN", "TENURE_URL", "TENU
 
 
 def snapshot(*arguments, **variables):
-    """Return the exit code and the lines, with N for each index."""
+    """Return the exit code and output lines, with indexes replaced by N."""
     done = CliRunner().invoke(app, ["snapshot", *map(str, arguments), "--timeout", "60"], env=UNSET | variables)
     assert done.exception is None or isinstance(done.exception, SystemExit), repr(done.exception)
     return done.exit_code, re.sub(r"index [1-9][\d,]*", "index N", done.stdout).splitlines()
@@ -43,7 +43,7 @@ def hosts(tmp_path):
         yield made
 
 
-def test_an_admin_address_means_one_member_and_a_file_means_all(hosts):
+def test_admin_address_snapshots_one_member_and_settings_file_snapshots_all(hosts):
     file, two = str(hosts.file), hosts.address(2, "admin")
     assert snapshot("--admin", two, "--admin", hosts.address(3, "admin"), TENURE_URL=file) == (0, taken(2))
     for url in (file, "memory://", "$mistyped"):
@@ -56,7 +56,7 @@ def test_an_admin_address_means_one_member_and_a_file_means_all(hosts):
     assert snapshot(TENURE_URL=file) == (0, taken(1, 2, 3))
 
 
-def test_a_member_that_is_down_is_missed_and_the_others_are_still_asked(hosts):
+def test_down_member_is_reported_and_the_others_still_take_snapshots(hosts):
     hosts.stop(1)
     code, (missed, *others) = snapshot("--url", hosts.file)
     assert (code, others, having_snapshots(hosts)) == (1, taken(2, 3), [2, 3])
@@ -72,7 +72,7 @@ def test_a_member_that_is_down_is_missed_and_the_others_are_still_asked(hosts):
     assert (code, [line.partition(":")[0] for line in lines]) == (1, ["a member was missed"] * 3)
 
 
-def test_a_member_that_has_joined_counts_and_one_that_was_removed_does_not(hosts):
+def test_snapshot_includes_joined_members_and_skips_removed_members(hosts):
     hosts.join(4)
     leaving = hosts.follower_ids()[0]
     staying = sorted({1, 2, 3, 4} - {leaving})
@@ -83,7 +83,7 @@ def test_a_member_that_has_joined_counts_and_one_that_was_removed_does_not(hosts
     assert having_snapshots(hosts) == staying
 
 
-def test_the_file_gives_the_token_and_a_refusal_is_a_miss(tmp_path):
+def test_token_is_read_from_the_settings_file_and_a_wrong_token_is_reported(tmp_path):
     with Hosts(tmp_path, token=True) as hosts:
         hosts.whole()
         code, lines = snapshot("--url", hosts.file, TENURE_ADMIN_TOKEN=TOKEN.upper())
@@ -92,7 +92,7 @@ def test_the_file_gives_the_token_and_a_refusal_is_a_miss(tmp_path):
         assert snapshot("--url", hosts.file) == (0, taken(1, 2, 3))
 
 
-def test_every_group_of_the_file_is_covered(tmp_path):
+def test_snapshot_covers_every_group_in_the_settings_file(tmp_path):
     with ServedGroups(tmp_path, (1, 1, 1)) as shop:
         expected = [line for group in range(3) for line in taken(group + 1, group=group)]
         assert snapshot("--url", shop.file) == (0, expected)
@@ -103,7 +103,7 @@ def test_every_group_of_the_file_is_covered(tmp_path):
         assert (code, lines) == (1, expected[::2])
 
 
-def test_a_member_without_an_admin_address_is_missed_and_a_host_covers_all_its_groups(tmp_path):
+def test_snapshot_covers_all_groups_and_reports_a_member_without_an_admin_address(tmp_path):
     with LocalCluster(2, groups=3) as cluster:
         admins = free_addresses([1])
         file = tmp_path / "cluster.toml"

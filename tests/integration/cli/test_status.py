@@ -1,4 +1,4 @@
-"""What `tenure status` says below its table about real members."""
+"""The notes that `tenure status` prints below its table."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import tenure.admin
 from tenure.cli.app import app
 
 
-def test_a_member_that_has_not_heard_of_its_removal_is_said_to_be_outside():
+def test_member_unaware_of_its_removal_is_reported_as_outside_the_group():
     with (
         Network() as network,
         LocalCluster(3, config=NO_ELECTIONS, network=network) as cluster,

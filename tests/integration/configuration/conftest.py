@@ -1,4 +1,4 @@
-"""Each test has an empty working directory, and none of the variables that describe a store."""
+"""Each test starts in an empty working directory, with the store's environment variables unset."""
 
 import os
 

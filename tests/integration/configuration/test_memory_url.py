@@ -1,4 +1,4 @@
-"""`memory://`. `tests/integration/store` has its calls."""
+"""The `memory://` store. Its API is tested in `tests/integration/store`."""
 
 import subprocess
 import sys
@@ -42,7 +42,7 @@ def python(*arguments, cwd):
     return subprocess.run([sys.executable, *arguments], cwd=cwd, capture_output=True, text=True, check=False)
 
 
-def test_each_process_has_one_store_and_says_once_that_it_keeps_nothing(tmp_path, monkeypatch):
+def test_memory_store_is_per_process_and_warns_once_about_data_loss(tmp_path, monkeypatch):
     monkeypatch.setenv("TENURE_URL", "memory://")
     done = python("-c", PROGRAM, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
@@ -50,13 +50,13 @@ def test_each_process_has_one_store_and_says_once_that_it_keeps_nothing(tmp_path
     assert list(tmp_path.iterdir()) == []
 
 
-def test_the_shell_says_that_it_cannot_reach_it(tmp_path):
+def test_cli_rejects_a_memory_url(tmp_path):
     done = python("-m", "tenure.cli", "set", "a", "1", "--url", "memory://", cwd=tmp_path)
     assert done.returncode == 2
     assert "memory:// store is private to its process, so commands cannot reach it" in done.stderr
 
 
-def test_djangos_check_for_deployment_warns_of_it(tmp_path):
+def test_django_deploy_check_warns_about_a_memory_url(tmp_path):
     pytest.importorskip("django")
     done = python("-c", DJANGO, cwd=tmp_path)
     assert done.returncode == 0, done.stderr
@@ -64,7 +64,7 @@ def test_djangos_check_for_deployment_warns_of_it(tmp_path):
 
 
 @pytest.mark.parametrize("value", ["memory://shop", "memory://?size=1", "memory:/", "memory:", "memory//"])
-def test_a_mistyped_url_makes_no_directory(tmp_path, monkeypatch, value):
+def test_mistyped_memory_url_creates_no_directory(tmp_path, monkeypatch, value):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TENURE_URL", value)
     with pytest.raises(InvalidArgument):
@@ -72,7 +72,7 @@ def test_a_mistyped_url_makes_no_directory(tmp_path, monkeypatch, value):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_it_refuses_the_arguments_of_a_member():
+def test_memory_url_rejects_member_arguments():
     with pytest.raises(InvalidArgument, match="this argument configures a member"):
         tenure.open("memory://", cluster="shop")
 
@@ -85,7 +85,7 @@ def test_closing_releases_locks_and_leaves_other_stores_open(store):
             other.get("a")
 
 
-def test_a_listing_shows_one_instant_while_its_keys_change(store):
+def test_keys_can_be_deleted_while_iterating(store):
     store.set_many({b"%03d" % number: b"" for number in range(100)})
     assert sum(store.delete(key) for key in store.keys()) == 100  # noqa: SIM118 - it is no dictionary
 

@@ -1,4 +1,4 @@
-"""One program and the same commands over each kind of value."""
+"""`tenure.open` and the CLI with each kind of store location."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def written(name, text, mode=0o600):
     return name
 
 
-def test_a_directory_in_the_variable_serves_the_program_and_the_commands(variables):
+def test_directory_in_tenure_url_works_for_open_and_the_cli(variables):
     variables(url='"data" ')
     with tenure.open(shared=True) as store, tenure.open(os.environ["TENURE_URL"], shared=True) as same:
         store["a"] = b"1"
@@ -53,7 +53,7 @@ def test_a_directory_in_the_variable_serves_the_program_and_the_commands(variabl
     assert list(Path().iterdir()) == [Path("data")]
 
 
-def test_a_url_of_members_with_a_password_from_each_source(variables, caplog):
+def test_password_can_come_from_the_url_a_file_or_the_environment(variables, caplog):
     with tenure.open("data", redis="127.0.0.1:0", redis_password="se@same") as member:
         address = member.engine.redis_address
         file = written("password", "se@same\n", 0o444)
@@ -76,7 +76,7 @@ def test_a_url_of_members_with_a_password_from_each_source(variables, caplog):
             tenure.open(member_id=1)
 
 
-def test_tenures_checks_the_certificate(tmp_path):
+def test_tls_url_verifies_the_server_certificate(tmp_path):
     authority = Authority(tmp_path)
     issued = authority.issue()
     config = tenure.Config(certificate_file=issued.certificate, key_file=issued.key)
@@ -89,7 +89,7 @@ def test_tenures_checks_the_certificate(tmp_path):
             store.get("a")
 
 
-def test_variables_make_three_members_with_a_secret(variables, caplog):
+def test_environment_variables_configure_a_three_member_cluster(variables, caplog):
     members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2, 3]).items())
     variables(cluster="'shop'", members=f"{members},learner", secret=SECRET, election_timeout_s=12, tells_address="No")
     with contextlib.ExitStack() as stack:
@@ -108,7 +108,7 @@ def test_variables_make_three_members_with_a_secret(variables, caplog):
             assert (other.engine.member_id, other.engine.config) == (1, tenure.Config())
 
 
-def test_a_member_with_another_secret_stays_outside(variables):
+def test_member_with_a_different_secret_cannot_join(variables):
     members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2]).items())
     variables(cluster="shop", members=members, url="member-1", member_id=1, secret=SECRET)
     with tenure.open() as first:
@@ -129,7 +129,7 @@ def test_workers_that_disagree_on_the_secret_do_not_log_it(variables, caplog):
     assert "sesame" not in caplog.text.lower()
 
 
-def test_the_file_of_tenure_serve_describes_an_embedded_member(variables):
+def test_open_accepts_a_tenure_serve_settings_file(variables):
     at = free_addresses(["peer", "redis", "admin"])
     Path("etc").mkdir()
     written("etc/password", "sesame")
@@ -145,7 +145,7 @@ def test_the_file_of_tenure_serve_describes_an_embedded_member(variables):
         assert (store.engine.member_id, Path(store.engine.directory)) == (7, Path("etc/data").absolute())
         assert store.engine.config == tenure.Config(snapshot_every=6, call_timeout_s=20)
         assert run("get", "a", "--url", file) == (0, "1\n")
-        assert run("get", "a", "--redis", at["redis"])[0] == 1  # it lacks the password
+        assert run("get", "a", "--redis", at["redis"])[0] == 1  # no password given
         with urllib.request.urlopen(f"http://{at['admin']}/health", timeout=HANG_S) as answer:
             assert json.load(answer) == {"healthy": True}
 
@@ -156,7 +156,7 @@ def test_a_sole_member_gets_a_redis_address_from_a_variable(variables):
     with tenure.open() as store:
         store["a"] = b"1"
         assert run("get", "a", "--redis", address) == (0, "1\n")
-    with tenure.open(Path("data").absolute()) as store:  # it is still the cluster without a name
+    with tenure.open(Path("data").absolute()) as store:  # the cluster name is still the default
         assert store["a"] == b"1"
 
 
@@ -172,14 +172,14 @@ def test_a_sole_member_gets_a_redis_address_from_a_variable(variables):
         ({"secret": "sesame"}, "shorter than 32 characters"),
     ],
 )
-def test_a_wrong_variable_is_named(values, cause, variables):
+def test_invalid_environment_variable_is_named_in_the_error(values, cause, variables):
     variables(url="data", **values)
     with pytest.raises(InvalidArgument, match=cause) as caught:
         tenure.open()
     assert "sesame" not in str(caught.value)
 
 
-def test_members_without_the_url_cause_a_warning(variables, caplog):
+def test_member_variables_without_tenure_url_cause_a_warning(variables, caplog):
     variables(members="1=127.0.0.1:1,2=127.0.0.1:2", member_id=2)
     with tenure.open("data") as store:
         assert store.engine.member_id == 1
@@ -192,20 +192,20 @@ def test_a_mistyped_variable_causes_a_warning(variables, caplog):
     assert "TENURE_MEMBERID: did you mean TENURE_MEMBER_ID?" in caplog.text
 
 
-def test_a_secret_file_with_dockers_mode_is_accepted(variables, caplog):
+def test_world_readable_docker_secret_file_is_accepted_with_a_warning(variables, caplog):
     variables(url="data", secret_file=written("secret", SECRET, 0o444))
     with tenure.open() as store:
         assert store.engine.config.members_are_known
     assert "every user of this machine can read secret" in caplog.text
 
 
-def test_a_url_of_members_starts_no_engine():
+def test_remote_url_does_not_import_the_engine():
     program = "import sys, tenure; tenure.open('tenure://127.0.0.1:1'); print('tenure.engine.native' in sys.modules)"
     assert subprocess.check_output([sys.executable, "-c", program], text=True, timeout=HANG_S) == "False\n"
 
 
-def test_readiness_follows_the_majority(caplog):
-    endless = replace(STABLE, call_timeout_s=3600)  # so only the timeout of the call can end it
+def test_is_ready_returns_false_without_a_majority(caplog):
+    endless = replace(STABLE, call_timeout_s=3600)  # only the per-call timeout can expire
     with LocalCluster(3, redis=True, config=endless) as cluster:
         follower = cluster.followers[0]
         with tenure.open(f"tenure://{follower.engine.redis_address}", config=endless) as remote:

@@ -1,4 +1,4 @@
-"""URLs as people type them give the same result, or an error that names the cause and shows no password."""
+"""URL parsing: equivalent spellings, and errors that give the cause without revealing the password."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tenure.errors import CredentialsError, InvalidArgument
         " 'tenure://:se@same@a:7121,[::1]'\r\n",
     ],
 )
-def test_spellings_of_one_url_of_members(typed, variables):
+def test_equivalent_url_spellings_parse_identically(typed, variables):
     variables(url=typed)
     assert location_of(None) == location_of(typed) == MembersUrl(("a:7121", "[::1]:6379"), "se@same")
 
@@ -45,11 +45,11 @@ def test_spellings_of_one_url_of_members(typed, variables):
         ("postgresql://", "postgresql://"),
     ],
 )
-def test_libpq_gets_its_url_whole(typed, for_libpq):
+def test_postgresql_url_is_normalized_for_libpq(typed, for_libpq):
     assert location_of(typed) == PostgresqlUrl(for_libpq)
 
 
-def test_tenures_own_settings_leave_the_url_of_postgresql():
+def test_tenure_parameters_are_stripped_from_a_postgresql_url():
     Path("password").write_text("se/same\n")
     query = "name=b&read_mostly=flags/,a%2Cb&sslmode=require&read_mostly=c&failover_pause_s=2.5&shared=1"
     found = location_of(f"postgresql://app@db/shop?{query}&password_file=password")
@@ -98,7 +98,7 @@ def test_tenures_own_settings_leave_the_url_of_postgresql():
         ("missing.toml", "cannot read"),
     ],
 )
-def test_a_mistake_is_named_and_makes_nothing(typed, cause, variables):
+def test_malformed_url_error_gives_the_cause_and_creates_no_files(typed, cause, variables):
     variables(url=typed)
     with pytest.raises(InvalidArgument, match=cause) as caught:
         tenure.open()
@@ -106,7 +106,7 @@ def test_a_mistake_is_named_and_makes_nothing(typed, cause, variables):
     assert list(Path().iterdir()) == []
 
 
-def test_a_missing_variable_and_a_missing_password_file_are_named():
+def test_missing_tenure_url_or_password_file_is_named_in_the_error():
     with pytest.raises(InvalidArgument, match="TENURE_URL: is not set"):
         tenure.open()
     with pytest.raises(CredentialsError, match="password_file: cannot read nowhere"):
@@ -114,7 +114,7 @@ def test_a_missing_variable_and_a_missing_password_file_are_named():
 
 
 @pytest.mark.parametrize("name", ["127.0.0.1:7101", "shop@2", " data", "$data", "host=a"])
-def test_a_directory_that_a_program_spells_out_is_taken_as_it_is(name, variables):
+def test_explicit_directory_argument_is_taken_literally(name, variables):
     variables(url="other")
     assert location_of(name) == Directory(name, takes_variables=False)
 
@@ -131,12 +131,12 @@ def test_a_directory_that_a_program_spells_out_is_taken_as_it_is(name, variables
         ("/var/lib/shop", "/var/lib/shop"),
     ],
 )
-def test_a_url_for_messages(url, shown):
+def test_without_password_masks_the_password(url, shown):
     assert without_password(url) == shown
 
 
 @given(st.lists(st.sampled_from([*"@:/?#%&=, [1", "sesame", "%41"]), min_size=1, max_size=8).map("".join))
-def test_any_password_is_understood_or_refused_and_never_shown(password):
+def test_any_password_is_parsed_or_rejected_but_never_shown(password):
     assert parse_url(f"tenure://:{quote(password, safe='')}@a:1") == MembersUrl(("a:1",), password)
     for url in (f"tenure://:{password}@a:1", f"postgresql://app:{password}@a:1/shop"):
         assert "sesame" not in without_password(url)

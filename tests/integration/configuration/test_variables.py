@@ -1,4 +1,4 @@
-"""Every variable is used, or a warning says why not."""
+"""Every environment variable either takes effect or causes a warning."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ FILE = 'cluster = "{}"\n[members.1]\npeer = "127.0.0.1:1"\ndirectory = "data"\n[
 
 
 def resolved(value=None, **given):
-    """The arguments that a member would get, and the warnings."""
+    """Return the resolved member arguments and any warnings."""
     with doubts.collected() as messages:
         _, arguments = member_of(location_of(value), MemberArguments(**given))
     return arguments, "\n".join(messages)
 
 
 @pytest.mark.parametrize("spelling", ["{}/data", "./data/", "link", "~/data", "other/../data"])
-def test_any_spelling_of_the_directory_takes_the_variables(spelling, variables, tmp_path, monkeypatch):
+def test_variables_apply_to_any_equivalent_directory_path(spelling, variables, tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
     Path("link").symlink_to("data")
     Path("other").mkdir()
@@ -42,7 +42,7 @@ def test_any_spelling_of_the_directory_takes_the_variables(spelling, variables, 
 @pytest.mark.parametrize(
     "values", [{"cluster": "shop", "member_id": 1}, {"cluster": "tenure", "member_id": 2}, {"member_id": "second"}]
 )
-def test_a_store_that_was_founded_alone_opens_with_an_error(values, variables, caplog):
+def test_standalone_store_with_cluster_variables_opens_and_logs_an_error(values, variables, caplog):
     with tenure.open("data") as store:
         store["a"] = b"1"
     variables(url="data", members=PAIR, **values)
@@ -53,12 +53,12 @@ def test_a_store_that_was_founded_alone_opens_with_an_error(values, variables, c
     assert "To form one group" in error
 
 
-def test_a_store_that_was_founded_alone_joins_as_the_manual_says(variables, caplog):
+def test_standalone_store_can_grow_into_a_cluster_as_documented(variables, caplog):
     with tenure.open("data") as store:
         store["a"] = b"1"
     at = free_addresses([1, 2])
     variables(url="data", members=f"1={at[1]},2={at[2]}", member_id=1, cluster="shop", call_timeout_s=HANG_S)
-    with pytest.raises(ForeignCluster):  # spelled as in the variable, it never ignored them
+    with pytest.raises(ForeignCluster):  # with the exact TENURE_URL path, the variables always apply
         tenure.open()
     variables(cluster="tenure")
     with tenure.open("./data") as first:
@@ -71,7 +71,7 @@ def test_a_store_that_was_founded_alone_joins_as_the_manual_says(variables, capl
     assert resolved("./data")[1] == ""
 
 
-def test_a_url_that_was_joined_to_a_folder_is_refused(variables, tmp_path):
+def test_url_appended_to_a_directory_path_is_rejected(variables, tmp_path):
     variables(url="tenure://:sesame@a:1")
     with pytest.raises(InvalidArgument, match="joined it to a folder"):
         tenure.open(tmp_path / "tenure://:sesame@a:1")
@@ -100,19 +100,19 @@ def test_a_url_that_was_joined_to_a_folder_is_refused(variables, tmp_path):
         ({"url": "data", "colour": "red"}, {}, "does not read TENURE_COLOUR"),
     ],
 )
-def test_a_variable_without_effect_is_named(values, given, warning, variables):
+def test_ignored_variable_causes_a_warning(values, given, warning, variables):
     variables(**values)
     said = resolved("data", **given)[1]
     assert warning in said
     assert "\n" not in said
 
 
-def test_variables_that_one_store_has_taken_cause_no_warning_for_the_next(variables):
+def test_variables_used_by_one_store_cause_no_warning_for_another(variables):
     variables(url="data", cluster="shop", reads="everywhere", redis_listen="127.0.0.1:1", redis_password="pa$$#1")
     assert [resolved(None, cluster="shop")[1], resolved("private")[1]] == ["", ""]
 
 
-def test_a_url_and_the_flags_of_serve_name_the_variables_that_they_ignore(variables, caplog):
+def test_remote_url_and_serve_warn_about_ignored_variables(variables, caplog):
     variables(url="tenure://:a@127.0.0.1:1", reads="everywhere", redis_password="b", ca="file")
     tenure.open().close()
     for name in ("READS", "REDIS_PASSWORD", "CA"):
@@ -129,7 +129,7 @@ def test_a_url_and_the_flags_of_serve_name_the_variables_that_they_ignore(variab
 @pytest.mark.parametrize(
     "text", ["${SESAME}", "$SESAME", "$(sesame)", "{{ sesame }}", "%SESAME%", "<sesame>", "sesame # ours"]
 )
-def test_a_placeholder_or_a_comment_is_named_and_stays_as_typed(text, variables):
+def test_placeholder_or_comment_in_a_value_is_kept_with_a_warning(text, variables):
     Path("a.toml").write_text(FILE.format(text, ""))
     results = {"a.toml: cluster": resolved("a.toml"), "the argument cluster": resolved("data", cluster=text)}
     variables(url="data", cluster=text)
@@ -140,7 +140,7 @@ def test_a_placeholder_or_a_comment_is_named_and_stays_as_typed(text, variables)
         assert "sesame" not in said.lower()
 
 
-def test_a_placeholder_in_a_urls_password_is_named(variables, caplog):
+def test_placeholder_in_a_url_password_causes_a_warning(variables, caplog):
     variables(url="tenure://:$PASSWORD@a:1")
     assert location_of(None).password == "$PASSWORD"
     assert "TENURE_URL seems to contain a placeholder" in caplog.text
@@ -150,20 +150,20 @@ def test_a_placeholder_in_a_urls_password_is_named(variables, caplog):
     ("text", "size"),
     [("512MB", 512 * 10**6), ("512Mi", 512 << 20), ("512 mib", 512 << 20), ("1.5G", 15 * 10**8), ("4096B", 4096)],
 )
-def test_sizes_in_a_file_and_in_a_variable(text, size, variables):
+def test_size_suffixes_are_parsed_in_files_and_variables(text, size, variables):
     Path("A.TOML").write_text(FILE.format("shop", f'max_memory_bytes = "{text}"'))
     assert resolved("A.TOML")[0].config.max_memory_bytes == size
     variables(url="data", max_memory_bytes=text)
     assert resolved()[0].config.max_memory_bytes == size
 
 
-def test_seconds_in_quotes_are_a_number():
+def test_quoted_duration_is_parsed_as_a_number():
     Path("a.toml").write_text(FILE.format("shop", 'election_timeout_s = "1.5"'))
     assert resolved("a.toml")[0].config.election_timeout_s == 1.5
 
 
 @pytest.mark.parametrize("text", ["1,5GB", "half", "-1MB", "0MB", "5iB"])
-def test_a_wrong_size_is_refused(text, variables):
+def test_invalid_size_is_rejected(text, variables):
     variables(url="data", max_memory_bytes=text)
     with pytest.raises(InvalidArgument, match=r"max_memory_bytes: .* is not a positive whole number"):
         resolved()

@@ -1,8 +1,8 @@
-"""Checks histories of transactions: could they have happened one after another, in an order that agrees with the clock?
+"""Checks transaction histories for strict serializability.
 
-Every transaction appends its number to the lists of some keys, so a list tells the order of its writers, and what was
-read of it tells between which writers the reader came (as in Kingsbury and Alvaro, "Elle", 2020). The history is
-strictly serializable if and only if no transaction comes before itself.
+Every transaction appends its number to the lists under some keys. A list thus records the order of its writers, and
+a read places the reader between two writers (as in Kingsbury and Alvaro, "Elle", 2020). The history is strictly
+serializable if and only if the precedence graph has no cycle.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ class Transaction:
 
     number: int
     began: float = 0.0
-    ended: float = math.inf  # it is unknown when, or whether, it was executed
+    ended: float = math.inf  # infinite if the outcome is unknown
     reads: dict[Key, tuple[int, ...]] = field(default_factory=dict)
     appends: set[Key] = field(default_factory=set)
 
 
 def check_serializable(history: list[Transaction], final: dict[Key, tuple[int, ...]]) -> str | None:
-    """Describe what is wrong with a history, given the final lists. Returns None if nothing is."""
+    """Describe a violation in the history, given the final lists, or return None."""
     found = {one.number: one for one in history}
     for key, numbers in final.items():
         if len(set(numbers)) != len(numbers):
@@ -64,7 +64,7 @@ def check_serializable(history: list[Transaction], final: dict[Key, tuple[int, .
 
 
 def add_clock(history: list[Transaction], comes) -> None:
-    """A transaction that ended before another began precedes it. The edges go through the ends, in their order."""
+    """Add real-time edges, via a chain of end nodes: a transaction that ended before another began precedes it."""
     ends = sorted((one for one in history if one.ended < math.inf), key=lambda one: one.ended)
     for one in ends:
         comes(one.number, ("end", one.number))
@@ -80,7 +80,7 @@ def add_clock(history: list[Transaction], comes) -> None:
 
 
 def cycle(after: dict[object, set[object]]) -> str | None:
-    """A cycle of transactions, each of which precedes the next."""
+    """Describe a cycle in the precedence graph, or return None."""
     before: dict[object, int] = {}
     for many in after.values():
         for one in many:

@@ -1,4 +1,4 @@
-"""Situations that several tests of this folder bring about."""
+"""Helpers shared by the coordinator tests."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.waiting import wait_until
 
-RENEWED_TTL_S = 8  # a lock with this TTL survives a stall of five seconds, and a test can still outlast it
+RENEWED_TTL_S = 8  # long enough to survive a five-second stall, short enough to wait out
 
 
 def fails_with(error, call, *, unless_late, match=None):
-    """Expect an error of a call with a short timeout. The call is repeated after the error that a stall causes."""
+    """Expect a call with a short timeout to raise `error`. Retry if a stall makes it raise `unless_late`."""
 
     def has_failed():
         with pytest.raises(error, match=match):

@@ -1,4 +1,4 @@
-"""`tenure.connect`: the same calls for a process without a member, over real sockets, while members come and go."""
+"""The store API through `tenure.connect`, over real sockets and across member failures."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def kv(cluster):
         yield connected
 
 
-def test_every_call_of_a_single_key(cluster, kv):
+def test_basic_key_operations_work_remotely(cluster, kv):
     assert kv.get("k") is None
     kv.set("k", b"1", ex=1000)
     assert 1000 - HANG_S < kv.ttl("k") <= 1000
@@ -83,7 +83,7 @@ def test_every_call_of_a_single_key(cluster, kv):
 
 
 def gives_up(*_):
-    raise TimeoutError("timed out")  # a socket's own words
+    raise TimeoutError("timed out")  # mimics a socket timeout
 
 
 def raises_deeper(number, frame):
@@ -91,7 +91,7 @@ def raises_deeper(number, frame):
 
 
 @pytest.mark.parametrize(("handler", "kind"), [(gives_up, TimeoutError), (raises_deeper, ValueError)])
-def test_the_exception_of_a_signal_handler_ends_a_call(cluster, kv, handler, kind):
+def test_signal_handler_exception_interrupts_a_blocked_call(cluster, kv, handler, kind):
     def interrupt():
         wait_until(lambda: cluster.leader.engine.status().counters["waiting"])
         signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
@@ -108,11 +108,11 @@ def test_the_exception_of_a_signal_handler_ends_a_call(cluster, kv, handler, kin
         alarm.join()
         signal.signal(signal.SIGUSR1, before)
     assert type(caught.value) is kind
-    with kv.lock("job", timeout=HANG_S):  # the call has left the queue, and the connection still serves
+    with kv.lock("job", timeout=HANG_S):  # the waiter was dequeued and the connection still works
         assert kv.increment("after") == 1
 
 
-def test_listings_and_snapshots(kv):
+def test_remote_listings_are_complete_and_snapshots_detect_conflicts(kv):
     kv.set_many({f"n/{number:04}": b"%d" % number for number in range(2500)})
     listing = list(kv.items("n/"))
     assert listing == [(b"n/%04d" % number, b"%d" % number) for number in range(2500)]
@@ -127,7 +127,7 @@ def test_listings_and_snapshots(kv):
             then.get("n/0003")
 
 
-def test_transactions(cluster, kv):
+def test_concurrent_remote_and_local_transactions_are_atomic(cluster, kv):
     kv.set_many({"a": b"100", "b": b"100"})
 
     def transfer(transaction):
@@ -142,7 +142,7 @@ def test_transactions(cluster, kv):
     assert kv.get_many(["a", "b"]) == [b"0", b"200"]
 
 
-def test_locks(cluster, kv):
+def test_remote_and_local_lock_holders_exclude_each_other(cluster, kv):
     held = []
 
     def work(number):
@@ -160,12 +160,12 @@ def test_locks(cluster, kv):
                 pass
 
 
-def test_a_lock_may_be_the_first_thing_asked_for(cluster):
+def test_lock_can_be_the_first_call_on_a_connection(cluster):
     with tenure.connect(addresses(cluster), timeout=HANG_S) as first, first.lock("nightly") as lock:
         assert lock.token
 
 
-def test_an_increment_counts_once_while_members_end_and_come_back():
+def test_increments_apply_exactly_once_across_leader_crashes():
     with (
         LocalCluster(3, redis=True, config=SHORT_PROMISES) as cluster,
         tenure.connect(addresses(cluster), timeout=HANG_S) as kv,
@@ -179,7 +179,7 @@ def test_an_increment_counts_once_while_members_end_and_come_back():
         wait_for(200)
 
 
-def test_connected_for_asyncio(kv):
+def test_asyncio_api_works_remotely(kv):
     async def use():
         aio = kv.aio
         await aio.set("n", b"0")
@@ -199,9 +199,9 @@ def test_connected_for_asyncio(kv):
 
 @contextlib.contextmanager
 def without_leader(requests):
-    """The address of a member that is lost with the first request, and knows no leader from then on.
+    """Yield the address of a fake member that disconnects on the first request and then reports no leader.
 
-    Each request is appended to the list.
+    Records each request in `requests`.
     """
     over = threading.Event()
 
@@ -228,9 +228,9 @@ def without_leader(requests):
             serving.result()
 
 
-def test_a_write_that_a_member_may_have_carried_out_is_unknown_whatever_others_say():
+def test_unanswered_write_raises_outcome_unknown_even_if_retries_are_rejected():
     def outcome_once_sent():
-        """After a stall, the time may be over before anything was sent."""
+        """A stall can make the call time out before anything is sent."""
         with pytest.raises((Timeout, OutcomeUnknown)) as caught:
             kv.increment("n")
         return (caught.type is OutcomeUnknown or requests) and caught.type
@@ -238,11 +238,11 @@ def test_a_write_that_a_member_may_have_carried_out_is_unknown_whatever_others_s
     requests = []
     with without_leader(requests) as address, tenure.connect(address, timeout=0.5) as kv:
         assert wait_until(outcome_once_sent) is OutcomeUnknown
-        fails_with(Timeout, lambda: kv.increment("n"), unless_late=OutcomeUnknown)  # no client was lost with this one
+        fails_with(Timeout, lambda: kv.increment("n"), unless_late=OutcomeUnknown)  # no disconnect this time
 
 
-def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(monkeypatch):
-    """The machine is suspended for most of a day while the write is under way."""
+def test_write_is_not_retried_after_its_deduplication_record_may_have_expired(monkeypatch):
+    """Simulates a 14-hour suspend while the write is in progress."""
     suspended, requests = [0.0], []
     for module in (remote, attempts):
         monkeypatch.setattr(module, "now_s", lambda: clock.now_s() + suspended[0])
@@ -259,8 +259,8 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(monkeypa
             asked.result(HANG_S)
 
 
-def test_a_copy_of_a_client_never_gets_the_answers_of_the_other(cluster, kv):
-    """As after a machine was cloned, which no process notices: both continue in the same session."""
+def test_cloned_clients_never_receive_each_others_results(cluster, kv):
+    """Simulates a cloned machine, where two clients unknowingly share a session."""
     with tenure.connect(addresses(cluster), timeout=HANG_S) as copy:
         copy._backend._own.get().session = Session()
         copy._backend._own.get().session._id = kv._backend._own.get().session._id
@@ -270,7 +270,7 @@ def test_a_copy_of_a_client_never_gets_the_answers_of_the_other(cluster, kv):
             assert kv.increment("a") == copy.increment("b") == number
 
 
-def test_a_store_that_is_pickled_tells_what_to_do_instead(cluster, kv):
+def test_pickling_a_store_raises_and_suggests_connect(cluster, kv):
     for store in (kv, kv.aio, cluster.leader, cluster.leader.aio):
         with pytest.raises(TypeError, match=r"tenure\.connect"):
             pickle.dumps(store)
@@ -294,7 +294,7 @@ def test_connect_reports_unreachable_members_wrong_passwords_and_invalid_address
             tenure.connect(none, timeout=HANG_S)
 
 
-def test_members_with_a_certificate_are_checked(tmp_path):
+def test_connect_verifies_the_server_certificate(tmp_path):
     authority = Authority(tmp_path / "authority")
     shown = authority.issue()
     config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)
@@ -311,7 +311,7 @@ def test_members_with_a_certificate_are_checked(tmp_path):
             kv.get("n")
 
 
-def test_another_address_of_a_member_is_named_as_the_likely_mistake(tmp_path):
+def test_connecting_to_the_wrong_port_suggests_the_right_one(tmp_path):
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store, admin.serve(store) as server:
         for port in (store.engine.port, server.port):
             with pytest.raises(ConnectionError, match="that this is its `redis` address"):
@@ -323,6 +323,6 @@ def test_another_address_of_a_member_is_named_as_the_likely_mistake(tmp_path):
 @pytest.mark.parametrize(
     "wrong", [{"password": b"word"}, {"addresses": [("127.0.0.1", 1)]}, {"addresses": b"a:1"}, {"addresses": 1}]
 )
-def test_a_password_or_an_address_that_is_not_text_is_refused(wrong):
+def test_non_string_password_or_address_is_rejected(wrong):
     with pytest.raises(InvalidArgument, match=f"^{next(iter(wrong))}: expected a string"):
         tenure.connect(**{"addresses": "127.0.0.1:1"} | wrong)

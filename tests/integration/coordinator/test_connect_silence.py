@@ -1,4 +1,4 @@
-"""`tenure.connect` keeps its timeouts, leaves a member that is silent, and stays with one that is merely slow."""
+"""`tenure.connect` honours timeouts and fails over from an unresponsive member, but not from a slow one."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def gateway(member):
 
 @pytest.fixture(params=["blocking", "asyncio"])
 def call(request):
-    """Makes a call of a store by its name. All calls for asyncio share one loop."""
+    """Call a store method by name. All asyncio calls share one loop."""
     with asyncio.Runner() as runner:
 
         def make(store, name, *arguments, **options):
@@ -70,7 +70,7 @@ def hold_briefly(lock):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("is_greeted", [False, True])
-def test_a_call_ends_with_its_timeout(gateway, call, is_greeted):
+def test_call_to_an_unresponsive_member_times_out_on_time(gateway, call, is_greeted):
     def ends():
         gateway.is_stopped = False
         with tenure.connect([gateway.address] * 3, timeout=3600) as store:
@@ -81,7 +81,7 @@ def test_a_call_ends_with_its_timeout(gateway, call, is_greeted):
             began = time.monotonic()
             with pytest.raises((OutcomeUnknown, Timeout) if is_greeted else Timeout) as caught:
                 call(store, "set", "other", b"", timeout=timedelta(seconds=0.2))
-            if is_greeted and caught.type is Timeout:  # after a stall, the time may be over before anything was sent
+            if is_greeted and caught.type is Timeout:  # a stall can cause a timeout before anything is sent
                 assert b"TENURE.CALL" not in gateway.commands
                 return None
             return time.monotonic() - began
@@ -92,7 +92,7 @@ def test_a_call_ends_with_its_timeout(gateway, call, is_greeted):
 
 
 @pytest.mark.speed
-def test_a_resolver_that_hangs_does_not_hold_a_call(member, call, monkeypatch):
+def test_timeout_applies_to_a_hanging_dns_lookup(member, call, monkeypatch):
     target, is_over = ("127.0.0.1", port_of(member.engine.redis_address)), threading.Event()
 
     def resolve(*_):
@@ -115,7 +115,7 @@ def test_a_resolver_that_hangs_does_not_hold_a_call(member, call, monkeypatch):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("is_greeted", [False, True])
-def test_one_member_gets_only_a_part_of_the_time(member, gateway, call, is_greeted):
+def test_call_fails_over_from_an_unresponsive_member_within_its_timeout(member, gateway, call, is_greeted):
     def reaches_the_other():
         gateway.is_stopped, key = False, f"n/{time.monotonic_ns()}"
         with tenure.connect([gateway.address, member.engine.redis_address], timeout=HANG_S) as store:
@@ -126,13 +126,13 @@ def test_one_member_gets_only_a_part_of_the_time(member, gateway, call, is_greet
             assert call(store, "increment", key, timeout=math.inf if is_greeted else 1.5) == 1
             return time.monotonic() - began
 
-    # A stall may take the whole time, unless that is endless.
+    # A stall can use up a finite timeout.
     took_s = wait_until(reaches_the_other, ignoring=() if is_greeted else (Timeout, OutcomeUnknown))
     took_less(took_s, 2 if is_greeted else 1.2)
 
 
 @pytest.mark.parametrize("count", [1, 2])
-def test_a_member_that_is_merely_slow_still_serves(gateway, call, count):
+def test_write_to_a_slow_member_is_not_resent(gateway, call, count):
     def sends_each_write_once():
         """After a stall, the second address may answer a probe sooner than the first one."""
         gateway.replies.hurry()
@@ -146,7 +146,7 @@ def test_a_member_that_is_merely_slow_still_serves(gateway, call, count):
     wait_until(sends_each_write_once)
 
 
-def test_a_large_value_that_arrives_slowly_is_no_silence(member, gateway, call):
+def test_slow_transfer_of_a_large_value_does_not_trigger_failover(member, gateway, call):
     member["large"] = value = bytes(range(256)) * 4000
     gateway.replies.delay_s = 0.05
     with tenure.connect([gateway.address, f"127.0.0.1:{free_port()}"], timeout=HANG_S) as store:
@@ -159,7 +159,7 @@ def test_a_large_value_that_arrives_slowly_is_no_silence(member, gateway, call):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("way", ["peer", "old member", "load balancer"])
-def test_a_wait_without_a_limit_leaves_a_silent_member(member, gateway, way):
+def test_lock_wait_without_a_timeout_fails_over_from_an_unresponsive_member(member, gateway, way):
     others = [] if way == "load balancer" else [member.engine.redis_address]
     gateway.is_old = way == "old member"
     with ThreadPoolExecutor(1) as pool, tenure.connect([gateway.address, *others], timeout=HANG_S) as store:
@@ -172,9 +172,9 @@ def test_a_wait_without_a_limit_leaves_a_silent_member(member, gateway, way):
         took_less(held.result(HANG_S) - began, 2 if others else 2.5)
 
 
-def test_a_waiter_keeps_its_connection_and_asks_nothing_while_its_member_serves(member, gateway):
+def test_lock_waiter_does_not_requeue_or_poll_while_its_member_is_healthy(member, gateway):
     def waits_quietly():
-        """A stall looks like a silent member, and rightly causes probes."""
+        """A stall legitimately triggers probes, so this check is retried."""
         gateway.commands.clear()
         with ThreadPoolExecutor(1) as pool, tenure.connect(addresses, timeout=HANG_S) as store:
             with member.lock("patient", ttl=3600):
@@ -199,11 +199,11 @@ with tenure.open(sys.argv[1], member_id=2, redis="127.0.0.1:0", **group) as stor
 
 
 @pytest.mark.speed
-def test_a_standby_and_a_watcher_leave_a_stopped_process():
+def test_standby_and_watcher_fail_over_from_a_frozen_process():
     with ExitStack() as stack:
         pool = stack.enter_context(ThreadPoolExecutor(2))
         cluster = stack.enter_context(LocalCluster(3, redis=True))
-        cluster.stop(2)  # this follower goes on in a process of its own
+        cluster.stop(2)  # restarted below in a separate process
         command = [sys.executable, "-c", MEMBER, cluster.directory / "2", cluster.addresses]
         process = stack.enter_context(Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
         fronts = [process.read_line().strip(), *(cluster.engines[id].redis_address for id in (1, 3))]
@@ -222,7 +222,7 @@ def test_a_standby_and_a_watcher_leave_a_stopped_process():
         took_less(time.monotonic() - began, 2)
 
 
-def test_connections_that_died_while_idle_cost_no_attempt(member, gateway, call):
+def test_dead_idle_connections_are_detected_before_a_write_is_sent(member, gateway, call):
     with tenure.connect(gateway.address, timeout=HANG_S) as store, ThreadPoolExecutor(20) as pool:
         gateway.replies.delay_s = 0.05
         assert set(pool.map(store.get, ["k"] * 20)) == {b"v"}
@@ -231,14 +231,14 @@ def test_connections_that_died_while_idle_cost_no_attempt(member, gateway, call)
         gateway.hang_up()
         time.sleep(0.05)  # a connection that was just used is not checked
         gateway.is_stopped = True
-        with pytest.raises(Timeout):  # no write has gone into a dead connection, so its outcome is known
+        with pytest.raises(Timeout):  # not OutcomeUnknown: nothing was sent on a dead connection
             call(store, "set", "other", b"", timeout=0.1)
         gateway.is_stopped = False
         gateway.hang_up()
         call(store, "set", "other", b"")
 
 
-def test_certificates(tmp_path, call, monkeypatch):
+def test_tls_option_accepts_only_members_with_trusted_certificates(tmp_path, call, monkeypatch):
     trusted, other = Authority(tmp_path / "trusted"), Authority(tmp_path / "other")
     with ExitStack() as stack:
         addresses = []

@@ -1,4 +1,4 @@
-"""A watcher of `tenure.connect` reports the same changes as one in a member's process."""
+"""A `tenure.connect` watcher reports the same changes as a local watcher."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def command(client, text):
     return client._backend.query(text.encode().split(), None)
 
 
-def test_both_kinds_of_watcher_agree_and_continue_after_every_change(member, client):
+def test_local_and_remote_watchers_agree_and_can_resume_from_any_change(member, client):
     member.set_many({"k:grown": b"a", "k:old": b"moved"})
     watching = client.watch("k:")
     member.set_many({"k:a": b"1", "other": b"2", "k:b": b"3"})
@@ -53,7 +53,7 @@ def test_both_kinds_of_watcher_agree_and_continue_after_every_change(member, cli
         next(watching)
 
 
-def test_large_writes_come_in_pages_and_old_ones_are_compacted(member, client):
+def test_watch_paginates_large_writes_and_raises_compacted_for_old_versions(member, client):
     begin = member.snapshot().version
     watching = client.watch()
     for turn in range(4):  # more than the journal holds
@@ -70,7 +70,7 @@ def test_large_writes_come_in_pages_and_old_ones_are_compacted(member, client):
 
 
 @pytest.mark.parametrize("kind", ["member", "connected", "shared"])
-def test_a_cursor_beyond_the_stores_version_is_refused(member, client, tmp_path, kind):
+def test_cursor_ahead_of_the_store_raises_compacted(member, client, tmp_path, kind):
     async def first_change(after):
         async with asyncio.timeout(HANG_S):
             return await anext(store.aio.watch(after=after))
@@ -89,7 +89,7 @@ def test_a_cursor_beyond_the_stores_version_is_refused(member, client, tmp_path,
         assert next(store.watch(after=version)).value == asyncio.run(first_change(version)).value == b"2"
 
 
-def test_settings_and_watchers_notice_that_the_store_has_begun_again(tmp_path):
+def test_settings_and_watchers_detect_a_recreated_store(tmp_path):
     address = free_addresses([1])[1]
     with tenure.connect(address, timeout=HANG_S) as client:
         with tenure.open(tmp_path / "old", redis=address, config=STABLE) as old:
@@ -104,7 +104,7 @@ def test_settings_and_watchers_notice_that_the_store_has_begun_again(tmp_path):
                 next(watching)
 
 
-def test_a_watcher_for_asyncio_begins_at_the_newest_state(member, client):
+def test_async_watcher_starts_from_the_current_version(member, client):
     async def first_change():
         member["n"] = b"0"
         waiting = asyncio.ensure_future(anext(client.aio.watch()))
@@ -115,7 +115,7 @@ def test_a_watcher_for_asyncio_begins_at_the_newest_state(member, client):
     assert int(asyncio.run(first_change()).value) > 0
 
 
-def test_a_watcher_continues_on_another_member():
+def test_watcher_fails_over_to_another_member():
     with LocalCluster(3, redis=True) as cluster:
         addresses = [store.engine.redis_address for store in (cluster.leader, *cluster.followers)]
         with tenure.connect(addresses, timeout=HANG_S) as client:

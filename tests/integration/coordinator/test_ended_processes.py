@@ -1,4 +1,4 @@
-"""The last answers of processes that have ended do not fill the store."""
+"""Results kept for deduplication are freed after their client exits."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ SIX_JOBS = replace(STABLE, max_memory_bytes=6 << 20)
 
 
 def await_free_memory(machine):
-    """The store is far from full, so a sweep would drop the last answer only after ten minutes."""
+    """The store is far from full, so the periodic sweep alone would take ten minutes."""
     wait_until(lambda: memory_of(machine)[0] < len(JOB))
 
 
 @pytest.mark.parametrize("end", ["store.close()", "os.kill(os.getpid(), 9)"])
-def test_attached_processes(tmp_path, end):
+def test_saved_result_is_freed_when_an_attached_process_exits(tmp_path, end):
     with tenure.open(tmp_path, shared=True, config=SIX_JOBS) as store, Worker(tmp_path) as parent:
         parent.do(f"store = tenure.open(directory, shared=True, config=tenure.Config(**{settings_of(SIX_JOBS)}))")
         for _ in range(10):
@@ -36,7 +36,7 @@ def test_attached_processes(tmp_path, end):
     wait_until(lambda: not keepers(tmp_path))
 
 
-def test_clients_that_close(tmp_path, monkeypatch):
+def test_saved_result_is_freed_when_a_client_closes(tmp_path, monkeypatch):
     monkeypatch.setattr("tenure._remote.backend.LAST_WORD_S", HANG_S)
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=SIX_JOBS) as store:
         for _ in range(10):
@@ -46,7 +46,7 @@ def test_clients_that_close(tmp_path, monkeypatch):
             await_free_memory(store.engine.state_machine)
 
 
-def test_clients_that_vanish(tmp_path):
+def test_saved_results_of_silent_clients_are_freed_when_the_store_is_full(tmp_path):
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=SIX_JOBS) as store, contextlib.ExitStack() as open_ones:
 
         def take_jobs():
@@ -62,8 +62,8 @@ def test_clients_that_vanish(tmp_path):
         wait_until(lambda: store.set("job", JOB) is None, ignoring=StoreFull)
 
 
-def test_processes_that_hold_the_member_one_after_the_other(tmp_path):
-    """As under cron, where no leader lives long enough to find old answers by itself."""
+def test_short_lived_processes_do_not_accumulate_saved_results(tmp_path):
+    """As with cron jobs, no leader lives long enough to sweep old results."""
     for _ in range(6):
         with tenure.open(tmp_path, shared=True, config=SIX_JOBS) as store:
             store["job"] = JOB

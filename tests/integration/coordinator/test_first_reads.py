@@ -36,10 +36,10 @@ def cluster():
 
 @pytest.fixture
 def leader(cluster):
-    """The leader's store. Member 3 has stopped while the store was empty."""
+    """Stop member 3 while the store is empty, and return the leader's store."""
     if 3 in cluster.running():
         cluster.stores[3].delete(KEY, *cluster.stores[3].keys())
-        cluster.engines[3].take_snapshot()  # or it could start with the state from before the deletion
+        cluster.engines[3].take_snapshot()  # so that it restarts with the keys deleted
         cluster.stop(3)
     return cluster.stores[1]
 
@@ -49,7 +49,7 @@ async def resolve(result):
 
 
 def first_call(cluster, read):
-    """Restart member 3 and return `read(store)`. The member is cut off until the read asks for a quorum, or returns."""
+    """Restart member 3 and return `read(store)`. The member stays isolated until the read needs a quorum or returns."""
 
     def call():
         result = read(cluster.stores[3])
@@ -88,7 +88,7 @@ APIS = {
     "json": lambda store: store.json,
     "aio.json": lambda store: store.aio.json,
 }
-COMMON_READS = {  # each with its result for bytes, and for JSON
+COMMON_READS = {  # (read, expected bytes result, expected JSON result)
     "get": (lambda api: api.get(KEY), b"7", 7),
     "get with max_age": (lambda api: api.get(KEY, max_age=math.inf), b"7", 7),
     "get_many": (lambda api: api.get_many([KEY]), [b"7"], [7]),
@@ -123,21 +123,21 @@ both_apis = pytest.mark.parametrize("api", ["store", "aio"])
 
 @pytest.mark.parametrize("api", APIS)
 @pytest.mark.parametrize("name", COMMON_READS)
-def test_the_reads_that_every_api_has(cluster, leader, api, name):
+def test_first_read_through_each_api_sees_missed_writes(cluster, leader, api, name):
     read, as_bytes, as_json = COMMON_READS[name]
     leader[KEY] = b"7"
     assert first_call(cluster, lambda store: read(APIS[api](store))) == (as_json if "json" in api else as_bytes)
 
 
 @pytest.mark.parametrize("name", OTHER_READS)
-def test_the_other_reads_of_keys(cluster, leader, name):
+def test_first_operator_snapshot_transaction_or_settings_read_sees_missed_writes(cluster, leader, name):
     read, expected = OTHER_READS[name]
     leader[KEY] = b"7"
     assert first_call(cluster, read) == expected
 
 
 @both_apis
-def test_the_owner_of_a_lock(cluster, leader, api):
+def test_restarted_member_reports_the_current_lock_owner(cluster, leader, api):
     def owner(store):
         cluster.network.heal()  # this read goes to the leader, so `first_call` cannot see it begin
         return APIS[api](store).lock("export").owner()
@@ -147,7 +147,7 @@ def test_the_owner_of_a_lock(cluster, leader, api):
 
 
 @both_apis
-def test_the_owners_of_a_semaphore(cluster, leader, api):
+def test_restarted_member_reports_the_current_semaphore_owners(cluster, leader, api):
     def owners(store):
         cluster.network.heal()
         return APIS[api](store).semaphore("pool", 2).owners()
@@ -157,7 +157,7 @@ def test_the_owners_of_a_semaphore(cluster, leader, api):
 
 
 @both_apis
-def test_a_peek_at_a_limit(cluster, leader, api):
+def test_peek_limit_on_a_restarted_member_sees_missed_hits(cluster, leader, api):
     assert leader.limit(api, 1, per=HOUR)
     assert not first_call(cluster, lambda store: APIS[api](store).peek_limit(api, 1, per=HOUR))
 
@@ -192,14 +192,14 @@ def test_len_needs_no_quorum_once_heartbeats_have_shown_that_the_member_is_curre
 
 
 @pytest.mark.parametrize("close", [lambda store: store.close(), lambda store: store.engine.close()])
-def test_the_first_len_may_follow_close(tmp_path, close):
+def test_len_works_when_first_called_after_close(tmp_path, close):
     with tenure.open(tmp_path, config=STABLE) as store:
         store[KEY] = b"7"
         close(store)
         assert len(store) == 1
 
 
-def test_a_lone_member_counts_its_keys_in_a_leadership_callback(tmp_path):
+def test_len_works_in_a_leadership_callback_of_a_single_member(tmp_path):
     with tenure.open(tmp_path, config=STABLE) as store:
         store[KEY] = b"7"
     counts = queue.SimpleQueue()
@@ -208,8 +208,8 @@ def test_a_lone_member_counts_its_keys_in_a_leadership_callback(tmp_path):
         assert counts.get(timeout=HANG_S) == 1
 
 
-def test_len_waits_again_for_a_member_that_replaces_another(cluster, leader):
-    """A store moves to a new member in this way when it reopens a failed one."""
+def test_len_waits_for_a_replacement_member_to_catch_up(cluster, leader):
+    """A store calls `move_to` like this when it reopens a failed member."""
 
     def count_after_moving(store):
         keys._groups.sole.move_to(store.coordinator, store.engine.state_machine)

@@ -1,4 +1,4 @@
-"""A store of `tenure.connect` that was made before a fork: each child asks for itself, unnoticed by its parent."""
+"""Forked children can use an inherited `tenure.connect` store without affecting the parent."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def tell(**found):
 
 @pytest.fixture(params=["os", "ctypes.PyDLL(None)"], ids=["with hooks", "without hooks"])
 def fork(request):
-    """The line that chooses how a script forks. The C library runs none of Python's hooks."""
+    """A script line that selects the fork function. libc's fork skips Python's fork hooks."""
     return f"fork = {request.param}.fork\n"
 
 
@@ -100,7 +100,7 @@ tell(found=found, visits=int(store["visits"]), sum=int(store["sum"]))
 
 
 @pytest.mark.parametrize("used", [False, True])
-def test_forked_workers_ask_for_themselves(cluster, fork, used):
+def test_forked_workers_get_independent_results(cluster, fork, used):
     cluster.leader.delete("invoice", "visits", "sum")
     told = said(cluster, f"{fork}USED = {used}\n" + WORKERS)
     assert sorted(given for given, *_ in told["found"]) == [False, False, False, True]
@@ -139,7 +139,7 @@ tell(found=found, counted=counted, n=int(store["n"]))
 """
 
 
-def test_a_fork_in_the_middle_of_other_threads_calls(cluster):
+def test_fork_during_calls_on_other_threads_loses_no_increment(cluster):
     cluster.leader.delete("n", "m")
     told = said(cluster, IN_THE_MIDDLE)
     numbers = told["counted"] + [number for found in told["found"] for number in found]
@@ -157,7 +157,7 @@ tell(imported=sorted(set(sys.modules) - before))
 """
 
 
-def test_a_call_imports_nothing(cluster):
+def test_store_calls_trigger_no_lazy_imports(cluster):
     """A child that is forked during another thread's import hangs when it needs the same module."""
     assert said(cluster, IMPORTED) == {"imported": []}
 
@@ -199,7 +199,7 @@ tell(found=found, lost=lost, taken=taken, holders=sum(answers([forked(enter) for
 """
 
 
-def test_a_child_does_not_hold_what_its_parent_holds(cluster):
+def test_child_does_not_inherit_its_parents_lock(cluster):
     told = said(cluster, LOCKED)
     assert told["found"] == [{"lost": True, "waited": True, "taken": False}] * 2
     assert not told["lost"]
@@ -234,8 +234,8 @@ tell(found=found, value=value, same=idle[0] is connection and inode() == before)
 """
 
 
-def test_the_connections_of_the_parent_stay_open_and_its_own(tmp_path, fork):
-    """Also under TLS, where a child could close them by sending a shutdown alert."""
+def test_child_neither_keeps_nor_disrupts_its_parents_connections(tmp_path, fork):
+    """Uses TLS, where a child could break a connection by sending a shutdown alert."""
     authority = Authority(tmp_path / "authority")
     shown = authority.issue()
     config = replace(STABLE, certificate_file=shown.certificate, key_file=shown.key)

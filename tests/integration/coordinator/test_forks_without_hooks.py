@@ -1,4 +1,4 @@
-"""Children of a fork that runs none of Python's hooks, as uWSGI and C extensions make them."""
+"""Forks that bypass Python's fork hooks, as in uWSGI and C extensions."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ stores = pytest.mark.parametrize("opening", OPEN.values(), ids=OPEN)
 
 @pytest.fixture
 def run(tmp_path):
-    """Runs a program beside a new member, and expects it to end without an error."""
+    """Start a member, and yield a function that runs a program and expects success."""
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
 
         def run_program(*parts, before="", options=()):
@@ -101,12 +101,12 @@ COUNTING = """
 
 
 @stores
-def test_each_process_gets_its_own_answers_and_every_write_counts(run, opening):
+def test_each_forked_process_gets_its_own_replies_and_no_write_is_lost(run, opening):
     run(opening, COUNTING)
 
 
 @pytest.mark.uninstrumented
-def test_a_client_without_compiled_code_notices_the_fork(run, tmp_path):
+def test_pure_python_client_detects_the_fork(run, tmp_path):
     ignored = shutil.ignore_patterns("*.so", "__pycache__")
     shutil.copytree(Path(tenure.__file__).parent, tmp_path / "tenure", ignore=ignored)
     check = "assert not tenure._installation.has_compiled_core()\n"
@@ -114,7 +114,7 @@ def test_a_client_without_compiled_code_notices_the_fork(run, tmp_path):
 
 
 @pytest.mark.parametrize("advice", ["raise OSError(22, 'unknown')", "pass"], ids=["refused", "ignored"])
-def test_the_process_id_serves_where_the_kernel_wipes_no_page(run, advice):
+def test_fork_detection_falls_back_to_the_pid_without_wipeonfork(run, advice):
     kernel = f"import mmap\nclass Page(mmap.mmap):\n    def madvise(self, advice): {advice}\nmmap.mmap = Page\n"
     run(OPEN["connect"], COUNTING, before=kernel)
 
@@ -140,7 +140,7 @@ def test_a_child_neither_holds_nor_releases_its_parents_lock(run, opening):
 
 @stores
 @pytest.mark.uninstrumented  # ThreadSanitizer cannot start threads after such a fork
-def test_settings_follow_the_keys_in_a_child(run, opening):
+def test_settings_keep_updating_in_a_forked_child(run, opening):
     program = """
         settings = store.settings("app/", dataclasses.make_dataclass("Model", [("n", int, 0)]))
 
@@ -155,7 +155,7 @@ def test_settings_follow_the_keys_in_a_child(run, opening):
 
 
 @stores
-def test_a_child_sends_its_own_counts_and_not_its_parents(run, opening):
+def test_child_does_not_flush_its_parents_rate_limit_counts(run, opening):
     program = """
         for _ in range(7):
             store.limit("k", 1000, per=3600)
@@ -166,7 +166,7 @@ def test_a_child_sends_its_own_counts_and_not_its_parents(run, opening):
     run(opening, LENGTHEN, program)
 
 
-def test_a_child_exits_although_its_parent_has_threads_for_asyncio(run):
+def test_child_exit_does_not_wait_for_its_parents_asyncio_threads(run):
     program = """
         asyncio.run(store.aio.increment("n"))
         assert not concurrent.futures.thread._threads_queues  # Python would wait for these at the child's exit
@@ -178,7 +178,7 @@ def test_a_child_exits_although_its_parent_has_threads_for_asyncio(run):
 
 
 @stores
-def test_a_daemon_keeps_the_files_that_it_opened_before_its_first_call(run, opening):
+def test_first_call_in_a_daemon_does_not_close_reused_file_descriptors(run, opening):
     program = """
         store.increment("n")
 
@@ -193,7 +193,7 @@ def test_a_daemon_keeps_the_files_that_it_opened_before_its_first_call(run, open
     run(opening, program)
 
 
-def test_a_child_that_was_refused_keeps_neither_the_directory_nor_the_ports_of_a_killed_member(run):
+def test_forked_process_error_releases_the_inherited_directory_lock_and_ports(run):
     redis, admin = free_addresses([1, 2]).values()
     program = f"""
         def open_member():

@@ -1,4 +1,4 @@
-"""The sharded store over the groups of one host: its compiled reads, its listings, and ways that reach one group."""
+"""A store sharded over one host's groups: compiled reads, listings, and clients limited to the first group."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def python_calls(function):
     return calls[1:]
 
 
-def test_compiled_reads_find_every_key_where_writes_have_put_it(engine):
+def test_compiled_reads_and_writes_route_each_key_to_the_same_group(engine):
     coordinator, draw = ShardedCoordinator.over(engine), random.Random(1)
     store = coordinator.kv
     keys = {bytes(draw.choices(b"{}ab\0\xff", k=size)) for size in range(20) for _ in range(12)}
@@ -65,7 +65,7 @@ def test_compiled_reads_find_every_key_where_writes_have_put_it(engine):
 
 
 @pytest.mark.speed
-def test_a_sharded_get_costs_little_more_than_that_of_one_group(engine):
+def test_sharded_get_is_nearly_as_fast_as_a_single_group_get(engine):
     coordinator, key = ShardedCoordinator.over(engine), b"session:0123456789"
     coordinator.kv[key] = b"value"
 
@@ -79,7 +79,7 @@ def test_a_sharded_get_costs_little_more_than_that_of_one_group(engine):
     fast_enough(ratio <= 1.5, f"it takes {ratio:.2f} times as long")
 
 
-def test_a_listing_shows_a_key_of_two_groups_once(engine):
+def test_listing_deduplicates_keys_present_in_several_groups(engine):
     coordinator = ShardedCoordinator.over(engine)
     store, keys = coordinator.kv, [b"%02d" % number for number in range(20)]
     for key in keys:
@@ -99,7 +99,7 @@ def test_a_listing_shows_a_key_of_two_groups_once(engine):
     assert list(store.items(stray)) == [(stray, b"misplaced")], "a key that only other groups have stays listed"
 
 
-def test_an_export_fails_while_the_other_groups_have_keys_of_users(engine, tmp_path):
+def test_export_fails_if_other_groups_contain_user_keys(engine, tmp_path):
     coordinator = ShardedCoordinator.over(engine)
     export = ("export", f"redis://{engine.redis_address}", tmp_path / "keys.rdb", "--replace")
     coordinator.groups[0].kv["near"] = b""
@@ -112,7 +112,7 @@ def test_an_export_fails_while_the_other_groups_have_keys_of_users(engine, tmp_p
 
 
 @pytest.mark.parametrize("groups", [1, 3])
-def test_what_reaches_only_the_first_group_says_so(caplog, tmp_path, groups):
+def test_interfaces_limited_to_the_first_group_log_a_warning(caplog, tmp_path, groups):
     caplog.set_level(logging.WARNING)
     config, is_told = dataclasses.replace(STABLE, max_memory_bytes=1 << 24), groups > 1
 

@@ -1,4 +1,4 @@
-"""With small frames, the largest value is 64 KiB less than a frame, as in release 5222c42. It reaches every member."""
+"""With small frames, values up to the frame size minus 64 KiB replicate to every member, as in release 5222c42."""
 
 import asyncio
 import os
@@ -48,14 +48,14 @@ def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
                 client.set(b"redis", bytes(largest + 1))
             check_all_have(cluster, values)
             assert connected.get(b"redis") == values[b"redis"]
-            assert client.getdel(b"leader") == values[b"leader"]  # the leader's answer is a frame too
+            assert client.getdel(b"leader") == values[b"leader"]  # the leader's reply must also fit in a frame
 
 
 @pytest.mark.parametrize("is_awaited", [False, True])
 @pytest.mark.parametrize("has_tls", [False, True])
-def test_a_refusal_arrives_although_the_connection_ends_during_the_request(tmp_path, monkeypatch, has_tls, is_awaited):
-    """A member refuses a huge request by its header, and closes the connection. The link is too slow for the rest."""
-    monkeypatch.setattr("tenure._remote.connection.FRESH_S", HANG_S)  # the second request finds that connection fresh
+def test_oversized_request_error_is_reported_despite_a_disconnect_mid_send(tmp_path, monkeypatch, has_tls, is_awaited):
+    """The member rejects the request from its header and disconnects while the body is still being sent."""
+    monkeypatch.setattr("tenure._remote.connection.FRESH_S", HANG_S)  # skip the check before reusing a connection
     config, tls, value = STABLE, None, bytes(40 << 20)
     if has_tls:
         authority = Authority(tmp_path / "authority")
@@ -73,7 +73,7 @@ def test_a_refusal_arrives_although_the_connection_ends_during_the_request(tmp_p
         assert (store.increment("n"), store.get("huge")) == (1, None)
 
 
-def test_a_snapshot_carries_the_largest_value_and_a_restart_reads_it():
+def test_largest_value_survives_snapshot_transfer_and_restart():
     frame_bytes = 4 << 20
     values = {b"in the snapshot": os.urandom(frame_bytes - (64 << 10))}
     config = replace(STABLE, max_frame_bytes=frame_bytes, snapshot_every=20)
@@ -100,7 +100,7 @@ def test_a_snapshot_carries_the_largest_value_and_a_restart_reads_it():
 
 
 @pytest.mark.parametrize("writer", ["leader", "follower"])
-def test_a_write_that_no_frame_holds_is_refused_and_blocks_no_later_one(writer):
+def test_write_larger_than_a_frame_is_rejected_without_blocking_later_writes(writer):
     """The key fills the rest of the frame. An entry that the leader accepts and cannot send would stop the group."""
     frame_bytes = 256 << 10
     value = bytes(frame_bytes - (64 << 10))

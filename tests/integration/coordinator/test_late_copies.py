@@ -1,4 +1,4 @@
-"""S19: once `tenure.connect` has sent a request twice, the answer that its caller got holds for every copy."""
+"""S19: a delayed duplicate of a retried `tenure.connect` request cannot change the outcome the caller saw."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def increment_in_vain(client):
         pytest.param(b"text", increment_in_vain, b"1", id="error"),
     ],
 )
-def test_a_write_that_changed_nothing_never_takes_effect(member, relay, client, before, call, after):
+def test_late_duplicate_of_a_no_op_write_has_no_effect(member, relay, client, before, call, after):
     put(member, before)
     relay.keep_next(2)
     assert not call(client)
@@ -64,7 +64,7 @@ def test_a_write_that_changed_nothing_never_takes_effect(member, relay, client, 
         assert member.get("k") == after
 
 
-def test_a_transaction_that_conflicted_never_commits(member, relay, client):
+def test_late_duplicate_of_a_conflicting_transaction_does_not_commit(member, relay, client):
     def conflict_and_keep():
         member["k"] = b"for a moment"
         return relay.kept.empty()
@@ -82,7 +82,7 @@ def test_a_transaction_that_conflicted_never_commits(member, relay, client):
     assert "result" not in member
 
 
-def test_a_first_copy_that_changes_nothing_needs_no_entry(member, client):
+def test_no_op_write_records_nothing_unless_it_is_retried(member, client):
     with member.lock("job", ttl=1000):
         before = member.state_hash
         assert client.delete("k") == 0
@@ -91,7 +91,7 @@ def test_a_first_copy_that_changes_nothing_needs_no_entry(member, client):
         assert member.state_hash == before
 
 
-def test_a_lock_that_was_denied_is_not_taken_later(member, relay, client):
+def test_late_duplicate_of_a_denied_lock_request_does_not_acquire(member, relay, client):
     with member.lock("job", ttl=1000):
         relay.keep_next()
         with pytest.raises(Timeout), client.lock("job", ttl=1000, timeout=0):
@@ -101,7 +101,7 @@ def test_a_lock_that_was_denied_is_not_taken_later(member, relay, client):
         pass
 
 
-def test_a_lock_that_was_released_is_not_taken_again(member, relay, client):
+def test_late_duplicate_does_not_reacquire_a_released_lock(member, relay, client):
     relay.keep_next()
     with client.lock("job", ttl=1000):
         pass
@@ -110,8 +110,8 @@ def test_a_lock_that_was_released_is_not_taken_again(member, relay, client):
         pass
 
 
-def test_a_client_that_lost_its_lock_at_once_does_not_get_the_kept_answer_again(member, relay, client):
-    """Its repetition is granted so late that it must renew the lock, and by then another client has had it."""
+def test_lock_lost_right_after_a_retry_is_reacquired_with_a_new_token(member, relay, client):
+    """The retry succeeds so late that the lock needs renewal, and by then another client has held it."""
     ttl, between = 0.5, []
 
     def decisions():

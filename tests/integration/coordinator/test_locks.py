@@ -1,4 +1,4 @@
-"""Locks: what holders know from their own clocks, and callers that leave while they wait."""
+"""Locks: local expiry, shared lock objects and abandoned waits."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ def cluster():
 
 
 def follower(cluster):
-    """The address of a member that does not lead."""
+    """Return a follower's Redis address."""
     return cluster.followers[0].engine.redis_address
 
 
 @pytest.fixture(params=["connected", "follower"])
 def store(request, cluster):
-    """A process without a member, and a member that has to ask the leader."""
+    """A remote client or a follower's store."""
     if request.param == "follower":
         yield cluster.followers[0]
     else:
@@ -54,7 +54,7 @@ def store(request, cluster):
 
 
 def waiting(cluster):
-    """How many callers wait at the leader."""
+    """Count the lock waiters on the leader."""
     return cluster.leader.engine._core.gauges()["waiting"]
 
 
@@ -63,23 +63,23 @@ def waiting(cluster):
 
 @pytest.fixture
 def ahead(monkeypatch):
-    """Seconds for which the machine was suspended."""
+    """The simulated suspend time, in seconds."""
     suspended = [0.0]
     monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + suspended[0])
     return suspended
 
 
-def test_a_holder_stops_before_any_clock_of_the_group_may_say_that_its_time_is_over(store, ahead):
+def test_holder_treats_a_lock_as_lost_before_its_ttl_to_allow_for_clock_drift(store, ahead):
     with store.lock("nightly", ttl=TTL_S) as lock:
         ahead[0] = TTL_S * 0.76
         assert not lock.lost.is_set()
         ahead[0] = TTL_S * 0.78
         assert lock.lost.is_set()
         ahead[0] = 0.0
-        assert lock.lost.is_set()  # a holder that was told so once may have stopped already
+        assert lock.lost.is_set()  # `lost` stays set: the holder may already have acted on it
 
 
-def test_the_loss_of_a_lock_is_told_at_once_after_a_suspend(store, ahead):
+def test_lock_loss_is_signalled_promptly_after_a_suspend(store, ahead):
     with ThreadPoolExecutor(1) as pool, store.lock("nightly", ttl=TTL_S) as lock:
         assert not lock.lost.wait(0.1)
         told = pool.submit(lock.lost.wait, TTL_S / 2)
@@ -98,7 +98,7 @@ def test_the_loss_of_a_lock_is_told_at_once_after_a_suspend(store, ahead):
     asyncio.run(use())
 
 
-def test_a_lock_is_renewed_six_times_before_its_holder_would_stop(store):
+def test_renewal_keeps_a_lock_beyond_its_ttl(store):
     with store.lock("nightly", ttl=RENEWED_TTL_S) as lock:
         assert not lock.lost.wait(RENEWED_TTL_S + 0.5)
         with pytest.raises(Timeout), store.lock("nightly", ttl=RENEWED_TTL_S, timeout=0):
@@ -114,7 +114,7 @@ def test_one_lock_object_admits_one_thread_at_a_time(store):
 
     def work(_):
         with lock:
-            with lock:  # by the same thread
+            with lock:  # reentrant
                 inside.append(1)
             time.sleep(0.001)
             alone = len(inside) == 1
@@ -147,7 +147,7 @@ def is_free(store):
     return False
 
 
-def test_a_second_request_in_the_holders_thread_is_not_admitted(store):
+def test_lock_is_not_reentrant_across_contexts_in_one_thread(store):
     """A framework runs each request in a context of its own, in any thread of its pool."""
     lock = store.lock("nightly", ttl=TTL_S, timeout=0)
     with lock:
@@ -161,7 +161,7 @@ def test_a_second_request_in_the_holders_thread_is_not_admitted(store):
     assert is_free(store)
 
 
-def test_any_thread_may_leave_the_block_and_the_next_request_then_gets_the_lock(store):
+def test_lock_can_be_released_from_another_thread(store):
     lock = store.lock("nightly", ttl=TTL_S, timeout=HANG_S)
     with ThreadPoolExecutor(1) as pool:
         first = pool.submit(contextvars.Context().run, lambda: lock.__enter__().token).result()
@@ -173,7 +173,7 @@ def test_any_thread_may_leave_the_block_and_the_next_request_then_gets_the_lock(
 
 
 @pytest.mark.parametrize(("limit_s", "error"), [(None, InvalidArgument), (60.0, Timeout)])
-def test_a_task_does_not_block_the_thread_of_the_task_that_holds_the_lock(store, limit_s, error):
+def test_blocking_acquire_raises_if_a_task_on_the_same_thread_holds_the_lock(store, limit_s, error):
     lock = store.lock("nightly", ttl=TTL_S, timeout=limit_s)
 
     async def second():
@@ -188,7 +188,7 @@ def test_a_task_does_not_block_the_thread_of_the_task_that_holds_the_lock(store,
     assert is_free(store)
 
 
-def test_event_loops_share_a_lock_object_and_any_of_them_may_leave_the_block(store):
+def test_async_lock_can_be_shared_and_released_across_event_loops(store):
     lock = store.aio.lock("nightly", ttl=TTL_S, timeout=HANG_S)
     inside = []
 
@@ -208,11 +208,11 @@ def test_event_loops_share_a_lock_object_and_any_of_them_may_leave_the_block(sto
         await lock.__aenter__()
         await asyncio.to_thread(asyncio.run, lock.__aexit__(None, None, None))
 
-    asyncio.run(hand_over(), debug=True)  # which reports a call from the wrong thread
+    asyncio.run(hand_over(), debug=True)  # debug mode detects calls from the wrong thread
     assert is_free(store)
 
 
-def test_a_task_that_gives_up_its_turn_holds_up_no_other(store):
+def test_cancelled_waiter_does_not_block_other_tasks(store):
     async def use():
         lock = store.aio.lock("nightly", ttl=TTL_S)
 
@@ -224,18 +224,18 @@ def test_a_task_that_gives_up_its_turn_holds_up_no_other(store):
             waiters = [asyncio.create_task(enter()) for _ in range(4)]
             await asyncio.sleep(0)
             waiters[1].cancel()
-        waiters[0].cancel()  # as it gets the turn
+        waiters[0].cancel()  # just as its turn arrives
         async with asyncio.timeout(HANG_S):
             assert await asyncio.gather(*waiters[2:]) == [True, True]
 
     asyncio.run(use())
 
 
-# ----------------------------------------------------------------------------------------------- callers that have gone
+# ---------------------------------------------------------------------------------------------------- abandoned waits
 
 
 def gets_it_soon(store):
-    """Long before a lock that was left behind would expire."""
+    """Acquire the lock well before a leaked one would expire."""
     with store.lock("nightly", ttl=TTL_S, timeout=HANG_S):
         return True
 
@@ -262,7 +262,7 @@ def test_a_cancelled_waiter_is_not_given_the_lock(cluster, store, call):
     asyncio.run(use())
 
 
-def test_a_lock_that_is_granted_as_its_waiter_is_cancelled_is_given_back(store):
+def test_lock_granted_during_cancellation_is_released(store):
     async def use():
         for number in range(30):
 
@@ -297,7 +297,7 @@ def test_waiting_clients_get_a_lock_in_order_of_arrival(cluster, store):
 
 
 @pytest.mark.speed
-def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
+def test_lock_handoff_cost_is_independent_of_queue_length(tmp_path):
     async def first_turns_s(store, waiters):
         served, last_turn = [], asyncio.Event()
 
@@ -325,7 +325,7 @@ def test_handing_a_lock_on_costs_the_same_in_a_long_queue(tmp_path):
     took_less(long_s, 4 * short_s)
 
 
-def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(cluster):
+def test_duplicate_lock_requests_all_receive_the_same_token(cluster):
     where = parse_dial_address("address", cluster.leader.engine.redis_address)
     wait_until(lambda: waiting(cluster) == 0)
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(3) as pool:
@@ -343,7 +343,7 @@ def test_every_waiting_copy_of_a_request_is_answered_when_one_gets_the_lock(clus
         assert decode(answers[1].result()) > token
 
 
-def test_a_lock_that_is_waited_for_ends_with_its_client(cluster):
+def test_closing_a_client_cancels_its_pending_lock_request(cluster):
     with tenure.connect(follower(cluster), timeout=HANG_S) as holder, ThreadPoolExecutor(1) as pool:
         with holder.lock("nightly", ttl=TTL_S):
             with tenure.connect(follower(cluster), timeout=HANG_S) as other:
@@ -354,7 +354,7 @@ def test_a_lock_that_is_waited_for_ends_with_its_client(cluster):
         assert gets_it_soon(holder)
 
 
-def test_a_lock_is_given_back_after_the_end_of_its_client(cluster):
+def test_closing_a_client_releases_its_lock(cluster):
     other = tenure.connect(follower(cluster), timeout=HANG_S)
     with other.lock("nightly", ttl=TTL_S):
         other.close()
@@ -362,8 +362,8 @@ def test_a_lock_is_given_back_after_the_end_of_its_client(cluster):
         assert gets_it_soon(store)
 
 
-def test_giving_a_lock_back_ends_the_waiting_of_the_same_holder(cluster):
-    """Its request may be in a queue that has not heard yet that its connection has ended."""
+def test_release_cancels_the_same_holders_pending_request(cluster):
+    """The request may still be queued because its disconnect has not been noticed yet."""
     where = parse_dial_address("address", cluster.leader.engine.redis_address)
     waiter, other = (Connection(where, None, None, HANG_S) for _ in range(2))
     with (
@@ -407,8 +407,8 @@ def test_an_interrupted_or_killed_waiter_is_not_given_the_lock(cluster, end):
         assert gets_it_soon(store)
 
 
-def test_a_signal_that_interrupts_no_system_call_still_ends_a_wait_without_limit(cluster):
-    """It may come just before the wait begins, or reach another thread as it does here."""
+def test_signal_delivered_to_another_thread_interrupts_a_lock_wait(cluster):
+    """Like a signal that arrives just before the wait, it interrupts no system call."""
     elsewhere = "lambda: (input(), signal.raise_signal(signal.SIGINT))"
     program = f"import threading; threading.Thread(target={elsewhere}, daemon=True).start()\n{INTERRUPTED}"
     command = [sys.executable, "-c", program, follower(cluster)]
@@ -422,8 +422,8 @@ def test_a_signal_that_interrupts_no_system_call_still_ends_a_wait_without_limit
         assert waiter.read_line() == "interrupted\n"
 
 
-def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster):
-    """Its member does that, since the client is gone: the leader may hear of the end after it has granted the lock."""
+def test_lock_granted_to_a_disconnected_client_is_released(cluster):
+    """The leader may grant the lock before it learns of the disconnect, so the follower must release it."""
     where = parse_dial_address("address", follower(cluster))
     with tenure.connect(follower(cluster), timeout=HANG_S) as store:
         for number in range(12):
@@ -436,7 +436,7 @@ def test_a_lock_that_is_granted_to_a_client_that_has_gone_is_given_back(cluster)
             assert gets_it_soon(store)
 
 
-def test_many_waiters_hold_up_no_renewal_and_no_release(cluster):
+def test_many_waiters_do_not_block_the_holders_calls(cluster):
     async def use(store):
         async def work():
             async with store.lock("nightly", ttl=TTL_S):
@@ -450,8 +450,8 @@ def test_many_waiters_hold_up_no_renewal_and_no_release(cluster):
         asyncio.run(use(store.aio))
 
 
-def test_nothing_more_is_done_for_a_cancelled_task(cluster):
-    """Its thread may be in the middle of a transaction, which then is not carried out."""
+def test_cancelled_task_does_not_commit_its_transaction(cluster):
+    """The transaction function is still running on a worker thread."""
     begun, cancelled = threading.Event(), threading.Event()
     ended = []
 

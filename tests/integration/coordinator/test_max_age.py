@@ -24,7 +24,7 @@ FLAGS = {b"flags/a": b"1", b"flags/b": b"2"}
 
 @contextlib.contextmanager
 def pair(folder, *, shared=False, **settings):
-    """The leader and the follower of a group of two. Without the leader, the follower has only its memory."""
+    """Yield the leader and follower of a two-member group."""
     config = replace(STABLE, **settings)
     group = {"cluster": "pair", "members": free_addresses((1, 2)), "config": config}
     with (
@@ -42,7 +42,7 @@ def stores(request, tmp_path):
 
 
 def age_in_memory(store):
-    """The age of the store's state, without asking the leader: no time is allowed for that."""
+    """Return the age of the local state. `timeout=0` prevents asking the leader."""
     with contextlib.suppress(Timeout):
         return store.snapshot(max_age=HOUR, timeout=0).age
     return math.inf
@@ -62,7 +62,7 @@ def check_every_read(store, **how):
     asyncio.run(with_asyncio())
 
 
-def test_a_follower_answers_from_memory_as_long_as_the_bound_allows(stores):
+def test_follower_serves_local_reads_within_max_age(stores):
     leader, follower = stores
     check_every_read(follower, max_age=0)
     assert follower.snapshot().age == leader.snapshot().age == 0
@@ -89,7 +89,7 @@ def test_heartbeats_alone_keep_every_member_fresh(tmp_path, reads):
         assert both[1].engine.status().counters["reads"] == 0
 
 
-def test_a_read_that_asked_the_leader_serves_later_ones(tmp_path):
+def test_linearizable_read_resets_the_age_of_the_local_state(tmp_path):
     with pair(tmp_path, heartbeat_s=0.3) as (leader, follower):
         time.sleep(0.05)
         began = time.monotonic()
@@ -98,7 +98,7 @@ def test_a_read_that_asked_the_leader_serves_later_ones(tmp_path):
         assert age_in_memory(follower) <= (time.monotonic() - began) * 8 / 7
 
 
-def test_a_caller_reads_its_own_writes_and_what_they_have_seen(stores):
+def test_max_age_reads_reflect_own_writes_and_their_observed_state(stores):
     leader, follower = stores
     for number in range(30):
         assert follower.increment("n") == int(follower.get("n", max_age=HOUR))
@@ -107,7 +107,7 @@ def test_a_caller_reads_its_own_writes_and_what_they_have_seen(stores):
         assert follower.get(f"taken/{number}", max_age=HOUR) == b"first"
 
 
-def test_an_expiry_may_be_as_late_as_a_write_but_no_later(stores):
+def test_expired_key_stays_visible_only_within_max_age(stores):
     leader, follower = stores
     follower.set("short", b"lived", px=600)
     follower.get("flags/a")
@@ -120,7 +120,7 @@ def test_an_expiry_may_be_as_late_as_a_write_but_no_later(stores):
         follower.get("short", max_age=0.05, timeout=0.02)
 
 
-def test_a_connection_takes_max_age_and_wrong_values_are_refused_everywhere(tmp_path):
+def test_max_age_works_remotely_and_invalid_values_are_rejected(tmp_path):
     with (
         pair(tmp_path) as (leader, follower),
         tenure.connect(follower.engine.redis_address, timeout=HANG_S) as connected,
@@ -133,7 +133,7 @@ def test_a_connection_takes_max_age_and_wrong_values_are_refused_everywhere(tmp_
                         read(argument, max_age=wrong)
 
 
-def test_neither_a_forked_child_nor_a_stopped_member_answers(tmp_path):
+def test_max_age_read_raises_in_a_forked_child_and_after_close(tmp_path):
     with pair(tmp_path) as (_, follower):
         follower.get("flags/a")
         if (child := os.fork()) == 0:
@@ -149,7 +149,7 @@ def test_neither_a_forked_child_nor_a_stopped_member_answers(tmp_path):
             follower.get("flags/a", max_age=HOUR)
 
 
-def test_a_worker_that_starts_during_an_outage_reads_at_once(tmp_path):
+def test_worker_started_during_an_outage_can_read_with_max_age(tmp_path):
     with pair(tmp_path, shared=True) as (leader, follower):
         follower.get("flags/a")
         leader.close(graceful=False)

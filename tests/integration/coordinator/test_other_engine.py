@@ -1,4 +1,4 @@
-"""A coordinator keeps the lease for an engine that offers only a `LeaseProvider`, here over real members."""
+"""The coordinator manages the lease for an engine that implements only `LeaseProvider`."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ READS = {
 }
 
 
-def test_a_hundred_reads_take_one_round_on_the_leader_and_a_hundred_on_a_follower(cluster):
+def test_leader_needs_one_quorum_round_in_total_and_a_follower_one_per_read(cluster):
     for name, read in READS.items():
         for id, rounds in ((1, 1), (2, 100)):
             coordinator = Coordinator(engine := OtherEngine(cluster.engines[id]), close_engine=False)
@@ -65,7 +65,7 @@ def test_a_hundred_reads_take_one_round_on_the_leader_and_a_hundred_on_a_followe
             assert engine.rounds == rounds, name
 
 
-def test_len_takes_one_round_unless_a_read_has_taken_it(cluster):
+def test_len_needs_a_quorum_round_only_if_it_is_the_first_read(cluster):
     cluster.stores[1]["key"] = b"1"
     for first_read in (lambda coordinator: len(coordinator.kv), READS["kv.get"], READS["kv.aio.get"]):
         coordinator = Coordinator(engine := OtherEngine(cluster.engines[2]), close_engine=False)
@@ -86,7 +86,7 @@ def test_h03_a_read_that_is_confirmed_during_a_transfer_starts_no_lease(cluster)
     coordinator.lease_read()
     assert coordinator.try_lease_read() is not None
     cluster.converge()
-    cluster.network.cut((1, 3), (3, 1))  # the order to take over may still arrive at any time
+    cluster.network.cut((1, 3), (3, 1))  # the transfer request stays pending
     with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as ending:
         ending.callback(cluster.kill, 1)
         pool.submit(leader.transfer_leadership, 3)

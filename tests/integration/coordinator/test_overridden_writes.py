@@ -1,4 +1,4 @@
-"""A write of the store reaches the methods that a program has overridden or patched."""
+"""Store writes go through overridden or patched methods."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def write_both_ways(kv):
     assert (kv.increment("n"), asyncio.run(kv.aio.increment("n"))) == (before + 1, before + 2)
 
 
-def test_subclasses_are_called(tmp_path):
+def test_writes_call_methods_overridden_in_subclasses(tmp_path):
     seen = []
 
     class OwnCoordinator(Coordinator):
@@ -62,7 +62,7 @@ PATCHES = {
 
 @pytest.mark.parametrize("on_class", [False, True])
 @pytest.mark.parametrize("method", PATCHES)
-def test_a_method_that_is_patched_later_is_called(tmp_path, method, on_class):
+def test_writes_call_methods_patched_after_first_use(tmp_path, method, on_class):
     with Coordinator(open_engine(tmp_path)) as coordinator:
         write_both_ways(coordinator.kv)
         owner, name = PATCHES[method](coordinator)
@@ -72,7 +72,7 @@ def test_a_method_that_is_patched_later_is_called(tmp_path, method, on_class):
         assert patched.call_count == 1
 
 
-def test_an_aio_that_is_replaced_later_is_called(tmp_path):
+def test_writes_use_an_aio_attribute_replaced_after_first_use(tmp_path):
     with Coordinator(open_engine(tmp_path)) as coordinator:
         write_both_ways(coordinator.kv)
         with mock.patch.object(coordinator.engine, "aio", wraps=coordinator.engine.aio) as wrapper:
@@ -81,7 +81,7 @@ def test_an_aio_that_is_replaced_later_is_called(tmp_path):
 
 
 class WithoutLeaseReads:
-    """Hides that an engine keeps a lease, so that the coordinator keeps its own."""
+    """Hides the engine's lease, so that the coordinator manages its own."""
 
     def __init__(self, engine):
         self.engine = engine
@@ -96,7 +96,7 @@ class WithoutLeaseReads:
 
 
 @pytest.mark.parametrize("keeps_the_lease", [False, True])
-def test_an_engine_that_is_replaced_later_is_called(tmp_path, keeps_the_lease):
+def test_calls_use_an_engine_replaced_after_first_use(tmp_path, keeps_the_lease):
     engine = open_engine(tmp_path)
     with Coordinator(WithoutLeaseReads(engine) if keeps_the_lease else engine) as coordinator:
         assert (coordinator._own is not None) == keeps_the_lease

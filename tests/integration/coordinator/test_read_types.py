@@ -1,4 +1,4 @@
-"""What mypy and pyright make of the lease reads, and of the manual's fenced read."""
+"""Type-checks lease reads and the manual's fenced read with mypy and pyright."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ engine.lease_read(timout=1)  # wrong
 store.coordinator.try_lease_read(1)  # wrong
 store.coordinator.try_local_read(timeout=1)  # wrong
 """
-# mypy needs many seconds for the whole package.
+# Checking the whole package with mypy is slow.
 MODULES = ["__init__.py", "_installation.py", "_open/__init__.py", "store.py", "config.py", "_store/machine.pyi"]
 MODULES += ["coordinator/coordinator.py", "engine/__init__.py", "engine/group.py", "engine/native.py"]
 OPTIONS = {
@@ -43,9 +43,9 @@ OPTIONS = {
 
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize("checker", OPTIONS)
-def test_a_type_checker_accepts_the_right_reads_and_no_others(tmp_path, monkeypatch, checker):
+def test_type_checkers_flag_exactly_the_invalid_read_calls(tmp_path, monkeypatch, checker):
     pytest.importorskip(checker)
-    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # or it would ask PyPI for a newer version
+    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # skip the PyPI version check
     [fenced_read] = parsed("docs/python-api.md", "Reads and their cost")
     (tmp_path / "typed.py").write_text(program := PROGRAM.format(manual=fenced_read.text))
     command = [sys.executable, "-m", checker, *OPTIONS[checker], "typed.py"]

@@ -1,4 +1,4 @@
-"""A member that failed for a passing reason is opened again by itself, and its store goes on."""
+"""After a transient failure, a member is reopened automatically and its store stays usable."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def quickly(monkeypatch):
 
 @pytest.fixture
 def obstacles(monkeypatch):
-    """The names of the checks that have prevented an attempt which was due."""
+    """Record the names of the checks that blocked a reopen attempt."""
     found = []
 
     def noting(check, engine):
@@ -76,7 +76,7 @@ def small_disk(tmp_path):
 
 
 def fail(store, fault="fail_sync=1+:EIO"):
-    """Stop the member. It cannot be opened again before `file_faults.clear`."""
+    """Make the member fail. It cannot reopen until `file_faults.clear` is called."""
     file_faults.configure(fault)
     with pytest.raises((OutcomeUnknown, MemberFailed)):
         store["doubtful"] = b"x"
@@ -95,7 +95,7 @@ def mapped_stores():
 
 
 @both_ways
-def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles, caplog):
+def test_member_reopens_after_disk_space_is_freed(small_disk, shared, obstacles, caplog):
     with tenure.open(small_disk / "data", shared=shared, config=SMALL) as store:
         store["first"] = b"1"
         with contextlib.suppress(OSError), (small_disk / "filler").open("wb", buffering=0) as filler:
@@ -109,7 +109,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles,
         with pytest.raises(MemberFailed, match="free up disk space") as refusal:
             store["refused"] = b"x"
         assert refusal.value.cause == "disk_full"
-        assert "being reopened" not in caplog.text  # without room, an attempt would load the store in vain
+        assert "being reopened" not in caplog.text  # no attempt while the disk is full
         (small_disk / "filler").unlink()
         comes_back(store)
         assert store.get_many(["first", f"page/{written - 1}", "refused"]) == [b"1", bytes(10_000), None]
@@ -117,7 +117,7 @@ def test_a_full_disk_is_forgiven_once_it_has_room(small_disk, shared, obstacles,
 
 
 @both_ways
-def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
+def test_member_recovers_from_disk_after_a_failed_sync(tmp_path, shared):
     """The write whose sync failed is gone from the files, so the new member must not show it."""
     with tenure.open(tmp_path, shared=shared, config=STABLE) as store:
         store["kept"] = b"1"
@@ -133,7 +133,7 @@ def test_a_failed_sync_is_followed_by_recovery_from_the_files(tmp_path, shared):
         assert store.get_many(["kept", "later", "doubtful"]) == [b"1", b"2", doubtful]
 
 
-def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
+def test_calls_report_the_failure_while_reopening_keeps_failing(tmp_path, caplog):
     with tenure.open(tmp_path, config=STABLE) as store:
         fail(store)
         wait_until(lambda: caplog.text.count("is being reopened") >= 2)
@@ -144,13 +144,13 @@ def test_calls_name_the_failure_while_attempts_fail(tmp_path, caplog):
 
 
 @both_ways
-def test_services_and_endpoints_go_on(tmp_path, shared):
+def test_settings_schedules_and_endpoints_work_after_reopening(tmp_path, shared):
     admin, redis = (f"127.0.0.1:{free_port()}" for _ in range(2))
     runs = []
     with tenure.open(tmp_path, shared=shared, admin=admin, redis=redis, config=STABLE) as store:
         flags, aio = store.settings("flags/", Flags), store.aio
         store.every(timedelta(seconds=0.2), name="tick")(lambda: runs.append(time.monotonic()))
-        for value in (True,) if shared else (True, False):  # the second member fails too, unless the keeper has it
+        for value in (True,) if shared else (True, False):  # fail twice, unless the member moves to the keeper
             fail(store)
             file_faults.clear()
             comes_back(store)
@@ -167,7 +167,7 @@ def test_services_and_endpoints_go_on(tmp_path, shared):
                 assert (remote["flags/on"], json.load(reply)["state"]) == (expected, "leader")
 
 
-def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
+def test_reopening_keeps_adapters_working_and_frees_the_old_memory(tmp_path):
     with tenure.open(tmp_path, config=STABLE) as store:
         space, before = StoreSpace(store, 0), mapped_stores()
         fail(store)
@@ -180,7 +180,7 @@ def test_an_adapter_follows_and_the_failed_members_memory_is_freed(tmp_path):
 
 
 @pytest.mark.parametrize("by_engine", [False, True])
-def test_a_store_that_is_closed_meanwhile_stays_closed(tmp_path, by_engine, caplog):
+def test_store_closed_during_reopening_stays_closed(tmp_path, by_engine, caplog):
     store = tenure.open(tmp_path, config=STABLE)
     fail(store)
     wait_until(lambda: "cannot reopen the member" in caplog.text)
@@ -265,8 +265,8 @@ def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):
 
 
 @both_ways
-def test_a_directory_that_is_removed_after_the_failure_is_not_founded_again(tmp_path, shared, obstacles):
-    """People make room on a full disk in such ways."""
+def test_directory_removed_after_a_failure_is_not_recreated(tmp_path, shared, obstacles):
+    """An operator might move it to free disk space."""
     with tenure.open(tmp_path / "data", shared=shared, config=STABLE) as store:
         store["a"] = b"1"
         fail(store)
@@ -280,7 +280,7 @@ def test_a_directory_that_is_removed_after_the_failure_is_not_founded_again(tmp_
         assert store["a"] == b"1"
 
 
-def test_under_gevent_the_member_and_its_page_come_back(tmp_path):
+def test_member_and_admin_endpoint_reopen_under_gevent(tmp_path):
     pytest.importorskip("gevent", reason="no build for this interpreter")
     program = """
 from gevent import monkey

@@ -1,4 +1,4 @@
-"""Transactions from every side, while leadership moves and members end: the history is strictly serializable."""
+"""Local and remote transactions stay strictly serializable across leader changes and restarts."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def done(number, began, ended, reads=None, appends=""):
         ([done(1, 0, 1, {}, "a"), done(2, 0, 1, {"a": (3,)})], {"a": (1,)}, "saw"),
     ],
 )
-def test_the_checker_finds_what_was_planted(history, final, result):
+def test_checker_detects_known_anomalies(history, final, result):
     found = check_serializable(history, final)
     assert found is None if result is None else result in found
 
@@ -67,7 +67,7 @@ def work(store, numbers, history, over, seed):
         try:
             store().run(attempt)
         except Refused:
-            continue  # it certainly was not carried out
+            continue  # definitely not committed
         except TenureError:
             history.append(one)
         else:

@@ -33,11 +33,11 @@ def sharded(clusters: list[LocalCluster]) -> ShardedCoordinator:
     ("key", "slot"),
     [("foo", 12182), ("{user1000}.following", 3443), ("{user1000}.followers", 3443), ("foo{}{bar}", 8363), ("", 0)],
 )
-def test_slots_are_those_of_redis_cluster(key: str, slot: int) -> None:
+def test_slots_match_redis_cluster(key: str, slot: int) -> None:
     assert slot_of(key) == slot
 
 
-def test_every_group_has_its_keys_and_all_are_one_store(sharded: ShardedCoordinator) -> None:
+def test_keys_are_spread_across_groups_and_read_as_one_store(sharded: ShardedCoordinator) -> None:
     store = sharded.kv
     wanted = {f"key/{n:03}".encode(): b"%d" % n for n in range(120)}
     for key, value in wanted.items():
@@ -53,13 +53,13 @@ def test_every_group_has_its_keys_and_all_are_one_store(sharded: ShardedCoordina
     assert "key/000" not in store
 
 
-def test_the_store_is_true_if_any_group_has_a_key(sharded: ShardedCoordinator) -> None:
+def test_store_is_truthy_if_any_group_has_a_key(sharded: ShardedCoordinator) -> None:
     assert not sharded.kv
     sharded.kv["a"] = b""
     assert sharded.kv
 
 
-def test_what_would_span_groups_is_refused_before_anything_happens(sharded: ShardedCoordinator) -> None:
+def test_cross_group_write_is_rejected_without_side_effects(sharded: ShardedCoordinator) -> None:
     store = sharded.kv
     with pytest.raises(SpansGroups) as caught:
         store.set_many({f"k{n}": b"" for n in range(50)})
@@ -129,7 +129,7 @@ CALLS = {
 
 
 @pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
-def test_the_store_of_a_group_refuses_the_keys_of_another(sharded, foreign, call) -> None:
+def test_single_group_store_rejects_keys_of_other_groups(sharded, foreign, call) -> None:
     home = sharded.kv.of("home")
     with pytest.raises(SpansGroups):
         call(home, foreign)
@@ -159,7 +159,7 @@ def test_a_transaction_belongs_to_the_group_of_its_first_key(sharded, foreign) -
         lambda txn: txn.get(foreign),
         lambda txn: list(txn.items(f"{{{foreign}}}")),
         lambda txn: txn.set(f"tenure:{{{foreign}}}", b"1"),
-        lambda txn: list(txn.items()),  # one group's keys would pass for all
+        lambda txn: list(txn.items()),  # would silently list only one group
     ]
     for use in uses:
 
@@ -185,7 +185,7 @@ def test_a_transaction_belongs_to_the_group_of_its_first_key(sharded, foreign) -
             closed["home"] = b"2"
 
 
-def test_locks_roles_and_limits_are_those_of_the_owning_group(sharded, foreign) -> None:
+def test_locks_roles_and_limits_are_routed_to_the_owning_group(sharded, foreign) -> None:
     store = sharded.kv
     for name in ("home", foreign):
         for call in ("lock", "elected"):
@@ -196,7 +196,7 @@ def test_locks_roles_and_limits_are_those_of_the_owning_group(sharded, foreign) 
             assert not store.of(name).limit(name, 1, per=per, exact=exact)
 
 
-def test_calls_that_need_one_group_name_the_remedy(sharded) -> None:
+def test_snapshot_and_watch_errors_suggest_selecting_a_group(sharded) -> None:
     async def watch():
         await anext(sharded.kv.aio.watch())
 
@@ -205,7 +205,7 @@ def test_calls_that_need_one_group_name_the_remedy(sharded) -> None:
             call()
 
 
-def test_one_fence_a_group(sharded: ShardedCoordinator) -> None:
+def test_lease_read_for_keys_returns_one_index_per_group(sharded: ShardedCoordinator) -> None:
     found = sharded.lease_read_for_keys([f"k{n}" for n in range(50)])
     assert set(found) == set(sharded.groups)
     for group, index in found.items():
@@ -219,7 +219,7 @@ def test_followers_forward_writes_unless_that_is_turned_off() -> None:
             ShardedCoordinator.over(cluster.engines[2], forward=False).kv.increment("visits")
 
 
-def test_a_group_without_a_majority_touches_no_other() -> None:
+def test_quorum_loss_in_one_group_does_not_affect_others() -> None:
     with LocalCluster(2) as broken, LocalCluster(1) as whole:
         groups = [Coordinator(cluster.engines[1], close_engine=False) for cluster in (broken, whole)]
         sharded = ShardedCoordinator(groups)

@@ -1,4 +1,4 @@
-"""`tenure.open`: what a newcomer writes first."""
+"""Basic use of `tenure.open`, and its error messages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def store(tmp_path):
         yield opened
 
 
-def test_one_import_and_three_lines_suffice(tmp_path):
+def test_minimal_program_persists_a_value_across_runs(tmp_path):
     program = 'import tenure\nwith tenure.open("data") as store:\n    store["greeting"] = b"hello"\n'
     again = 'import tenure\nwith tenure.open("data") as store:\n    print(store["greeting"].decode())\n'
     for script, output in ((program, ""), (again, "hello\n")):
@@ -41,7 +41,7 @@ def test_one_import_and_three_lines_suffice(tmp_path):
         assert (result.returncode, result.stdout, complaints) == (0, output, [])
 
 
-def test_a_value_that_is_too_large_is_told_how_large_one_may_be(store):
+def test_too_large_error_reports_the_limit(store):
     store.set("large", bytes(31 << 20), timeout=HANG_S)
     with pytest.raises(TooLarge) as caught:
         store["larger"] = bytes(33 << 20)
@@ -49,7 +49,7 @@ def test_a_value_that_is_too_large_is_told_how_large_one_may_be(store):
     assert str(32 << 20) in str(caught.value)
 
 
-def test_a_store_reads_like_a_dictionary(store):
+def test_store_supports_dict_style_access(store):
     store["colour"] = b"green"
     assert store["colour"] == store[b"colour"] == b"green"
     assert "colour" in store
@@ -59,12 +59,12 @@ def test_a_store_reads_like_a_dictionary(store):
         store["colour"]
     with pytest.raises(KeyError, match="colour"):
         del store["colour"]
-    assert store  # though it is empty
+    assert store  # truthy even when empty
     with pytest.raises(TypeError, match="not iterable"):
         list(store)
 
 
-def test_text_names_the_key_that_redis_clients_mean_by_it(store):
+def test_str_keys_are_encoded_as_utf8(store):
     store.set("größe", b"1")
     assert store.get("größe".encode()) == b"1"
     assert store.get_many(["größe", b"x"]) == [b"1", None]
@@ -95,13 +95,13 @@ def test_text_names_the_key_that_redis_clients_mean_by_it(store):
         (lambda store: asyncio.run(store.aio.set("a", "text")), r"text\.encode\(\)"),
     ],
 )
-def test_what_is_neither_key_nor_value_is_told_what_to_be(store, call, advice):
+def test_wrong_key_or_value_type_raises_with_a_hint(store, call, advice):
     with pytest.raises(InvalidArgument, match=advice):
         call(store)
     assert len(store) == 0
 
 
-def test_the_directories_above_are_made(tmp_path):
+def test_open_creates_parent_directories(tmp_path):
     with tenure.open(tmp_path / "var" / "lib" / "data") as store:
         store["a"] = b"1"
     (tmp_path / "file").touch()
@@ -109,13 +109,13 @@ def test_the_directories_above_are_made(tmp_path):
         tenure.open(tmp_path / "file" / "below" / "data")
 
 
-def test_a_buffer_is_a_value(store):
+def test_bytearray_and_memoryview_are_accepted_as_values(store):
     store["a"] = bytearray(b"1")
     store["b"] = memoryview(b"xy")[1:]
     assert (store["a"], store["b"]) == (b"1", b"y")
 
 
-def test_a_store_in_asyncio(tmp_path):
+def test_store_works_as_an_async_context_manager(tmp_path):
     async def use():
         async with tenure.open(tmp_path / "data") as store:
             await store.aio.set("a", b"1")
@@ -126,17 +126,17 @@ def test_a_store_in_asyncio(tmp_path):
         asyncio.run(use()).get("a")
 
 
-def test_members_of_a_larger_group_need_the_name_of_their_cluster(tmp_path):
+def test_multi_member_group_requires_a_cluster_name(tmp_path):
     with pytest.raises(InvalidArgument, match='cluster="shop"'):
         tenure.open(tmp_path / "data", members={1: "127.0.0.1:7101", 2: "127.0.0.1:7102"})
 
 
-def test_an_address_that_is_taken_is_told_and_not_tried_again(tmp_path, store):
+def test_address_in_use_raises_address_unavailable(tmp_path, store):
     with pytest.raises(AddressUnavailable):
         tenure.open(tmp_path / "other", cluster="shop", members={1: f"127.0.0.1:{store.engine.port}"})
 
 
-def test_only_the_native_store_makes_a_store(tmp_path):
+def test_store_requires_a_key_value_machine(tmp_path):
     class Machine:
         def apply(self, batch):
             return [None for _ in batch]
@@ -149,21 +149,21 @@ def test_only_the_native_store_makes_a_store(tmp_path):
         tenure.Store(engine)
 
 
-def test_the_package_is_a_command():
+def test_package_can_be_run_as_a_module():
     result = subprocess.run(
         [sys.executable, "-m", "tenure", "--version"], capture_output=True, text=True, check=False, timeout=HANG_S
     )
     assert result.stdout.startswith("tenure, version")
 
 
-def test_the_package_shows_what_it_has():
+def test_dir_lists_public_names_and_unknown_attributes_raise():
     assert set(tenure.__all__) <= set(dir(tenure))
     with pytest.raises(AttributeError, match="opne"):
         tenure.opne  # noqa: B018
 
 
 @pytest.mark.parametrize("delta", [1.5, "3", None])
-def test_a_number_grows_by_whole_numbers(store, delta):
+def test_increment_rejects_a_non_integer_delta(store, delta):
     with pytest.raises(InvalidArgument, match="not a whole number"):
         store.increment("n", delta)
     assert store.get("n") is None
@@ -178,9 +178,9 @@ with tenure.connect(sys.argv[1]) as store, store.lock("nightly", ttl=1) as lock:
 """
 
 
-def test_a_paused_holder_learns_at_its_first_check_that_it_may_have_lost_the_lock():
+def test_holder_paused_beyond_the_ttl_immediately_sees_its_lock_as_lost():
     def pause_a_holder():
-        """Its answer after the pause. None if a stall has cost it the lock before."""
+        """Return the holder's output after the pause, or None if it lost the lock earlier."""
         with Process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
             if holder.read_line() != "False\n":
                 return None
@@ -225,7 +225,7 @@ def test_a_directory_of_another_user_is_reported_as_a_permission_error(tmp_path)
     assert f"belongs to user {mine.stat().st_uid}, and this process runs as {os.geteuid()}" in said
 
 
-def test_a_call_that_finds_no_leader_names_the_missing_member(tmp_path, caplog):
+def test_timeout_without_a_leader_names_the_missing_member(tmp_path, caplog):
     def names_it(call):
         with pytest.raises(Timeout) as caught:
             call(timeout=0.3)
@@ -245,7 +245,7 @@ def test_a_call_that_finds_no_leader_names_the_missing_member(tmp_path, caplog):
     assert levels == {"WARNING"}, "who hears that it waits hears that it is over"
 
 
-def test_a_member_with_another_name_is_told_the_names(tmp_path):
+def test_cluster_name_mismatch_error_gives_both_names(tmp_path):
     with tenure.open(tmp_path / "data"):
         pass
     with pytest.raises(ForeignCluster, match='member 1 of cluster "tenure", not to member 1 of cluster "shop"'):
@@ -253,7 +253,7 @@ def test_a_member_with_another_name_is_told_the_names(tmp_path):
 
 
 @pytest.mark.parametrize(("owner", "name"), [(1, "shop"), (3, "shop"), (1, "bank")])
-def test_the_refusal_of_another_members_directory_names_both(tmp_path, owner, name):
+def test_error_for_another_members_directory_names_both_members(tmp_path, owner, name):
     members = free_addresses([1, 2, 3])
     tenure.open(tmp_path, cluster=name, member_id=owner, members=members).close()
     with pytest.raises(ForeignCluster) as caught:
@@ -264,7 +264,7 @@ def test_the_refusal_of_another_members_directory_names_both(tmp_path, owner, na
         assert (caught.value.found, caught.value.expected) == (str(owner), "2")
 
 
-def test_a_lone_member_under_a_list_of_three_warns_and_serves(tmp_path, caplog, monkeypatch):
+def test_single_voter_configured_with_three_members_warns_but_works(tmp_path, caplog, monkeypatch):
     members = free_addresses([1, 2, 3])
 
     def warns(directory, listed):
@@ -277,7 +277,7 @@ def test_a_lone_member_under_a_list_of_three_warns_and_serves(tmp_path, caplog, 
     assert warns("alone", members)
     with tenure.open(tmp_path / "alone", cluster="shop", members=members) as store:
         assert store.increment("n", timeout=HANG_S) == 1
-        refresh = GroupMembership.refresh  # is made late, so that the member closes before it hears of the change
+        refresh = GroupMembership.refresh  # delayed, so that the member closes before seeing the change
         monkeypatch.setattr(GroupMembership, "refresh", lambda group: (time.sleep(0.3), refresh(group)))
         store.engine.add_learner(2, members[2], timeout=HANG_S)
     assert not warns("alone", members)
@@ -290,13 +290,13 @@ def test_an_embedded_member_has_an_admin_endpoint(tmp_path):
     assert (told["state"], told["keys"], told["redis_address"]) == ("leader", 1, store.engine.redis_address)
 
 
-def test_settings_in_a_dictionary_are_refused_by_name(tmp_path):
+def test_config_passed_as_a_dict_is_rejected(tmp_path):
     with pytest.raises(InvalidArgument, match=r"config: expected a tenure\.Config, not dict"):
         tenure.open(tmp_path / "data", config={"fsync": "always"})
     assert not (tmp_path / "data").exists()
 
 
-def test_a_cluster_whose_name_is_unknown_is_opened_by_the_uuid_in_the_message(tmp_path):
+def test_cluster_can_be_opened_by_the_uuid_from_the_error_message(tmp_path):
     identity = uuid.uuid4()
     with tenure.open(tmp_path / "data", cluster=identity) as store:
         store["k"] = b"v"

@@ -1,4 +1,4 @@
-"""Watchers and locks over three real members, while leadership moves and members end and come back."""
+"""Watchers and locks on three real members, across leader changes and restarts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_watchers_on_all_members_see_the_same_changes(cluster):
     assert list(islice(leader.watch("flags/", after=seen[0][0].place), 3)) == seen[0][1:]
 
 
-def test_no_change_is_lost_or_doubled_while_leadership_moves_and_members_restart(cluster):
+def test_watcher_sees_each_change_once_across_leader_changes_and_restarts(cluster):
     """The watcher resumes at another member whenever its own stops."""
     watched, written, over = [], [], threading.Event()
 
@@ -106,7 +106,7 @@ def test_a_watch_from_a_compacted_version_must_start_from_a_new_snapshot(cluster
     assert next(watching).value == b"new"
 
 
-def test_a_watcher_learns_that_the_member_has_ended(cluster):
+def test_watcher_raises_closed_when_its_member_closes(cluster):
     follower = cluster.followers[0]
     with ThreadPoolExecutor(1) as pool:
         watching = pool.submit(lambda: next(follower.watch()))
@@ -116,7 +116,7 @@ def test_a_watcher_learns_that_the_member_has_ended(cluster):
             watching.result()
 
 
-def test_watching_for_asyncio(cluster):
+def test_async_watcher_sees_every_change_in_order(cluster):
     store = cluster.followers[0]
 
     async def use():
@@ -141,7 +141,7 @@ def test_watching_for_asyncio(cluster):
 # -------------------------------------------------------------------------------------------------------------- locks
 
 
-def test_a_lock_has_one_holder_at_a_time_and_its_tokens_rise(cluster):
+def test_lock_is_exclusive_and_its_tokens_increase(cluster):
     stores = [cluster.leader, *cluster.followers]
     held, tokens = [], []
 
@@ -159,7 +159,7 @@ def test_a_lock_has_one_holder_at_a_time_and_its_tokens_rise(cluster):
     assert tokens == sorted(set(tokens))
 
 
-def test_a_lock_may_be_tried_and_waited_for_in_vain(cluster):
+def test_acquiring_a_held_lock_times_out(cluster):
     with cluster.leader.lock("nightly", ttl=3600):
         for store in (cluster.leader, cluster.followers[0]):
             for timeout in (0, 0.2):
@@ -171,7 +171,7 @@ def test_a_lock_may_be_tried_and_waited_for_in_vain(cluster):
         pass
 
 
-def test_a_lock_outlives_the_leader_and_its_own_time(cluster):
+def test_lock_is_renewed_across_a_leader_change(cluster):
     follower = cluster.stores[next(id for id in cluster.stores if id != cluster.leader_id())]
     with follower.lock("nightly", ttl=RENEWED_TTL_S) as lock:
         cluster.stop(cluster.leader_id())
@@ -181,7 +181,7 @@ def test_a_lock_outlives_the_leader_and_its_own_time(cluster):
             pass
 
 
-def test_a_holder_whose_member_stops_learns_of_the_loss_and_the_next_caller_gets_the_lock(cluster):
+def test_lock_is_lost_and_passed_on_when_the_holders_member_stops(cluster):
     follower = cluster.followers[0]
     with follower.lock("nightly", ttl=0.6) as lock:
         follower.close(graceful=False)
@@ -190,7 +190,7 @@ def test_a_holder_whose_member_stops_learns_of_the_loss_and_the_next_caller_gets
             assert other.token > lock.token
 
 
-def test_locks_for_asyncio(cluster):
+def test_async_locks_support_contention_cancellation_and_timeouts(cluster):
     async def use():
         store, order = cluster.followers[0].aio, []
 
@@ -203,7 +203,7 @@ def test_locks_for_asyncio(cluster):
             assert term.token
             waiting = asyncio.create_task(store.elected("indexer").__aenter__())
             await asyncio.sleep(0.05)
-            waiting.cancel()  # a client that is gone does not block others
+            waiting.cancel()  # a cancelled waiter must not block others
             await asyncio.gather(*(work(number) for number in range(20)))
         async with store.elected("indexer", timeout=HANG_S):
             pass
@@ -215,10 +215,10 @@ def test_locks_for_asyncio(cluster):
     asyncio.run(use())
 
 
-# ------------------------------------------------------------------------------------------------- counted once
+# -------------------------------------------------------------------------------------------- exactly-once writes
 
 
-def test_an_increment_whose_answer_is_lost_with_the_leader_counts_once(cluster):
+def test_increments_apply_exactly_once_when_the_leader_crashes(cluster):
     """Callers notice only a delay."""
     with counting(cluster.followers[0], 8) as wait_for:
         wait_for(50)

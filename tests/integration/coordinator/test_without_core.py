@@ -54,7 +54,7 @@ def python_files(tmp_path):
 
 @pytest.mark.uninstrumented
 @pytest.mark.usefixtures("python_files")
-def test_the_shell_reads_keys_and_other_commands_say_how_to_get_a_member(tmp_path):
+def test_without_the_core_cli_get_works_and_serve_prints_a_hint(tmp_path):
     def run(*arguments):
         command = [sys.executable, "-E", "-m", "tenure.cli", *arguments]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -70,7 +70,7 @@ def test_the_shell_reads_keys_and_other_commands_say_how_to_get_a_member(tmp_pat
 
 @pytest.mark.uninstrumented
 @pytest.mark.usefixtures("python_files")
-def test_a_client_works_and_open_says_how_to_get_a_member(tmp_path):
+def test_without_the_core_connect_works_and_open_raises_import_error(tmp_path):
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
         command = [sys.executable, "-E", "-S", "-c", CLIENT, member.engine.redis_address, str(HANG_S)]
         ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -90,7 +90,7 @@ NUMBER = st.integers(0, (1 << 64) - 1)
     ranges=st.lists(st.tuples(WORD, st.none() | WORD, NUMBER), max_size=3),
     writes=st.dictionaries(WORD, st.none() | st.tuples(WORD, NUMBER), max_size=3),
 )
-def test_both_encodings_agree(number, keys, ranges, writes):
+def test_python_and_compiled_codecs_agree(number, keys, ranges, writes):
     def results(one):
         locks, transaction = one.locks, one.transaction
         return (

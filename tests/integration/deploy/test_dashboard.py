@@ -1,4 +1,4 @@
-"""Every query of the Grafana dashboard gives numbers in a real Prometheus that scrapes real members and workers."""
+"""Runs the Grafana dashboard's queries in a real Prometheus that scrapes real members and workers."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def app(environ, start_response):
 
 @pytest.fixture
 def group(tmp_path):
-    """Three members, their admin addresses, and the authority of their certificate."""
+    """Yield a three-member cluster, its admin addresses and its CA certificate."""
     authority = Authority(tmp_path)
     own = authority.issue()
     certificate = shutil.copy(own.certificate, f'{tmp_path}/a "quoted\\ label.crt')
@@ -118,7 +118,7 @@ def test_members_gather_reports_and_certificate_dates_over_https(group):
 
 
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="needs prometheus")
-def test_every_query_gives_numbers(group, prometheus):
+def test_every_dashboard_query_returns_finite_values(group, prometheus):
     def gives_numbers(query):
         for store in group[0].stores.values():
             store.increment("load")
@@ -129,12 +129,12 @@ def test_every_query_gives_numbers(group, prometheus):
     queries = [query for query in QUERIES if query != WORKERS_HIT_RATE]
     assert queries
     for query in queries:
-        # The fallback would hide a misspelt metric. There are notices here, since the certificate expires soon.
+        # Also try without the fallback, which would hide a typo. The expiring certificate provides a notice.
         for variant in {query, query.removesuffix(" or vector(0)")}:
             wait_until(partial(gives_numbers, variant), variant, ignoring=NO_ANSWER)
 
 
-def test_the_manual_shows_the_query_of_the_dashboard_for_the_hit_rate():
+def test_documented_hit_rate_query_matches_the_dashboard():
     shown = ["".join(block.text.split()) for block in parsed("docs/monitoring.md")]
     assert "".join(WORKERS_HIT_RATE.split()) in shown
 

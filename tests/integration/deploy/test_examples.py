@@ -1,7 +1,6 @@
-"""The examples in `deploy/`: they parse, agree with themselves, and their command lines start members that meet.
+"""The examples in `deploy/` parse, are internally consistent, and start members that form a cluster.
 
-What a cluster of containers makes of them is not tried here. Every member has an address of its own, as a container
-would; the names that lead there are the test's.
+No containers are used. Each member gets its own loopback address, and the test supplies the host names.
 """
 
 from __future__ import annotations
@@ -33,13 +32,13 @@ MOUNTED = "/etc/tenure"
 
 
 def manifest() -> dict[str, Any]:
-    """What the Kubernetes example has, by kind and name."""
+    """Return the Kubernetes example's resources by kind and name."""
     found = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
     return {f"{one['kind']}/{one['metadata']['name']}": one for one in found}
 
 
 def pods() -> tuple[str, dict[str, tuple[list[str], dict[str, str]]]]:
-    """The settings, and of each pod by its name among the others: command line and environment."""
+    """Return the settings, and each pod's command and environment by host name."""
     known = manifest()
     stateful = known["StatefulSet/tenure"]["spec"]
     (container,) = stateful["template"]["spec"]["containers"]
@@ -51,14 +50,14 @@ def pods() -> tuple[str, dict[str, tuple[list[str], dict[str, str]]]]:
 
 
 def services() -> tuple[str, dict[str, tuple[list[str], dict[str, str]]]]:
-    """The same of the example for Compose."""
+    """Like `pods`, for the Compose example."""
     known = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
     found = {name: (["tenure", *one["command"]], {}) for name, one in known["services"].items()}
     return known["configs"]["cluster"]["content"], found
 
 
 @pytest.mark.parametrize("example", [pods, services])
-def test_the_settings_are_settings_and_every_member_has_a_name(example, tmp_path) -> None:
+def test_example_settings_parse_and_use_each_members_host_name(example, tmp_path) -> None:
     text, members = example()
     table = tomllib.loads(text.replace(f"{MOUNTED}/secrets", str(make_secrets(tmp_path))))
     assert len(members) == 3
@@ -67,7 +66,7 @@ def test_the_settings_are_settings_and_every_member_has_a_name(example, tmp_path
         assert [own.peer, own.redis, own.admin] == [f"{name}:7101", f"{name}:6379", f"{name}:7201"]
 
 
-def test_the_manifest_agrees_with_itself() -> None:
+def test_manifest_labels_ports_and_volumes_are_consistent() -> None:
     known = manifest()
     stateful = known["StatefulSet/tenure"]["spec"]
     template = stateful["template"]
@@ -88,7 +87,7 @@ def test_the_manifest_agrees_with_itself() -> None:
     assert template["spec"]["terminationGracePeriodSeconds"] > 10
 
 
-def test_a_pod_has_time_to_load_its_data_and_needs_no_majority_to_count_as_started() -> None:
+def test_startup_probe_allows_slow_loading_and_does_not_require_a_quorum() -> None:
     (container,) = manifest()["StatefulSet/tenure"]["spec"]["template"]["spec"]["containers"]
     startup = container["startupProbe"]
     assert startup["periodSeconds"] * startup["failureThreshold"] >= 600
@@ -101,8 +100,8 @@ def lines_of(text: str, start: str) -> list[str]:
 
 
 @pytest.mark.uninstrumented  # bash cannot run with a sanitizer's library
-def test_the_certificate_of_the_manual_fits_every_name_of_the_manifest(tmp_path) -> None:
-    """Strictly, as Python does it from 3.13 on."""
+def test_documented_certificate_covers_every_host_name_in_the_manifest(tmp_path) -> None:
+    """Uses strict verification, like Python 3.13 and later."""
     manual, manifest_text = (DEPLOY.parent / "docs/security.md").read_text(), (DEPLOY / "kubernetes.yaml").read_text()
     commands = lines_of(manual, ("ec=", "signs=", "openssl req", "names=", "printf '%s", "by=", "openssl x509"))
     at = next(position for position, one in enumerate(commands) if one.startswith("names="))
@@ -125,7 +124,7 @@ def test_the_certificate_of_the_manual_fits_every_name_of_the_manifest(tmp_path)
 
 
 def make_secrets(folder: Path) -> Path:
-    """What the manifest's comment puts into the secret."""
+    """Create the secret files listed in the manifest's comment."""
     authority = Authority(folder)
     own = authority.issue()
     assert [authority.certificate, own.certificate, own.key] == [
@@ -139,7 +138,7 @@ def make_secrets(folder: Path) -> Path:
 
 @contextmanager
 def started(names: Names, example) -> Iterator[dict[str, str]]:
-    """Every member by its own command line; the address of each. Only files and addresses are the test's."""
+    """Start each member with the example's command, substituting paths and addresses. Yield the addresses."""
     text, members = example()
     folder = names.folder
     running = []
@@ -165,12 +164,12 @@ def started(names: Names, example) -> Iterator[dict[str, str]]:
 
 
 def said(folder: Path, members: Iterable[str]) -> str:
-    """The log of each."""
+    """Return the members' logs."""
     return "\n".join((folder / name / "log").read_text() for name in members)
 
 
 def check(names: Names, example, scheme: str) -> None:
-    # like the probes of a cluster of containers, which do not check the name in a certificate
+    # Skip certificate verification, as Kubernetes probes do.
     anybody = ssl._create_unverified_context()
 
     def answers(address: str, path: str) -> dict[str, Any] | None:
@@ -189,12 +188,12 @@ def check(names: Names, example, scheme: str) -> None:
         wait_until(have_one_leader)
 
 
-@pytest.mark.uninstrumented  # a pod begins in a shell
+@pytest.mark.uninstrumented  # the pod's command runs in a shell
 @own_names
-def test_the_pods_of_the_manifest_find_each_other(names: Names) -> None:
+def test_kubernetes_pods_form_a_cluster(names: Names) -> None:
     check(names, pods, "https")
 
 
 @own_names
-def test_the_services_of_the_compose_file_find_each_other(names: Names) -> None:
+def test_compose_services_form_a_cluster(names: Names) -> None:
     check(names, services, "http")

@@ -1,4 +1,4 @@
-"""The steps of `deploy/Dockerfile`, without Docker: every path of the image is in a folder of the test instead."""
+"""Runs the steps of `deploy/Dockerfile` without Docker, mapping image paths to a temporary directory."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def steps() -> list[tuple[str, str]]:
 
 
 def copy_checkout(to: Path) -> None:
-    """What `COPY .` takes: committed files, as they are in the working tree, and the history."""
+    """Emulate `COPY .`: copy the working tree's tracked files and the Git history."""
     names = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, check=True, capture_output=True, text=True).stdout
     subprocess.run(["git", "clone", "--quiet", "--shared", "--no-checkout", str(ROOT), str(to)], check=True)
     subprocess.run(["git", "read-tree", "HEAD"], cwd=to, check=True)  # setuptools-scm finds files by the index
@@ -40,11 +40,11 @@ def check_image(tmp_path: Path, instructions: list[tuple[str, str]]) -> None:
     """Follow the instructions, and start a member with the result."""
     # With PYTHONPATH, pip would find this checkout installed, and the member would run it instead of the wheel.
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "TENURE_"))}
-    environment["TENURE_QUICK"] = "1"  # the steps are under test, not the optimizer
+    environment["TENURE_QUICK"] = "1"  # skip compiler optimization
     entry = None
     stage = 0
     for instruction, rest in instructions:
-        if instruction == "FROM":  # another Python, with nothing but pip
+        if instruction == "FROM":  # each stage gets a fresh virtual environment
             stage += 1
             subprocess.run([sys.executable, "-m", "venv", str(tmp_path / f"python-{stage}")], check=True)
             environment["PATH"] = f"{tmp_path}/python-{stage}/bin:{os.environ['PATH']}"
@@ -71,11 +71,11 @@ def check_image(tmp_path: Path, instructions: list[tuple[str, str]]) -> None:
     )
     assert started.returncode == 0, started.stderr
     assert json.loads(started.stdout)["ready"]
-    assert "scripts" not in started.stderr  # the warning of a member without Lua
+    assert "scripts" not in started.stderr  # no warning about missing Lua support
 
 
-def test_the_last_stage_has_a_member_that_starts(distributions: tuple[Path, Path], tmp_path: Path) -> None:
-    """The wheel that other tests use stands in for that of the first stage, which takes minutes to compile."""
+def test_final_docker_stage_can_start_a_member(distributions: tuple[Path, Path], tmp_path: Path) -> None:
+    """Reuses the test suite's wheel, because the first stage takes minutes to compile."""
     (tmp_path / "wheels").mkdir()
     shutil.copy(distributions[1], tmp_path / "wheels")
     instructions = steps()
@@ -84,7 +84,7 @@ def test_the_last_stage_has_a_member_that_starts(distributions: tuple[Path, Path
 
 
 @pytest.mark.release
-def test_the_image_has_a_member_that_starts(tmp_path: Path) -> None:
+def test_full_docker_build_can_start_a_member(tmp_path: Path) -> None:
     if not (ROOT / ".git").exists():
         pytest.skip("needs the repository")
     check_image(tmp_path, steps())

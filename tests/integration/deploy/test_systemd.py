@@ -17,7 +17,7 @@ PROGRAM = "/opt/tenure/bin/tenure"
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="needs systemd-analyze")
-def test_systemd_has_no_complaint(tmp_path):
+def test_unit_passes_systemd_analyze_verify(tmp_path):
     unit = tmp_path / "tenure@1.service"
     unit.write_text(UNIT.read_text().replace(PROGRAM, sys.executable))
     done = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, env=plain(), check=False)

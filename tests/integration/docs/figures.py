@@ -24,14 +24,14 @@ from .documents import ROOT
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-Rows = dict[str, list[str]]  # the other cells, by the first
+Rows = dict[str, list[str]]  # first cell -> remaining cells
 
 BENCHMARKS, MORE_FIGURES = "docs/benchmarks.md", "docs/internals/figures.md"
 MACHINE = re.compile(r"(?<=`make figures` measured them on ).*(?=\.$)", re.MULTILINE)
 FIGURE = re.compile(r"([\d,.]+) (\S+)(?: \((.*)\))?")
 SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0}
 CALLS = {"get": "`get`", "Redis GET": "Redis `GET`", "Lua script": "Lua script", "GetItem": "`GetItem`"}
-FAILOVERS = {  # the kinds and the measures of `benchmarks/failover.py`
+FAILOVERS = {  # keyed by kind and metric in `benchmarks/failover.py`
     ("kill", "write_ms"): "leader killed, until the next write",
     ("stop", "write_ms"): "leader stopped with SIGTERM, pause of writes",
     ("transfer", "write_ms"): "leadership handed over, pause of writes",
@@ -76,7 +76,7 @@ def rounds_disagree(ratios: Sequence[float]) -> bool:
 
 
 def headline_rows() -> Iterator[tuple[str, ...]]:
-    """The README's rows, under names that a newcomer knows."""
+    """Yield the README's rows, with reader-friendly labels."""
     page = (ROOT / BENCHMARKS).read_text(encoding="utf-8")
     found = rows_of(page)
 
@@ -107,7 +107,7 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
 
 
 def parsed(cell: str) -> tuple[float, str, str | None]:
-    """A cell's value, its unit, and what it is of. A time is in seconds."""
+    """Return a cell's value, unit and label. Times are converted to seconds."""
     found = FIGURE.fullmatch(cell)
     assert found, f"{cell!r} is no figure"
     return float(found[1].replace(",", "")) * SECONDS.get(found[2], 1), found[2], found[3]
@@ -210,7 +210,7 @@ def peers_part(found: dict[str, Any]) -> str:
 
 
 def with_rows(text: str, rows: Rows) -> tuple[str, list[str]]:
-    """Return the page with these rows, and the rows that were not measured although others of their table were."""
+    """Update the page's rows. Return the new text and the names of unmeasured rows in the updated tables."""
     kept = []
 
     def renew(table: re.Match[str]) -> str:

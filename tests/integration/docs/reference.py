@@ -1,9 +1,6 @@
-"""The tables of the manual that are made from the code, so that they are complete and up to date.
+"""Generates the manual's reference tables from the code. Run it with `make reference`.
 
-make reference
-
-A page says by `MARK` where its table begins, and by `END`, or by its own end, where it ends. Everything else in it is
-written by hand.
+The generated part of a page runs from `MARK` to `END`, or to the end of the file. The rest is left unchanged.
 """
 
 from __future__ import annotations
@@ -46,7 +43,7 @@ if TYPE_CHECKING:
 MARK = "<!-- made by `make reference` -->\n"
 END = "<!-- until here -->\n"
 
-FAMILIES = {  # of commands, by how their names begin; the options that a whole family has are shown once
+FAMILIES = {  # top-level commands by section; options shared by a whole section are shown once
     "Running members": ("demo", "serve", "status", "secret", "run-schedules"),
     "Keys and locks": ("get", "set", "delete", "ttl", "keys", "watch", "locks", "revoke", "schedules", "page"),
     "Membership and leadership": ("members", "transfer-leader", "snapshot"),
@@ -55,7 +52,7 @@ FAMILIES = {  # of commands, by how their names begin; the options that a whole 
     "Measuring and checking": ("bench", "check-history"),
 }
 TEST_LOAD = "Metrics of the test load"
-SUBJECTS = {  # of a member's metrics, by how their names go on after "tenure_"; the last pattern that fits counts
+SUBJECTS = {  # patterns for metric names after "tenure_"; the last match wins
     "Metrics of the member": r"",
     "Metrics of reads and writes": r".*(lease|grant|duration)|awaited_|reads_|proposals_",
     "Metrics of memory and disk": r"memory_|store_|disk_",
@@ -64,8 +61,8 @@ SUBJECTS = {  # of a member's metrics, by how their names go on after "tenure_";
     TEST_LOAD: r"fence_|latency_",
     "Metrics of the service": r"keys|locks?_|limits_|problems|job_",
 }
-JSON_OPTION = ("`--json`", "Print JSON, one object per line.")  # stands for the wordings of all commands
-RANGE = re.compile(r"(; | \[)[\d.<=]*x[<>]=?[\d.]+\]$")  # of a number, at the end of an option's help
+JSON_OPTION = ("`--json`", "Print JSON, one object per line.")  # replaces each command's own wording
+RANGE = re.compile(r"(; | \[)[\d.<=]*x[<>]=?[\d.]+\]$")  # a numeric range at the end of help text
 SAID_BY_HEADING = re.compile(r"^(with several groups|test load of --exercise): ")
 REFUSAL = re.compile(r"Is refused[:,] (.*)\.")
 # Server commands that work as in Redis, or that the page explains. The others are listed with their summaries.
@@ -75,7 +72,7 @@ SIZES = {1 << 30: "GiB", 1 << 20: "MiB", 1 << 10: "KiB"}
 
 
 def table(head: tuple[str, ...], rows: Iterable[Iterable[str]]) -> str:
-    """Rows as Markdown shows them."""
+    """Format rows as a Markdown table."""
     lines = [head, ["---"] * len(head), *([cell.replace("|", "\\|") for cell in row] for row in rows)]
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
 
@@ -97,7 +94,7 @@ def settings() -> str:
 
 
 def attributes(docstring: str) -> Iterator[tuple[str, str]]:
-    """What the section "Attributes" says of each."""
+    """Yield each name and description in the "Attributes" section."""
     section = docstring.partition("Attributes:\n")[2].partition("\n\n")[0]
     for one in re.split(r"\n(?=    \w)", section):
         name, _, text = one.strip().partition(": ")
@@ -105,7 +102,7 @@ def attributes(docstring: str) -> Iterator[tuple[str, str]]:
 
 
 def default(field: dataclasses.Field[Any]) -> str:
-    """A default as people write it."""
+    """Format a field's default for display."""
     value = field.default
     if field.name.endswith("_bytes") and value is not None:
         unit = next(size for size in SIZES if value % size == 0)
@@ -116,7 +113,7 @@ def default(field: dataclasses.Field[Any]) -> str:
 
 
 def error_tables() -> str:
-    """Every class of `tenure.errors`, below the ones that programs catch."""
+    """Tabulate `tenure.errors`, grouped by base class."""
     kinds = [kind for _, kind in inspect.getmembers(errors, inspect.isclass) if issubclass(kind, errors.TenureError)]
     kinds.sort(key=lambda kind: inspect.getsourcelines(kind)[1])
     unused = [kind for kind in kinds if NEVER_RAISED in (kind.__doc__ or "")]
@@ -143,7 +140,7 @@ def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:
 
 
 def metrics() -> str:
-    """The Prometheus metrics that users meet."""
+    """The user-facing Prometheus metrics."""
     sections = metric_tables().items()
     return "".join(f"\n### {subject}\n\n{text}" for subject, text in sections if subject != TEST_LOAD)
 
@@ -154,7 +151,7 @@ def metrics_of_test_load() -> str:
 
 @functools.cache
 def metric_tables() -> dict[str, str]:
-    """By subject, the metrics of a member with every feature enabled, and those of a process that uses a store."""
+    """Return metric tables by subject, for a member with every feature enabled and for a client process."""
     with tempfile.TemporaryDirectory() as directory, tenure.open(directory, shared=True) as store:
         run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
         store.settings("flags/", dataclasses.make_dataclass("Flags", []))
@@ -170,13 +167,12 @@ def metric_tables() -> dict[str, str]:
 
 
 def postgresql_metrics() -> str:
-    """Those of an instance."""
     counters = ((f"`{name}_total`", text) for name, text in COUNTERS.items())
     return table(("metric", "meaning"), [*((f"`{name}`", text) for name, text in GAUGES.items()), *counters])
 
 
 def metric_rows(exposition: str) -> Iterator[tuple[str, str]]:
-    """Each metric with its labels, and its help text. The page says how a name shows the type."""
+    """Yield each metric's name with labels, and its help text. The name must imply the type."""
     for name, text, kind, samples in re.findall(r"# HELP (\S+) (.*)\n# TYPE \S+ (\S+)\n((?:[^#].*\n)*)", exposition):
         labels = sorted(set(re.findall(r'(\w+)="', samples)))
         by_name = "counter" if name.endswith("_total") else "histogram" if "le" in labels else "gauge"
@@ -185,7 +181,7 @@ def metric_rows(exposition: str) -> Iterator[tuple[str, str]]:
 
 
 def full_report() -> dict[str, Any]:
-    """The report of a real member, which waits for another one, with samples of what only a group at work has."""
+    """Return a real member's report, plus sample values for fields that only an active group has."""
     own, other, redis, dynamodb, admin = free_addresses("abcde").values()
     member = f"1={own},redis={redis},dynamodb={dynamodb},admin={admin}"
     flags = ["--member", member, "--member", f"2={other}", "--log-level", "error"]
@@ -203,7 +199,7 @@ def full_report() -> dict[str, Any]:
 
 
 def command_line() -> str:
-    """Every command with its arguments and options, as `--help` shows them; once, what several commands have."""
+    """Document every command from its `--help`, listing shared options only once."""
     found = dict(leaves(app, click.Context(app, info_name="tenure")))
     family_of = {name: family for family, names in FAMILIES.items() for name in names}
     families: dict[str, list[click.Context]] = {family: [] for family in FAMILIES}
@@ -237,7 +233,7 @@ def command_line() -> str:
 
 
 def option_list(found: list[tuple[str, str]], common: Sequence[tuple[str, str]] = ()) -> str:
-    """An item for each option, and one for all that are explained elsewhere."""
+    """Format one bullet per option, and a last bullet that names the common options."""
     named = [one for one in found if one in common or (common and one[0] == JSON_OPTION[0])]
     items = [f"{option}: {text}" for option, text in found if (option, text) not in named]
     if named:
@@ -246,7 +242,7 @@ def option_list(found: list[tuple[str, str]], common: Sequence[tuple[str, str]] 
 
 
 def leaves(group: click.Group, context: click.Context) -> Iterator[tuple[click.Context, click.Command]]:
-    """The commands that do something, each with the context in which it is called."""
+    """Yield each leaf command with its context."""
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         assert command is not None
@@ -268,7 +264,7 @@ def options(context: click.Context) -> list[tuple[str, str]]:
 def c_interface() -> str:
     """The table of functions in `capi.hpp`."""
     source = (ROOT / "cython" / "tenure" / "capi.hpp").read_text(encoding="utf-8")
-    source = re.sub(r"^    (// .*)\n(.*,)\n +(.*;)$", r"\2 \3  \1", source, flags=re.MULTILINE)  # one of two lines
+    source = re.sub(r"^    (// .*)\n(.*,)\n +(.*;)$", r"\2 \3  \1", source, flags=re.MULTILINE)  # join wrapped lines
     found = re.findall(r"^    (\S+) \(\*(\w+)\)\((.*)\); +// (.*)$", source, re.MULTILINE)
     declared = source.partition("typedef struct tenure_capi {")[2].partition("}")[0].count("(*")
     assert len(found) == declared, "a function of capi.hpp has no comment behind it"

@@ -1,4 +1,4 @@
-"""In the tables of figures, each ratio is the quotient of the two values before it. New results find their rows."""
+"""The benchmark tables have consistent ratios, and new results update the right rows."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, None: 1.0}
 
 
 def bounds(cell: str) -> tuple[float, float]:
-    """The least and the greatest number that round to the figure with which the cell begins."""
+    """Return the range of numbers that round to the cell's leading figure."""
     found = FIGURE.match(cell)
     assert found, f"{cell!r} is no figure"
     is_inverse, digits, decimals, unit = found.groups()
@@ -55,7 +55,7 @@ def test_each_ratio_is_the_quotient_of_its_values() -> None:
     assert [row for row in rows if not is_quotient(*row)] == []
 
 
-def test_only_rounding_may_separate_a_ratio_from_the_quotient() -> None:
+def test_is_quotient_tolerates_only_rounding_errors() -> None:
     assert is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.89")
     assert not is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.90")
     assert is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,596")
@@ -72,11 +72,11 @@ def test_only_rounding_may_separate_a_ratio_from_the_quotient() -> None:
         ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "about the same")),
     ],
 )
-def test_the_readme_has_two_digits_and_says_who_is_faster(ours: str, theirs: str, shown: tuple[str, ...]) -> None:
+def test_readme_figures_are_rounded_to_two_digits_and_compared(ours: str, theirs: str, shown: tuple[str, ...]) -> None:
     assert figures.compared("", ours, theirs)[1:] == shown
 
 
-def test_new_results_replace_their_rows_and_the_others_are_named() -> None:
+def test_new_results_replace_their_rows_and_unmeasured_rows_are_reported() -> None:
     page = (ROOT / figures.BENCHMARKS).read_text(encoding="utf-8")
     finding = found_in_turns(HEADLINE, "ns", [(100, 65_000)], "ReadIndex").as_dict()
     results = figures.of_bench([finding, finding | {"name": "kv.get(), live leader", "value": 7, "reference": None}])
@@ -149,13 +149,13 @@ def test_the_readme_names_the_faster_library_except_for_read_index(tmp_path, lib
     assert peers["ReadIndex by 64 tasks"].endswith("(hashicorp/raft)")
 
 
-def test_the_readme_begins_with_both_sides_of_one_measurement_of_get(copied_page) -> None:
+def test_first_readme_row_takes_both_values_from_one_get_measurement(copied_page) -> None:
     results = figures.of_bench([found_in_turns(GET_HEADLINE, "ns", [(200, 50_000)], "ReadIndex").as_dict()])
     copied_page.write_text(figures.with_rows(copied_page.read_text("utf-8"), results)[0], "utf-8")
     assert next(figures.headline_rows())[1:] == ("200 ns", "50 µs (ReadIndex)", "250 times faster")
 
 
-def test_the_results_of_the_peers_replace_only_their_part_of_the_page(copied_page, tmp_path) -> None:
+def test_peer_results_replace_only_the_marked_section(copied_page, tmp_path) -> None:
     before = copied_page.read_text("utf-8")
     write_peers(tmp_path, [777])
     write_peers(tmp_path, [200])

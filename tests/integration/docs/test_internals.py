@@ -1,4 +1,4 @@
-"""The map of the source and the page on the design's origin still describe the source."""
+"""The source map in `index.md` and the references in `origin.md` are up to date."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_the_map_lists_every_source_folder() -> None:
     assert found - {""} == listed
 
 
-def test_the_files_and_tests_of_the_origins_parts_exist() -> None:
+def test_files_and_tests_cited_on_the_origin_page_exist() -> None:
     cells = [cell for row in rows("origin.md") for cell in row]
     found = [one for cell in cells for one in re.findall(r"`([\w/]+\.(?:py|pyx|hpp))`((?:[:,] `test_\w+`)*)", cell)]
     assert len(found) > 20

@@ -1,4 +1,4 @@
-"""Pages that the manual, the code and its comments refer to exist, with the headings that links name."""
+"""Every page and heading referenced from the manual or the code exists."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ PAGE = r"docs/[a-z0-9/-]+\.md"
 
 
 def anchors(page: Path) -> set[str]:
-    """The headings of a page as links name them."""
+    """Return the anchors of a page's headings."""
     headings = re.findall(r"^#+ (.*)$", page.read_text(encoding="utf-8"), re.MULTILINE)
     return {re.sub(r"[^\w -]", "", heading).strip().lower().replace(" ", "-") for heading in headings}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_links_lead_somewhere(page: Path) -> None:
+def test_link_targets_and_anchors_exist(page: Path) -> None:
     for name, anchor in LINK.findall(page.read_text(encoding="utf-8")):
         target = page.parent / name if name else page
         assert target.exists(), f"{name} does not exist"
         assert not anchor or anchor in anchors(target), f"{name or page.name} has no heading #{anchor}"
 
 
-def test_pages_that_the_code_names_exist() -> None:
+def test_pages_referenced_in_the_code_exist() -> None:
     pattern = f"https://[^ )]+|{PAGE}"  # match whole URLs, so that other projects' pages can be left out
     found = subprocess.run(["git", "grep", "-IohE", pattern], cwd=ROOT, capture_output=True, text=True, check=False)
     if found.returncode == 128:
@@ -42,7 +42,7 @@ def test_pages_that_the_code_names_exist() -> None:
     assert [name for name in sorted(named) if not (ROOT / name).exists()] == []
 
 
-def test_sections_that_messages_name_exist() -> None:
+def test_sections_referenced_in_messages_exist() -> None:
     sources = "".join(path.read_text(encoding="utf-8") for path in ROOT.glob("src/**/*.py"))
     named = set(re.findall(rf'"([A-Z][\w ]+)" in ({PAGE})', sources))
     assert named >= {("Deploying", "docs/engine.md"), ("When answers differ", "docs/engine.md")}, "as releases print"
@@ -60,20 +60,20 @@ def test_releases_are_listed_by_number_and_commit_with_the_newest_first(names: l
     assert re.findall(rf"(?<![(g-])(?:{'|'.join(releases())})", text) == [], "a commit lacks its number"
 
 
-def test_no_other_page_for_users_names_a_release() -> None:
+def test_only_upgrade_pages_mention_release_commits() -> None:
     for page in {ROOT / "README.md", *ROOT.glob("docs/*.md")} - {ROOT / "docs/upgrades.md"}:
         shown = LINK.sub("]", page.read_text(encoding="utf-8"))
         assert [commit for commit in releases() if commit in shown] == [], page.name
 
 
 def test_no_page_installs_tenure_by_its_name_alone() -> None:
-    """It is not on PyPI, so pip would find nothing there, or a stranger's package."""
+    """tenure is not on PyPI, so pip would find nothing, or an unrelated package."""
     by_name = re.compile(r"tenure\[[a-z,]+\](?! @)|pip install ['\"]?tenure\b(?!\S* @)")
     assert [page.name for page in PAGES if by_name.search(page.read_text(encoding="utf-8"))] == []
 
 
 @pytest.mark.parametrize("name", ["README.md", "docs/index.md"])
-def test_the_list_of_pages_has_the_groups_and_the_order_of_the_site(name: str) -> None:
+def test_page_list_matches_the_site_navigation(name: str) -> None:
     navigation = (ROOT / "mkdocs.yml").read_text(encoding="utf-8").partition("\nnav:\n")[2].partition("- Internals:")[0]
     in_site = re.findall(r"^ {2}- ([\w ]+):$|^ {6,}- (?:Overview: )?([a-z-]+\.md)$", navigation, re.MULTILINE)
     text = (ROOT / name).read_text(encoding="utf-8")
@@ -83,7 +83,7 @@ def test_the_list_of_pages_has_the_groups_and_the_order_of_the_site(name: str) -
 
 
 @pytest.mark.parametrize("page", sorted(ROOT.glob("docs/reference/*.md")), ids=lambda page: page.name)
-def test_a_page_of_the_reference_says_what_it_covers_and_names_its_source(page: Path) -> None:
+def test_reference_page_states_its_subject_and_source_files(page: Path) -> None:
     """In the repository, the rest of such a page is only a list of directives."""
     _, subject, source, *_ = page.read_text(encoding="utf-8").split("\n\n")
     folder, *files = re.findall(r"`(.*?)`", source)

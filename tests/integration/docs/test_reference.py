@@ -1,4 +1,4 @@
-"""The tables of the manual are as the code has them."""
+"""The manual's generated tables match the code."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from .documents import ROOT
 
 
 @pytest.mark.parametrize("name", reference.TABLES)
-def test_a_table_is_up_to_date(name: str) -> None:
+def test_generated_table_is_up_to_date(name: str) -> None:
     assert reference.page(name) == (ROOT / name).read_text(encoding="utf-8"), f"{name} is out of date: make reference"
 
 
-def test_every_key_of_the_settings_file_is_explained() -> None:
+def test_every_settings_file_key_is_documented() -> None:
     explained = re.findall(r"`(\w+)`", (ROOT / "docs" / "settings.md").read_text(encoding="utf-8"))
     assert KNOWN | {field.name for field in dataclasses.fields(MemberAddresses)} <= set(explained)
 
 
-def test_numbers_outside_the_range_that_the_manual_gives_are_refused() -> None:
+def test_config_rejects_values_outside_the_documented_range() -> None:
     ranges = re.findall(r"^\| `(\w+)` \| [^|]+ \| ([\d.]+) to ([\d.]+) \|", reference.settings(), re.MULTILINE)
     least = re.findall(r"^\| `(\w+)` \| [^|]+ \| at least (\d+) \|", reference.settings(), re.MULTILINE)
     assert len(ranges) >= 3

@@ -1,4 +1,4 @@
-"""The manual builds as a site, as by `make docs`, and its reference has every public name."""
+"""The site builds as with `make docs`, and its API reference covers every public name."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_the_reference_has_inherited_and_compiled_methods_and_nothing_private(sh
     assert any(name.endswith(".JsonValues.get") for name in shown)
 
 
-def test_the_search_knows_pages_and_signatures(site):
+def test_search_index_includes_pages_and_signatures(site):
     index = json.loads((site / "search" / "search_index.json").read_text(encoding="utf-8"))
     places = {entry["location"] for entry in index["docs"]}
     assert places >= {"guarantees.html#leases", "reference/store.html#tenure.connect"}
@@ -78,23 +78,23 @@ def test_no_page_is_too_large_for_a_browser(site):
     assert [page.name for page in site.rglob("*.html") if page.stat().st_size > 800_000] == []
 
 
-def test_a_call_that_repeats_another_links_to_its_details(site):
+def test_asyncio_method_links_to_its_blocking_counterpart(site):
     assert 'href="store.html#tenure.Store.get"' in (site / "reference" / "asyncio.html").read_text(encoding="utf-8")
 
 
-def test_get_shows_the_type_of_its_result(site):
+def test_reference_shows_the_return_types_of_get(site):
     page = (site / "reference" / "store.html").read_text(encoding="utf-8")
     section = page.partition('id="tenure.Store.get"')[2].partition("<h3")[0]
     text = html.unescape(re.sub(r"<[^>]*>", "", section))
     assert re.findall(r"-> (.*)", text) == ["bytes | None", "bytes | T"]
 
 
-def test_the_site_loads_nothing_from_elsewhere(site):
+def test_site_loads_no_external_resources(site):
     for page in site.rglob("*.html"):
         assert not re.search(r'<(?:script|link|img)[^>]*="(?:https?:)?//', page.read_text(encoding="utf-8")), page
 
 
-def test_a_bar_in_a_table_has_no_backslash(site):
+def test_escaped_pipe_in_a_table_renders_without_a_backslash(site):
     assert "fish_source tenure | source" in html.unescape((site / "command-line.html").read_text(encoding="utf-8"))
 
 

@@ -1,4 +1,4 @@
-"""Recipes of `docs/recipes.md` as they are written there, on three machines: each has a folder and a member."""
+"""Runs recipes from `docs/recipes.md` on three simulated machines, each with a directory and a member."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from .test_recipes import DOCUMENT, FILE
 
 pytestmark = pytest.mark.uninstrumented
 
-# Added to the recipe of the websocket.
+# Appended to the websocket recipe.
 COUNT_TASKS = """
 @app.get("/tasks")
 async def tasks() -> int:
     return sum("forward" in repr(task) for task in asyncio.all_tasks())
 """
-# Added to the recipe of Celery: each machine's broker is a folder. Messages are moved there when they are whole.
+# Appended to the Celery recipe. Each machine's broker is a directory, which receives only complete messages.
 OWN_QUEUE = """
 from celery.signals import task_success
 
@@ -85,8 +85,8 @@ def test_slowapi_counts_the_requests_of_all_machines(machines):
     check_logins(machines("limits and slowapi", "fastapi", "slowapi"))
 
 
-def test_flask_counts_on_all_machines_and_says_when_to_come_back(machines):
-    three = machines("Flask", "flask", change=lambda text: text.replace("100_000", "7"))  # three went to /none
+def test_flask_rate_limit_spans_all_machines_and_sets_retry_after(machines):
+    three = machines("Flask", "flask", change=lambda text: text.replace("100_000", "7"))  # startup probes use up 3
     answers = [ask(one.port, "/visit") for one in three * 2]
     assert [body for _, body, _ in answers[:4]] == ["visit 1", "visit 2", "visit 3", "visit 4"]
     assert [(status, 3000 < int(headers["Retry-After"]) <= 3601) for status, _, headers in answers[4:]] == [
@@ -94,7 +94,7 @@ def test_flask_counts_on_all_machines_and_says_when_to_come_back(machines):
     ] * 2
 
 
-def test_a_websocket_hears_of_other_machines_and_ends_its_watch(machines, processes):
+def test_websocket_receives_remote_changes_and_stops_watching_on_disconnect(machines, processes):
     first, *others = machines("A websocket", "fastapi", "websockets", change=lambda text: text + COUNT_TASKS)
     from websockets.sync.client import connect
 
@@ -111,7 +111,7 @@ def test_a_websocket_hears_of_other_machines_and_ends_its_watch(machines, proces
     assert "Traceback" not in processes.logs()
 
 
-def test_a_flag_of_openfeature_reaches_all_machines(machines, processes):
+def test_openfeature_flag_change_reaches_all_machines(machines, processes):
     three = machines("OpenFeature", "flask", "gunicorn", "openfeature")
     assert {ask(one.port, "/checkout")[1] for one in three} == {"old"}
     switch_on = three[0].commands[1]

@@ -1,4 +1,4 @@
-"""As much of S3 as Terraform needs to keep a state along with its lock: objects that are written, read and listed."""
+"""A minimal fake S3 for Terraform's state: put, get and list."""
 
 import threading
 from contextlib import contextmanager
@@ -37,7 +37,7 @@ class Objects(BaseHTTPRequestHandler):
 
 @contextmanager
 def small_s3():
-    """Its address, and its objects by their paths."""
+    """Yield the server's URL and its objects by path."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Objects) as server:
         server.objects = {}
         thread = threading.Thread(target=server.serve_forever)

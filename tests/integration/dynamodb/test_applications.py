@@ -1,4 +1,4 @@
-"""Programs that keep something in DynamoDB: unmodified, as their users run them."""
+"""Unmodified third-party programs that use DynamoDB."""
 
 import json
 import shutil
@@ -32,7 +32,7 @@ def program(name):
     return path
 
 
-def test_the_aws_command_line(server):
+def test_aws_cli_can_create_write_and_scan_a_table(server):
     aws = program("aws")
 
     def run(operation, *arguments, refused=False):
@@ -58,8 +58,8 @@ def test_the_aws_command_line(server):
     assert "(ResourceNotFoundException)" in run("describe-table", "--table-name", "others", refused=True)
 
 
-def test_the_lock_of_terraforms_state(resource, server, tmp_path):
-    """Terraform creates the lock, maintains the digest of its state, and is kept out by another's lock."""
+def test_terraform_state_locking_works(resource, server, tmp_path):
+    """Terraform takes the lock, updates its state digest, and respects another client's lock."""
     terraform = program("terraform")
     table = resource.create_table(
         TableName="terraform",
@@ -111,10 +111,10 @@ def test_the_lock_of_terraforms_state(resource, server, tmp_path):
 
 @celery.signals.setup_logging.connect
 def keep_logging(**_):
-    """A worker in this process would change how all later tests log."""
+    """Stop the in-process Celery worker from reconfiguring logging."""
 
 
-def test_celerys_results(server, resource):
+def test_celery_result_backend_works(server, resource):
     application = celery.Celery(
         broker="memory://", backend=f"dynamodb://AKID:secret@{server.host}:{server.port}/results?ttl_seconds=3600"
     )
@@ -128,14 +128,14 @@ def test_celerys_results(server, resource):
         return sum(numbers)
 
     with start_worker(application, perform_ping_check=False, shutdown_timeout=HANG_S):
-        # The chord counts its finished members in an item.
+        # A chord counts its finished tasks in a DynamoDB item.
         assert celery.chord([double.s(number) for number in range(5)])(total.s()).get(timeout=HANG_S) == 20
     assert resource.Table("results").scan()["Count"] >= 6
     expiry = resource.meta.client.describe_time_to_live(TableName="results")["TimeToLiveDescription"]
     assert expiry == {"TimeToLiveStatus": "ENABLED", "AttributeName": "ttl"}
 
 
-def test_flask_session(resource):
+def test_flask_session_stores_and_clears_sessions(resource):
     def application():
         app = Flask("shop")
         app.config.update(SESSION_TYPE="dynamodb", SESSION_DYNAMODB=resource, SESSION_DYNAMODB_TABLE="sessions")
@@ -154,17 +154,17 @@ def test_flask_session(resource):
         return app
 
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # its own: utcnow
+        warnings.simplefilter("ignore", DeprecationWarning)  # Flask-Session calls utcnow
         client = application().test_client()
         assert [client.get("/").text for _ in range(3)] == ["1", "2", "3"]
-        again = application().test_client()  # finds the table that is there
+        again = application().test_client()  # reuses the existing table
         again.set_cookie("session", client.get_cookie("session").value)
         assert again.get("/").text == "4"
         client.get("/leave")
         assert resource.Table("sessions").scan()["Items"] == []
 
 
-def test_a_lock_client(resource):
+def test_dynamodb_lock_client_provides_mutual_exclusion(resource):
     DynamoDBLockClient.create_dynamodb_table(resource.meta.client)
     seconds = {"heartbeat_period": timedelta(seconds=1), "safe_period": timedelta(seconds=HANG_S)}
     one, other = (

@@ -1,4 +1,4 @@
-"""The protocol inside the user's own server."""
+"""The DynamoDB API as an ASGI application."""
 
 import asyncio
 import contextlib
@@ -33,7 +33,7 @@ def served(application):
 
 
 @pytest.mark.parametrize("path", ["/", "/dynamodb/", "/a%20b/c/"])
-def test_an_application_with_a_database(path):
+def test_mounted_application_serves_requests_and_checks_signatures(path):
     hello = Route("/hello", lambda _: PlainTextResponse("hello"))
     database = Application(MemorySpace(), keys=KEYS)
     application = Starlette(routes=[hello, Mount(path.replace("%20", " ").rstrip("/"), database)])
@@ -46,7 +46,7 @@ def test_an_application_with_a_database(path):
             stranger.list_tables()
 
 
-def test_a_server_that_keeps_nothing_else_also_removes_what_has_expired():
+def test_standalone_application_removes_expired_items():
     space = MemorySpace()
     with served(Application(space)) as url:
         table = boto3.resource("dynamodb", endpoint_url=url, **CREDENTIALS).create_table(**THINGS)
@@ -70,4 +70,4 @@ def test_a_body_over_the_limit_is_refused():
     scope = {"type": "http", "method": "POST", "path": "/", "headers": []}
     asyncio.run(Application(MemorySpace())(scope, receive, send))
     assert sent[0]["status"] == 413
-    assert next(parts)  # it was not read to its end
+    assert next(parts)  # the body was not fully read

@@ -17,7 +17,7 @@ from pynamodb.transactions import TransactGet, TransactWrite
 from tests.harness.dynamo import CREDENTIALS, THINGS
 
 
-def test_the_resource_of_boto3(things):
+def test_boto3_resource_can_write_query_and_update_items(things):
     with things.batch_writer() as batch:
         for number in range(60):
             batch.put_item(
@@ -48,7 +48,7 @@ def test_the_resource_of_boto3(things):
     assert things.item_count == 60
 
 
-def test_the_exceptions_and_paginators_of_boto3(things):
+def test_boto3_exceptions_and_paginators_work(things):
     client = things.meta.client
     with pytest.raises(client.exceptions.ResourceInUseException):
         client.create_table(**THINGS)
@@ -74,7 +74,7 @@ def test_the_exceptions_and_paginators_of_boto3(things):
     things.wait_until_not_exists()
 
 
-def test_streams_with_boto3(server, resource):
+def test_boto3_can_read_stream_records(server, resource):
     resource.create_table(
         **THINGS, StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_IMAGE"}
     ).put_item(Item={"p": "a", "s": 1})
@@ -88,7 +88,7 @@ def test_streams_with_boto3(server, resource):
     assert record["dynamodb"]["NewImage"] == {"p": {"S": "a"}, "s": {"N": "1"}}
 
 
-def test_aioboto3_counts_together(server, things):
+def test_concurrent_aioboto3_increments_are_atomic(server, things):
     async def count():
         async with aioboto3.Session().resource("dynamodb", endpoint_url=server.url, **CREDENTIALS) as resource:
             table = await resource.Table("things")
@@ -107,7 +107,7 @@ def test_aioboto3_counts_together(server, things):
     assert found == list(range(1, 41))
 
 
-def test_pynamodb(server):
+def test_pynamodb_models_indexes_and_transactions_work(server):
     class ByTeam(GlobalSecondaryIndex):
         class Meta:
             index_name = "by-team"

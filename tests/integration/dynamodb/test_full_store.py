@@ -1,4 +1,4 @@
-"""A store with little memory: what it refuses, and what makes room again."""
+"""DynamoDB requests against a store at its memory limit."""
 
 import warnings
 
@@ -26,7 +26,7 @@ def db(tmp_path):
 
 
 def fill(db) -> list[str]:
-    """Put items until there is no room; their keys."""
+    """Put items until the store is full, and return their keys."""
     put = []
     for number in range(1000):
         key = f"{len(db.kept_keys())}-{number}"
@@ -40,7 +40,7 @@ def fill(db) -> list[str]:
     raise AssertionError("there was always room")
 
 
-def test_a_full_store_takes_what_makes_it_smaller(db):
+def test_full_store_accepts_deletes_and_shrinking_updates(db):
     first, *others = fill(db)
     assert len(others) > 200
     change = {"TableName": "things", "Key": values({"p": first}), "UpdateExpression": "SET a = :a"}
@@ -52,7 +52,7 @@ def test_a_full_store_takes_what_makes_it_smaller(db):
     assert 40 < len(fill(db)) < 60
 
 
-def test_a_table_of_a_full_store_can_be_deleted(db):
+def test_table_can_be_deleted_when_the_store_is_full(db):
     fill(db)
     db("DeleteTable", TableName="things")
     maintenance = Maintenance(db.space)
@@ -63,7 +63,7 @@ def test_a_table_of_a_full_store_can_be_deleted(db):
 
 
 @pytest.mark.parametrize("trimmed", [True, False])
-def test_streams_take_their_part_of_the_memory_and_no_more(db, trimmed):
+def test_maintenance_keeps_stream_records_from_filling_the_store(db, trimmed):
     db.table("busy", StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"})
     maintenance = Maintenance(db.space)
     for number in range(500):
@@ -72,7 +72,7 @@ def test_streams_take_their_part_of_the_memory_and_no_more(db, trimmed):
         except Refusal as refusal:
             if trimmed or refusal.name != FULL:
                 raise
-            return  # without maintenance the records are what fills the store
+            return  # without maintenance, stream records fill the store
         if trimmed and number % 20 == 0:
             db.run(maintenance.round())
     assert trimmed

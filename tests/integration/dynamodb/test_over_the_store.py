@@ -41,7 +41,7 @@ def table(db):
     return db
 
 
-def test_the_store_forgets_a_token_by_itself(table, monkeypatch):
+def test_idempotency_token_expires_automatically(table, monkeypatch):
     monkeypatch.setattr(deduplication, "TOKENS", deduplication.TOKENS._replace(period_s=1))  # instead of ten minutes
     put = {"Put": {"TableName": "things", "Item": {"p": {"S": "a"}}}}
     table("TransactWriteItems", TransactItems=[put], ClientRequestToken="mine")
@@ -53,7 +53,7 @@ def test_the_store_forgets_a_token_by_itself(table, monkeypatch):
     assert table.get(p="a")
 
 
-def test_a_follower_with_a_grant_answers_consistent_reads_without_asking():
+def test_follower_with_a_grant_serves_consistent_reads_locally():
     with LocalCluster(config=replace(STABLE, reads="everywhere")) as cluster:
         id = cluster.follower_ids()[0]
         leader, follower = (Database(StoreSpace(store.coordinator)) for store in (cluster.leader, cluster.stores[id]))
@@ -73,5 +73,5 @@ def test_a_follower_with_a_grant_answers_consistent_reads_without_asking():
 
 
 def clear(writer):
-    for key, _ in list(writer.items(b"\x01")):  # below are the store's own
+    for key, _ in list(writer.items(b"\x01")):  # lower keys are internal
         writer.delete(key)

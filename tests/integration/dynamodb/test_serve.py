@@ -1,4 +1,4 @@
-"""`tenure serve --dynamodb` between machines: TLS, and access keys from a file."""
+"""`tenure serve --dynamodb` with TLS and an access key file."""
 
 import shutil
 import ssl
@@ -33,7 +33,7 @@ def keys(tmp_path):
     return str(path)
 
 
-def test_the_status_says_where_clients_are_served(tmp_path):
+def test_status_reports_the_dynamodb_address(tmp_path):
     member = served(tmp_path)
     try:
         assert member.status()["dynamodb_address"] == member.ready["dynamodb"]
@@ -41,7 +41,7 @@ def test_the_status_says_where_clients_are_served(tmp_path):
         member.clean_up()
 
 
-def test_clients_come_over_tls_and_with_a_key(tmp_path, keys):
+def test_tls_endpoint_checks_access_keys_and_reloads_its_certificate(tmp_path, keys):
     authority = Authority(tmp_path / "authority")
     certificate = authority.issue("first")
     member = served(
@@ -71,7 +71,7 @@ def test_clients_come_over_tls_and_with_a_key(tmp_path, keys):
         member.clean_up()
 
 
-def test_access_keys_change_while_it_runs(tmp_path, keys):
+def test_access_keys_are_reloaded_without_a_restart(tmp_path, keys):
     member = served(tmp_path, "--dynamodb-keys-file", keys)
     try:
 
@@ -103,7 +103,7 @@ def test_access_keys_change_while_it_runs(tmp_path, keys):
         member.clean_up()
 
 
-def test_what_streams_take_is_limited_and_told(tmp_path):
+def test_stream_memory_is_capped_and_reported_in_metrics(tmp_path):
     member = served(tmp_path, "--set", "max_stream_bytes=5000")
     try:
         url = f"http://{member.ready['dynamodb']}"
@@ -137,7 +137,7 @@ def shown(member):
     return ssl.get_server_certificate((host, int(port)))
 
 
-def test_a_member_that_strangers_would_reach_does_not_start(tmp_path, keys):
+def test_non_loopback_dynamodb_address_requires_tls(tmp_path, keys):
     peer, port = free_ports(2)
     done = tenure(
         *("serve", "--id", "1", "--cluster", "one", "--directory", str(tmp_path / "member")),

@@ -1,7 +1,6 @@
-"""Terraform's AWS provider makes tables and changes them, and then finds nothing left to change.
+"""Terraform's AWS provider creates and updates tables, and detects no drift afterwards.
 
-conda-forge has both: `micromamba create -p DIR -c conda-forge terraform terraform-provider-aws`. Then DIR/bin belongs
-into PATH.
+Install with `micromamba create -p DIR -c conda-forge terraform terraform-provider-aws`, and add DIR/bin to PATH.
 """
 
 import os
@@ -94,7 +93,7 @@ resource "aws_dynamodb_table" "bookings" {
 """
 
 
-def test_plans_are_clean(server, tmp_path):
+def test_terraform_plan_shows_no_changes_after_apply(server, tmp_path):
     (tmp_path / "main.tf").write_text(PROVIDER % {"url": server.url} + TABLES)
     environment = os.environ | {"AWS_EC2_METADATA_DISABLED": "true", "CHECKPOINT_DISABLE": "1"}
     environment |= {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
@@ -105,7 +104,7 @@ def test_plans_are_clean(server, tmp_path):
             [TERRAFORM, command, "-input=false", "-no-color", *arguments],
             check=False, cwd=tmp_path, env=environment, capture_output=True, text=True,
         )  # fmt: skip
-        assert done.returncode == 0, done.stdout + done.stderr  # of a plan: 2 if there is something to change
+        assert done.returncode == 0, done.stdout + done.stderr  # `plan` exits with 2 if there are changes
         return done.stdout
 
     terraform("init", f"-plugin-dir={PLUGINS}")

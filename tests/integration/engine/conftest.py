@@ -1,4 +1,4 @@
-"""Clusters that end with their test."""
+"""Per-test cluster fixtures."""
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
@@ -8,7 +8,7 @@ from .dictionary import Dictionary
 
 @pytest.fixture
 def clusters(tmp_path):
-    """Makes a `LocalCluster`, by default of `Dictionary` machines; each is closed at the end."""
+    """A `LocalCluster` factory that defaults to `Dictionary` machines and cleans up afterwards."""
     made = []
 
     def make(size, *, machine=Dictionary, **how):
@@ -25,11 +25,11 @@ def clusters(tmp_path):
 
 @pytest.fixture
 def one(clusters):
-    """A cluster of one member that leads."""
+    """A single-member cluster."""
     return clusters(1)
 
 
 @pytest.fixture
 def three(clusters):
-    """A cluster of three members, one of which leads."""
+    """A three-member cluster with a leader."""
     return clusters(3)

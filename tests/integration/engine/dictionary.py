@@ -1,4 +1,4 @@
-"""The state machine of most tests of engines."""
+"""The default state machine for engine tests."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Dictionary:
         self.gate.set()
 
     def apply(self, batch):
-        self.gate.wait(4 * HANG_S)  # a test that waits for this has failed by then
+        self.gate.wait(4 * HANG_S)  # longer than any test waits
         self.batches += 1
         answers = []
         for command in batch:

@@ -1,4 +1,4 @@
-"""A state machine as users write them, with a few commands that go wrong."""
+"""A typical user-defined state machine, with some deliberately faulty commands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Ledger:
 
     def __init__(self):
         self.accounts = {}
-        self.seen = []  # indexes, of this process
+        self.seen = []  # indexes applied by this instance
         self.restored = 0
 
     def apply(self, batch):
@@ -58,7 +58,7 @@ class Ledger:
 
 
 class HashedLedger(Ledger):
-    """A ledger whose states are compared."""
+    """A ledger with a state hash."""
 
     def state_hash(self):
         return hashlib.sha256(json.dumps(sorted(self.accounts.items())).encode()).digest()

@@ -1,4 +1,4 @@
-"""Situations that several tests of engines bring about."""
+"""Helpers shared by the engine tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.harness.waiting import wait_until
 
 from tenure.errors import OutcomeUnknown, Timeout
 
-# Only a hand-over can bring a new leader. A leader that stops passes over members that have missed two heartbeats.
+# Leadership changes only by transfer. A stopping leader skips members that missed two heartbeats.
 ONLY_HAND_OVERS = replace(NO_ELECTIONS, heartbeat_s=2.5)
 
 
@@ -37,7 +37,7 @@ def stuck(one):
 
 
 def write_until_unknown(engine, write):
-    """Expect `OutcomeUnknown` of a write with a short timeout. It is repeated if no leader took it in that time."""
+    """Expect a write with a short timeout to raise `OutcomeUnknown`. Retry if no leader accepted it in time."""
 
     def is_unknown():
         with pytest.raises(OutcomeUnknown):
@@ -46,7 +46,7 @@ def write_until_unknown(engine, write):
 
     before = engine.status().last_index
     wait_until(is_unknown, "a leader takes the write", ignoring=Timeout)
-    engine.configuration()  # the loop has seen all earlier calls
+    engine.configuration()  # wait for the loop to process earlier calls
     assert engine.status().last_index <= before + 1, "a write that ended with Timeout was logged"
 
 

@@ -1,4 +1,4 @@
-"""Members that move: where one listens, what others dial, and how it is found again."""
+"""Listen addresses, advertised addresses, and members that change address."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def _no_name_server(monkeypatch):
 
 
 def move(cluster, id: int) -> None:
-    """Restart a member at a new address. No other member is told, and it knows only its own."""
+    """Restart a member at a new address without notifying the others."""
     cluster.stop(id)
     cluster.start(id, members=cluster.addresses | free_addresses([id]))
 
@@ -36,7 +36,7 @@ def all_connected(cluster) -> bool:
     return all(peer.connected for engine in cluster.engines.values() for peer in engine.peers())
 
 
-def test_every_member_may_come_back_elsewhere(three):
+def test_every_member_can_restart_at_a_new_address(three):
     for id in (1, 2, 3):
         move(three, id)
         wait_until(lambda: all_connected(three))
@@ -47,7 +47,7 @@ def test_every_member_may_come_back_elsewhere(three):
         assert told == {other: f"127.0.0.1:{port}" for other, port in found.items()}, id
 
 
-def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(clusters):
+def test_member_reconnects_after_all_peers_moved_while_it_was_down(clusters):
     three = clusters(3, config=SHORT_PROMISES)
     three.stop(3)
     for id, other in ((1, 2), (2, 1)):
@@ -60,7 +60,7 @@ def test_a_member_whose_peers_all_moved_while_it_was_away_is_found(clusters):
     wait_until(lambda: three.machines[3].values.get(b"a") == b"1")
 
 
-def test_why_a_peer_cannot_be_reached_is_told(three):
+def test_peer_status_reports_why_it_is_unreachable(three):
     wait_until(lambda: all_connected(three))
     began = time.monotonic()
     three.stop(2)
@@ -81,14 +81,14 @@ def opened(tmp_path, address: str, *, config=STABLE, **options) -> NativeEngine:
     )
 
 
-def test_where_it_listens_and_what_others_dial_are_two_things(tmp_path):
+def test_listen_address_can_differ_from_the_advertised_address(tmp_path):
     with opened(tmp_path, "member-1.example:7101", listen="127.0.0.1:0") as engine:
         assert engine.port not in (0, 7101)
         engine.wait_for_leader()
         assert engine.configuration().member(1).address == "member-1.example:7101"
 
 
-def test_a_port_of_the_systems_choice_is_told_to_others(tmp_path):
+def test_ephemeral_port_is_advertised(tmp_path):
     with opened(tmp_path, "127.0.0.1:0") as engine:
         assert engine.configuration().member(1) is None or engine.port
         engine.wait_for_leader()
@@ -107,7 +107,7 @@ def test_a_port_of_the_systems_choice_is_told_to_others(tmp_path):
         ("one.example:7101", "0.0.0.0:7101", "insecure"),
     ],
 )
-def test_an_address_that_cannot_be_used_says_so(tmp_path, address, listen, what):
+def test_unusable_address_is_rejected_with_a_reason(tmp_path, address, listen, what):
     with pytest.raises(InvalidArgument, match=what):
         opened(tmp_path, address, listen=listen)
     assert not (tmp_path / "one").exists()

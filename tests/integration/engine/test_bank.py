@@ -21,11 +21,11 @@ from tenure.errors import CommandFailed, TenureError
 ACCOUNTS = 50
 TOTAL = ACCOUNTS * 100
 SNAPSHOT_EVERY = 25
-CALL_S = 2.0  # a call that fails is only repeated
+CALL_S = 2.0  # failed calls are simply retried
 
 
 class Bank:
-    """It changes its state in small steps, and lets other threads run in between."""
+    """Updates its state in small steps, yielding to other threads in between."""
 
     def __init__(self):
         self.accounts = [100] * ACCOUNTS
@@ -59,7 +59,7 @@ class Load:
     def __init__(self, cluster):
         self.coordinators = {id: Coordinator(engine) for id, engine in cluster.engines.items()}
         self.is_over = False
-        self.known = {}  # for each thread, the most transfers that a finished call has shown
+        self.known = {}  # the highest transfer count that each thread has seen
         self.sums = collections.Counter()
         self.failed_commands = 0
         self.wrong = []
@@ -93,7 +93,7 @@ class Load:
             await asyncio.sleep(0.002)
 
     def run_until(self, condition):
-        """It may take long on a slow machine, but writes and reads must go on."""
+        """Wait for `condition` for as long as writes and reads keep making progress."""
         while not condition():
             self._await_progress(self.known.get("writer", 0), self.sums.copy().total())
 
@@ -103,7 +103,7 @@ class Load:
 
 
 def fail_over(cluster, load, sums):
-    """After a failed command and so many sums, kill the leader, and bring it back when it needs a snapshot."""
+    """Wait for a failed command and `sums` audits, kill the leader, and restart it once it needs a snapshot."""
     failed_commands, sums = load.failed_commands, load.sums.copy().total() + sums
     load.run_until(lambda: load.failed_commands > failed_commands and load.sums.copy().total() >= sums)
     killed = cluster.leader_id()
@@ -119,8 +119,8 @@ def fail_over(cluster, load, sums):
 
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
 @pytest.mark.parametrize(("rounds", "sums"), [(2, 4_000), pytest.param(10, 100_000, marks=pytest.mark.release)])
-@pytest.mark.timeout(900)  # the long form has 25 times as many sums
-def test_no_sum_is_wrong_or_stale(clusters, reads, rounds, sums):
+@pytest.mark.timeout(900)  # the release variant runs 25 times as many audits
+def test_reads_never_see_an_inconsistent_or_stale_total(clusters, reads, rounds, sums):
     config = without_sync(dataclasses.replace(SHORT_PROMISES, reads=reads, snapshot_every=SNAPSHOT_EVERY))
     cluster = clusters(3, machine=Bank, config=config)
     load = Load(cluster)

@@ -15,11 +15,11 @@ REQUESTS = 500
 
 
 @pytest.mark.speed
-def test_a_burst_of_costly_requests_costs_no_leadership(clusters):
-    """Fails when all of them are evaluated in one pass: no member hears from the leader meanwhile."""
+def test_burst_of_slow_requests_does_not_cause_an_election(clusters):
+    """Evaluating them all in one loop iteration would delay heartbeats."""
     leader = clusters(3, machine=KeyValueMachine).leading_engine()
     leader.propose(encode((b"SETBIT", b"bits", b"%d" % (2**27 - 1), b"1")))
-    count = encode((b"BITCOUNT", b"bits"))  # of 16 MiB
+    count = encode((b"BITCOUNT", b"bits"))  # scans 16 MiB
     before = leader.status()
 
     async def burst():

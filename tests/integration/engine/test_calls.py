@@ -1,4 +1,4 @@
-"""The options, time limits and errors of an engine's calls, which are the same in the blocking and the awaited form."""
+"""Options, timeouts and errors of engine calls, in both the blocking and the asyncio API."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def pair():
 
 @both_forms
 @pytest.mark.parametrize("buffer", [bytes, bytearray, memoryview])
-def test_a_command_is_any_buffer_that_is_not_empty(pair, form, buffer):
+def test_propose_accepts_any_non_empty_buffer(pair, form, buffer):
     engine = pair.engines[2]
     form(engine).propose(buffer(b"a=1"))
     result = form(engine).propose(buffer(b"a=2"))
@@ -77,7 +77,7 @@ def test_a_command_is_any_buffer_that_is_not_empty(pair, form, buffer):
 
 @both_forms
 @pytest.mark.parametrize("timeout", [None, HANG_S, math.inf])
-def test_reads_return_the_applied_index_and_only_a_lease_read_of_the_leader_asks_no_quorum(pair, form, timeout):
+def test_reads_return_the_applied_index_and_only_leader_lease_reads_skip_the_quorum(pair, form, timeout):
     for id, engine in pair.engines.items():
         for call in ("lease_read", "linearizable_read"):
             written, before = pair.engines[1].propose(b"a=1").index, engine.status().counters["reads"]
@@ -96,7 +96,7 @@ def test_a_lease_read_is_counted_once(pair, form, id, counted):
 
 
 @both_forms
-def test_a_follower_names_the_leader_when_it_refuses_a_call(pair, form):
+def test_not_leader_error_identifies_the_leader(pair, form):
     follower = form(pair.engines[2])
     for call in (follower.transfer_leadership, follower.verify_leader, lambda: follower.propose(b"a", forward=False)):
         with pytest.raises(NotLeader) as refusal:
@@ -146,7 +146,7 @@ def test_calls_without_a_leader_wait_until_their_timeout(clusters, form, default
 
 @both_forms
 @pytest.mark.parametrize(("default_s", "timeout"), [(3600.0, SHORT_S), (SHORT_S, None)], ids=["given", "default"])
-def test_reads_that_no_quorum_answers_wait_until_their_timeout(clusters, form, default_s, timeout):
+def test_reads_without_a_quorum_wait_until_their_timeout(clusters, form, default_s, timeout):
     cluster = clusters(2, config=replace(ENDLESS, call_timeout_s=default_s))
     cluster.kill(2)
     leader = form(cluster.engines[1])
@@ -159,7 +159,7 @@ def test_reads_that_no_quorum_answers_wait_until_their_timeout(clusters, form, d
 
 @both_forms
 @pytest.mark.parametrize("end", ["election", "close"])
-def test_calls_without_a_time_limit_wait_for_a_leader_or_the_close(pool, clusters, form, end):
+def test_calls_with_an_infinite_timeout_wait_until_an_election_or_close(pool, clusters, form, end):
     cluster = clusters(2, config=replace(ENDLESS, call_timeout_s=SHORT_S, promise_s=0.3))
     engine = without_a_leader(cluster)
     calls = {
@@ -179,7 +179,7 @@ def test_calls_without_a_time_limit_wait_for_a_leader_or_the_close(pool, cluster
 
 
 @both_forms
-def test_a_failed_member_refuses_calls_with_the_cause(one, form):
+def test_failed_member_raises_member_failed_with_the_cause(one, form):
     engine = one.engines[1]
     with pytest.raises((OutcomeUnknown, MemberFailed)):
         engine.propose(b"!")
@@ -197,7 +197,7 @@ def test_a_failed_member_refuses_calls_with_the_cause(one, form):
     [({}, 1), ({"repeatable": True}, 2), ({"once": True}, 1), ({"once": True, "repeatable": True}, 1)],
     ids=str,
 )
-def test_the_options_decide_whether_a_command_is_resent_after_a_lost_reply(pool, network, form, options, count):
+def test_once_and_repeatable_control_resending_after_a_lost_reply(pool, network, form, options, count):
     """A plain increment is not really repeatable, so the counter shows how often it was executed."""
     with LocalCluster(3, network=network) as cluster:
         cluster.stores[2]["n"] = b"0"
@@ -228,11 +228,11 @@ def test_a_forced_close_does_not_wait_for_a_write_that_cannot_commit(pool, netwo
     assert leader.state is State.CLOSED
 
 
-def test_a_first_attempt_that_used_up_the_time_limit_is_the_last(pair):
+def test_read_is_not_retried_if_the_first_attempt_used_up_the_timeout(pair):
     engine = pair.engines[2]
     written = engine.propose(b"a=1").index
     with mock.patch.object(engine, "_core", wraps=engine._core) as core:
-        core.read.return_value = -1  # a failure after so many nanoseconds
+        core.read.return_value = -1  # a failure is reported as negative elapsed nanoseconds
         assert engine.linearizable_read() == written
         core.read.return_value = -round(pair.config.call_timeout_s * 1e9)
         with pytest.raises(Timeout, match="quorum"):
@@ -249,7 +249,7 @@ async def leave_block(engine):
     [lambda engine: engine.close(), lambda engine: asyncio.run(leave_block(engine))],
     ids=["blocking", "awaited"],
 )
-def test_a_close_hands_leadership_over_by_default(clusters, close):
+def test_close_transfers_leadership_by_default(clusters, close):
     cluster = clusters(3, config=ONLY_HAND_OVERS)
     cluster.engines[1].propose(b"a=1")
     close(cluster.engines[1])

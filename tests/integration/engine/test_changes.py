@@ -1,4 +1,4 @@
-"""Groups that change while they run: members join and leave, and a restart remembers it."""
+"""Membership changes at runtime, and their persistence across restarts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NOBODY = free_addresses([1])[1]  # no member listens there
 
 
 def join(cluster: LocalCluster, id: int, *, address=None) -> str:
-    """Start a member that the group may know already, or will, and return its address."""
+    """Start a joining member and return its address."""
     address = address or free_addresses([id])[id]
     cluster.start(id, members={**cluster.addresses, id: address}, bootstrap=tuple(cluster.addresses))
     return address
@@ -48,7 +48,7 @@ def same_everywhere(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("machine", [Dictionary, KeyValueMachine])
-def test_one_member_becomes_three(clusters, machine):
+def test_cluster_grows_from_one_member_to_three(clusters, machine):
     cluster = clusters(1, machine=machine)
     first = cluster.engines[1]
     assert isinstance(first, Members)
@@ -79,7 +79,7 @@ def test_a_promotion_waits_for_the_learners_first_acknowledgement(clusters):
         assert promotion.result().voters == (1, 2)
 
 
-def test_a_learner_that_does_not_run_is_not_promoted(clusters):
+def test_unreachable_learner_is_not_promoted(clusters):
     first = clusters(1, config=FAILOVER).engines[1]
     first.add_learner(2, address := free_addresses([2])[2])
     wait_until(lambda: first.peers()[0].trouble)
@@ -96,8 +96,8 @@ def test_a_learner_that_does_not_run_is_not_promoted(clusters):
     assert first.configuration().learners == (2,)
 
 
-def test_the_new_members_carry_the_group_on(clusters):
-    """The one that was there first goes: the others know each other, although no file of theirs ever named them."""
+def test_added_members_continue_after_the_founder_dies(clusters):
+    """Neither new member was configured with the other's address."""
     cluster = clusters(1, machine=KeyValueMachine, config=SHORT_PROMISES)
     for id in (2, 3):
         cluster.engines[1].add_voter(id, join(cluster, id))
@@ -109,7 +109,7 @@ def test_the_new_members_carry_the_group_on(clusters):
     same_everywhere(cluster)
 
 
-def test_a_leader_that_removes_itself_hands_over(clusters):
+def test_leader_that_removes_itself_transfers_leadership(clusters):
     cluster = clusters(3, machine=KeyValueMachine)
     leader = cluster.leading_engine()
     gone = leader.member_id
@@ -138,12 +138,12 @@ def test_a_dead_member_is_replaced_by_one_change(clusters):
     same_everywhere(cluster)
 
 
-def test_a_restart_remembers_the_group(clusters):
-    """The configuration comes from the log, the addresses from the file: the arguments name the first members only."""
+def test_membership_survives_a_restart(clusters):
+    """The arguments list only the founders; the configuration and addresses must come from disk."""
     cluster = clusters(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
     address = join(cluster, 2)
     cluster.engines[1].add_voter(2, address)
-    write(cluster, 120)  # snapshots cover the change, and the log forgets it
+    write(cluster, 120)  # enough to compact the change out of the log
     wait_until(lambda: all(members_file.read(cluster.directory / str(id)).entry(2) for id in (1, 2)))
     cluster.stop_all()
     cluster.start(1)
@@ -154,8 +154,8 @@ def test_a_restart_remembers_the_group(clusters):
     assert all(engine.configuration().voters == (1, 2) for engine in cluster.engines.values())
 
 
-def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(clusters):
-    """It gets a snapshot, not the entries that brought the others' addresses; its peers tell it where they are."""
+def test_learner_that_catches_up_by_snapshot_learns_every_address(clusters):
+    """It never sees the entries with the addresses, so it must learn them from its peers."""
     cluster = clusters(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
     for id in (2, 3):
         cluster.engines[1].add_voter(id, join(cluster, id))
@@ -173,7 +173,7 @@ def test_a_learner_that_skipped_the_changes_by_a_snapshot_learns_every_address(c
 
 
 def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(clusters):
-    """While it was away, the two that it knew made room for two that it has never heard of; they dial it."""
+    """Both peers were replaced while the member was down, so the new ones must dial it."""
     cluster = clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
     write(cluster, 10)
     same_everywhere(cluster)
@@ -185,7 +185,7 @@ def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(clusters):
         cluster.leading_engine().remove(old)
         cluster.stop(old)
     write(cluster, 10, name=b"after")
-    cluster.start(away)  # its directory, and what it is started with, name the first three
+    cluster.start(away)  # it knows only the original three members
     same_everywhere(cluster)
     assert set(cluster.engines[away].configuration().voters) == {4, 5, away}
     cluster.kill(4)
@@ -194,7 +194,7 @@ def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(clusters):
     same_everywhere(cluster)
 
 
-def test_what_no_group_can_do_is_refused(clusters):
+def test_invalid_membership_changes_are_rejected(clusters):
     cluster = clusters(3, machine=KeyValueMachine)
     leader, follower = cluster.leading_engine(), cluster.following_engines()[0]
     with pytest.raises(errors.AlreadyMember):
@@ -223,8 +223,8 @@ def test_what_no_group_can_do_is_refused(clusters):
         leader.add_learner(follower.member_id, NOBODY)
 
 
-def test_a_leader_notices_by_itself_that_a_member_has_gone_silent(clusters):
-    """From then on it keeps no log for that member, and does not count on its vote."""
+def test_leader_detects_an_unresponsive_member(clusters):
+    """The leader stops retaining log entries for that member and stops relying on its vote."""
     cluster = clusters(3, machine=KeyValueMachine, config=replace(STABLE, election_timeout_s=6, snapshot_every=20))
     write(cluster, 1)
     cluster.converge()
@@ -236,20 +236,20 @@ def test_a_leader_notices_by_itself_that_a_member_has_gone_silent(clusters):
         leader.remove(other)
 
 
-def test_the_last_voter_cannot_go(clusters):
+def test_last_voter_cannot_be_removed(clusters):
     cluster = clusters(1)
     with pytest.raises(errors.WouldLoseQuorum):
         cluster.engines[1].remove(1)
     assert cluster.engines[1].state is State.LEADER
 
 
-def test_a_snapshot_on_demand(clusters):
+def test_take_snapshot_returns_the_snapshot_index(clusters):
     cluster = clusters(1, machine=KeyValueMachine)
     write(cluster, 5)
     engine = cluster.engines[1]
     index = engine.take_snapshot()
     assert index >= 6
-    assert engine.take_snapshot() == index  # nothing new: the one that is there covers it
+    assert engine.take_snapshot() == index  # no new entries, so the snapshot is reused
     with pytest.raises(errors.InvalidArgument):
         clusters(1).engines[1].take_snapshot()
 
@@ -272,7 +272,7 @@ def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
         wait_until(lambda: engine.state is State.LEADER)
         removal = pool.submit(engine.remove, 2)
         try:
-            with pytest.raises((errors.ChangeInProgress, errors.Timeout)):  # the latter if time ends during a query
+            with pytest.raises((errors.ChangeInProgress, errors.Timeout)):  # Timeout if it expires mid-query
                 engine.remove(2, timeout=0.3)
             assert not removal.done()
         finally:
@@ -280,8 +280,8 @@ def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
         assert removal.result().learners == ()
 
 
-def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(clusters):
-    """The second one reads the group before the first one's change is made, and proposes after it."""
+def test_second_concurrent_addition_of_the_same_id_is_rejected(clusters):
+    """The second call reads the configuration before the first change, and proposes after it."""
     cluster = clusters(1)
     engine = cluster.engines[1]
     here, there = free_addresses([4])[4], free_addresses([5])[5]
@@ -302,7 +302,7 @@ def test_of_two_concurrent_additions_of_one_id_the_second_is_refused(clusters):
         engine.add_learner(4, there)
 
 
-def test_a_removal_in_between_does_not_let_an_id_come_back(clusters):
+def test_concurrent_add_and_remove_does_not_allow_id_reuse(clusters):
     cluster = clusters(1)
     engine = cluster.engines[1]
     address = free_addresses([4])[4]
@@ -322,8 +322,8 @@ def test_a_removal_in_between_does_not_let_an_id_come_back(clusters):
         engine.add_learner(4, address)
 
 
-def test_a_full_roster_refuses_another_member(tmp_path):
-    """No peer could be told the member's address: it would count towards the quorum and never be reached."""
+def test_adding_a_member_fails_when_the_roster_is_full(tmp_path):
+    """Its address could not be shared, so it would count towards the quorum but be unreachable."""
     nobody_there = dict.fromkeys(range(2, BOOK_MEMBERS + 1), NOBODY)
     with NativeEngine(
         Dictionary(),

@@ -27,7 +27,7 @@ from tenure import errors
 from tenure.engine import State
 
 
-def test_after_the_end_every_call_says_so(one):
+def test_every_call_raises_closed_after_close(one):
     engine = one.engines[1]
     engine.close()
     calls = [
@@ -53,7 +53,7 @@ def test_after_the_end_every_call_says_so(one):
     engine.close()
 
 
-def test_a_with_block_closes(one):
+def test_with_block_closes_the_engine(one):
     with one.engines[1] as engine:
         engine.propose(b"a=1")
     assert engine.state is State.CLOSED
@@ -62,7 +62,7 @@ def test_a_with_block_closes(one):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("graceful", [True, False])
-def test_closing_under_load_answers_every_caller(clusters, graceful):
+def test_closing_under_load_unblocks_every_caller(clusters, graceful):
     three = clusters(3, config=SHORT_PROMISES)
     leader = three.leading_engine()
     written = [0] * 8
@@ -107,7 +107,7 @@ def test_closing_under_load_answers_every_caller(clusters, graceful):
         assert int(values[b"%d" % name]) >= count - 1, "what was acknowledged is there"
 
 
-def test_many_threads_that_close_return_at_the_same_end(three):
+def test_concurrent_close_calls_all_wait_for_shutdown(three):
     engine = three.leading_engine()
     states = []
 
@@ -123,7 +123,7 @@ def test_many_threads_that_close_return_at_the_same_end(three):
     assert states == [True] * 10
 
 
-def test_a_graceful_end_waits_for_a_machine_that_is_still_applying(one):
+def test_graceful_close_waits_for_apply_to_finish(one):
     engine, machine = one.engines[1], one.machines[1]
     machine.gate.clear()
     results = []
@@ -144,7 +144,7 @@ def test_a_graceful_end_waits_for_a_machine_that_is_still_applying(one):
 
 
 def host_refuses_calls(engine):
-    """The engine refuses calls before its host does, so this passes by the engine."""
+    """Call the host directly, because the engine starts rejecting calls earlier."""
     try:
         engine._core.members(-1)
     except errors.Closed:
@@ -153,7 +153,7 @@ def host_refuses_calls(engine):
 
 
 @pytest.mark.parametrize("role", ["sole voter", "leader", "follower"])
-def test_a_stopping_host_takes_the_answers_of_its_machine(clusters, role):
+def test_stopping_host_still_delivers_apply_results(clusters, role):
     cluster = clusters(1 if role == "sole voter" else 3)
     engine = cluster.following_engines()[0] if role == "follower" else cluster.leading_engine()
     engine.propose(b"a=1")
@@ -174,7 +174,7 @@ def test_a_stopping_host_takes_the_answers_of_its_machine(clusters, role):
     assert machine.values == {b"a": b"2"}
 
 
-def test_a_machine_that_hangs_does_not_hang_the_end(one):
+def test_hung_state_machine_does_not_block_close(one):
     engine, machine = one.engines[1], one.machines[1]
     machine.gate.clear()
     ends = []
@@ -199,12 +199,12 @@ def test_a_machine_that_hangs_does_not_hang_the_end(one):
 def test_a_callback_may_close_its_engine(three):
     leader = three.leading_engine()
     leader.register_leader_loss_callback(leader.close)
-    with contextlib.suppress(errors.Closed):  # the end may come before the successor is known
+    with contextlib.suppress(errors.Closed):  # it may close before learning the new leader
         leader.transfer_leadership(three.follower_ids()[0])
     wait_until(lambda: leader._lifecycle.ended)
 
 
-def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, caplog):
+def test_garbage_collected_engine_closes_and_unlocks_its_directory(one, caplog):
     engine = one.engines.pop(1)
     lifecycle, gone = engine._lifecycle, weakref.ref(engine)
     del engine
@@ -216,12 +216,12 @@ def test_an_engine_that_was_forgotten_is_closed_and_its_directory_free(one, capl
     one.leading_engine()
 
 
-def test_no_thread_and_no_descriptor_is_left(clusters):
+def test_close_leaks_no_threads_or_file_descriptors(clusters):
     def in_use():
         collect_garbage()
         descriptors = set()
         for link in Path("/proc/self/fd").iterdir():
-            with contextlib.suppress(FileNotFoundError):  # that of the listing itself
+            with contextlib.suppress(FileNotFoundError):  # the directory listing's own descriptor
                 descriptors.add((link.name, link.readlink()))
         return {thread.id for thread in threads_of()}, descriptors
 
@@ -237,7 +237,7 @@ def test_no_thread_and_no_descriptor_is_left(clusters):
         round_trip()
     # A thread of an earlier test may end meanwhile, and close its event loop.
     assert in_use()[1] <= descriptors_before
-    wait_until(lambda: in_use()[0] <= threads_before, "the threads have ended")  # `join` returns a moment before that
+    wait_until(lambda: in_use()[0] <= threads_before, "the threads have ended")  # a thread briefly outlives `join`
 
 
 # ------------------------------------------------------------------------------------------------------- processes
@@ -295,7 +295,7 @@ def finish(process, *, silent=True):
     return output
 
 
-def test_ctrl_c_ends_the_wait_of_a_write(tmp_path):
+def test_ctrl_c_interrupts_a_pending_write(tmp_path):
     process = start_process(
         tmp_path,
         """
@@ -316,7 +316,7 @@ def test_ctrl_c_ends_the_wait_of_a_write(tmp_path):
 
 
 @pytest.mark.skipif(not HAS_MALLINFO, reason="needs glibc")
-def test_the_answers_of_interrupted_writes_are_freed(tmp_path):
+def test_results_of_interrupted_writes_are_freed(tmp_path):
     process = start_process(
         tmp_path,
         f"""
@@ -339,10 +339,10 @@ def test_the_answers_of_interrupted_writes_are_freed(tmp_path):
         print((in_use() - before) >> 20)
         """,
     )
-    assert int(finish(process, silent=False)) < 10  # MiB, of the 20 that no caller took
+    assert int(finish(process, silent=False)) < 10  # in MiB; a leak would be 20
 
 
-def test_event_loops_that_end_before_their_answers_leave_no_descriptors(tmp_path):
+def test_event_loops_closed_with_pending_calls_leak_no_descriptors(tmp_path):
     process = start_process(
         tmp_path,
         """
@@ -365,10 +365,10 @@ def test_event_loops_that_end_before_their_answers_leave_no_descriptors(tmp_path
         print(len(os.listdir("/proc/self/fd")) - before)
         """,
     )
-    assert int(finish(process, silent=False)) < 10  # the engine keeps that of the last loop, and opens files of its own
+    assert int(finish(process, silent=False)) < 10  # allow for the last loop's eventfd and the engine's files
 
 
-def test_exiting_closes_what_was_left_open(tmp_path):
+def test_open_engine_is_closed_at_interpreter_exit(tmp_path):
     process = start_process(
         tmp_path,
         """
@@ -403,7 +403,7 @@ def test_exiting_under_load_does_not_hang(tmp_path):
     assert process.returncode == 0
 
 
-def test_a_signal_while_closing_is_obeyed_at_once(tmp_path):
+def test_ctrl_c_interrupts_close(tmp_path):
     process = start_process(
         tmp_path,
         """
@@ -418,14 +418,14 @@ def test_a_signal_while_closing_is_obeyed_at_once(tmp_path):
             print("interrupted", flush=True)
         os._exit(0)
         """,
-        # it exits in the middle of a shutdown, so threads that are not joined by then prove nothing
+        # The process exits mid-shutdown, so unjoined threads are expected.
         TSAN_OPTIONS=f"{os.environ.get('TSAN_OPTIONS', '')} report_thread_leaks=0",
     )
     assert finish(process, silent=False).split() == ["interrupted"]
 
 
 @pytest.mark.parametrize("way", ["os.fork()", "multiprocessing"])
-def test_a_forked_child_gets_an_error_and_harms_nothing(tmp_path, way):
+def test_calls_in_a_forked_child_raise_without_affecting_the_parent(tmp_path, way):
     process = start_process(
         tmp_path,
         f"""
@@ -472,7 +472,7 @@ def test_a_forked_child_gets_an_error_and_harms_nothing(tmp_path, way):
 
 
 def test_closing_frees_directory_and_port_although_a_forked_child_still_runs(three):
-    """The child has copies of the lock and of every socket; the directory, the port and the peers are free of them."""
+    """The child inherits the directory lock and every socket."""
     engine = three.leading_engine()
     pid = os.fork()
     if pid == 0:
@@ -525,8 +525,8 @@ def test_a_killed_process_frees_its_directory_although_a_forked_child_still_runs
         os.kill(int(child), signal.SIGKILL)
 
 
-def test_a_host_that_cannot_be_made_closes_nothing_else(tmp_path):
-    """Out of descriptors, on each of the first ones that it asks for."""
+def test_failed_startup_does_not_close_unrelated_descriptors(tmp_path):
+    """Hits the descriptor limit at each of the first five allocations."""
     process = start_process(
         tmp_path,
         """
@@ -546,7 +546,7 @@ def test_a_host_that_cannot_be_made_closes_nothing_else(tmp_path):
     assert finish(process).split() == ["0", "True", "1", "True", "2", "True", "3", "True", "4", "True"]
 
 
-def test_a_killed_process_leaves_what_it_acknowledged(tmp_path):
+def test_acknowledged_write_survives_sigkill(tmp_path):
     process = start_process(
         tmp_path,
         """
@@ -570,7 +570,7 @@ def test_a_killed_process_leaves_what_it_acknowledged(tmp_path):
 
 @pytest.mark.uninstrumented
 @pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="its allocator has room of its own")
-def test_a_machine_that_would_miss_a_batch_for_want_of_memory_stops_its_member(tmp_path):
+def test_member_fails_if_it_runs_out_of_memory_for_an_apply_batch(tmp_path):
     """Otherwise it would keep leading, with a lease, and never apply anything again."""
     process = start_process(
         tmp_path,
@@ -629,5 +629,5 @@ def test_a_machine_that_would_miss_a_batch_for_want_of_memory_stops_its_member(t
     )
     state, told = finish(process, silent=False).splitlines()
     assert state == "failed memory None"
-    # one large command may find the room that another one left
+    # One large command may succeed by reusing memory that another freed.
     assert set(told.split()) == {"ProposalResult", "OutcomeUnknown"}

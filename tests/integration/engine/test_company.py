@@ -37,15 +37,15 @@ def entries(leader: NativeEngine) -> int:
 
 
 @pytest.mark.speed
-def test_many_requests_are_few_entries(cut_off):
+def test_many_requests_are_batched_into_few_entries(cut_off):
     """A request that waits for a batch is held in one pass of the loop, and evaluated in a later one with others."""
     inbox, before, passes = CompletionInbox(), entries(cut_off), cut_off.status().counters["passes"]
     for tag in range(1000):
         cut_off._core.post(PROPOSE, REQUEST, 0, inbox, tag)
-        next_at = time.monotonic() + 0.00005  # the loop may take it by then
+        next_at = time.monotonic() + 0.00005  # give the loop time to pick it up
         while time.monotonic() < next_at:
             pass
-    cut_off.configuration()  # the loop answers this after it has taken the requests
+    cut_off.configuration()  # wait for the loop to process the requests
     passes = cut_off.status().counters["passes"] - passes
     made = entries(cut_off) - before
     assert made <= passes / 2 + 10

@@ -1,4 +1,4 @@
-"""The connections between members, as the kernel has them."""
+"""Socket options of the connections between members."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.harness.waiting import wait_until
 
 
 def connected_sockets():
-    """Those of this process, duplicated."""
+    """Yield duplicates of this process's connected sockets."""
     for link in Path("/proc/self/fd").iterdir():
         try:
             if not str(link.readlink()).startswith("socket:"):
@@ -27,8 +27,8 @@ def connected_sockets():
                 yield one
 
 
-def test_one_lost_probe_ends_no_connection(clusters):
-    """With TCP_USER_TIMEOUT the kernel does not count probes: a connection has that limit or probes, never both."""
+def test_sockets_use_either_keepalive_or_tcp_user_timeout(clusters):
+    """With both, the kernel ignores the probe count, so one lost probe could drop the connection."""
     of_other_tests = {os.fstat(one.fileno()).st_ino for one in connected_sockets()}
     clusters(3)
 

@@ -1,4 +1,4 @@
-"""A coordinator's reports of leadership, and its end."""
+"""A coordinator's leadership callbacks and shutdown."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_a_callback_may_send_a_command_and_can_be_unregistered(three):
     assert (len(answers), after_close) == (1, [True])
 
 
-def test_a_coroutine_function_is_no_callback(one):
+def test_coroutine_function_is_rejected_as_a_callback(one):
     async def callback(leads):
         pass
 
@@ -67,7 +67,7 @@ def test_async_with_closes_the_coordinator(one, close_engine):
     assert (one.engines[1].state is State.CLOSED) == close_engine
 
 
-def test_a_closed_engine_takes_no_callback(one):
+def test_registering_a_callback_on_a_closed_engine_raises(one):
     member = Coordinator(one.engines[1])
     one.stop(1)
     for register in (member.on_leadership_change, member.engine.register_leader_loss_callback):

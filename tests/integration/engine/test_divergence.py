@@ -1,4 +1,4 @@
-"""A member whose state differs from the leader's stops itself and says so; one whose state does not is left alone."""
+"""A member whose state diverges from the leader's stops and reports the error."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def cluster(clusters):
     return clusters(3, machine=KeyValueMachine)
 
 
-def test_equal_members_are_compared_and_left_alone(cluster):
+def test_members_with_matching_state_hashes_keep_running(cluster):
     leader = cluster.leading_engine()
     followers = [engine for engine in cluster.engines.values() if engine is not leader]
     begin = [compared(engine) for engine in followers]
@@ -74,7 +74,7 @@ def test_equal_members_are_compared_and_left_alone(cluster):
     assert all(engine.state in (State.LEADER, State.FOLLOWER) for engine in cluster.engines.values())
 
 
-def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
+def test_diverged_follower_stops_and_logs_the_error(cluster, caplog):
     caplog.set_level(logging.ERROR, "tenure.engine")
     leader = cluster.leading_engine()
     odd = next(id for id, engine in cluster.engines.items() if engine is not leader)
@@ -102,7 +102,7 @@ def test_a_follower_whose_state_differs_stops_and_says_so(cluster, caplog):
     assert sum(one.state is State.FAILED for one in cluster.engines.values()) == 1
 
 
-def test_the_member_is_refused_again_when_it_starts_with_the_same_defect(cluster):
+def test_diverged_member_fails_on_every_restart_until_the_defect_is_fixed(cluster):
     leader = cluster.leading_engine()
     odd = next(id for id, engine in cluster.engines.items() if engine is not leader)
     cluster.machine = different_machine
@@ -111,13 +111,13 @@ def test_the_member_is_refused_again_when_it_starts_with_the_same_defect(cluster
         engine = cluster.start(odd)
         wait_until(lambda engine=engine: engine.state is State.FAILED, "the member has found nothing")
     cluster.stop(odd)
-    cluster.machine = KeyValueMachine  # the defect is gone, and nothing of it was written anywhere
+    cluster.machine = KeyValueMachine  # the faulty state was never persisted
     engine = cluster.start(odd)
     wait_until(lambda: compared(engine) > 0, "the member is not compared")
     assert engine.state is State.FOLLOWER
 
 
-def test_a_member_that_got_a_snapshot_is_compared_too(clusters):
+def test_state_hashes_are_compared_after_a_snapshot_install(clusters):
     cluster = clusters(3, machine=KeyValueMachine, config=SNAPSHOTS)
     late = cluster.follower_ids()[0]
     leader = stop_unheard(cluster, late)
@@ -135,7 +135,7 @@ def test_a_member_that_got_a_snapshot_is_compared_too(clusters):
     assert engine.state is State.FOLLOWER
 
 
-def test_state_machines_in_python_have_no_hash_and_are_not_compared(three, clusters):
+def test_python_state_machines_without_a_hash_are_not_compared(three, clusters):
     leader = three.leading_engine()
     leader.propose(b"a=1")
     control = clusters(2, machine=KeyValueMachine).following_engines()[0]

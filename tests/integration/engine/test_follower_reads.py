@@ -1,4 +1,4 @@
-"""Reads on a follower among three voters, which the leader answers without a round of heartbeats."""
+"""With three voters, the leader answers a follower's ReadIndex request without a heartbeat round."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,7 +17,7 @@ def pair():
         leader, (follower, third) = cluster.leader, cluster.followers
         cluster.stop(third.engine.member_id)  # so a write proves that the leader replicates to the follower
         leader["key"] = b"old"
-        # Until then, the member makes reads of its own.
+        # A member issues internal reads until it has caught up.
         wait_until(
             lambda: follower["key"] == b"old" and not follower.engine._is_catching_up, "the follower has caught up"
         )
@@ -32,7 +32,7 @@ def test_a_follower_reads_each_write_without_a_heartbeat(pair):
         assert follower["key"] == b"%d" % number
 
 
-def test_the_answer_alone_brings_the_time_by_which_a_key_has_expired(pair):
+def test_read_index_reply_carries_the_leaders_time(pair):
     leader, follower, link = pair
     leader_ms, follower_ms = (store.engine.state_machine.date_ms for store in (leader, follower))
     link.delay_s = 0.4
@@ -44,7 +44,7 @@ def test_the_answer_alone_brings_the_time_by_which_a_key_has_expired(pair):
     assert follower_ms() >= due_ms
 
 
-def test_an_answer_that_overtakes_another_completes_only_its_own_read(pair):
+def test_out_of_order_read_index_reply_completes_only_its_own_read(pair):
     leader, follower, link = pair
     tap = MessageTap(link)
     tap.holds = {"MsgReadIndexResp"}

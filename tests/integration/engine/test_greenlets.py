@@ -1,4 +1,4 @@
-"""Engines in processes whose threads gevent has replaced; eventlet's are refused."""
+"""Engines work under gevent's monkey patching; eventlet is rejected."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def run(script: str, folder) -> subprocess.CompletedProcess[str]:
     )  # fmt: skip
 
 
-def test_greenlets_write_side_by_side(tmp_path):
-    """More of them than any pool of threads has, each waiting for its own commit while others run."""
+def test_greenlets_write_concurrently(tmp_path):
+    """Uses more greenlets than a thread pool would have threads."""
     result = run(
         START
         + """
@@ -56,7 +56,7 @@ with tenure.open("data", config=config) as store:
     assert result.stdout == "500 100\n", result.stderr
 
 
-def test_a_state_machine_in_python_and_callbacks_have_threads_of_their_own(tmp_path):
+def test_python_state_machine_and_callbacks_work_under_gevent(tmp_path):
     result = run(
         START
         + """
@@ -82,7 +82,7 @@ print(lost)
     assert result.stdout == "b'A' True\n['lost']\n", result.stderr
 
 
-def test_a_timeout_of_gevent_ends_the_wait_and_the_next_call_works(tmp_path):
+def test_gevent_timeout_interrupts_a_call_and_later_calls_work(tmp_path):
     result = run(
         START
         + """
@@ -123,7 +123,7 @@ with NativeEngine(gate, directory="data", cluster_id="x", member_id=1, members=m
     assert result.stdout == "gevent\nunknown\nb'c'\n", result.stderr
 
 
-def test_eventlet_is_refused_in_a_sentence(tmp_path):
+def test_eventlet_is_rejected_with_a_clear_error(tmp_path):
     result = run("import eventlet\neventlet.monkey_patch()\nimport tenure\ntenure.open('data')", tmp_path)
     assert "tenure.errors.InvalidArgument: tenure needs real threads, but eventlet" in result.stderr
 
@@ -132,7 +132,7 @@ def test_eventlet_is_refused_in_a_sentence(tmp_path):
     os.environ.get("TENURE_SANITIZED") == "address",
     reason="greenlet copies the stack of a compiled call, and AddressSanitizer reports its guard bytes",
 )
-def test_a_greenlet_is_not_inside_the_read_of_another(tmp_path):
+def test_read_on_another_greenlet_is_not_treated_as_nested(tmp_path):
     result = run(
         START
         + """

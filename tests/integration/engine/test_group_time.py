@@ -10,7 +10,7 @@ from tests.harness.waiting import wait_until
 LONG_TICKS = without_sync(dataclasses.replace(STABLE, tick_s=0.25, heartbeat_s=0.25))
 
 
-def test_a_follower_sees_an_expiry_that_was_due_on_the_leader():
+def test_follower_does_not_return_a_key_that_expired_on_the_leader():
     with Network() as network, LocalCluster(3, config=LONG_TICKS, network=network) as cluster:
         leader, follower = cluster.leader, cluster.followers[0]
         leader_ms, follower_ms = (store.engine.state_machine.date_ms for store in (leader, follower))

@@ -23,7 +23,7 @@ def awaited(engine, target):
 
 
 @pytest.mark.parametrize("transfer", [in_threads, awaited])
-def test_the_chosen_member_leads(three, transfer):
+def test_transfer_makes_the_target_the_leader(three, transfer):
     for _ in range(20):
         leader = three.leading_engine()
         target = next(id for id in three.engines if id != leader.member_id)
@@ -31,12 +31,12 @@ def test_the_chosen_member_leads(three, transfer):
 
 
 @pytest.mark.parametrize("transfer", [in_threads, awaited])
-def test_a_target_that_is_gone_is_given_up_after_an_election_timeout(three, transfer):
+def test_transfer_to_a_dead_member_is_aborted_after_an_election_timeout(three, transfer):
     leader = three.leading_engine()
     target = next(id for id in three.engines if id != leader.member_id)
     three.kill(target)
     leader.propose(b"what=the target misses")
-    with pytest.raises(ProposalRefused, match="did not take over"):  # at the caller's limit it would be `Timeout`
+    with pytest.raises(ProposalRefused, match="did not take over"):  # not the caller's own `Timeout`
         transfer(leader, target)
     assert leader.propose(b"the leader=leads on").index > 0
     assert three.leading_engine() is leader
@@ -52,7 +52,7 @@ def test_a_transfer_to_an_invalid_target_or_from_a_follower_is_refused(three):
 
 
 @pytest.mark.parametrize("link", [(2, 3), (3, 2)], ids=["request", "answer"])
-def test_a_vote_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
+def test_vote_lost_in_a_disconnect_is_retried_without_an_election_timeout(clusters, link):
     with Network() as network, ThreadPoolExecutor() as pool:
         cluster = clusters(4, config=NO_ELECTIONS, network=network)
         leader, successor, voter = (cluster.engines[id] for id in (1, 2, 3))

@@ -1,4 +1,4 @@
-"""A member's latency histograms, and what it remembers of the lapses of its lease."""
+"""A member's latency histograms and its history of lease lapses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def lapses(engine, cause):
     return [one for one in engine.history()["lapses"] if one["cause"] == cause]
 
 
-def test_histograms_count_each_call_with_no_more_time_than_its_caller_waited():
+def test_histograms_record_each_call_once_with_a_plausible_latency():
     with LocalCluster(1) as cluster:
         store = cluster.leader
         for kind, call in (("write", lambda: store.increment("n")), ("quorum_read", store.engine.linearizable_read)):
@@ -39,7 +39,7 @@ def test_histograms_count_each_call_with_no_more_time_than_its_caller_waited():
             assert after["counts"] == before["counts"]
 
 
-def test_the_last_sixteen_transfers_are_remembered_with_their_successors():
+def test_history_keeps_the_last_sixteen_lapses_with_the_next_leader():
     with LocalCluster(2) as cluster:
         for _ in range(36):
             leader = cluster.leader_id()
@@ -53,7 +53,7 @@ def test_the_last_sixteen_transfers_are_remembered_with_their_successors():
     assert (found[-1]["cause"], found[-1]["term"], found[-1]["next_leader"]) == ("transfer", term, 3 - leader)
 
 
-def test_a_lapse_without_a_quorum_counts_the_reads_that_asked_one():
+def test_no_quorum_lapse_counts_fallback_reads():
     with LocalCluster(2, config=replace(NO_ELECTIONS, promise_s=6)) as cluster:
         leader = cluster.leader.engine
         leader.linearizable_read()
@@ -64,7 +64,7 @@ def test_a_lapse_without_a_quorum_counts_the_reads_that_asked_one():
         def has_asked():
             with pytest.raises(Timeout):
                 leader.lease_read(timeout=0.2)
-            leader.configuration()  # the loop answers this after it has seen the read
+            leader.configuration()  # wait for the loop to process the read
             return leader.status().counters["reads"] > before
 
         wait_until(has_asked)
@@ -72,7 +72,7 @@ def test_a_lapse_without_a_quorum_counts_the_reads_that_asked_one():
 
 
 @pytest.mark.parametrize(("graceful", "cause"), [(False, "leader_lost"), (True, "handed_over")])
-def test_the_successor_remembers_the_lapse_of_a_leader_that_is_gone(graceful, cause):
+def test_new_leader_records_the_previous_leaders_lapse(graceful, cause):
     with LocalCluster(config=STABLE if graceful else SHORT_PROMISES) as cluster:
         old, began_ns = cluster.leader_id(), now_ns()
         for store in cluster.stores.values():
@@ -82,7 +82,7 @@ def test_the_successor_remembers_the_lapse_of_a_leader_that_is_gone(graceful, ca
         new = cluster.engines[cluster.leader_id() if graceful else cluster.elect()]
         wait_until(lambda: new.history()["lapses"][-1]["ended_ns"], "the end of the lapse")
         lapse, *later = new.history()["lapses"]
-    assert all(one["term"] > term for one in later)  # a stall may end its own lease
+    assert all(one["term"] > term for one in later)  # a stall may add later lapses
     assert (lapse["cause"], lapse["term"], lapse["next_leader"]) == (cause, term, new.member_id)
     assert began_ns < lapse["began_ns"] < lapse["ended_ns"] < now_ns()
 
@@ -99,7 +99,7 @@ with tenure.testing.Cluster(1, config=tenure.Config(stall_limit_s=60, call_timeo
 """
 
 
-def test_a_suspended_leader_blames_the_pause():
+def test_lapse_after_sigstop_is_attributed_to_a_pause():
     environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
     with Process([sys.executable, "-c", PAUSE], env=environment, stdout=subprocess.PIPE) as process:
         os.waitpid(process.pid, os.WUNTRACED)

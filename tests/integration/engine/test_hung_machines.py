@@ -1,4 +1,4 @@
-"""A call of `apply` that does not return: it is reported, and another member leads."""
+"""A hung `apply` call is reported, and leadership moves to another member."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def pool():
 
 @pytest.fixture
 def group(pool, clusters):
-    """Makes a cluster that member 1 leads, and closes the gates of some members."""
+    """Create a cluster led by member 1, with the given members' gates closed."""
 
     def make(size, blocked, config=WATCHFUL):
         cluster = clusters(size, machine=Blocking, config=config)
@@ -70,7 +70,7 @@ def get(endpoint, path):
 
 
 @pytest.mark.parametrize("reads", ["lease", "everywhere"])
-def test_a_hung_leader_is_reported_and_hands_over(group, pool, caplog, reads):
+def test_hung_leader_is_reported_and_transfers_leadership(group, pool, caplog, reads):
     cluster = group(3, [1], replace(WATCHFUL, reads=reads))
     hung, other = cluster.engines[1], cluster.engines[2]
     other.lease_read()
@@ -91,7 +91,7 @@ def test_a_hung_leader_is_reported_and_hands_over(group, pool, caplog, reads):
     wait_until(lambda: "has returned" in caplog.text)
 
 
-def test_a_group_of_one_reports_the_call_and_lets_it_finish(group, pool):
+def test_single_member_reports_a_hung_apply_and_lets_it_finish(group, pool):
     cluster = group(1, [1])
     engine = cluster.engines[1]
     term = engine.status().term
@@ -102,7 +102,7 @@ def test_a_group_of_one_reports_the_call_and_lets_it_finish(group, pool):
     assert (engine.state, engine.status().term) == (State.LEADER, term)
 
 
-def test_a_command_that_is_slow_everywhere_moves_the_leadership_on_once_for_each_member(group, pool):
+def test_command_that_hangs_everywhere_does_not_cause_endless_transfers(group, pool):
     cluster = group(3, [1, 2, 3])
     engines = cluster.engines.values()
     term = cluster.engines[1].status().term
@@ -130,22 +130,22 @@ def test_a_transfer_avoids_a_member_that_hangs(group, blocked):
     assert wait_until(lambda: successor.transfer_leadership(blocked), ignoring=ProposalRefused) == blocked
 
 
-def test_a_member_that_has_handed_over_is_not_elected_while_it_hangs(group, pool):
+def test_hung_former_leader_is_not_reelected(group, pool):
     cluster = group(3, [1], replace(WATCHFUL, promise_s=0.3))
     hung = cluster.engines[1]
     pool.submit(hung.propose, b"wait")
     leader = wait_until(lambda: next((id for id in (2, 3) if hung.leader == id), None))
     time.sleep(2 * WATCHFUL.tick_s)
-    hung.configuration()  # its loop has had a tick since
+    hung.configuration()  # ensure that its loop has ticked
     cluster.kill(leader)
-    for _ in range(10):  # until its promise has ended
+    for _ in range(10):  # outlast its promise not to vote
         cluster.campaign(1)
         time.sleep(0.06)
         assert hung.state is State.FOLLOWER
 
 
 @pytest.mark.parametrize("is_behind", [False, True])
-def test_the_last_member_that_does_not_hang_comes_to_lead(pool, clusters, is_behind):
+def test_only_healthy_member_eventually_becomes_leader(pool, clusters, is_behind):
     """It needs the vote of the hung one. If its log is shorter, the hung one must lead first."""
     with Network() as network:
         cluster = clusters(3, machine=Blocking, config=replace(FAILOVER, apply_limit_s=LIMIT_S), network=network)
@@ -167,7 +167,7 @@ def test_the_last_member_that_does_not_hang_comes_to_lead(pool, clusters, is_beh
         assert not healthy(hung)
 
 
-def test_readers_snapshots_and_restores_do_not_count(pool, clusters):
+def test_slow_readers_snapshots_and_restores_do_not_count_as_hung(pool, clusters):
     class Slow(Blocking):
         def snapshot(self):
             self.waiting.set()

@@ -1,4 +1,4 @@
-"""`Coordinator.read`: a function sees a fenced state between two commands, whatever the apply thread does."""
+"""`Coordinator.read` always sees an up-to-date state between two commands."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def shop(pool, clusters):
 
 @pytest.fixture(params=["blocking", "asyncio"])
 def read(request):
-    """Calls either face."""
+    """Call the blocking or asyncio `read`."""
     if request.param == "blocking":
         return lambda coordinator, function, **how: coordinator.read(function, **how)
     return lambda coordinator, function, **how: asyncio.run(coordinator.aio.read(function, **how))
@@ -100,7 +100,7 @@ def quorum_reads(engine):
     return engine.status().counters["reads"]
 
 
-def test_a_read_waits_for_the_end_of_a_command(shop, pool, read):
+def test_read_waits_for_the_current_command_to_finish(shop, pool, read):
     with stalled(shop, pool, b"pause a"):
         with pytest.raises(Timeout, match="timed out waiting for the state machine"):
             read(shop, accounts, timeout=timedelta(seconds=SHORT_S))
@@ -120,8 +120,8 @@ def test_a_read_sees_neither_a_failed_command_nor_the_rollback(shop, pool, read)
     assert isinstance(answer.exception(HANG_S), CommandFailed)
 
 
-def test_a_replay_shows_no_state_older_than_one_that_was_visible(shop, pool):
-    """This is a reader whose fence came before the rollback, or even before the commands."""
+def test_replay_after_a_rollback_never_exposes_an_older_state(shop, pool):
+    """Covers a reader whose fence preceded the rollback, or even the commands."""
     ledger, lock = shop.engine.state_machine, shop.engine._guarded_machine.lock
     admitted = []
     for _ in range(3000):  # more than one batch of the replay
@@ -140,7 +140,7 @@ def test_a_replay_shows_no_state_older_than_one_that_was_visible(shop, pool):
     assert all(state == {"a": 3000} for state in opened_at)
 
 
-def test_readers_run_beside_each_other_and_a_command_waits_for_them(shop, pool):
+def test_readers_run_concurrently_and_block_commands(shop, pool):
     with reading(shop, pool) as first, reading(shop, pool) as second:
         answer = pool.submit(shop.dispatch, b"add a 1")
         wait_for_writer(shop)
@@ -159,12 +159,12 @@ def test_a_nested_read_sees_the_same_state_although_a_command_waits(shop, pool):
     assert answer.result(HANG_S).value == b"1"
 
 
-def test_a_read_of_another_machine_inside_a_read_is_fenced_and_may_write(shop, clusters):
+def test_read_function_can_read_and_write_another_state_machine(shop, clusters):
     other = Coordinator(clusters(1, machine=Ledger).engines[1])
     assert shop.read(lambda _: (other.dispatch(b"add b 2").value, other.read(accounts))) == (b"2", {"b": 2})
 
 
-def test_a_reader_gets_a_turn_between_the_commands_of_a_long_batch(shop, pool):
+def test_reader_is_not_starved_by_a_long_batch(shop, pool):
     ledger, has_read = shop.engine.state_machine, threading.Event()
     ledger.on_slow = lambda: (has_read.wait(0.1), ledger.on_add("a", 1))[1]
 
@@ -212,19 +212,19 @@ async def asynchronous_generator(ledger):
     [coroutine_function, asynchronous_generator, lambda ledger: (name for name in ledger.accounts)],
     ids=["coroutine", "asynchronous generator", "generator"],
 )
-def test_a_function_that_would_run_later_is_refused(shop, read, function):
+def test_coroutine_and_generator_read_functions_are_rejected(shop, read, function):
     with pytest.raises(InvalidArgument, match="after the call has ended"):
         read(shop, function)
     assert shop.dispatch(b"add a 1").value == b"1"
 
 
 @pytest.mark.parametrize("how", [{"max_age": -1}, {"max_age": float("nan")}, {"max_age": "1"}, {"timeout": "1"}])
-def test_wrong_arguments_are_refused_also_under_a_lease(shop, read, how):
+def test_invalid_arguments_are_rejected_even_under_a_lease(shop, read, how):
     with pytest.raises(InvalidArgument, match=next(iter(how))):
         read(shop, accounts, **how)
 
 
-def test_an_exception_or_a_signal_in_the_function_leaves_nothing_locked(shop, read):
+def test_exception_or_signal_in_a_read_function_releases_the_lock(shop, read):
     with pytest.raises(KeyError):
         read(shop, lambda ledger: ledger.accounts["missing"])
     before = signal.signal(signal.SIGUSR1, lambda *_: 1 / 0)
@@ -236,7 +236,7 @@ def test_an_exception_or_a_signal_in_the_function_leaves_nothing_locked(shop, re
     assert shop.dispatch(b"add a 1").value == b"1"
 
 
-def test_a_function_that_delays_commands_is_logged_with_its_name(shop, pool, caplog, monkeypatch):
+def test_slow_read_function_is_logged_by_name(shop, pool, caplog, monkeypatch):
     monkeypatch.setattr(guarded_machine, "SLOW_READER_S", SHORT_S)
     with reading(shop, pool) as result:
         answer = pool.submit(shop.dispatch, b"add a 1")
@@ -260,7 +260,7 @@ def test_a_hanging_reader_does_not_keep_the_engine_from_closing(shop, pool, read
         assert isinstance(answer.exception(HANG_S), TenureError)
 
 
-def test_a_machine_that_cannot_roll_back_is_never_read_again(clusters, read):
+def test_reads_raise_after_a_failure_that_cannot_be_rolled_back(clusters, read):
     shop = Coordinator(clusters(1, machine=PlainLedger).engines[1])
     with pytest.raises(TenureError):
         shop.dispatch(b"break a")
@@ -278,7 +278,7 @@ def test_a_machine_that_reads_itself_gets_an_error_instead_of_a_deadlock(shop):
     assert shop.dispatch(b"read").value == b"refused"
 
 
-def test_a_snapshot_that_reads_does_not_wait_for_its_own_thread(shop, monkeypatch):
+def test_read_inside_snapshot_raises_instead_of_deadlocking(shop, monkeypatch):
     """The quorum confirms an index that the machine cannot reach before the snapshot has ended."""
     index, errors = shop.dispatch(b"add a 1").index, []
     monkeypatch.setattr(shop.engine, "try_lease_read", lambda: None)
@@ -296,7 +296,7 @@ def test_a_snapshot_that_reads_does_not_wait_for_its_own_thread(shop, monkeypatc
     assert errors == [InvalidArgument]
 
 
-def test_an_engine_that_wraps_its_lease_check_sees_every_read(shop, read, monkeypatch):
+def test_read_calls_a_patched_try_lease_read(shop, read, monkeypatch):
     shop.dispatch(b"add a 1")
     monkeypatch.setattr(shop.engine, "try_lease_read", check := mock.Mock(wraps=shop.engine.try_lease_read))
     assert (read(Coordinator(shop.engine), accounts), check.call_count) == ({"a": 1}, 1)
@@ -308,7 +308,7 @@ class Delegating(Coordinator):
 
 
 @pytest.mark.parametrize("kind", [Coordinator, Delegating])
-def test_a_quorum_gets_what_is_left_of_the_timeout(clusters, read, kind, monkeypatch):
+def test_quorum_read_gets_the_remaining_timeout(clusters, read, kind, monkeypatch):
     engine = clusters(2, machine=Ledger, config=dataclasses.replace(STABLE, call_timeout_s=7200.0)).engines[2]
     follower, confirm = kind(engine), mock.Mock(wraps=engine.linearizable_read)
     monkeypatch.setattr(engine, "linearizable_read", confirm)
@@ -320,7 +320,7 @@ def test_a_quorum_gets_what_is_left_of_the_timeout(clusters, read, kind, monkeyp
     wait_until(lambda: read(follower, accounts, max_age=3600) == {}, "a recent state is read", ignoring=Timeout)
 
 
-def test_a_nested_read_on_a_follower_asks_no_quorum(clusters, read):
+def test_nested_read_on_a_follower_needs_no_extra_quorum_read(clusters, read):
     follower = Coordinator(clusters(2, machine=Ledger).engines[2])
     wait_until(lambda: healthy(follower.engine), "the follower has finished the read that it makes at its start")
     before = quorum_reads(follower.engine)
@@ -328,7 +328,7 @@ def test_a_nested_read_on_a_follower_asks_no_quorum(clusters, read):
     assert quorum_reads(follower.engine) == before + 1
 
 
-def test_a_read_inside_apply_is_a_refusal_on_every_member_and_is_logged(clusters, caplog):
+def test_read_inside_apply_is_rejected_and_logged_on_every_member(clusters, caplog):
     cluster = clusters(3, machine=Ledger)
     members = [Coordinator(engine) for engine in cluster.engines.values()]
     for member in members:
@@ -342,8 +342,8 @@ def test_a_read_inside_apply_is_a_refusal_on_every_member_and_is_logged(clusters
     assert {record.levelname for record in errors} == {"ERROR"}
 
 
-def test_a_reader_in_a_busy_loop_gets_a_turn_under_steady_writes(shop, pool):
-    """The backlog outlasts the read's timeout, and a turn of the loop outlasts the first pauses."""
+def test_reader_on_a_busy_event_loop_is_not_starved_by_writes(shop, pool):
+    """The backlog outlasts the read's timeout, and one loop iteration outlasts the first pauses for readers."""
     ledger, has_read = shop.engine.state_machine, threading.Event()
     ledger.on_slow = lambda: (has_read.wait(0.03), ledger.on_add("a", 1))[1]
 
@@ -370,7 +370,7 @@ def test_a_reader_in_a_busy_loop_gets_a_turn_under_steady_writes(shop, pool):
     assert first <= second < 1024, "the apply thread's first batch has so many commands"
 
 
-def test_asyncio_does_not_suspend_under_a_lease_and_does_not_block_without_one(shop, pool):
+def test_async_read_is_immediate_under_a_lease_and_never_blocks_the_loop(shop, pool):
     shop.dispatch(b"add a 1")
     wait_until(shop.try_lease_read)
     with pytest.raises(StopIteration) as finished:
@@ -419,7 +419,7 @@ def test_a_state_older_than_max_age_is_not_read(clusters, read):
 
 
 def test_max_age_allows_for_a_slow_clock(clusters, read, monkeypatch):
-    """A clock may be slow by an eighth, so seven hours on it may be eight."""
+    """A clock may run an eighth slow, so seven measured hours may really be eight."""
     cluster = clusters(2, machine=Ledger)
     follower = Coordinator(cluster.engines[2])
     follower.dispatch(b"add a 1")
@@ -436,14 +436,14 @@ def test_max_age_allows_for_a_slow_clock(clusters, read, monkeypatch):
         read_after(7.1)
 
 
-def test_without_leases_every_read_asks(clusters, read):
+def test_every_read_uses_a_quorum_when_leases_are_disabled(clusters, read):
     engine = clusters(1, machine=Ledger, config=dataclasses.replace(STABLE, reads="read_index")).engines[1]
     before = quorum_reads(engine)
     assert [read(Coordinator(engine), accounts) for _ in range(3)] == [{}] * 3
     assert quorum_reads(engine) == before + 3
 
 
-def test_a_closed_coordinator_reads_nothing_and_leaves_the_others_alone(shop, read):
+def test_closed_coordinator_rejects_reads_without_affecting_others(shop, read):
     other = Coordinator(shop.engine, close_engine=False)
     other.close()
     for max_age in (None, 3600):
@@ -452,7 +452,7 @@ def test_a_closed_coordinator_reads_nothing_and_leaves_the_others_alone(shop, re
     assert read(shop, accounts) == {}
 
 
-def test_a_subclass_keeps_its_own_read_and_a_coordinator_needs_no_collector(shop):
+def test_read_can_be_overridden_and_creates_no_reference_cycle(shop):
     class Own(Coordinator):
         def read(self, name):
             return super().read(lambda ledger: ledger.accounts.get(name, "none"))
@@ -466,6 +466,6 @@ def test_a_subclass_keeps_its_own_read_and_a_coordinator_needs_no_collector(shop
         gc.enable()
 
 
-def test_the_key_value_store_is_read_through_kv(clusters):
+def test_read_on_a_key_value_machine_raises_and_suggests_kv(clusters):
     with pytest.raises(InvalidArgument, match=r"kv\.snapshot"):
         Coordinator(clusters(1, machine=KeyValueMachine).engines[1]).read(len)

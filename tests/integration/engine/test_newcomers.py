@@ -1,4 +1,4 @@
-"""A joining host is asked for its identity: one with a group of its own would lose that group, or stop."""
+"""A joining host's identity is checked first: a host with its own group would lose its data or stop."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HOST = 2
 
 @pytest.fixture
 def host(tmp_path: Path) -> Iterator[Callable[..., NativeEngine]]:
-    """Opens a member outside the group; by default one with a group of its own."""
+    """Open a member outside the group. By default it founds its own group."""
     with contextlib.ExitStack() as stack:
 
         def opened(
@@ -53,7 +53,7 @@ def address_of(engine: NativeEngine) -> str:
 
 
 @pytest.mark.parametrize("voter", [False, True])
-def test_a_host_with_a_group_of_its_own_is_refused_and_both_groups_go_on(
+def test_adding_a_host_from_another_group_fails_without_harming_either(
     clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine], voter: bool
 ) -> None:
     ours, other = clusters(1).leading_engine(), host()
@@ -70,7 +70,7 @@ def test_a_host_with_a_group_of_its_own_is_refused_and_both_groups_go_on(
     assert ours.propose(b"a=1").index > 0
 
 
-def test_a_newcomer_is_checked_at_the_given_address_and_not_the_one_in_the_settings(
+def test_joining_host_is_checked_at_the_given_address_not_the_configured_one(
     host: Callable[..., NativeEngine],
 ) -> None:
     ours, other = host(1, members=free_addresses([1, HOST]), bootstrap=(1,)), host()
@@ -80,7 +80,7 @@ def test_a_newcomer_is_checked_at_the_given_address_and_not_the_one_in_the_setti
         ours.add_learner(HOST, address_of(other))
 
 
-def test_a_host_of_another_cluster_is_refused(
+def test_host_from_another_cluster_is_rejected(
     clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
     ours, other = clusters(1).leading_engine(), host(cluster="other")
@@ -88,7 +88,7 @@ def test_a_host_of_another_cluster_is_refused(
         ours.add_learner(HOST, address_of(other))
 
 
-def test_an_address_at_which_another_member_answers_is_refused(
+def test_address_of_a_member_with_a_different_id_is_rejected(
     clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
     ours, other = clusters(1).leading_engine(), host(3, members=free_addresses([3, 4]))  # it waits for member 4
@@ -96,7 +96,7 @@ def test_an_address_at_which_another_member_answers_is_refused(
         ours.add_learner(HOST, address_of(other))
 
 
-def test_a_host_that_waits_to_be_let_in_is_and_one_that_does_not_run_yet_may_be(
+def test_learner_can_be_added_before_or_after_it_starts(
     clusters: Callable[..., LocalCluster], host: Callable[..., NativeEngine]
 ) -> None:
     cluster = clusters(1)
@@ -115,7 +115,7 @@ def test_a_host_that_waits_to_be_let_in_is_and_one_that_does_not_run_yet_may_be(
     assert late.state_machine.values == {b"a": b"1"}
 
 
-def test_a_voter_that_does_not_run_is_a_learner_for_now_and_its_operator_hears_why(
+def test_adding_an_offline_voter_raises_learner_behind_and_leaves_a_learner(
     clusters: Callable[..., LocalCluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ours = clusters(1).leading_engine()
@@ -130,7 +130,7 @@ def test_a_voter_that_does_not_run_is_a_learner_for_now_and_its_operator_hears_w
             raise
 
     def hears_why(timeout_s: float) -> bool:
-        """False if the time was over before the call had found the learner behind."""
+        """Return False if the call timed out before finding that the learner lags."""
         refusals.clear()
         with pytest.raises(errors.TenureError) as caught:
             ours.add_voter(HOST, address, timeout=timeout_s)
@@ -140,6 +140,6 @@ def test_a_voter_that_does_not_run_is_a_learner_for_now_and_its_operator_hears_w
         return bool(refusals)
 
     monkeypatch.setattr(ours._group, "change", noting)
-    for timeout_s in (2.0, *[0.02] * 50):  # wherever in its work the call is when the time is over
+    for timeout_s in (2.0, *[0.02] * 50):  # time out at many different points in the call
         wait_until(partial(hears_why, timeout_s))
     assert ours.configuration().learners == (HOST,)

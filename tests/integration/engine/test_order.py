@@ -1,4 +1,4 @@
-"""What one caller submits takes effect in that order, also while a new leader holds writes back."""
+"""One caller's writes are applied in submission order, even while a new leader defers them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ENOUGH = 1000
 
 
 def stream(engine) -> list[tuple[int, int]]:
-    """Submit without pause until enough of it was taken; (place in the stream, index in the log) of what was."""
+    """Submit writes until ENOUGH succeed. Return their (submission number, log index) pairs."""
     inbox, finished, tag, taken = CompletionInbox(), [], 0, 0
     command = encode((b"SET", b"k", b"x"))
     deadline = time.monotonic() + HANG_S
@@ -39,7 +39,7 @@ def stream(engine) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("restarts", [4])
-def test_nothing_overtakes_what_a_new_leader_holds_back(clusters, restarts):
+def test_later_writes_do_not_overtake_writes_deferred_by_a_new_leader(clusters, restarts):
     cluster = clusters(1, machine=KeyValueMachine, is_elected=False)
     for _ in range(restarts):
         engine = cluster.engines[1]

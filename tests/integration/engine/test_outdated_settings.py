@@ -1,4 +1,4 @@
-"""A member that loses its disk comes back, although its settings name no member that still exists."""
+"""A member that loses its disk can rejoin, even if its settings list only former members."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def cluster():
 
 
 def lose_disk(cluster, id):
-    """Start a founder with the same settings on an empty directory. Returns its new id once that has a vote."""
+    """Restart a founder with an empty directory. Return its new id once it is a voter."""
     former = cluster.engines[id].member_id
     cluster.stop(id)
     shutil.rmtree(cluster.directory / str(id))
@@ -37,7 +37,7 @@ def lose_disk(cluster, id):
 
 
 def change(cluster, make, is_made):
-    """Make a change of the members. After an election, it may have been made although its caller got an error."""
+    """Retry a membership change, which may have succeeded despite an error during an election."""
 
     def attempt():
         leader = cluster.leading_engine()
@@ -48,13 +48,13 @@ def change(cluster, make, is_made):
     wait_until(attempt, ignoring=tenure.TenureError)
 
 
-def test_after_all_founders_have_lost_their_disks(cluster):
+def test_member_rejoins_after_all_founders_were_replaced(cluster):
     assert [lose_disk(cluster, id) for id in (1, 2, 3)] == [4, 5, 6]
     wait_until(lambda: not any(one.id < 4 for engine in cluster.engines.values() for one in engine.peers()))
     assert lose_disk(cluster, 2) == 7
 
 
-def test_after_the_other_founders_have_moved_to_new_machines(cluster):
+def test_member_rejoins_after_the_other_founders_moved_to_new_machines(cluster):
     def move(old, new, address):
         cluster.start(new, members={4: cluster.addresses[2], new: address})
         change(cluster, lambda leader: leader.add_voter(new, address), lambda group: new in group.voters)
@@ -68,8 +68,8 @@ def test_after_the_other_founders_have_moved_to_new_machines(cluster):
     assert lose_disk(cluster, 2) == 7
 
 
-def test_a_learner_that_took_the_dialled_id_keeps_it_after_a_restart(cluster):
-    """No leader assigns a learner an id, and no peer knows an earlier start of it. So nothing else stores the id."""
+def test_learner_keeps_an_id_adopted_from_a_peer_across_restarts(cluster):
+    """The learner must persist the id itself: no leader assigned it, and no peer saw an earlier start."""
     change(cluster, lambda leader: leader.remove(3), lambda group: group.member(3) is None)
     cluster.stop(3)
     shutil.rmtree(cluster.directory / "3")

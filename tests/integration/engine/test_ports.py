@@ -22,7 +22,7 @@ def is_offered(port):
             return False
 
 
-def test_a_reserved_port_is_offered_again_only_after_the_block(monkeypatch):
+def test_reserved_port_is_unavailable_until_released(monkeypatch):
     monkeypatch.setattr(ports, "PORTS", [free_port()])
     with ports.reserved_ports(1) as (port,):
         assert not is_offered(port)
@@ -32,7 +32,7 @@ def test_a_reserved_port_is_offered_again_only_after_the_block(monkeypatch):
     assert is_offered(port)
 
 
-def test_too_few_ports_are_an_error_and_none_stays_reserved(monkeypatch):
+def test_port_shortage_raises_and_leaks_no_reservation(monkeypatch):
     monkeypatch.setattr(ports, "PORTS", [port := free_port()])
     with ports.reserved_ports(1), pytest.raises(AddressUnavailable, match="too few ports"):
         ports.free_ports(1)
@@ -41,14 +41,14 @@ def test_too_few_ports_are_an_error_and_none_stays_reserved(monkeypatch):
     assert is_offered(port)
 
 
-def test_the_demo_keeps_its_ports_before_its_members_start(tmp_path):
+def test_demo_reserves_its_ports_before_starting_members(tmp_path):
     with DemoCluster(tmp_path, rate=None) as demo:
         chosen = [port_of(address) for one in demo.members.values() for address in (one.peer, one.admin, one.redis)]
         assert len(set(chosen)) == 9
         assert not any(map(is_offered, chosen))
 
 
-def test_a_test_cluster_keeps_the_port_of_a_stopped_member():
+def test_testing_cluster_keeps_a_stopped_members_port_reserved():
     with Cluster(1, config=STABLE) as cluster:
         cluster.stop(1)
         assert not is_offered(port_of(cluster.addresses[1]))

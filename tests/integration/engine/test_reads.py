@@ -1,4 +1,4 @@
-"""Quorum reads that cannot be confirmed: whichever way a call goes, time limit, errors and answers are the same."""
+"""Timeouts, retries and errors of quorum reads."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from tenure.errors import Closed, Timeout
 from .dictionary import Dictionary
 
 LIMIT_S = 2.0
-ATTEMPT_S = 1.5  # an election timeout: after that, a read is put again
+ATTEMPT_S = 1.5  # the election timeout, after which a read is retried
 
 
 def leave_alone(cluster):
-    """A follower whose two peers have just vanished silently, so its next request is lost."""
+    """Kill all members but one follower and return it. Its next request will be lost."""
     follower, other = cluster.following_engines()
     follower.linearizable_read(timeout=HANG_S)
     other.close(graceful=False)
@@ -42,7 +42,7 @@ def leave_alone(cluster):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("timeout", [None, LIMIT_S])
-def test_what_the_first_attempt_took_is_part_of_the_time_limit(clusters, timeout):
+def test_first_attempt_counts_towards_the_read_timeout(clusters, timeout):
     config = replace(STABLE, election_timeout_s=ATTEMPT_S, call_timeout_s=LIMIT_S)
     left_alone = leave_alone(clusters(3, config=config))
     began = time.monotonic()
@@ -52,7 +52,7 @@ def test_what_the_first_attempt_took_is_part_of_the_time_limit(clusters, timeout
     took_less(time.monotonic() - began, LIMIT_S + ATTEMPT_S - 0.4)
 
 
-def test_an_attempt_that_a_stalled_member_never_began_is_repeated(one, monkeypatch):
+def test_read_that_a_stalled_member_never_started_is_retried(one, monkeypatch):
     engine = one.engines[1]
     call, outcomes = engine._calls.call, [(Code.GIVEN_UP, 0, 0, 0, None)]
     monkeypatch.setattr(engine._calls, "call", lambda *given: outcomes.pop() if outcomes else call(*given))
@@ -61,7 +61,7 @@ def test_an_attempt_that_a_stalled_member_never_began_is_repeated(one, monkeypat
 
 
 @pytest.mark.parametrize("link", [(2, 1), (1, 2)], ids=["request", "answer"])
-def test_a_read_that_was_lost_with_a_connection_waits_for_no_election_timeout(clusters, link):
+def test_read_lost_in_a_disconnect_is_retried_without_an_election_timeout(clusters, link):
     with Network() as network, ThreadPoolExecutor() as pool:
         cluster = clusters(3, config=NO_ELECTIONS, network=network)
         follower = cluster.engines[2]
@@ -78,7 +78,7 @@ def test_a_read_that_was_lost_with_a_connection_waits_for_no_election_timeout(cl
 @both_forms
 @pytest.mark.parametrize("timeout", [2 * HANG_S, math.inf])
 def test_a_read_is_sent_again_after_an_attempt_has_timed_out(monkeypatch, form, timeout):
-    """Only the calls get a short election timeout, which limits an attempt. The host's own timers cannot help."""
+    """Only the calling side gets a short attempt timeout, so the host's timers cannot cause the retry."""
     monkeypatch.setattr("tenure.engine.native.Submissions", lambda *given: Submissions(*given[:-1], FAILOVER))
     with (
         ThreadPoolExecutor(1) as pool,
@@ -95,12 +95,12 @@ def test_a_read_is_sent_again_after_an_attempt_has_timed_out(monkeypatch, form, 
         assert reading.result(HANG_S) >= written
 
 
-def test_a_read_without_a_leader_is_confirmed_once_there_is_one(clusters):
+def test_read_waits_for_the_first_election(clusters):
     cluster = clusters(3, is_elected=False)
     assert all(engine.linearizable_read() >= 1 for engine in cluster.engines.values())
 
 
-def test_a_read_that_waits_learns_that_the_engine_is_closed(three):
+def test_pending_read_raises_closed_when_the_engine_closes(three):
     left_alone, found = leave_alone(three), []
 
     def read():
@@ -120,10 +120,10 @@ def test_a_read_that_waits_learns_that_the_engine_is_closed(three):
         left_alone.linearizable_read()
 
 
-def test_the_status_is_never_behind_an_answer(clusters):
-    """On one core: a thread woken by an answer runs at once, ahead of what the loop has still to do."""
+def test_status_applied_index_never_lags_a_returned_result(clusters):
+    """Pinned to one core, so that the woken caller preempts the host's loop."""
     cores = os.sched_getaffinity(0)
-    os.sched_setaffinity(0, {min(cores)})  # threads that are started now inherit it
+    os.sched_setaffinity(0, {min(cores)})  # new threads inherit the affinity
     try:
         engine = clusters(1).leading_engine()
         for number in range(300):

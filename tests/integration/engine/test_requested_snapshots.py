@@ -68,7 +68,7 @@ def box(clusters, monkeypatch):
 
 
 @pytest.mark.parametrize("group", [0, 1])
-def test_the_result_is_the_index_of_a_durable_snapshot(clusters, group):
+def test_take_snapshot_returns_the_index_of_a_durable_snapshot(clusters, group):
     member = clusters(1, machine=KeyValueMachine, groups=2).engines[1].groups[group]
     for timeout in (None, math.inf):
         Coordinator(member).kv.increment("n")
@@ -76,7 +76,7 @@ def test_the_result_is_the_index_of_a_durable_snapshot(clusters, group):
         assert written <= member.take_snapshot(timeout=timeout) == member.status().counters["snapshot_index"]
 
 
-def test_a_refusal_names_the_setting_only_if_that_is_the_cause(one, clusters):
+def test_error_mentions_snapshot_every_only_when_it_is_the_cause(one, clusters):
     switched_off = clusters(1, machine=KeyValueMachine, config=replace(STABLE, snapshot_every=0))
     for cluster in (one, switched_off):
         with pytest.raises(InvalidArgument) as refusal:
@@ -94,7 +94,7 @@ def test_a_snapshot_continues_after_the_callers_timeout(clusters):
     assert engine.take_snapshot() == written
 
 
-def test_a_failure_that_may_be_transient_is_reported_at_the_timeout(clusters):
+def test_timeout_error_includes_the_snapshot_failure(clusters):
     engine = clusters(1, machine=Ledger, config=ENDLESS).engines[1]
     engine.propose(b"add a 1")
     engine.state_machine.snapshot = lambda: 1 / 0
@@ -107,14 +107,14 @@ def test_a_failure_that_may_be_transient_is_reported_at_the_timeout(clusters):
     wait_until(names_the_failure)
 
 
-def test_a_state_that_cannot_be_loaded_is_refused_until_a_command_repairs_it(box):
+def test_snapshot_of_an_unloadable_state_fails_until_the_state_is_fixed(box):
     with pytest.raises(InvalidArgument, match="unloadable"):
         box.engine.take_snapshot()
     box.call(Box.fill, is_loadable=True)
     assert box.engine.take_snapshot() == box.engine.applied_index
 
 
-def test_the_failure_of_an_earlier_state_does_not_fail_a_later_request(box):
+def test_earlier_snapshot_failure_does_not_fail_a_later_request(box):
     may_fail.clear()
     with ThreadPoolExecutor(2) as pool:
         pool.submit(box.engine.take_snapshot)
@@ -126,7 +126,7 @@ def test_the_failure_of_an_earlier_state_does_not_fail_a_later_request(box):
         assert later.result(HANG_S) == box.engine.applied_index
 
 
-def test_a_lost_file_is_replaced_although_nothing_has_changed(clusters):
+def test_missing_snapshot_file_is_rewritten_at_the_same_index(clusters):
     cluster = clusters(1, machine=SlowLedger, config=ENDLESS)
     engine = cluster.engines[1]
     engine.propose(b"add a 1")

@@ -1,4 +1,4 @@
-"""A handwritten machine across restarts: failing commands that wait in the log, and members that join later."""
+"""Custom state machines across restarts: failing commands left in the log, and members that join later."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ERRORS = {kind.__name__: kind for kind in (KeyError, MemoryError, RecursionError
 
 
 class Stuck(Ledger):
-    """`raise KIND` changes the state and raises. While `gate` is clear, it waits before that."""
+    """`raise KIND` changes the state, waits for `gate`, and raises."""
 
     def __init__(self):
         super().__init__()
@@ -46,7 +46,7 @@ class Changed(Stuck):
 
 
 def stop_behind(cluster, *commands, graceful=False):
-    """Stop all members while the commands are committed, and none is decided. Returns the first one's index."""
+    """Stop all members with the commands committed but not yet applied or skipped. Return the first index."""
     leader = cluster.leading_engine()
     machine, before = cluster.machines[leader.member_id], leader.propose(b"add ada 0").index
     machine.gate.clear()
@@ -63,7 +63,7 @@ def stop_behind(cluster, *commands, graceful=False):
 
 
 def start_until_stopped(cluster):
-    """Returns the error of a member."""
+    """Start the cluster and return a failed member's error."""
     cluster.config = FAILOVER
     cluster.start_all()
     stopped = wait_until(lambda: [one for one in cluster.engines.values() if one.state is State.FAILED], "it goes on")
@@ -75,7 +75,7 @@ def start_until_stopped(cluster):
 
 @pytest.mark.parametrize("graceful", [False, True])
 @pytest.mark.parametrize("size", [1, 3])
-def test_unchanged_code_skips_the_failing_commands_that_a_stop_has_left(clusters, caplog, size, graceful):
+def test_unchanged_code_skips_pending_failing_commands_after_a_restart(clusters, caplog, size, graceful):
     cluster = clusters(size, machine=Stuck, config=SHORT_PROMISES)
     cluster.leading_engine().propose(b"add ada 5")
     index = stop_behind(cluster, b"raise KeyError", b"add ada 1", b"raise KeyError", graceful=graceful)
@@ -88,7 +88,7 @@ def test_unchanged_code_skips_the_failing_commands_that_a_stop_has_left(clusters
 
 
 @pytest.mark.parametrize("is_recovered", [False, True])
-def test_the_fingerprint_outlasts_the_snapshots_that_replace_its_entry(clusters, is_recovered):
+def test_code_fingerprint_survives_log_compaction(clusters, is_recovered):
     cluster = clusters(1, machine=Stuck, config=SHORT_PROMISES)
     for _ in range(3):
         cluster.leading_engine().propose(b"add ada 1")
@@ -100,7 +100,7 @@ def test_the_fingerprint_outlasts_the_snapshots_that_replace_its_entry(clusters,
     assert same_everywhere(cluster) == {"ada": 3}
 
 
-def test_a_member_that_got_a_snapshot_knows_the_fingerprint_too(clusters):
+def test_snapshot_transfer_includes_the_code_fingerprint(clusters):
     cluster = clusters(3, machine=Stuck, config=replace(SHORT_PROMISES, snapshot_every=5))
     leader = cluster.leading_engine()
     cluster.stop(3)
@@ -115,13 +115,13 @@ def test_a_member_that_got_a_snapshot_knows_the_fingerprint_too(clusters):
 
 
 @pytest.mark.parametrize("kind", sorted(ERRORS)[1:])
-def test_an_exception_that_may_come_from_the_environment_permits_no_skip(clusters, kind):
+def test_command_failing_with_an_environment_error_is_not_skipped(clusters, kind):
     cluster = clusters(1, machine=Stuck)
     index = stop_behind(cluster, f"raise {kind}".encode())
     assert start_until_stopped(cluster).index == index
 
 
-def test_changed_code_permits_no_skip_and_the_former_code_still_does(clusters):
+def test_pending_failing_command_is_skipped_only_by_the_original_code(clusters):
     cluster = clusters(1, machine=Stuck)
     index = stop_behind(cluster, b"raise KeyError")
     cluster.machine = Changed
@@ -132,14 +132,14 @@ def test_changed_code_permits_no_skip_and_the_former_code_still_does(clusters):
 
 
 def moody():
-    """The same code, which fails for a reason that no fingerprint shows."""
+    """Return a machine that fails although its code fingerprint is unchanged."""
     machine = Stuck()
     machine.is_moody = True
     return machine
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_the_last_acknowledged_command_is_marked_at_a_close_and_when_idle(clusters, tmp_path, is_closed):
+def test_last_successful_index_is_persisted_on_close_and_when_idle(clusters, tmp_path, is_closed):
     cluster = clusters(1, machine=Stuck)
     index = cluster.leading_engine().propose(b"add ada 5").index
     directory = cluster.directory / "1"
@@ -155,7 +155,7 @@ def test_the_last_acknowledged_command_is_marked_at_a_close_and_when_idle(cluste
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_the_error_names_a_setting_that_gets_the_group_going_again(clusters, caplog, size):
+def test_error_suggests_a_skip_failing_up_to_value_that_recovers_the_group(clusters, caplog, size):
     cluster = clusters(size, machine=Stuck, config=SHORT_PROMISES)
     cluster.leading_engine().propose(b"add ada 5")
     index = stop_behind(cluster, b"raise KeyError", b"add ada 1", b"raise MemoryError")
@@ -173,7 +173,7 @@ def test_the_error_names_a_setting_that_gets_the_group_going_again(clusters, cap
     assert same_everywhere(cluster) == {"ada": 6}
 
 
-def test_the_setting_drops_acknowledged_commands_on_all_members_and_only_up_to_its_index(clusters):
+def test_skip_failing_up_to_drops_acknowledged_commands_only_up_to_its_index(clusters):
     cluster = clusters(3, machine=Stuck, config=SHORT_PROMISES)
     first, second = (cluster.leading_engine().propose(b"add ada 5").index for _ in range(2))
     same_everywhere(cluster)
@@ -192,7 +192,7 @@ def test_the_setting_drops_acknowledged_commands_on_all_members_and_only_up_to_i
     assert counters(engine)["diverged_index"] == second
 
 
-def test_a_batch_that_stops_a_machine_without_snapshots_has_the_same_way_out(clusters):
+def test_skip_failing_up_to_works_for_batches_without_snapshots(clusters):
     class Batched(PlainLedger):
         max_batch = 10
 
@@ -214,13 +214,13 @@ def test_a_batch_that_stops_a_machine_without_snapshots_has_the_same_way_out(clu
 # ------------------------------------------------------------------------------------------------------------ rollbacks
 
 
-def test_every_member_names_the_exception(clusters):
+def test_command_failed_includes_the_exception_on_every_member(clusters):
     for engine in clusters(3, machine=Ledger).engines.values():
         with pytest.raises(CommandFailed, match=r"Ledger raised KeyError: 'ada'\. To reject a command, raise Refused"):
             engine.propose(b"break ada")
 
 
-def test_one_slow_rollback_refuses_nothing_and_a_queue_of_them_keeps_commands_out_of_the_log(clusters):
+def test_commands_are_rejected_during_repeated_slow_rollbacks_but_not_the_first(clusters):
     class Slow(GatedLedger):
         permits = threading.Semaphore(0)
 
@@ -259,7 +259,7 @@ def test_one_slow_rollback_refuses_nothing_and_a_queue_of_them_keeps_commands_ou
     assert leader.propose(b"add ada 1", timeout=HANG_S).value == b"3"
 
 
-# ------------------------------------------------------------------------------------------------------------ newcomers
+# ------------------------------------------------------------------------------------------------------ joining members
 
 
 class Funded(Ledger):
@@ -292,7 +292,7 @@ def test_a_member_with_an_empty_log_starts_from_the_groups_state(clusters, comma
     assert same_everywhere(cluster) == expected
 
 
-def test_a_restore_that_cannot_read_the_empty_state_lets_a_member_join_and_restart(clusters):
+def test_member_can_join_and_restart_when_restore_rejects_the_empty_state(clusters):
     class Picky(Ledger):
         def restore(self, pieces):
             super().restore(pieces)

@@ -1,4 +1,4 @@
-"""Rule 25: concurrent awaited reads share a submission, and each still behaves like a read of its own."""
+"""Rule 25: concurrent async reads share a submission, but behave like independent reads."""
 
 import asyncio
 import contextlib
@@ -65,11 +65,11 @@ async def start_reads(engine, *timeouts):
 
 
 async def start_shared_reads(engine, *timeouts):
-    """Start reads that share one submission. If the host takes it between two of them, start new ones."""
+    """Start reads that share one submission, retrying if the host dequeues it too early."""
     core = engine._calls._core
     async with asyncio.timeout(HANG_S):
         while True:
-            engine.configuration()  # the host has taken all earlier submissions
+            engine.configuration()  # drain earlier submissions
             posts = core.posts
             reads = await start_reads(engine, *timeouts)
             if core.posts == posts + 1:
@@ -79,7 +79,7 @@ async def start_shared_reads(engine, *timeouts):
 
 
 @pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
-def test_a_read_does_not_join_one_that_the_host_has_taken(three, is_leader):
+def test_read_does_not_join_a_submission_already_dequeued_by_the_host(three, is_leader):
     settle(three)
     leader = three.leading_engine()
     engine = leader if is_leader else three.following_engines()[0]
@@ -97,7 +97,7 @@ def test_a_read_does_not_join_one_that_the_host_has_taken(three, is_leader):
 
 
 @pytest.mark.parametrize("cancelled", [(), (0,), (1,), (0, 1)], ids=str)
-def test_cancelling_a_read_leaves_the_others_their_submission(clusters, network, cancelled):
+def test_cancelling_one_read_does_not_cancel_the_shared_submission(clusters, network, cancelled):
     leader = cut_off_leader(clusters, network)
 
     async def main():
@@ -115,7 +115,7 @@ def test_cancelling_a_read_leaves_the_others_their_submission(clusters, network,
 
 
 @pytest.mark.parametrize("timeouts", [(None, 1e-9, 0.05), (1e-9, None, 0.05)], ids=["patient first", "hasty first"])
-def test_each_read_keeps_its_timeout(clusters, network, timeouts):
+def test_each_shared_read_has_its_own_timeout(clusters, network, timeouts):
     leader = cut_off_leader(clusters, network)
 
     async def main():
@@ -148,7 +148,7 @@ def test_the_metrics_count_every_read(three):
     follower = three.following_engines()[0]
 
     def counts():
-        follower.configuration()  # the host has finished counting
+        follower.configuration()  # wait for the host to update its counters
         latencies = follower._core.history()["histograms"]["quorum_read"]["counts"]
         return [follower.status().counters["reads"], sum(latencies), follower._core.fence.read_counts()[1]]
 
@@ -160,12 +160,12 @@ def test_the_metrics_count_every_read(three):
     assert counts() == [count + 1000 for count in before]
 
 
-def test_a_lowered_limit_counts_every_read(clusters, network):
+def test_max_pending_reads_counts_each_shared_read(clusters, network):
     leader = cut_off_leader(clusters, network, max_pending_reads=10)
 
     async def main():
         reads = await start_reads(leader, *[None] * 100)
-        leader.configuration()  # the host has taken them all
+        leader.configuration()  # wait until the host has dequeued them
         network.heal()
         results = await asyncio.gather(*reads, return_exceptions=True)
         assert [type(result) for result in results] == [int] * 10 + [errors.Overloaded] * 90
@@ -175,7 +175,7 @@ def test_a_lowered_limit_counts_every_read(clusters, network):
 
 @pytest.fixture
 def failed(one):
-    """A failed member. Its host answers reads without taking them, so they never stop accepting others."""
+    """A failed member. Its host rejects submissions without marking them as taken, so they stay joinable."""
     engine = one.engines[1]
     with contextlib.suppress(errors.OutcomeUnknown, errors.MemberFailed):
         engine.propose(b"!")
@@ -183,7 +183,7 @@ def failed(one):
     return engine
 
 
-def test_a_read_does_not_join_one_that_a_failed_member_has_answered(failed):
+def test_read_does_not_join_a_submission_rejected_by_a_failed_member(failed):
     async def read_twice():
         for _ in range(2):
             with pytest.raises(errors.MemberFailed):
@@ -196,12 +196,12 @@ def test_a_read_does_not_join_one_that_a_failed_member_has_answered(failed):
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-def test_a_forked_child_does_not_join_a_read_of_its_parent(failed):
+def test_forked_child_does_not_join_its_parents_read(failed):
     async def fork_and_read():
         loop = asyncio.get_running_loop()
         if (child := os.fork()) == 0:
             try:
-                asyncio._set_running_loop(loop)  # asyncio forgets it in a child, unless the fork skips Python's hooks
+                asyncio._set_running_loop(loop)  # simulate a fork that skips Python's hooks
                 with pytest.raises(errors.ForkedProcess):
                     failed.aio.linearizable_read().send(None)
                 os._exit(0)

@@ -1,4 +1,4 @@
-"""The state on top of which a start applies the log, also if the machine is not a new object."""
+"""The initial state onto which the log is replayed, including when a machine object is reused."""
 
 from __future__ import annotations
 
@@ -60,14 +60,14 @@ def test_a_reused_machine_is_reset_to_its_initial_state(start, caplog):
     assert REUSED not in caplog.text
 
 
-def test_the_stored_initial_state_counts_and_an_equal_one_is_not_restored(start):
+def test_stored_initial_state_is_restored_only_if_it_differs(start):
     assert pay_in(start, funded()) == 105
     same, other = funded(), funded(7)
     assert (pay_in(start, same), same.restored) == (110, 0)
     assert (pay_in(start, other), other.restored) == (115, 1)
 
 
-def test_a_directory_without_the_file_opens_as_before_and_reuse_is_reported(start, tmp_path, caplog):
+def test_directory_without_an_initial_state_file_opens_and_warns_on_reuse(start, tmp_path, caplog):
     pay_in(start, funded())
     (path := tmp_path / "data" / initial_state_file.FILE_NAME).unlink()
     ledger = funded(200)
@@ -98,7 +98,7 @@ def test_recovery_keeps_the_initial_state(start, tmp_path, address):
     assert pay_in(start, ledger, cluster=made.cluster_id) == 110
 
 
-def test_a_damaged_file_or_a_failing_restore_refuses_the_start(start, tmp_path):
+def test_corrupt_initial_state_or_failing_restore_fails_startup(start, tmp_path):
     pay_in(start, funded())
     amnesiac = funded(7)
     amnesiac.restore = lambda pieces: 1 / 0
@@ -113,7 +113,7 @@ def test_a_damaged_file_or_a_failing_restore_refuses_the_start(start, tmp_path):
 
 
 @pytest.mark.parametrize("pieces", [[], [b""], [b"a", b"", bytes(70_000)]])
-def test_the_file_returns_the_pieces_as_they_were(tmp_path, pieces):
+def test_initial_state_file_round_trips_its_chunks(tmp_path, pieces):
     initial_state_file.write(tmp_path, pieces, sync=False)
     assert initial_state_file.read(tmp_path) == pieces
     assert (tmp_path / initial_state_file.FILE_NAME).stat().st_mode & 0o077 == 0, "it is as private as the log"

@@ -70,7 +70,7 @@ def test_the_leader_reports_a_lease_and_a_follower_a_grant(clusters):
     assert coordinator.lease_remaining_ns == 0
 
 
-def test_the_lease_counts_from_the_last_acknowledged_message_until_it_expires(clusters, monkeypatch):
+def test_last_quorum_ack_is_reported_only_while_the_lease_is_valid(clusters, monkeypatch):
     began_ns = now_ns()
     leader = clusters(2).engines[1]
     assert leader.lease_duration_ns == STABLE.lease_ns - max(1, granularity_ns())
@@ -95,7 +95,7 @@ def test_each_problem_that_the_host_reports_makes_a_member_unhealthy(two_groups,
         assert not healthy(member)
 
 
-def test_a_further_group_reports_its_members_and_no_notices(two_groups):
+def test_secondary_group_reports_its_members_and_no_notices(two_groups):
     for engine in two_groups.engines.values():
         member = engine.groups[1]
         leader, members = member.wait_for_leader(), member.configuration().members
@@ -104,7 +104,7 @@ def test_a_further_group_reports_its_members_and_no_notices(two_groups):
         assert member.status().notices == ()
 
 
-def test_a_host_that_does_not_report_the_members_causes_a_timeout_unless_it_has_closed():
+def test_unanswered_configuration_query_raises_timeout_or_closed():
     with LocalCluster(1, groups=2) as cluster:
         member = cluster.engines[1].groups[1]
         with mock.patch.object(member, "_core", wraps=member._core) as core:

@@ -1,7 +1,6 @@
-"""The Python edge used by many threads at once, its end included. Worth most under `make tsan`, and without a GIL.
+"""Calls and closes an engine from many threads at once. Most useful under `make tsan` and without the GIL.
 
-What is asserted here is what a caller sees: every call comes back, with an answer or with an error that says what
-happened. What a race does beyond that is for the sanitizers to find.
+The tests assert only that every call returns or raises an expected error. Data races are left to the sanitizers.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from tenure.errors import (
 )
 
 ROUNDS = 3
-ANSWERS = 10  # of each kind, before the end
+ANSWERS = 10  # successful calls of each kind before closing
 # Errors that a call may get while leadership moves and its member closes.
 EXPECTED = (Closed, MemberFailed, NotLeader, OutcomeUnknown, Overloaded, ProposalRefused, Timeout)
 
@@ -76,7 +75,7 @@ class Crowd:
         assert not self.unexpected
 
     def wait_for(self, *calls):
-        """Wait until each of these has had some answers."""
+        """Wait until each call has succeeded ANSWERS times."""
         wait_until(lambda: all(len(self.answers_of(call)) >= ANSWERS for call in calls))
 
     def answers_of(self, call):
@@ -89,7 +88,7 @@ def started(crowd):
 
 
 async def ask(engine):
-    """A turn of an event loop: several calls at once."""
+    """Make a write and a read concurrently."""
     calls = [engine.aio.propose(b"a=1"), engine.aio.linearizable_read()]
     for outcome in await asyncio.gather(*calls, return_exceptions=True):
         if isinstance(outcome, BaseException):
@@ -97,8 +96,8 @@ async def ask(engine):
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_everything_at_once_while_several_close(clusters, size):
-    """Fails when a call hangs, or ends with what no caller can make sense of; and when an index is promised twice."""
+def test_concurrent_calls_are_safe_while_several_threads_close(clusters, size):
+    """No call may hang or raise an unexpected error, and no index may be returned twice."""
     for _ in range(ROUNDS):
         cluster = clusters(size)
         engine = cluster.leading_engine()
@@ -138,8 +137,8 @@ def test_everything_at_once_while_several_close(clusters, size):
         cluster.stop_all(graceful=False)
 
 
-def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
-    """Fails (by a crash) when two callers join the same threads. Submissions meet the end at every point of it."""
+def test_concurrent_core_close_calls_shut_down_only_once(clusters):
+    """Joining a thread twice would crash. Submissions race with every stage of the shutdown."""
     for _ in range(ROUNDS):
         engine = clusters(1).leading_engine()
         core = engine._core
@@ -169,8 +168,8 @@ def test_a_core_is_ended_once_by_any_number_of_callers(clusters):
         assert None not in outcomes, "a call waited for an answer that nobody gave"
 
 
-def test_two_engines_do_not_share_a_compiled_state_machine(tmp_path):
-    """Fails (by a crash of the second engine's loop) when the second one is let in."""
+def test_two_engines_cannot_share_a_compiled_state_machine(tmp_path):
+    """Sharing it would crash the second engine's loop."""
     machine = KeyValueMachine()
     opened, refused = [], []
 

@@ -38,7 +38,7 @@ def message_of(call, store):
 
 @pytest.fixture(scope="module")
 def founders(tmp_path_factory):
-    """Stores of each kind at the two members that run, of three that have never met."""
+    """Each kind of store, in a new three-member cluster whose third member never starts."""
     group = {"cluster": "shop", "members": free_addresses((1, 2, 3))}
     with (
         tenure.open(tmp_path_factory.mktemp("one"), member_id=1, redis="127.0.0.1:0", **group) as opened,
@@ -64,19 +64,19 @@ def cases(*kinds):
 
 
 @pytest.mark.parametrize(("kind", "call"), cases("open", "shared", "connect"))
-def test_before_the_first_start_it_names_the_missing_founder(founders, kind, call):
+def test_timeout_before_bootstrap_names_the_missing_member(founders, kind, call):
     sentence = "waiting for member 3 to found the group: for the first start, all members"
     wait_until(lambda: sentence in message_of(call, founders[kind]), sentence)
 
 
 @pytest.mark.parametrize(("kind", "call"), cases("open", "connect"))
-def test_without_a_majority_it_names_the_unreachable_voters(survivors, kind, call):
+def test_timeout_without_a_majority_names_the_unreachable_voters(survivors, kind, call):
     sentence = "cannot reach members 2 and 3, and no call can succeed with fewer than 2 of the 3 voters"
     wait_until(lambda: sentence in message_of(call, survivors[kind]), sentence)
 
 
 @pytest.mark.parametrize("call", ["get", "aio.get"])
-def test_a_client_that_quotes_a_member_does_not_say_that_it_reached_none(survivors, call):
+def test_client_timeout_does_not_claim_a_responding_member_was_unreachable(survivors, call):
     def quoting():
         return "cannot reach members 2 and 3" in (message := message_of(call, survivors["connect"])) and message
 

@@ -1,4 +1,4 @@
-"""How a member that was away for long gets a snapshot: over links that break or are slow, and through restarts."""
+"""Snapshot transfer to a lagging member, over slow or broken links and across restarts."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ CHUNK = 1 << 16
 
 
 class Link:
-    """What the other two members send to the third one."""
+    """Controls traffic from members 1 and 2 to member 3."""
 
     def __init__(self, cluster):
         self.cluster, self.folder = cluster, cluster.directory / str(BEHIND)
         self.directions = [cluster.network.directions[id, BEHIND] for id in (1, 2)]
-        self._turn = threading.Lock()  # or a proxy's thread could cut the link for an earlier part after it is healed
+        self._turn = threading.Lock()  # stops a proxy thread from cutting a healed link on a stale condition
         self._is_enough = lambda: False
         for direction in self.directions:
             direction.change = partial(self._cut_if_enough, direction)
@@ -57,10 +57,7 @@ class Link:
             direction.bytes_per_s = bytes_per_s
 
     def pass_only(self, part):
-        """Forward until the third member has this part of a file, and keep the rest back. Returns the file's name.
-
-        The member is started unless it runs.
-        """
+        """Start member 3 if needed, and forward only the fraction `part` of a snapshot. Return the file's name."""
 
         def received():
             with contextlib.suppress(FileNotFoundError):
@@ -96,9 +93,9 @@ def linked(tmp_path):
 
 
 def run_ahead(cluster, count, **how):
-    """The leader, and the index of the last of `count` writes, which only a snapshot can bring to the third member.
+    """Stop member 3 and make `count` writes. Return the leader and the last index.
 
-    Until the others have shortened their logs, the leader would send it those instead.
+    Waits for log compaction, so that member 3 can only catch up by snapshot.
     """
     left_at = cluster.engines[BEHIND].status().last_index
     leader = stop_unheard(cluster, BEHIND, graceful=False)
@@ -110,14 +107,14 @@ def run_ahead(cluster, count, **how):
 
 
 def caught_up(cluster, index):
-    """The counters of the third member, once it has this entry and the state of the others."""
+    """Wait until member 3 has applied `index` and converged, and return its counters."""
     wait_until(lambda: cluster.engines[BEHIND].applied_index >= index, "the member lags")
     cluster.converge()
     return counters(cluster.engines[BEHIND])
 
 
-def test_what_was_received_survives_a_restart_of_the_receiver(linked):
-    """It resumes where it was, although the leader has a later snapshot by then."""
+def test_snapshot_transfer_resumes_after_the_receiver_restarts(linked):
+    """It resumes even though the leader has a newer snapshot by then."""
     cluster, link = linked()
     leader, _ = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     name = link.pass_only(0.5)
@@ -137,7 +134,7 @@ def test_what_was_received_survives_a_restart_of_the_receiver(linked):
 
 
 @pytest.mark.parametrize("damage", ["header", "middle", "end", "cut"])
-def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(linked, damage):
+def test_corrupt_partial_snapshot_is_resumed_from_its_valid_prefix(linked, damage):
     cluster, link = linked()
     _, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     name = link.pass_only(0.5)
@@ -154,7 +151,7 @@ def test_a_beginning_that_is_damaged_meanwhile_is_used_as_far_as_it_is_sound(lin
     assert seen["snapshots_resumed"] == (damage != "header")
 
 
-def test_a_connection_that_breaks_costs_a_chunk(linked):
+def test_broken_connection_does_not_restart_the_snapshot_transfer(linked):
     cluster, link = linked()
     _, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     for part in (0.2, 0.4, 0.6):
@@ -166,8 +163,8 @@ def test_a_connection_that_breaks_costs_a_chunk(linked):
     assert seen["snapshot_received_bytes"] <= max(p.stat().st_size for p in (cluster.directory / "3").glob("snap-*"))
 
 
-def test_over_a_slow_link_nothing_is_sent_over_and_over(linked):
-    """A chunk takes longer than it takes to ask again. The log no longer reaches back to the member: it is not sent."""
+def test_snapshot_chunks_are_not_resent_repeatedly_over_a_slow_link(linked):
+    """Sending one chunk takes longer than the retry interval."""
     cluster, link = linked(max_message_bytes=1 << 20, segment_bytes=(2 << 20) + (64 << 10))
     leader, last = run_ahead(cluster, 12_000, keys=KEYS, size=600)
     (*_, size) = [path.stat().st_size for path in sorted((cluster.directory / str(leader.member_id)).glob("snap-*"))]
@@ -179,8 +176,8 @@ def test_over_a_slow_link_nothing_is_sent_over_and_over(linked):
 
 
 @pytest.mark.speed
-def test_over_a_slow_link_the_log_is_sent_once(linked):
-    """An append takes longer than many heartbeats, and the queue of the link is full before the log has gone."""
+def test_log_entries_are_sent_only_once_over_a_slow_link(linked):
+    """One append spans many heartbeats, and the send queue fills up."""
     cluster, link = linked(snapshot_every=1_000_000, max_message_bytes=1 << 20)
     cluster.kill(BEHIND)
     last = write(cluster.leading_engine(), 3000, keys=KEYS, size=SIZE)
@@ -193,8 +190,8 @@ def test_over_a_slow_link_the_log_is_sent_once(linked):
     fast_enough(forwarded < 1.3 * 3000 * SIZE, f"{forwarded} bytes were sent for a log of {3000 * SIZE}")
 
 
-def test_a_member_that_is_at_a_snapshot_does_not_hold_the_log_for_ever(linked):
-    """Above the limit it is offered the latest snapshot, and the leader forgets what it kept."""
+def test_slow_snapshot_receiver_does_not_block_log_compaction_forever(linked):
+    """Past `max_snapshot_hold_bytes`, the leader compacts its log and offers the latest snapshot."""
     cluster, link = linked(max_snapshot_hold_bytes=4 << 20)
     leader, _ = run_ahead(cluster, 4000, keys=KEYS, size=SIZE)
     link.pass_only(0.02)
@@ -207,13 +204,13 @@ def test_a_member_that_is_at_a_snapshot_does_not_hold_the_log_for_ever(linked):
     assert caught_up(cluster, last)["snapshots_installed"] >= 1
 
 
-def test_a_file_that_is_damaged_at_the_leader_is_written_anew(linked):
+def test_leader_rewrites_a_corrupt_snapshot_before_sending_it(linked):
     cluster, _ = linked()
     _, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
-    senders = list(cluster.engines.values())  # both, since either may lead by the time that the file is needed
+    senders = list(cluster.engines.values())  # either may be the leader when the file is needed
     for sender in senders:
         wait_until(lambda sender=sender: sender.applied_index >= last, "a member lags")
-        sender.take_snapshot()  # after this one, no other is due
+        sender.take_snapshot()  # so that no further snapshot is due
         for file in (cluster.directory / str(sender.member_id)).glob("snap-*"):
             content = bytearray(file.read_bytes())
             content[len(content) // 2] ^= 1
@@ -224,8 +221,8 @@ def test_a_file_that_is_damaged_at_the_leader_is_written_anew(linked):
     assert counters(cluster.engines[BEHIND])["snapshots_installed"] == 1
 
 
-def test_another_leader_s_file_is_not_mixed_with_the_first_one_s(linked):
-    """The partial file is dropped, or resumed if the new leader has the same bytes. The two are never mixed."""
+def test_snapshot_data_from_different_leaders_is_never_mixed(linked):
+    """The partial file is resumed only if the new leader has the same bytes."""
     cluster, link = linked()
     leader, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     link.pass_only(0.3)
@@ -251,12 +248,12 @@ def test_a_partial_snapshot_that_is_no_longer_needed_is_deleted(linked):
     wait_until(lambda: not left.exists(), "it is kept")
 
 
-def test_a_copy_of_the_folder_made_while_a_file_is_received_starts(linked, tmp_path):
-    """Like a power loss during the transfer: the start finds a partial file that the log does not mention."""
+def test_member_starts_from_a_directory_copied_mid_transfer(linked, tmp_path):
+    """Simulates a power loss: startup finds a partial file that the log does not mention."""
     cluster, link = linked()
     _, last = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     link.pass_only(0.3)
-    shutil.copytree(link.folder, tmp_path / "copy", ignore=shutil.ignore_patterns("reached"))  # it may be ahead
+    shutil.copytree(link.folder, tmp_path / "copy", ignore=shutil.ignore_patterns("reached"))  # may be newer
     cluster.kill(BEHIND)
     shutil.rmtree(link.folder)
     (tmp_path / "copy").rename(link.folder)

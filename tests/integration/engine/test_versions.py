@@ -1,4 +1,4 @@
-"""Mixed versions: a change is written only when all members know it, and an unknown one stops a member by name."""
+"""Mixed versions: a new log format is used only once all members support it; an unknown one stops a member."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.errors import MemberFailed
 
 IDENTITY = cluster_uuid(CLUSTER_ID).bytes
-LATER_KIND = b"\x01\x01\x7f\x00\x03key"  # of an effect that this build does not know
+LATER_KIND = b"\x01\x01\x7f\x00\x03key"  # an effect type unknown to this build
 SET_BY_OLDER_BUILD = b"\x01\x01\x03\x00\x03old\x00\x01x"
 KEY = b"a key that is too long to be written twice"
 TWO_FIELDS = encode((b"HSET", KEY, b"one", b"1", b"two", b"2"))
@@ -43,7 +43,7 @@ def write_and_see_new_kind(made):
 
 
 def upgraded(clusters, trial_s):
-    """A group of one whose state was written by a build that keeps no level."""
+    """A single-member group last led by a build without feature levels."""
     made = clusters(1, machine=KeyValueMachine, config=dataclasses.replace(STABLE, upgrade_trial_s=trial_s))
     made.stop_all()
     lead_as_older_build(made)
@@ -58,8 +58,8 @@ def lead_as_older_build(made):
         log.flush()
 
 
-def test_a_new_group_begins_at_its_founders_level_and_keeps_it(clusters):
-    """Fails when a new group waits for a trial, or when a restart or an absent member takes its level away."""
+def test_new_group_starts_at_the_current_feature_level_and_keeps_it(clusters):
+    """It needs no upgrade trial, and neither a restart nor an absent member lowers the level."""
     made = clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
     assert write_and_see_new_kind(made)
     made.start(1)
@@ -67,14 +67,14 @@ def test_a_new_group_begins_at_its_founders_level_and_keeps_it(clusters):
     assert write_and_see_new_kind(made)
 
 
-def test_a_write_before_the_leaders_next_tick_begins_no_trial(clusters):
-    """Fails when the leader notes the builds of its founders only at a tick."""
+def test_write_before_the_leaders_first_tick_starts_no_upgrade_trial(clusters):
+    """The leader must not wait for a tick to record the founders' versions."""
     config = dataclasses.replace(STABLE, tick_s=1.0, heartbeat_s=1.0)
     assert write_and_see_new_kind(clusters(3, machine=KeyValueMachine, config=config))
 
 
-def test_the_trial_of_an_upgrade_goes_on_through_restarts(clusters):
-    """Fails when each process begins the trial anew, or when a member could no longer go back during it."""
+def test_upgrade_trial_continues_across_restarts(clusters):
+    """A restart must not reset the trial, and downgrading must stay possible until it ends."""
     made = upgraded(clusters, 1.5)
     began = time.monotonic()
 
@@ -86,8 +86,8 @@ def test_the_trial_of_an_upgrade_goes_on_through_restarts(clusters):
     assert time.monotonic() - began > 1.4
 
 
-def test_the_trial_begins_again_after_an_older_build_has_led(clusters):
-    """Fails when the time that a group has spent downgraded counts as its trial."""
+def test_upgrade_trial_restarts_after_an_older_build_was_leader(clusters):
+    """Time spent downgraded must not count towards the trial."""
     made = upgraded(clusters, 1.5)
     made.start(1)
     write_and_see_new_kind(made)
@@ -98,8 +98,8 @@ def test_the_trial_begins_again_after_an_older_build_has_led(clusters):
     assert not write_and_see_new_kind(made) or time.monotonic() - began > 1.4
 
 
-def test_a_log_of_a_newer_version_stops_the_member_and_is_left_whole(clusters, caplog):
-    """Fails when an unknown change is skipped, or is reported as lack of memory."""
+def test_newer_log_format_stops_the_member_and_leaves_the_log_intact(clusters, caplog):
+    """An unknown effect must not be skipped or reported as out of memory."""
     made = clusters(1, machine=KeyValueMachine)
     made.leading_engine().propose(TWO_FIELDS)
     made.stop_all()

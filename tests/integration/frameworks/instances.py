@@ -1,4 +1,4 @@
-"""Instances of a web service as real processes, each with the variables of its own machine."""
+"""Runs web service instances as real processes, each with its own environment."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def environment(variables):
 
 
 def three_members(*directories):
-    """The variables of three machines whose members form one group."""
+    """Return the environment variables for three members of one group."""
     members = ",".join(f"{id}={address}" for id, address in free_addresses([1, 2, 3]).items())
     common = {"TENURE_CLUSTER": "shop", "TENURE_MEMBERS": members, "TENURE_SECRET": "s" * 32}
     common |= {"TENURE_CALL_TIMEOUT_S": str(HANG_S), "TENURE_STALL_LIMIT_S": str(HANG_S)}
@@ -45,14 +45,14 @@ def ask(port, path, method="GET", headers=None):
 
 
 class Processes(contextlib.AbstractContextManager):
-    """It ends what it has started. All logs and data directories are below `folder`."""
+    """Starts processes and kills them on exit. Logs and data directories live under `folder`."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.started: list[Process] = []
 
     def start(self, command, cwd, variables):
-        """Start a line of the shell, or a list of arguments without one. A shell crashes under ThreadSanitizer."""
+        """Start a shell command, or an argument list without a shell. Shells crash under ThreadSanitizer."""
         arguments = ["bash", "-c", f"exec {command}"] if isinstance(command, str) else command
         process = Process(
             arguments, log=self.folder / f"log-{len(self.started)}", cwd=cwd,
@@ -62,7 +62,7 @@ class Processes(contextlib.AbstractContextManager):
         return process
 
     def run(self, command, cwd, variables, code=0):
-        """Return the output of a command that must end with `code`."""
+        """Run a command, check that it exits with `code`, and return its output."""
         done = subprocess.run(
             ["bash", "-c", command], cwd=cwd, env=environment(variables),
             capture_output=True, text=True, check=False, timeout=3 * HANG_S,

@@ -33,12 +33,12 @@ def ask(port, path, body=None):
 
 
 def answered(port, path, body=None):
-    """Repeat a request while it changes nothing."""
+    """Retry a request while it fails with 503."""
     return wait_until(lambda: (reply := ask(port, path, body))[0] != 503 and reply, f"{path} is answered")
 
 
 def post(port, path, body):
-    """An election may leave the outcome unknown; then the accounts show it."""
+    """POST a change. If its outcome is unknown, check the accounts before retrying."""
     before = answered(port, "/accounts")
     while answered(port, path, body)[0] == 504 and answered(port, "/accounts") == before:
         pass

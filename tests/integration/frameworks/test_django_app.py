@@ -1,4 +1,4 @@
-"""`tenure.django` in a project, by the servers and commands that load it."""
+"""`tenure.django` in a real project, under various servers and commands."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def awaited():
     await sync_to_async(query)("awaited")
 """,
 }
-LINGER = "import app.schedules, time; time.sleep(3)"  # beyond the two seconds in which no process takes a run
+LINGER = "import app.schedules, time; time.sleep(3)"  # outlasts the scheduler's two-second startup delay
 RENDER = 'import django.test; django.test.Client().get("/")'
 SERVE = """
 import sys, app.schedules
@@ -107,7 +107,7 @@ def test_a_server_starts_the_member_and_its_schedules_without_a_request(project,
     wait_for_runs(project)
 
 
-def test_a_command_that_serves_takes_runs_in_its_workers(project, processes):
+def test_management_command_that_starts_a_server_runs_jobs_in_its_workers(project, processes):
     pytest.importorskip("gunicorn")
     (commands := project / "app" / "management" / "commands").mkdir(parents=True)
     (commands / "serve.py").write_text(SERVE)
@@ -116,7 +116,7 @@ def test_a_command_that_serves_takes_runs_in_its_workers(project, processes):
     wait_for_runs(project)
 
 
-def test_an_unknown_server_takes_runs_from_its_first_request(project, processes):
+def test_unrecognized_server_runs_jobs_after_its_first_request(project, processes):
     program = "import django; django.setup(); import app.schedules, signal, django.test as t; t.Client().get('/')"
     processes.start(f'python -c "{program}; signal.pause()"', project, {})
     wait_for_runs(project)
@@ -126,7 +126,7 @@ def test_an_unknown_server_takes_runs_from_its_first_request(project, processes)
     "command",
     [f"python manage.py shell -c '{RENDER}; {LINGER}'", f"python -c 'import django; django.setup(); {LINGER}'"],
 )
-def test_a_command_takes_no_run(project, processes, command):
+def test_management_command_or_script_runs_no_scheduled_jobs(project, processes, command):
     processes.run(command, project, {})
     with tenure.open(project / "data") as store:
         assert list(store.keys()) == []
@@ -164,7 +164,7 @@ print(json.dumps({
 """
 
 
-def test_the_checks_name_mistakes_open_nothing_and_error_pages_show_no_password(project, processes):
+def test_checks_report_errors_without_opening_the_store_and_passwords_are_masked(project, processes):
     (project / "check.py").write_text(CHECK)
     before = set(project.iterdir())
     found = json.loads(processes.run("python -B check.py", project, {"MORE_SETTINGS": "TENURE_URL='tenure://:a@b:1'"}))

@@ -1,4 +1,4 @@
-"""`TenureCache` over every way, and beside Django's `RedisCache` on a real redis-server."""
+"""`TenureCache` on each kind of store, compared with Django's `RedisCache` on a real redis-server."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def theirs(tmp_path_factory):
 
 
 def outcome(cache, name, *arguments):
-    """Each backend has errors of its own for a value that is no number."""
+    """Call a cache method, normalizing backend-specific errors."""
     try:
         result = getattr(cache, name)(*arguments)
         return asyncio.run(result) if asyncio.iscoroutine(result) else result
@@ -99,7 +99,7 @@ CALLS = st.one_of(
 
 @settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(CALLS, min_size=8, max_size=25))
-def test_it_answers_and_stores_as_redis_cache_does(store, theirs, calls):
+def test_results_and_stored_data_match_redis_cache(store, theirs, calls):
     ours, client = cache_over(store), theirs._cache.get_client()
     for call in [("clear",), *calls]:
         name = "incr" if call[0] == "aincr" else call[0]  # `RedisCache.aincr` reads and then writes, with a new TTL
@@ -110,7 +110,7 @@ def test_it_answers_and_stores_as_redis_cache_does(store, theirs, calls):
         assert abs((data.ttl_ms(key) or -2) - client.pttl(key)) < 100_000
 
 
-def test_clear_deletes_only_its_own_database_and_ends_no_watch(store):
+def test_clear_affects_neither_other_databases_nor_watches(store):
     cache, other = cache_over(store), cache_over(store, database=2)
     cache.set_many(dict.fromkeys(range(2500), 1))
     other.set(1, "session")
@@ -123,7 +123,7 @@ def test_clear_deletes_only_its_own_database_and_ends_no_watch(store):
 
 
 @pytest.mark.parametrize("max_age", [None, 0.001])
-def test_no_read_shows_a_key_after_its_ttl(store, max_age):
+def test_expired_key_is_never_returned(store, max_age):
     cache = cache_over(store, max_age=max_age)
     for read in (lambda: cache.get("a"), lambda: cache.get_many(["a"]), lambda: cache.has_key("a")):
         cache._data.write(b"SET", b":1:a", b"1", b"PX", b"10")
@@ -131,7 +131,7 @@ def test_no_read_shows_a_key_after_its_ttl(store, max_age):
         assert not read()
 
 
-def test_a_leader_reads_from_memory_and_a_follower_does_with_max_age():
+def test_reads_are_local_on_the_leader_and_with_max_age_on_a_follower():
     with LocalCluster(3) as cluster:
         leader, follower = cluster.leader, cluster.followers[0]
         cache_over(follower).set("a", [1])
@@ -145,7 +145,7 @@ def test_a_leader_reads_from_memory_and_a_follower_does_with_max_age():
             cache_over(follower, timeout=0.05).get("a")
 
 
-def test_under_a_lease_reads_skip_the_general_path_and_return_fresh_copies():
+def test_reads_under_a_lease_use_the_fast_path_and_return_fresh_copies():
     with LocalCluster(1, config=STABLE) as cluster:
         store = cluster.leader
         opened["here"] = store
@@ -168,7 +168,7 @@ def test_under_a_lease_reads_skip_the_general_path_and_return_fresh_copies():
 
 
 @pytest.mark.parametrize("max_age", [None, 0, 0.001])
-def test_a_cache_in_use_shows_no_older_value_than_it_may(max_age):
+def test_cache_never_returns_a_value_older_than_max_age(max_age):
     with LocalCluster(3, config=STABLE) as cluster:
         follower = cluster.followers[0]
         cache_over(follower).set("a", 1)
@@ -178,7 +178,7 @@ def test_a_cache_in_use_shows_no_older_value_than_it_may(max_age):
         cache = cache_over(follower, max_age=max_age, timeout=0.05)
         reads = (cache.get, cache.has_key, lambda key: cache.get_many([key]), lambda key: asyncio.run(cache.aget(key)))
         time.sleep(0.01)
-        for read in (cache.get, *reads):  # the first call opens the store, and so takes the general path
+        for read in (cache.get, *reads):  # the first call opens the store, so it skips the fast path
             with pytest.raises(Timeout):
                 read("a")
 
@@ -188,7 +188,7 @@ def test_an_unused_cache_can_be_copied_and_pickled():
     assert [one.key_prefix for one in (copy.deepcopy(cache), pickle.loads(pickle.dumps(cache)))] == ["shop"] * 2
 
 
-def test_keys_get_the_warnings_of_django():
+def test_key_validation_warnings_match_django():
     def warned(cache, key):
         with warnings.catch_warnings(record=True) as caught:
             warnings.simplefilter("always")
@@ -200,7 +200,7 @@ def test_keys_get_the_warnings_of_django():
     assert [warned(ours, key) for key in keys] == [warned(djangos, key) for key in keys]
 
 
-def test_a_mixin_validates_every_key():
+def test_validate_key_from_a_mixin_is_called():
     class Strict(BaseCache):
         def validate_key(self, key):
             raise LookupError(key)
@@ -210,7 +210,7 @@ def test_a_mixin_validates_every_key():
             type("Cache", bases, {})("", {}).get("a")
 
 
-def test_a_location_names_a_store_and_redis_cache_reads_the_same_values(tmp_path):
+def test_location_selects_the_store_and_values_are_compatible_with_redis_cache(tmp_path):
     with tenure.open(tmp_path, config=STABLE, redis="127.0.0.1:0") as member:
         url = f"tenure://{member.engine.redis_address}"
         TenureCache(url, {}).set("a", {"b": 1})
@@ -260,7 +260,7 @@ for number in range(100):
         ("cached_db", {"evictable": False}, True),
     ],
 )
-def test_a_deploy_protects_the_only_copy_of_sessions_before_it_writes_pages(tmp_path, engine, options, is_kept):
+def test_cache_only_sessions_are_protected_from_eviction_by_default(tmp_path, engine, options, is_kept):
     with tenure.open(tmp_path, config=replace(STABLE, max_memory_bytes=1 << 20), redis="127.0.0.1:0") as store:
         sessions = cache_over(store, database=2)
         sessions.set("alice", "logged in")

@@ -80,7 +80,7 @@ def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
 
 
 @pytest.mark.parametrize("timeout", [None, 600])
-def test_a_lock_that_meets_the_outage_first_raises_and_spares_the_next_calls(monkeypatch, timeout):
+def test_lock_during_an_outage_raises_and_makes_later_calls_fail_fast(monkeypatch, timeout):
     monkeypatch.setattr("tenure._api.locks.acquisitions.GRACE_S", 0.1)
     with LocalCluster(3, config=OUTAGE) as cluster:
         cache = cache_over(cluster.leader, fail_open=True, timeout=math.inf)
@@ -91,9 +91,9 @@ def test_a_lock_that_meets_the_outage_first_raises_and_spares_the_next_calls(mon
         assert cache.set("a", 1) is False
 
 
-def test_while_reads_are_skipped_a_lease_does_not_answer_them():
+def test_reads_miss_during_an_outage_even_under_a_lease():
     with LocalCluster(1) as cluster:
-        cache = cache_over(cluster.leader, fail_open=True, timeout=HANG_S)  # a real outage's probe would end this one
+        cache = cache_over(cluster.leader, fail_open=True, timeout=HANG_S)  # a real outage's probe would interfere
         cache_over(cluster.leader).set("a", 1)
         wait_until(lambda: cache.get("a") == 1)
         outage = outages.outage_of(cluster.leader._backend)
@@ -102,7 +102,7 @@ def test_while_reads_are_skipped_a_lease_does_not_answer_them():
             assert asyncio.run(cache.aget("a")) is None
 
 
-def test_without_its_database_the_cache_misses_and_comes_back():
+def test_cache_misses_while_postgresql_is_down_and_then_recovers():
     with Server() as server, tenure.open(server.url) as store:
         cache = cache_over(store, fail_open=True)
         cache_over(store).set("a", 1)
@@ -131,7 +131,7 @@ def test_a_store_that_cannot_be_opened_is_tried_again_in_the_background(monkeypa
     wait_until(lambda: "away" not in _cache_opening.unreachable.get(), "the background has stopped trying")
 
 
-def test_where_no_thread_may_stay_a_later_call_ends_the_outage(monkeypatch):
+def test_without_background_threads_a_later_call_detects_recovery(monkeypatch):
     for module in ("_process.background", "_api.caching.outages", "django._cache_opening"):
         monkeypatch.setattr(sys.modules[f"tenure.{module}"], "may_keep_threads", lambda: False)
     monkeypatch.setattr(outages, "WAITED_S", 0)
@@ -139,7 +139,7 @@ def test_where_no_thread_may_stay_a_later_call_ends_the_outage(monkeypatch):
     monkeypatch.setattr(outages.Outage, "_start_probe", lambda *_: None)  # an earlier test's thread may still run
     box = Sandbox()
     monkeypatch.setattr(_cache_opening, "store_of", mock.Mock(side_effect=[Timeout("no answer"), box.store]))
-    monkeypatch.setattr(_cache_opening, "background", mock.Mock())  # or it would open a real store after the test
+    monkeypatch.setattr(_cache_opening, "background", mock.Mock())  # prevents opening a real store after the test
     monkeypatch.setattr(_cache_opening, "unreachable", PerProcess(dict))
     cache = TenureCache("away", {"OPTIONS": {"fail_open": True}})
     assert [cache.set("a", 1), cache.set("a", 1)] == [False, True]
@@ -150,7 +150,7 @@ def test_where_no_thread_may_stay_a_later_call_ends_the_outage(monkeypatch):
     assert (cache.get("a"), cache.set("a", 2)) == (1, True)
 
 
-def test_without_the_option_an_outage_raises_and_with_it_a_mistake_does():
+def test_outages_raise_without_fail_open_and_usage_errors_always_raise():
     box = Sandbox()
     cache = cache_over(box.store, compute_once=True)
     with box.unavailable():
@@ -178,7 +178,7 @@ def test_callers_of_get_or_set_share_one_computation(store):
     assert 300 < cache.ttl("a") <= 500
 
 
-def test_no_deletion_is_undone_by_a_computation_that_began_before(store):
+def test_in_flight_computation_does_not_undo_a_deletion(store):
     cache = cache_over(store, compute_once=True)
     cache.clear()
     for name, *arguments in [
@@ -220,7 +220,7 @@ def test_stale_serves_an_expired_result_unless_it_was_deleted_or_changed(change)
     assert cache.get_or_set("a", lambda: [cache.get_or_set("a", lambda: 2, 5)], 5) == [2 if change else 1]
 
 
-def test_ttl_and_delete_pattern(store):
+def test_ttl_and_delete_pattern_respect_key_prefix_and_version(store):
     cache, other = cache_over(store, "[s]*"), cache_over(store, "site")
     cache.clear()
     for one in (cache, other):
@@ -246,22 +246,22 @@ def test_ttl_and_delete_pattern(store):
         (rb"[\]", []),
     ],
 )
-def test_patterns(pattern, matches):
+def test_glob_pattern_matches_the_expected_keys(pattern, matches):
     prefix, expression = compile_pattern(pattern)
     keys = [b"a", b"a*", b"ab", b"abab", b"a\n", b"["]
     assert [key for key in keys if key.startswith(prefix) and expression.fullmatch(key)] == matches
 
 
 @pytest.mark.parametrize("piece", [b"[", b"[\\]", b"a"])
-def test_a_long_pattern_is_read_in_one_pass(piece):
-    """With a pass for each piece, this would take many minutes."""
+def test_long_pattern_is_compiled_in_linear_time(piece):
+    """A quadratic parser would take many minutes."""
     prefix, expression = compile_pattern(piece * 200_000)
     assert prefix == piece.replace(b"\\", b"") * 200_000
     assert expression.fullmatch(prefix)
 
 
 @pytest.mark.parametrize("timeout", [None, 600])
-def test_a_lock_has_the_calls_of_redis_py(store, timeout):
+def test_cache_lock_supports_the_redis_py_lock_api(store, timeout):
     cache = cache_over(store)
     other = cache.lock("job", timeout=timeout, blocking_timeout=0.01)
     with cache.lock("job", timeout=timeout) as held:
@@ -277,7 +277,7 @@ def test_a_lock_has_the_calls_of_redis_py(store, timeout):
     other.release()
 
 
-def test_a_lock_with_a_timeout_expires_although_its_holder_lives():
+def test_lock_with_a_timeout_is_not_renewed_automatically():
     box = Sandbox()
     first, second = (cache_over(box.store).lock("job", timeout=600, blocking=False) for _ in range(2))
     assert first.acquire()
@@ -293,7 +293,7 @@ def test_a_lock_with_a_timeout_expires_although_its_holder_lives():
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, OutcomeUnknown])
-def test_a_lock_whose_caller_got_no_answer_is_released(error):
+def test_lock_is_released_if_acquire_gets_no_reply(error):
     store = Sandbox().store
     lock, send = cache_over(store).lock("job", timeout=10 * HANG_S, blocking=False), store._backend.send
 

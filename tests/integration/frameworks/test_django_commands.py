@@ -1,4 +1,4 @@
-"""When a management command, a script or a test runner opens the store, and what the checks find without it."""
+"""Lazy opening of the store by management commands, scripts and test runners, and the system checks."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def shell(program):
 @pytest.mark.parametrize(
     ("command", "schedules"), [("check", ""), ("migrate", "on"), ("--help", "on"), ("shell -c 'import urls'", "on")]
 )
-def test_declaring_opens_nothing(command, schedules, project, processes):
+def test_declaring_settings_locks_and_jobs_does_not_open_the_store(command, schedules, project, processes):
     variables = three_members(project / "data")[0] | {"TENURE_SCHEDULES": schedules}
     processes.run(f"python manage.py {command}", project, variables)
     assert not (project / "data").exists()
@@ -120,7 +120,7 @@ with tenure.open("data", shared=True) as again, again.lock("door", timeout=0):
 """
 
 
-def test_what_was_declared_works_after_the_first_use(project, processes):
+def test_lazily_declared_objects_work_once_the_store_opens(project, processes):
     with tenure.open(project / "data") as store:
         store["orders"], store.json["flags/banner"] = b"42", "stored"
     processes.run(shell(USES), project, {})
@@ -164,7 +164,7 @@ for use in ("store.get('a')", "flags.banner", "lock.acquire()", "cache.get('a')"
 """
 
 
-def test_a_command_starts_a_member_only_from_its_data(project, processes):
+def test_command_starts_a_cluster_member_only_if_its_data_exists(project, processes):
     variables = three_members("data")[0]
     processes.run(shell(EACH_FIRST_USE), project, variables)
     assert not (project / "data").exists()
@@ -183,7 +183,7 @@ def test_a_command_that_serves_a_request_starts_its_member(project, processes):
     assert (project / "data" / "identity").exists()
 
 
-def test_an_own_command_starts_its_member_unused_if_it_has_the_data(project, processes):
+def test_custom_command_starts_its_member_eagerly_if_its_data_exists(project, processes):
     variables = three_members("data")[0]
     assert "member 1 will not start until this command serves" in processes.run(
         "python manage.py consume", project, variables
@@ -197,7 +197,7 @@ SCRIPT = "import django; django.setup(); from django.core.management import call
 
 
 @pytest.mark.parametrize("command", ["manage.py run_schedules", f'-c "{SCRIPT.format("run_schedules")}"'])
-def test_run_schedules_waits_until_the_server_has_founded_the_member(command, project, processes):
+def test_run_schedules_waits_for_the_server_to_initialize_the_member(command, project, processes):
     variables = three_members("data")[0]
     log = processes.start(f"python {command}", project, variables).log
     wait_until(lambda: "for the server to start its member" in log.read_text())
@@ -290,7 +290,7 @@ MISTAKES = [
 ]
 
 
-def test_the_checks_find_what_cannot_work_and_reports_show_no_password(project, processes):
+def test_checks_detect_invalid_settings_and_error_reports_hide_passwords(project, processes):
     before = set(project.iterdir())
     variables = {"CASES": json.dumps([settings for settings, _ in MISTAKES]), "PYTHONDONTWRITEBYTECODE": "1"}
     variables["MORE_SETTINGS"] = "CACHES['default']['LOCATION'] = 'tenure://:sesame@a:1'"

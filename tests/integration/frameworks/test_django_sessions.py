@@ -1,4 +1,4 @@
-"""Sessions that leave the default cache: the checks' hints lead to a cache that is evicted again."""
+"""Moving sessions out of the default cache, as the system checks suggest, makes that cache evictable again."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def deploy(store, pages, **caches):
     return done.stdout
 
 
-def test_a_project_that_follows_the_hint_gets_its_pages_evicted(tmp_path):
+def test_following_the_check_hint_makes_the_default_cache_evictable(tmp_path):
     with tenure.open(tmp_path, config=tenure.Config(max_memory_bytes=1 << 20), redis="127.0.0.1:0") as store:
         hint = deploy(store, 1, default={})
         assert "a cache of their own" in hint

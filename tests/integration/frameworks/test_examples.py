@@ -42,13 +42,13 @@ def command_in_readme(folder, purpose):
     ("name", "options", "passed"),
     [("shop", "", "7 passed"), ("site", "", "Ran 6 tests"), ("site", "--parallel 2", "Ran 6 tests")],
 )
-def test_its_own_tests_pass_and_open_no_real_store(example, processes, name, options, passed):
+def test_example_test_suite_passes_without_opening_a_real_store(example, processes, name, options, passed):
     folder = example(name)
     assert passed in processes.run(f"{command_in_readme(folder, 'test it')} {options}", folder, {})
     assert not (folder / "data").exists()
 
 
-def test_djangos_workers_get_the_sandbox_also_if_they_are_not_forked(example, processes):
+def test_spawned_django_test_workers_use_the_sandbox(example, processes):
     folder = example("site")
     manage = folder / "manage.py"
     spawning = '    import multiprocessing\n    multiprocessing.set_start_method("spawn")\n    execute_from'
@@ -57,7 +57,7 @@ def test_djangos_workers_get_the_sandbox_also_if_they_are_not_forked(example, pr
     assert not (folder / "data").exists()
 
 
-def test_the_shop_starts_and_closes_as_its_readme_says(example, processes):
+def test_shop_example_readme_commands_work(example, processes):
     folder, port = example("shop"), free_port()
     processes.start(f"{command_in_readme(folder, 'start it,')} --port {port}", folder, {})
     wait_until(lambda: ask(port, "/stock/tea?count=1", "POST")[:2] == (200, "1"), ignoring=ConnectionError)
@@ -66,7 +66,7 @@ def test_the_shop_starts_and_closes_as_its_readme_says(example, processes):
     wait_until(lambda: "closed" in ask(port, "/orders/tea", "POST")[1], ignoring=ConnectionError)
 
 
-def test_the_site_starts_and_shows_a_banner_as_its_readme_says(example, processes):
+def test_site_example_readme_commands_work(example, processes):
     folder, port = example("site"), free_port()
     processes.start(f"{command_in_readme(folder, 'start it,')} {port}", folder, {})
     wait_until(lambda: ask(port, "/")[1] == "Welcome\nvisit 1 of the site, and 1 of yours\n", ignoring=ConnectionError)
@@ -79,14 +79,14 @@ def test_the_site_starts_and_shows_a_banner_as_its_readme_says(example, processe
 
 @pytest.fixture
 def machines(request, tmp_path):
-    """The variables of three instances."""
+    """Environment variables for three instances."""
     if request.param == "directory":
         yield [{"TENURE_URL": str(tmp_path / "data")}] * 3
     elif request.param == "three members":
         yield three_members(*(tmp_path / f"member-{id}" for id in (1, 2, 3)))
     elif request.param == "PostgreSQL":
         url = new_store()
-        folders = [tmp_path / f"machine-{number}" for number in range(3)]  # so that they share no copy
+        folders = [tmp_path / f"machine-{number}" for number in range(3)]  # so that they share no replica
         for one in folders:
             one.mkdir()
         yield [{"TENURE_URL": url, "TMPDIR": str(one)} for one in folders]
@@ -145,7 +145,7 @@ def load(request, rotation):
 
 
 SERVICES = {"shop": ("uvicorn app:app --port {}", order), "site": ("gunicorn config.wsgi --bind 127.0.0.1:{}", visit)}
-# CI gives each kind of store one of the services. The release check runs the other pairs.
+# CI tests one service per kind of store. The release check runs the other pairs.
 IN_CI = {"directory": "site", "three members": "shop", "PostgreSQL": "site", "URL of members": "shop"}
 RESTARTS = [
     pytest.param(store, name, marks=[] if name == IN_CI[store] else [pytest.mark.release])
@@ -180,7 +180,7 @@ def test_a_rolling_restart_fails_no_request(example, machines, processes, name):
             wait_for_more_requests(visitors)
             rotation.remove(port)
             for one in visitors:
-                with one.busy:  # a request that has chosen this instance has ended
+                with one.busy:  # drain requests to this instance
                     pass
             assert running[position].stop() in (0, -signal.SIGTERM), processes.logs()
             start(position)

@@ -1,4 +1,4 @@
-"""`examples/another_engine`: the coordinator over real members of PySyncObj. An election may come at any time."""
+"""`examples/another_engine`: the coordinator on a real PySyncObj cluster. Elections can occur at any time."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.uninstrumented, pytest.mark.filterwarnings("ignore:unc
 
 
 class Names:
-    """A set, so a command may be repeated."""
+    """A set, so that commands are idempotent."""
 
     def __init__(self):
         self.names, self.was_restored = set(), False
@@ -79,7 +79,7 @@ def leader_first(members):
     return [leader, *(one for one in members if one is not leader)]
 
 
-def test_the_program_of_the_readme():
+def test_readme_program_runs():
     command = [sys.executable, "three_members.py", *free_addresses((1, 2, 3)).values()]
     printed = subprocess.check_output(command, cwd=EXAMPLE, text=True, timeout=HANG_S)
     assert printed.splitlines() == ["member 2 reads b'hello'", "member 3 reads b'hello'"]
@@ -117,7 +117,7 @@ def test_leadership_is_verified_and_transferred(start):
     wait_until(transfer, ignoring=ELECTION)
 
 
-def test_a_member_that_does_not_lead_says_so(start):
+def test_non_leader_raises_not_leader(start):
     engine = start(1).engine
     for call in (engine.verify_leader, engine.transfer_leadership, lambda: engine.propose(b"a", forward=False)):
         with pytest.raises(errors.NotLeader):
@@ -133,7 +133,7 @@ def test_a_late_member_catches_up_from_a_snapshot(start):
     assert late.engine.state_machine.was_restored
 
 
-def test_a_refusal_changes_nothing_a_restart_keeps_the_state_and_an_exception_stops_the_member(start):
+def test_state_survives_a_refusal_and_restart_but_an_exception_stops_the_member(start):
     with start(1, size=1) as member:
         add(member, b"a")
         with pytest.raises(errors.Refused, match="not that name"):
@@ -146,7 +146,7 @@ def test_a_refusal_changes_nothing_a_restart_keeps_the_state_and_an_exception_st
         member.lease_read()
 
 
-def test_pysyncobj_breaks_the_first_rule_of_leases():
+def test_pysyncobj_voting_is_unsafe_for_leases():
     """A follower that has just answered its leader votes for another member, however long its election timeout is."""
     timeouts = {"raftMinTimeout": 1e3, "raftMaxTimeout": 2e3, "connectionTimeout": 3e3}
     own, *others = free_addresses((1, 2, 3)).values()

@@ -1,4 +1,4 @@
-"""`tenure.connect` over several groups. G1 and G3 are hazards of design 23."""
+"""`tenure.connect` with several groups. Design 23 defines hazards G1 and G3."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def store(shop, monkeypatch):
         yield connected
 
 
-def test_keys_are_stored_by_their_owners_and_listed_in_order(shop, store):
+def test_keys_are_routed_to_their_groups_and_listed_in_order(shop, store):
     pairs = [(b"list/%02d" % number, b"%d" % number) for number in range(40)]
     keys = [key for key, _ in pairs]
 
@@ -65,7 +65,7 @@ def test_keys_are_stored_by_their_owners_and_listed_in_order(shop, store):
     assert store.delete(*keys) == 40
 
 
-def test_locks_limits_and_caches_are_shared_with_a_store_of_a_url(shop, store):
+def test_locks_limits_and_caches_are_shared_with_a_store_opened_by_url(shop, store):
     calls = []
 
     def square(number):
@@ -111,10 +111,10 @@ def test_settings_watches_and_schedules_work_in_one_group(shop, store):
 
 
 @pytest.mark.parametrize("is_awaited", [False, True])
-def test_closing_lets_a_run_finish_with_its_lock_in_another_group(shop, store, monkeypatch, is_awaited):
+def test_close_lets_a_running_job_keep_its_lock_in_another_group(shop, store, monkeypatch, is_awaited):
     monkeypatch.setattr("tenure._api.services.registry.RUNS_S", HANG_S)
     name, began, outcomes = shop.name_in(0, f"closing-{is_awaited}-"), threading.Event(), []
-    assert store.limit(name, 1000, per=3600)  # so that the lock's group has services, which end first
+    assert store.limit(name, 1000, per=3600)  # starts services in the lock's group, which closes first
 
     @store.of(shop.name_in(2)).every(0.1, name=name)
     def job(run):
@@ -134,7 +134,7 @@ def test_closing_lets_a_run_finish_with_its_lock_in_another_group(shop, store, m
         store.get(name)
 
 
-def test_what_needs_one_group_is_refused_with_the_remedy(shop, store):
+def test_single_group_operations_raise_spans_groups_with_a_hint(shop, store):
     both = dict.fromkeys((shop.name_in(0, "both"), shop.name_in(1, "both")), b"")
     calls = {
         "{tag}": (lambda: store.set_many(both), lambda: store.run(lambda one: [one.set(key, b"") for key in both])),
@@ -152,7 +152,7 @@ def test_what_needs_one_group_is_refused_with_the_remedy(shop, store):
     assert "Django needs a store with one group" in done.stderr
 
 
-def test_g3_a_group_refuses_the_locks_limits_and_settings_of_another(shop, store):
+def test_g3_group_rejects_locks_limits_and_settings_owned_by_another_group(shop, store):
     group, foreign = store.of(shop.name_in(0)), shop.name_in(1)
     calls = [
         *(lambda face=face: face.lock(foreign) for face in (group, group.aio)),
@@ -167,13 +167,13 @@ def test_g3_a_group_refuses_the_locks_limits_and_settings_of_another(shop, store
         lambda: group.settings(shop.name_in(0), Flags),  # without a tag, its fields are in all groups
         lambda: asyncio.run(group.aio.settings("flags/", Flags)),
     ]
-    assert group.limit(shop.name_in(0), 100, per=1)  # so that it has a limiter
+    assert group.limit(shop.name_in(0), 100, per=1)  # create its limiter
     for call in calls:
         with pytest.raises(SpansGroups, match="tag"):
             call()
 
 
-def test_g3_wrong_lists_are_refused_at_the_first_call(shop, tmp_path, monkeypatch):
+def test_g3_wrong_address_lists_are_rejected_on_the_first_call(shop, tmp_path, monkeypatch):
     monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
     first, second, third = shop.addresses().split("+")
     name = shop.name_in(2, "wrong")
@@ -198,7 +198,7 @@ def test_g3_wrong_lists_are_refused_at_the_first_call(shop, tmp_path, monkeypatc
         assert wire.call("KEYS", "wrong*") == []
 
 
-def test_g3_a_stranger_that_answered_alone_is_left_once_another_group_answers(shop, tmp_path, monkeypatch):
+def test_g3_mismatched_stores_are_detected_once_a_second_group_responds(shop, tmp_path, monkeypatch):
     monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
     late = ServedGroups(tmp_path, settings={"cluster": "late"})
     addresses = "+".join([shop.address(1, "redis"), *late.addresses().split("+")[1:]])
@@ -212,13 +212,13 @@ def test_g3_a_stranger_that_answered_alone_is_left_once_another_group_answers(sh
                     store.increment(key)
 
 
-def test_a_group_that_is_down_does_not_keep_a_client_from_the_others(shop):
+def test_client_can_use_other_groups_while_one_is_down(shop):
     first, second, _ = shop.addresses().split("+")
     with tenure.connect([f"{first}+{second}+127.0.0.1:{free_port()}"], timeout=HANG_S) as store:
         assert store.increment(shop.name_in(1, "alone")) == 1
 
 
-def test_g1_the_page_edits_no_key_of_another_group(shop, store):
+def test_g1_admin_page_cannot_edit_another_groups_key(shop, store):
     def switch(address, key):
         body = json.dumps({"database": 0, "key": key.encode().hex(), "expected": "true"}).encode()
         headers = {"Authorization": f"Bearer {ADMIN_TOKEN}", "Content-Type": "application/json"}
@@ -240,12 +240,12 @@ def test_g1_the_page_edits_no_key_of_another_group(shop, store):
             assert store.get_many([own, foreign]) == [b"false", b"true"]
 
 
-def test_with_one_group_of_is_the_store_itself(tmp_path):
+def test_of_returns_self_for_a_single_group_store(tmp_path):
     with tenure.open(tmp_path) as member, tenure.open("memory://") as memory, tenure.connect("127.0.0.1:1") as client:
         assert all(one.of("{flags}") is one for one in (member, memory, client))
 
 
-def test_g11_the_groups_of_one_process_keep_their_behaviour(tmp_path, caplog):
+def test_g11_in_process_groups_do_not_enable_cluster_mode(tmp_path, caplog):
     with LocalCluster(1, groups=4, directory=tmp_path / "locks") as cluster:
         spread = ShardedCoordinator.over(cluster.engines[1]).kv
         with caplog.at_level(logging.WARNING), spread.lock("a"), spread.of("{b}").lock("a", timeout=0):

@@ -1,4 +1,4 @@
-"""Copies into and out of a store with several groups leave no key behind in silence. G9 is a hazard of design 23."""
+"""Import and export with several groups never drop a key silently (hazard G9 of design 23)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tenure.migration import empty_store
 
 @pytest.fixture(scope="module")
 def founded(tmp_path_factory):
-    """Two groups that `restore --empty` has founded."""
+    """Two groups created by `restore --empty`."""
     shop = ServedGroups(tmp_path_factory.mktemp("founded"), (1, 2))
     for id in shop.members:
         run("restore", "--empty", "--after", 1000, shop.file, "--id", id)
@@ -37,7 +37,7 @@ def target(founded):
 
 @pytest.fixture(params=["server", "file"])
 def source(tmp_path, request):
-    """Two keys of users in database 0, three in database 1, and one in database 2, beside tenure's own."""
+    """Two user keys in database 0, three in database 1 and one in database 2, plus internal keys."""
     with RedisServer(tmp_path / "redis") as server, Wire(server.port) as wire:
         wire.run(
             "MSET colour green tenure:years 7 tenure:limit:1000:a 1 tenure:schedule:a 1 tenure:schedule-request:a 1"
@@ -47,7 +47,7 @@ def source(tmp_path, request):
         yield f"redis://127.0.0.1:{server.port}" if request.param == "server" else tmp_path / "redis" / "dump.rdb"
 
 
-def test_g9_keys_of_other_databases_count_as_not_copied_until_they_are_skipped(source, target):
+def test_g9_keys_in_other_databases_are_reported_as_not_copied_unless_skipped(source, target):
     said = run("import", source, target.url(1), exit_code=1)
     assert "2 keys copied, 4 not copied, 0 different" in said
     assert "not copied: b'a' in database 1" in said
@@ -62,7 +62,7 @@ def test_g9_keys_of_other_databases_count_as_not_copied_until_they_are_skipped(s
     assert "0 keys copied, 4 not copied" in run("import", source, target.url(1), "--skip-database", 0, exit_code=1)
 
 
-def test_a_database_can_be_skipped_without_groups(source, tmp_path):
+def test_skip_database_works_with_an_unsharded_target(source, tmp_path):
     with RedisServer(tmp_path / "small", "--databases", 2) as small:
         url = f"redis://127.0.0.1:{small.port}"
         assert "--skip-database 15" in run("import", source, url, exit_code=1)
@@ -76,7 +76,7 @@ def test_a_database_can_be_skipped_without_groups(source, tmp_path):
         assert "--table" in run("export", tables, tables, *skipping, exit_code=2)
 
 
-def test_g9_an_export_counts_a_key_that_it_cannot_read_but_no_record_or_cached_result(target, tmp_path):
+def test_g9_export_reports_misplaced_keys_but_ignores_internal_ones(target, tmp_path):
     with target.connect() as store:
         store["tenure:years"] = b"7"
         assert store.cached(ttl=3600, name="double")(lambda n: 2 * n)(1) == 2
@@ -88,7 +88,7 @@ def test_g9_an_export_counts_a_key_that_it_cannot_read_but_no_record_or_cached_r
     assert "a group that does not own its slot" in said
 
 
-def test_a_store_that_was_founded_empty_has_all_features_at_once(target):
+def test_store_created_by_restore_empty_has_all_features_enabled(target):
     for group, id in enumerate((1, 2)):
         with target.wire(id) as wire:
             key = target.name_in(group)
@@ -101,7 +101,7 @@ def test_a_store_that_was_founded_empty_has_all_features_at_once(target):
     wait_until(lambda: target.status(2)["state_hash"] == target.status(3)["state_hash"])
 
 
-def test_founders_that_write_different_levels_refuse_each_other(tmp_path, monkeypatch):
+def test_founders_with_different_feature_levels_reject_each_other(tmp_path, monkeypatch):
     shop = ServedGroups(tmp_path, (2,), config=SHORT_PROMISES)
     run("restore", "--empty", "--after", 1000, shop.file, "--id", 1)
     monkeypatch.setattr(empty_store, "KINDS", empty_store.KINDS - 1)

@@ -1,4 +1,4 @@
-"""The members' map of the groups, under faults and wrong settings. G2, G5 and G10 are hazards of design 23."""
+"""The group map under faults and misconfiguration (hazards G2, G5 and G10 of design 23)."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def has_node_package(package):
 
 
 @pytest.mark.parametrize("sizes", [(3, 1), pytest.param((3, 3, 3), marks=pytest.mark.release)], ids=str)
-def test_g5_cluster_clients_leave_killed_and_frozen_leaders(tmp_path, sizes):
-    """Node's clients take part where they are installed."""
+def test_g5_cluster_clients_fail_over_from_killed_and_frozen_leaders(tmp_path, sizes):
+    """Includes the Node.js clients if they are installed."""
     kinds = [kind for kind, package in NODE_PACKAGES.items() if has_node_package(package)]
     with ServedGroups(tmp_path, sizes, config=FAILOVER) as shop, contextlib.ExitStack() as stack:
         ports, groups = [shop.port(id, "redis") for id in shop.members], range(len(sizes))
@@ -66,7 +66,7 @@ def notices_of(status):
     return {one["code"]: one["message"] for one in status["notices"] if one["code"].startswith("group_")}
 
 
-def test_g2_no_client_is_sent_to_a_member_of_another_group_or_store(tmp_path):
+def test_g2_clients_are_not_redirected_to_a_misconfigured_member(tmp_path):
     shop = ServedGroups(tmp_path, (1, 1, 1), config=SHORT_PROMISES, front_ends=("redis", "dynamodb"))
     shop.arguments[2][0] = str(shop.write(tmp_path / "copy.toml", cluster="copy"))
     shop.arguments[3][0] = str(shop.write(tmp_path / "swapped.toml", [[3], [2], [1]]))
@@ -77,7 +77,7 @@ def test_g2_no_client_is_sent_to_a_member_of_another_group_or_store(tmp_path):
         said = " ".join(one["message"] for one in shop.status(1)["notices"])
         assert "belongs to the store 'copy'" in said
         assert "is in group 0 of 3" in said
-        shop.kill(2)  # its address stays suspect
+        shop.kill(2)  # its address must stay excluded
         with shop.wire(1) as wire:
             assert [one[2][1] for one in wire.call("CLUSTER", "SLOTS")] == [shop.port(1, "redis"), 0, 0]
             for group in (1, 2):
@@ -89,7 +89,7 @@ def test_g2_no_client_is_sent_to_a_member_of_another_group_or_store(tmp_path):
             wait_until(lambda: wire.call("GET", shop.name_in(1)).startswith(b"MOVED"))
 
 
-def test_g10_a_changed_password_or_certificate_is_named_and_the_group_stays_in_the_map(tmp_path):
+def test_g10_credential_mismatch_is_reported_and_the_group_stays_in_the_map(tmp_path):
     first, second = Authority(tmp_path / "first"), Authority(tmp_path / "second")
     own, trusted = first.issue(), Path(shutil.copy(first.certificate, tmp_path / "trusted.crt"))
     for name in ("password", "changed"):

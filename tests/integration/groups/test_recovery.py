@@ -1,4 +1,4 @@
-"""Two clusters answer for one group: after `tenure recover`, or beside a restore. G13 is a hazard of design 23."""
+"""Two clusters claim the same group after `tenure recover` or a restore (hazard G13 of design 23)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ import tenure
 from tenure.engine._directory import replaced_file
 
 OLD, OTHER, NEW = 1, 2, 3  # NEW runs a copy of OLD's directory, at addresses that OLD does not know
-# It serves with its first map, which was made before it knew its identity.
+# A member stuck with its initial group map, which predates its identity.
 STALLED_MEMBER = """
 from tenure.cli import main, served_group
 served_group.GroupMap.publish_to = lambda self, served: None
@@ -52,7 +52,7 @@ def health(shop, id, path, port="admin"):
 
 
 def with_successor(shop):
-    """Recover a copy of the stopped OLD as NEW, and give OTHER a file with both."""
+    """Recover a copy of the stopped OLD as NEW, and list both in OTHER's settings."""
     shutil.copytree(shop.folder / str(OLD), shop.folder / str(NEW))
     options = recover(shop, NEW)
     names = ("peer", "admin", "redis", "dynamodb")
@@ -106,8 +106,8 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
         wait_until(lambda: "group_split" not in notices_of(shop.status(OTHER)))
 
 
-def test_g13_connect_leaves_a_cluster_once_it_hears_of_its_successor(tmp_path):
-    """The old member hears nothing, since no file has its address together with another one that answers."""
+def test_g13_client_stops_using_a_cluster_once_it_learns_of_the_replacement(tmp_path):
+    """The old member never learns of it, because its settings list no other running member."""
     with contextlib.ExitStack() as stack:
         shop = stack.enter_context(
             ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES, front_ends=("redis", "dynamodb"))
@@ -136,7 +136,7 @@ def test_g13_connect_leaves_a_cluster_once_it_hears_of_its_successor(tmp_path):
             assert wire.call("GET", KEY) == b"old"
 
 
-def test_g13_a_second_recovery_keeps_the_first_record_and_a_backup_can_replace_both(tmp_path):
+def test_g13_repeated_recoveries_are_all_recorded_and_a_restore_supersedes_them(tmp_path):
     with ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES) as shop, shop.connect() as store:
         store[KEY] = b"saved"
         run("backup", tmp_path / "saved", "--admin", shop.address(1, "admin"), *LONGEST)
@@ -158,8 +158,8 @@ def test_g13_a_second_recovery_keeps_the_first_record_and_a_backup_can_replace_b
         run("status", shop.address(2, "admin"), "--wait", HANG_S, *LONGEST)
 
 
-def test_g13_a_repeated_founding_is_shunned_until_it_is_recovered(tmp_path):
-    """Several founders derive their identity, so the second cluster cannot be told from the replaced one."""
+def test_g13_recreated_cluster_with_a_replaced_identity_is_rejected_until_recovered(tmp_path):
+    """With several founders the identity is derived, so the new cluster looks like the replaced one."""
 
     def found():
         for id in (1, 2):
@@ -187,7 +187,7 @@ def test_g13_a_repeated_founding_is_shunned_until_it_is_recovered(tmp_path):
         wait_until(lambda: shop.leaders_seen_by(3) == [1, 3])
 
 
-def test_g13_a_starting_successor_does_not_ask_to_be_wiped(tmp_path):
+def test_g13_recovered_member_reports_starting_rather_than_replaced(tmp_path):
     with ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES) as shop:
         shop.kill(1)
         command = [sys.executable, "-c", STALLED_MEMBER, "serve", *shop.arguments[1], *recover(shop, 1)]

@@ -1,4 +1,4 @@
-"""A member that cannot serve sends its clients on, and keeps their commands in order. G12 is a hazard of design 23."""
+"""A member that cannot serve redirects its clients without reordering commands (hazard G12 of design 23)."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from tenure.coordinator.sharded import slot_of
 
 OK, QUEUED = Status(b"OK"), Status(b"QUEUED")
 LEADER, LEARNER, OTHER = 1, 2, 3
-KEY, QUEUE = "{b}count", "{b}queue"  # of group 0
+KEY, QUEUE = "{b}count", "{b}queue"  # both in group 0
 ISLAND = dataclasses.replace(FAILOVER, tells_address=False, max_unit_bytes=1 << 16)
-# Its map takes no stalled member for a silent one.
+# A member whose group map does not mistake a stalled peer for a dead one.
 PATIENT_MEMBER = f"""
 from tenure.cli import main, served_group
 served_group.MIN_ANSWER_S = {HANG_S}
@@ -49,7 +49,7 @@ def is_down(reply):
 
 
 class Island(ServedGroups):
-    """Group 0 has one voter and a learner that can be cut off. So no stall changes the leader."""
+    """Group 0 has a single voter, so its leader never changes, and a learner that can be isolated."""
 
     def __init__(self, folder, network, io_threads):
         super().__init__(folder, (2, 1), config=ISLAND)
@@ -70,7 +70,7 @@ class Island(ServedGroups):
         self.network.cut((LEADER, LEARNER), (LEARNER, LEADER))
 
     def lose_leader(self):
-        """Once the leader starts again, only the learner's map reaches it."""
+        """Kill the leader. After its restart, the learner can reach it only for group map probes."""
         self.cut()
         self.kill(LEADER)
         self.network.drop((LEARNER, LEADER))
@@ -78,7 +78,7 @@ class Island(ServedGroups):
         wait_until(lambda: not self.status(LEARNER)["peers"][0]["connected"], "the link is down")
 
     def wait_until_redirecting(self):
-        """Reads stay on the learner until it has a leader, so they are never in doubt."""
+        """Probe with a read, whose outcome cannot be ambiguous."""
         with self.wire(LEARNER) as wire:
             wait_until(lambda: wire.call("GET", KEY) == self.moved, "the learner redirects")
 
@@ -105,7 +105,7 @@ def island(served):
     return served
 
 
-def test_g12_a_member_that_is_cut_off_redirects_and_is_listed_only_as_myself(island):
+def test_g12_isolated_member_redirects_clients_and_leaves_the_slot_map(island):
     wait_until(lambda: listed(island, OTHER) == [LEADER, LEARNER])
     island.cut()
     island.wait_until_redirecting()
@@ -122,7 +122,7 @@ def test_g12_a_member_that_is_cut_off_redirects_and_is_listed_only_as_myself(isl
         assert [(line[0], line[2]) for line in own] == [(wire.call("CLUSTER", "MYID"), b"myself,slave")]
         assert len(wire.call("CLUSTER", "SHARDS")[0][3]) == 1
 
-    with island.wire(LEARNER) as wire:  # as tenure.connect, which in earlier releases raises on MOVED
+    with island.wire(LEARNER) as wire:  # act like tenure.connect, whose older releases raise on MOVED
         wire.run("HELLO 3 GROUP 0 2")
         assert all(map(is_down, wire.run(f"GET {KEY}; SET {KEY} 1; TENURE.LOCKS; TENURE.QUEUE 1 x")))
     island.groups[0] = (LEARNER, LEADER)
@@ -198,7 +198,7 @@ def test_g12_a_waiting_command_is_redirected_only_once_a_leader_was_seen(island)
 
 @pytest.mark.speed
 def test_g12_no_command_is_redirected_once_a_later_one_has_an_outcome(island):
-    """Only a race lets a later command leave first. The refusal of a large one is an outcome that needs none."""
+    """An oversized command is rejected immediately, so the later command finishes first without a race."""
 
     def writes():
         return int(re.search(rb"\nwrites:(\d+)", other.call("INFO", "stats"))[1])
@@ -216,12 +216,12 @@ def test_g12_no_command_is_redirected_once_a_later_one_has_an_outcome(island):
         wait_until(lambda: wire.call("INCR", KEY) == island.moved)
 
 
-def test_g12_no_command_is_redirected_past_one_in_doubt(island):
+def test_g12_commands_queued_behind_an_unknown_outcome_are_not_redirected(island):
     def replies_behind_doubt():
-        """None if the learner has missed its leader before it could send the first command."""
+        """Return None if the learner lost its leader before forwarding the first command."""
         island.heal()
         with island.wire(LEARNER) as wire:
-            if wire.call("EXISTS", KEY) not in (0, 1):  # it also confirms the sign-in
+            if wire.call("EXISTS", KEY) not in (0, 1):  # also confirms authentication
                 return None
             island.cut()
             wire.pipeline(f"INCR {KEY}; BLPOP {QUEUE} 0; INCR {KEY}")
@@ -240,7 +240,7 @@ def test_g12_no_command_is_redirected_past_one_in_doubt(island):
     [FAILOVER, pytest.param(Config(call_timeout_s=HANG_S), marks=pytest.mark.release)],
     ids=("short", "default"),
 )
-def test_g12_node_clients_pass_an_election_and_leave_a_removed_leader(tmp_path, config):
+def test_g12_node_clients_survive_an_election_and_leader_removal(tmp_path, config):
     kinds = [kind for kind, package in NODE_PACKAGES.items() if has_node_package(package)]
     if not kinds:
         pytest.skip("no clients for Node are installed")
@@ -276,7 +276,7 @@ def test_g12_node_clients_pass_an_election_and_leave_a_removed_leader(tmp_path, 
         shop.start(killed)
         shop.wait_for_maps()
 
-        start_clients()  # the first ones may have stayed with a follower
+        start_clients()  # the earlier clients may still use a follower
         all_write()
         removed, begun = shop.leader_of(0), time.monotonic()
         run("members", "remove", removed, "--admin", shop.address(removed, "admin"), *LONGEST)
@@ -285,7 +285,7 @@ def test_g12_node_clients_pass_an_election_and_leave_a_removed_leader(tmp_path, 
         wait_until(lambda: all(removed not in listed(shop, id) for id in shop.members), "no map lists it")
 
 
-def test_g12_a_member_that_was_never_added_sends_clients_on(tmp_path):
+def test_g12_member_that_was_never_added_redirects_clients(tmp_path):
     shop = ServedGroups(tmp_path, (2, 1), config=FAILOVER)
     shop.arguments[1][0] = str(shop.write(tmp_path / "before.toml", [[1], [3]]))
     with contextlib.closing(shop):
@@ -296,8 +296,8 @@ def test_g12_a_member_that_was_never_added_sends_clients_on(tmp_path):
         wait_until(lambda: listed(shop, 2) == listed(shop, 3) == [1])
 
 
-def test_g12_a_change_of_leader_redirects_no_client(tmp_path):
-    """No stall lasts for two of these election timeouts."""
+def test_g12_leader_change_does_not_redirect_clients(tmp_path):
+    """The long election timeout keeps stalls from triggering redirections."""
     with ServedGroups(tmp_path, (2, 1), config=dataclasses.replace(STABLE, election_timeout_s=HANG_S)) as shop:
         first = shop.leader_of(0)
         with shop.wire(1) as one, shop.wire(2) as two:

@@ -1,4 +1,4 @@
-"""Redis clients of a store with several groups, beside a real Redis in cluster mode. G1 is a hazard of design 23."""
+"""Compares a multi-group store with a real Redis Cluster (hazard G1 of design 23)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tenure.coordinator.sharded import slot_of
 OK, QUEUED = Status(b"OK"), Status(b"QUEUED")
 OWN, NEIGHBOUR, FOREIGN = "{b}1", "{f}1", "{a}1"  # two slots of group 0, and one of group 2
 CALL = "return redis.pcall(unpack(ARGV))"
-# Where the keys of these commands are depends on their other arguments. Each K is a key.
+# Commands whose key positions depend on their arguments. K marks a key.
 MOVABLE = [
     *(f"{name} return 2 K K" for name in ("eval", "eval_ro", "evalsha", "evalsha_ro", "fcall", "fcall_ro")),
     *(f"{name} 2 K K" for name in ("zunion", "zinter", "zdiff", "zintercard", "sintercard")),
@@ -43,7 +43,7 @@ def real(tmp_path_factory):
 
 
 def routing(reply):
-    """What a reply says about the place of the request's keys."""
+    """Extract the MOVED or CROSSSLOT part of a reply, if any."""
     words = bytes(reply).split() if isinstance(reply, Error) else [b""]
     return words[:2] if words[0] == b"MOVED" else words[:1] if words[0] == b"CROSSSLOT" else None
 
@@ -56,7 +56,7 @@ def rows_of(wire):
 
 
 def requests_for(name, ours, theirs):
-    """Requests in which every argument, and then each alone, is a foreign key."""
+    """Yield requests with a foreign key in all key positions, and then in each one."""
     if Status(b"movablekeys") in ours[2] + theirs[2] and name != "migrate":
         forms = [form.split() for form in MOVABLE if form.startswith(f"{name} ")]
         assert forms, f"{name} needs a line in MOVABLE"
@@ -72,7 +72,7 @@ def requests_for(name, ours, theirs):
             yield [FOREIGN if at in foreign else OWN if word == "K" else word for at, word in enumerate(form)]
 
 
-def test_g1_every_command_is_routed_as_by_redis_also_in_scripts(shop, real):
+def test_g1_command_routing_matches_redis_including_in_scripts(shop, real):
     assert [shop.group_of(key) for key in (OWN, NEIGHBOUR, FOREIGN)] == [0, 0, 2]
     with shop.wire(1) as ours, Wire(real) as theirs:
         our_rows, their_rows, redirected = rows_of(ours), rows_of(theirs), set()
@@ -107,7 +107,7 @@ def test_g1_every_command_is_routed_as_by_redis_also_in_scripts(shop, real):
         "EVAL '#!lua flags=no-cluster\nreturn 1' 0; EVAL \"return redis.call('SELECT', 1)\" 0",
     ],
 )
-def test_replies_and_refusals_are_those_of_redis(shop, real, commands):
+def test_replies_and_errors_match_redis_cluster(shop, real, commands):
     def replies(wire):
         with wire:
             wire.call("FLUSHALL")
@@ -116,7 +116,7 @@ def test_replies_and_refusals_are_those_of_redis(shop, real, commands):
     assert replies(shop.wire(1)) == replies(Wire(real))
 
 
-def test_a_redirection_keeps_its_place_in_a_pipeline(shop):
+def test_moved_reply_keeps_its_position_in_a_pipeline(shop):
     moved = Error(f"MOVED {slot_of(FOREIGN)} {shop.address(shop.leader_of(2), 'redis')}".encode())
     with shop.wire(1) as wire:
         wire.pipeline(f"SET {OWN} 1; GET {FOREIGN}; MULTI; INCR {OWN}; EXEC; MULTI; INCR {OWN}; GET {NEIGHBOUR}; EXEC")
@@ -138,7 +138,7 @@ def test_a_redirection_keeps_its_place_in_a_pipeline(shop):
         (f"TENURE.COUNT {FOREIGN} 1 1000", b"tenure.connect"),
     ],
 )
-def test_a_refusal_names_the_groups_and_the_remedy(shop, command, remedy):
+def test_unsupported_command_error_mentions_groups_and_an_alternative(shop, command, remedy):
     with shop.wire(1) as wire:
         (reply,) = wire.run(command)
     assert isinstance(reply, Error)
@@ -146,7 +146,7 @@ def test_a_refusal_names_the_groups_and_the_remedy(shop, command, remedy):
     assert remedy in reply
 
 
-def test_the_map_has_the_shape_of_redis_and_lists_followers_as_replicas(shop):
+def test_cluster_topology_uses_the_redis_format_with_followers_as_replicas(shop):
     leader = shop.leader_of(2)
     (follower,) = set(shop.groups[2]) - {leader}
     ports = [[shop.port(id, "redis") for id in ids] for ids in ([1], [2], [leader, follower])]
@@ -171,7 +171,7 @@ def as_map(reply):
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_shards_have_the_shape_of_redis_and_agree_with_slots(shop, real, protocol):
+def test_cluster_shards_uses_the_redis_format_and_agrees_with_cluster_slots(shop, real, protocol):
     def shape(shard):
         node = as_map(as_map(shard)[b"nodes"][0])
         fields = [
@@ -197,14 +197,14 @@ def test_shards_have_the_shape_of_redis_and_agree_with_slots(shop, real, protoco
         wait_until(agree)
 
 
-# The policies that Redis has added or changed between 7.0 and 7.4, which members report as their version.
+# Commands whose tips changed between Redis 7.0 and 7.4, the version that members report.
 REVISED_TIPS = {
     *("acl|deluser", "acl|save", "acl|setuser", "client|setname", "config|resetstat", "config|rewrite"),
     *("latency|reset", "msetnx", "randomkey", "scan", "wait"),
 }
 
 
-def test_the_routing_tips_are_those_of_redis(shop, real):
+def test_command_routing_tips_match_redis(shop, real):
     def policies(rows):
         return {name: [tip for tip in row[7] if b"_policy:" in tip] for name, row in rows.items()}
 
@@ -234,7 +234,7 @@ def test_each_member_counts_its_own_subscribers(shop):
         assert there.run(f"{questions}; PUBSUB NUMPAT") == [[name, 0], [b"news", 0], [], [], 0]
 
 
-def test_hello_group_allows_only_own_commands_and_reads_until_auth_or_reset(shop):
+def test_hello_group_enables_internal_commands_and_foreign_reads_until_auth_or_reset(shop):
     def is_allowed():
         locks, read = wire.run(f"TENURE.LOCKS; MGET {OWN} {FOREIGN}")
         assert isinstance(locks, Error) == isinstance(read, Error)
@@ -259,7 +259,7 @@ def test_hello_group_allows_only_own_commands_and_reads_until_auth_or_reset(shop
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_redis_py_works_as_a_restricted_user(shop, protocol):
     options = {"host": "127.0.0.1", "port": shop.port(1, "redis"), "protocol": protocol, "socket_timeout": HANG_S}
-    for id in shop.members:  # also on the follower, so that it has applied the change
+    for id in shop.members:  # including the follower, so that it has applied the change
         with shop.wire(id) as wire:
             assert wire.run("ACL SETUSER app on >secret ~* &* +@all -@admin -@dangerous; FLUSHALL") == [OK, OK]
             assert wire.call("HELLO", 2, "AUTH", "app", "secret", "GROUP", 0, 3).startswith(b"NOPERM")

@@ -1,4 +1,4 @@
-"""DynamoDB clients of a store with several groups. G2 and G7 are hazards of design 23."""
+"""DynamoDB clients of a multi-group store (hazards G2 and G7 of design 23)."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def test_every_member_serves_every_table_and_only_its_owner_stores_it(shop, clie
     assert clients[1].get_item(TableName=name, Key={"id": large["id"]}, ConsistentRead=True)["Item"] == large
 
 
-def test_the_router_knows_where_each_operation_names_its_table():
+def test_router_can_find_the_table_name_for_every_operation():
     without = {"DescribeLimits", "DescribeEndpoints", "ListTables"}
     known = {"table_name", "request_items", "transact_items", "resource_arn", "stream_arn", "shard_iterator"}
     for target, operation in service.OPERATIONS.items():
@@ -86,7 +86,7 @@ def test_a_stream_is_read_through_another_group(shop, clients, tables):
         streams.get_records(ShardIterator="nonsense")
 
 
-def test_transactions_and_batches_need_one_prefix_even_within_a_group(shop, clients, tables):
+def test_transactions_and_batches_require_a_common_table_prefix(shop, clients, tables):
     first, _, *siblings = tables
     key, client = {"id": {"S": "together"}}, clients[0]
     calls = (
@@ -118,7 +118,7 @@ def proxied(tmp_path_factory):
 
 
 @pytest.mark.parametrize("attempts", [1, 3])
-def test_g7_a_write_whose_answer_is_lost_counts_once(proxied, attempts):
+def test_g7_forwarded_write_with_a_lost_reply_is_applied_once(proxied, attempts):
     store, proxy, name = proxied
     owner, key = store.sdk(2), {"id": {"S": f"attempts {attempts}"}}
 
@@ -143,13 +143,13 @@ def test_g2_a_member_refuses_a_request_that_was_meant_for_another_group(proxied,
     store, _, name = proxied
     body = f'{{"TableName":"{name}","Key":{{"id":{{"S":"1"}}}}}}'
     head = f"POST / HTTP/1.1\r\nx-tenure-group: {mark}\r\nhost: a\r\nx-amz-target: DynamoDB_20120810.GetItem\r\n"
-    for id in (1, 2):  # the first does not own the table, and must not pass the request on
+    for id in (1, 2):  # member 1 does not own the table and must not forward the request
         with socket.create_connection(("127.0.0.1", store.port(id, "dynamodb")), HANG_S) as link:
-            link.sendall(f"{head}content-length: {len(body)}\r\n\r\n{body}".encode())  # whole, for the fast path
+            link.sendall(f"{head}content-length: {len(body)}\r\n\r\n{body}".encode())  # one send, for the fast path
             assert int(link.recv(4096).split()[1]) == (200 if (id, mark) == (2, "shop/1-of-2") else 503)
 
 
-def test_a_listing_fails_if_one_group_does(proxied):
+def test_list_tables_fails_if_any_group_is_unreachable(proxied):
     store, proxy, name = proxied
     with contextlib.ExitStack() as stack:
         stack.callback(proxy.point, *proxy.targets)

@@ -1,9 +1,9 @@
-"""Disturbs each public call at each point in turn, and checks that the call still works afterwards.
+"""Interrupts each public call at each possible point, and checks that the call still works afterwards.
 
     python -m tests.integration.guest.interruption_points WAY DISTURBANCE DIRECTORY ADDRESS SEED POINTS
 
-A point is where CPython runs signal handlers and the collector: on entry of a Python function, and after a C function
-has returned. POINTS is how many of them are chosen for each call; 0: all.
+A point is where CPython can run signal handlers or the garbage collector: on entry to a Python function, and after
+a C function returns. POINTS is the number to sample for each call, or 0 for all.
 """
 
 import asyncio
@@ -23,13 +23,13 @@ import traceback
 
 from tests.harness.waiting import HANG_S
 
-VISITS = 2  # of one instruction in one call: taking a lock and giving it back pass the same ones
+VISITS = 2  # per instruction and call: acquiring and releasing a lock share code
 Flags = dataclasses.make_dataclass("Flags", [("number", int, 0)])
 numbers = itertools.count(1)
 
 
 class Calls:
-    """Each uses one call, and checks its result. `nested`: the same call is under way in this thread."""
+    """Each method checks one API call. `nested` means that this thread is already inside that call."""
 
     def __init__(self, store):
         self.store = store
@@ -48,7 +48,7 @@ class Calls:
         assert self.store.increment(self.name(), ex=600) == 1
 
     def run(self, nested):
-        """Its first attempt meets a conflict, so it takes the key's turn."""
+        """Force a conflict, so that the retry queues for the key."""
 
         def double(transaction):
             value = transaction.get(key, b"0")
@@ -75,7 +75,7 @@ class Calls:
         lock.release()
 
     def semaphore(self, nested):
-        """The second entry waits in the process's line."""
+        """The second acquisition goes through the process's waitlist."""
         from tenure._api.locks import entering
 
         for most in (1, 0):
@@ -125,7 +125,7 @@ class Calls:
 
 
 def leave_garbage(store):
-    """A watch and the block of a lock that only the collector can end."""
+    """Leave a watch and a held lock in a reference cycle."""
 
     def block():
         with store.lock("garbage", ttl=600, timeout=HANG_S):
@@ -163,7 +163,7 @@ class Disturbed(KeyboardInterrupt):
 
 
 def disturb(call, wanted, action):
-    """Make the call, and do `action` at the point `wanted`. Returns all points that were passed."""
+    """Make the call, running `action` at the point `wanted`. Return all points visited."""
     visits, passed = collections.Counter(), []
 
     def profile(frame, event, argument):
@@ -184,7 +184,7 @@ def disturb(call, wanted, action):
 
 
 def is_ours(frame):
-    """Whether tenure's code runs, or what it has called. An event loop itself does not survive every interruption."""
+    """Whether the frame is tenure's or called by it. asyncio is excluded, since it is not interrupt-safe."""
     while frame is not None and not (name := frame.f_globals.get("__name__", "")).startswith(("asyncio.", "__main__")):
         if name.startswith("tenure."):
             return True
@@ -211,7 +211,7 @@ def try_points(store, name, disturbance, choose):
         print(name, point, flush=True)
         faulthandler.dump_traceback_later(4 * HANG_S, exit=True)
         if disturbance == "collect":
-            gc.freeze()  # so that a collection takes no time
+            gc.freeze()  # keeps collections fast
             leave_garbage(store)
         disturb(call, point, actions[disturbance])
         gc.collect(2 if disturbance == "collect" else 0)  # a task that was interrupted is part of a cycle, too

@@ -1,4 +1,4 @@
-"""An alarm's handler usually raises `TimeoutError`. It ends the call, also where tenure ignores other `OSError`s."""
+"""A signal handler's `TimeoutError` propagates, even where tenure ignores other `OSError`s."""
 
 import asyncio
 import contextlib
@@ -46,20 +46,20 @@ def client(cluster):
         yield store
 
 
-def test_while_a_client_connects(client):
+def test_alarm_propagates_while_a_client_connects(client):
     with ended_by_alarm("file_identity", "fstat"):
         client.increment("connects")
     assert client.increment("connects") == 1
 
 
-def test_while_a_waiter_has_a_silent_member_probed(cluster, client):
+def test_alarm_propagates_while_a_lock_waiter_probes_its_member(cluster, client):
     with cluster.leader.lock("job", ttl=1000):
         with ended_by_alarm("Background._wake", "send"), client.lock("job", timeout=HANG_S):
             pass
         assert client.increment("waits") == 1
 
 
-def test_while_a_client_closes(client):
+def test_alarm_propagates_while_a_client_closes(client):
     client.get("key")
     with ended_by_alarm("Connection.close", "shutdown"):
         client.close()
@@ -67,7 +67,7 @@ def test_while_a_client_closes(client):
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # the new sockets close when the exception is freed
 @pytest.mark.parametrize("awaits", [False, True])
-def test_while_a_shared_store_opens_a_channel(tmp_path, awaits):
+def test_alarm_propagates_while_a_shared_store_opens_a_channel(tmp_path, awaits):
     with tenure.open(tmp_path, shared=True, config=STABLE) as store:
         with ended_by_alarm("file_identity", "fstat"):
             asyncio.run(store.aio.increment("n")) if awaits else store.increment("n")

@@ -1,4 +1,4 @@
-"""Waiting costs no thread and no descriptor for each waiter, and a write wakes only those whom it concerns."""
+"""Waiters share threads and descriptors, and a write wakes only the affected watchers."""
 
 import asyncio
 import contextlib
@@ -17,7 +17,7 @@ from tests.harness.waiting import HANG_S, SLOWDOWN, wait_until, wait_until_async
 import tenure
 from tenure._api.locks import acquisitions
 
-FEW = 24  # the member of `connect` runs in this process, so both ends of a connection count
+FEW = 24  # the server runs in this process, so both ends of a connection count
 
 
 @pytest.fixture(params=["open", "shared", "connect", "postgresql"])
@@ -72,7 +72,7 @@ def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descr
         assert not any(lock.lost.is_set() for lock in held)
         return during
 
-    monkeypatch.setattr(acquisitions, "RENEWALS", 30)  # so that the test need not wait long for one
+    monkeypatch.setattr(acquisitions, "RENEWALS", 30)  # renew often, to keep the test short
     ready = []
     store["warm"] = b""
     before = counts()
@@ -98,7 +98,7 @@ def test_threads_that_wait_for_a_lock_share_descriptors(store):
         thread.join()
     assert len(served) == crowd
     assert during[0] - before[0] < crowd + 8
-    assert during[1] - before[1] < 2 * 64 + FEW  # so many threads may have a connection to themselves
+    assert during[1] - before[1] < 2 * 64 + FEW  # up to 64 threads get their own connection
 
 
 @pytest.mark.figures

@@ -1,4 +1,4 @@
-"""A program may make an event loop for each request, and drop it without closing it. No store keeps that loop alive."""
+"""A store must not keep alive an event loop that the program dropped without closing it."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def check_that_its_loop_is_freed(request):
         wait_until(lambda: collect_garbage() or find_loop() is None, "the loop is freed")
 
 
-def test_reads_and_writes(store):
+def test_dropped_loop_is_freed_after_reads_and_writes(store):
     async def request():
         assert await store.aio.increment("visits") == int(await store.aio.get("visits"))
         await store.aio.run(lambda transaction: transaction.set("seen", b"1"))
@@ -47,7 +47,7 @@ def test_reads_and_writes(store):
     check_that_its_loop_is_freed(request)
 
 
-def test_locks_limits_and_cached_functions(store):
+def test_dropped_loop_is_freed_after_locks_limits_and_cached_calls(store):
     lock = store.aio.lock("export", ttl=10 * HANG_S)
 
     @store.aio.cached(ttl=10 * HANG_S)
@@ -79,7 +79,7 @@ def test_a_task_that_holds_a_lock_is_not_collected(make):
         asyncio.run(main())
 
 
-def test_a_callback_of_settings():
+def test_dropped_loop_is_freed_after_registering_a_settings_callback():
     async def request():
         tenure.feed_of(flags).on_change(lambda before, after: seen.append(after.beta))
 
@@ -100,7 +100,7 @@ class Counter:
         return self.count
 
 
-def test_a_replicated_class(tmp_path):
+def test_dropped_loop_is_freed_after_calls_to_a_replicated_class(tmp_path):
     async def request():
         changed = counter.aio.wait_for(lambda state: state.count)
         assert await asyncio.gather(changed, counter.aio.call(Counter.add)) == [1, 1]
@@ -124,7 +124,7 @@ def test_a_pending_call_survives_a_garbage_collection(store):
 
 
 class Session:
-    """Owns an event loop, and runs `request` on it twice: at once, and when the garbage collector finds the session."""
+    """Owns an event loop, and runs `request` on it on creation and again when finalized."""
 
     def __init__(self, request):
         self.cycle, self.request, self.loop = self, request, asyncio.new_event_loop()
@@ -155,7 +155,7 @@ def test_a_finalizer_can_write_on_the_loop_that_is_collected_with_it(tmp_path, s
 
 
 def test_a_collected_channel_leaves_no_closed_descriptor_in_its_loop():
-    """The loop would ignore the next socket that gets this number, even one of the application's."""
+    """Otherwise the loop would ignore the next socket that reuses the descriptor."""
 
     class SurvivingLoop(asyncio.SelectorEventLoop):
         def __del__(self):

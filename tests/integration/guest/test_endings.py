@@ -1,4 +1,4 @@
-"""Closing and exiting are orderly: runs finish first, and locks are given back once their blocks have ended."""
+"""On close or exit, running jobs finish first, and locks are released once their `with` blocks end."""
 
 import asyncio
 import subprocess
@@ -61,7 +61,7 @@ def run(way, tmp_path):
     return run_to_its_end
 
 
-def test_an_exit_gives_back_what_the_program_holds_and_lets_no_thread_take_it_again(member, run):
+def test_exit_releases_locks_and_roles_and_prevents_reacquiring_them(member, run):
     said = run("""
         def lead():
             while True:
@@ -79,7 +79,7 @@ def test_an_exit_gives_back_what_the_program_holds_and_lets_no_thread_take_it_ag
         pass
 
 
-def test_a_lock_whose_block_goes_on_is_left_to_its_ttl(member, run):
+def test_lock_still_in_use_at_exit_is_left_to_expire(member, run):
     said = run("""
         def work():
             with store.lock("stock", ttl=600):
@@ -94,7 +94,7 @@ def test_a_lock_whose_block_goes_on_is_left_to_its_ttl(member, run):
         pass
 
 
-def test_a_program_keeps_its_locks_and_schedules_while_a_thread_lives_that_is_no_daemon(run):
+def test_locks_and_schedules_stay_active_while_a_non_daemon_thread_runs(run):
     said = run("""
         runs = []
         store.every(0.1, name="job")(runs.append)
@@ -112,7 +112,7 @@ def test_a_program_keeps_its_locks_and_schedules_while_a_thread_lives_that_is_no
     assert said == "held\n"
 
 
-def test_a_program_keeps_its_schedules_while_a_pool_works(run):
+def test_schedules_stay_active_at_exit_while_a_thread_pool_is_busy(run):
     said = run("""
         runs = []
         store.every(0.1, name="job")(runs.append)
@@ -129,7 +129,7 @@ def test_a_program_keeps_its_schedules_while_a_pool_works(run):
 
 
 @pytest.mark.parametrize("before", ["", "(idle := ThreadPoolExecutor()).submit(str).result()"])
-def test_a_run_finishes_before_the_thread_pools_are_shut(member, run, before):
+def test_running_job_finishes_before_thread_pools_shut_down(member, run, before):
     member[KEY] = Record(0, "done", 1, 1).encode()
     said = run(f"""
         {before}
@@ -144,7 +144,7 @@ def test_a_run_finishes_before_the_thread_pools_are_shut(member, run, before):
     assert (said, member.json[KEY]["state"]) == ("uploaded\n", "done")
 
 
-def test_a_run_that_the_exit_breaks_is_left_to_another_attempt(member, run):
+def test_job_interrupted_by_exit_is_left_for_a_retry(member, run):
     member[KEY] = Record(0, "done", 1, 1).encode()
     said = run("""
         broken = threading.Event()
@@ -163,7 +163,7 @@ def test_a_run_that_the_exit_breaks_is_left_to_another_attempt(member, run):
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn"])
-def test_a_child_of_multiprocessing_gives_its_locks_back(member, run, method):
+def test_multiprocessing_child_releases_its_locks_on_exit(member, run, method):
     run(f"""
         import multiprocessing
         def work():
@@ -177,7 +177,7 @@ def test_a_child_of_multiprocessing_gives_its_locks_back(member, run, method):
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn"])
-def test_a_child_of_multiprocessing_keeps_its_locks_and_schedules_while_a_pool_works(member, run, method):
+def test_multiprocessing_child_keeps_locks_and_schedules_while_a_pool_is_busy(member, run, method):
     said = run(f"""
         import multiprocessing
         def consume(lock, runs):
@@ -200,7 +200,7 @@ def test_a_child_of_multiprocessing_keeps_its_locks_and_schedules_while_a_pool_w
     assert member.lock("singleton").owner() is None
 
 
-def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member, store):
+def test_close_waits_for_lock_holders_and_fails_waiters(member, store):
     events = []
 
     def work():
@@ -224,7 +224,7 @@ def test_closing_waits_for_a_block_in_another_thread_and_ends_the_waiters(member
         pass
 
 
-def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store, monkeypatch):
+def test_async_close_waits_for_other_tasks_to_release_their_locks(member, store, monkeypatch):
     async def lead(leads):
         async with store.aio.elected("scheduler", ttl=600) as term:
             leads.set()
@@ -242,8 +242,8 @@ def test_closing_with_asyncio_lets_the_blocks_of_other_tasks_end(member, store, 
     assert member.elected("scheduler").owner() is member.lock("singleton").owner() is None
 
 
-def test_a_signal_handler_may_close_a_shared_store_while_its_thread_waits_for_that_close(tmp_path):
-    """A tracer stands for the handler. It runs at each line of `Thread.join`, once the awaited thread has ended."""
+def test_reentrant_close_from_a_signal_handler_does_not_deadlock(tmp_path):
+    """A tracer simulates the handler at each line of `Thread.join` after the joined thread has ended."""
     program = """
         import faulthandler, sys, threading, tenure
         from tenure._process import ending

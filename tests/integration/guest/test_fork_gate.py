@@ -1,4 +1,4 @@
-"""A child inherits no lock that one of tenure's threads held, and a fork never waits for good."""
+"""A child never inherits a lock held by one of tenure's threads, and a fork never blocks forever."""
 
 import re
 import textwrap
@@ -140,13 +140,13 @@ PROGRAMS = {
 
 
 @pytest.mark.parametrize("case", PROGRAMS)
-def test_a_fork_meets(tmp_path, case):
+def test_fork_during_background_work_does_not_deadlock(tmp_path, case):
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
         program = HEAD + textwrap.dedent(PROGRAMS[case]) + "print('done')"
         assert run_program(member.engine.redis_address, program) == "done\n"
 
 
-def test_no_stored_text_makes_the_settings_import_a_codec(tmp_path):
+def test_parsing_a_stored_setting_never_imports_a_codec(tmp_path):
     encodings = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"]
     program = f"""
         before = set(sys.modules)
@@ -159,7 +159,7 @@ def test_no_stored_text_makes_the_settings_import_a_codec(tmp_path):
         assert run_program(member.engine.redis_address, HEAD + textwrap.dedent(program)) == "[]\n"
 
 
-def test_every_module_takes_its_logger_from_the_gate():
+def test_every_module_uses_the_fork_safe_logger():
     root = Path(__file__).parents[3]
     sources = [*(root / "src").rglob("*.py"), *(root / "cython").rglob("*.pyx")]
     makers = {maker for one in sources for maker in re.findall(r"^logger = ([\w.]+)", one.read_text(), re.MULTILINE)}

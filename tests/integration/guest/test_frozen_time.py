@@ -1,4 +1,4 @@
-"""Users' tests freeze time with freezegun. Deadlines, leases and renewals keep the real clock."""
+"""Deadlines, leases and renewals use the real clock when freezegun freezes time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tenure.errors import OutcomeUnknown, Timeout
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_reads_and_writes_succeed(tmp_path, way):
+def test_reads_and_writes_succeed_with_frozen_time(tmp_path, way):
     with WAYS[way].open(tmp_path / "data") as store, frozen_time():
         assert store.increment("visits", timeout=HANG_S) == 1
         assert store.get("visits", timeout=HANG_S) == b"1"
@@ -24,7 +24,7 @@ def test_reads_and_writes_succeed(tmp_path, way):
         assert asyncio.run(store.aio.get("visits", timeout=HANG_S)) == b"2"
 
 
-def test_the_calls_of_an_engine_succeed(tmp_path):
+def test_engine_calls_succeed_with_frozen_time(tmp_path):
     with LocalCluster(3, directory=tmp_path) as cluster:
         leader, (first, second) = cluster.leading_engine(), cluster.follower_ids()
         cluster.leader["coupon"] = b"10%"
@@ -36,7 +36,7 @@ def test_the_calls_of_an_engine_succeed(tmp_path):
             assert leader.transfer_leadership(first) == first
 
 
-def test_without_a_quorum_the_lease_ends_and_blocking_calls_time_out(tmp_path):
+def test_leases_expire_and_calls_time_out_with_frozen_time(tmp_path):
     with LocalCluster(3, directory=tmp_path, config=SHORT_PROMISES) as cluster:
         store, followers = cluster.leader, cluster.follower_ids()
         with frozen_time():
@@ -49,7 +49,7 @@ def test_without_a_quorum_the_lease_ends_and_blocking_calls_time_out(tmp_path):
                 store.get("coupon", timeout=0.05)
 
 
-def test_the_timers_of_the_background_thread_keep_running():
-    """They renew locks, and repeat requests to PostgreSQL."""
+def test_background_timers_fire_with_frozen_time():
+    """These timers renew locks and retry PostgreSQL requests."""
     with frozen_time():
         assert background().run(lambda: asyncio.sleep(0.01, "awake"), HANG_S) == "awake"

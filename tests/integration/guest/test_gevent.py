@@ -1,4 +1,4 @@
-"""Under gevent the background thread is a real one, and the application's code runs in the application's hub."""
+"""Under gevent, tenure uses a native background thread and runs application code in the application's hub."""
 
 import subprocess
 import sys
@@ -53,7 +53,7 @@ PROGRAM = """
 @pytest.mark.parametrize(
     ("way", "is_late"), [("shared", False), ("open", False), ("connect", False), ("connect", True)]
 )
-def test_services_go_on_while_a_greenlet_computes(tmp_path, way, is_late):
+def test_background_services_run_while_a_greenlet_blocks_the_hub(tmp_path, way, is_late):
     pytest.importorskip("gevent")
     program = PROGRAM.format(late=PATCH if is_late else "", lengthen=LENGTHEN, hang_s=HANG_S)
     source = ("" if is_late else PATCH) + textwrap.dedent(program)
@@ -65,7 +65,7 @@ def test_services_go_on_while_a_greenlet_computes(tmp_path, way, is_late):
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_an_exit_gives_back_a_lock_that_an_ended_greenlet_has_acquired(tmp_path):
+def test_exit_releases_a_lock_acquired_by_a_finished_greenlet(tmp_path):
     pytest.importorskip("gevent")
     source = f"""{PATCH}; import gevent, sys, tenure
 {LENGTHEN}
@@ -88,8 +88,8 @@ def run_patched(body, *arguments):
 
 
 @pytest.mark.parametrize("is_shared", [False, True])
-def test_no_object_of_tenure_has_a_lock_of_gevent(tmp_path, is_shared):
-    """The holder's own lock is left out: only greenlets use it."""
+def test_tenure_objects_hold_no_gevent_locks(tmp_path, is_shared):
+    """`Holder` is exempt, because only greenlets use its lock."""
     body = f"""
         import asyncio, gc, gevent.lock, gevent.thread
         with tenure.open(sys.argv[1], shared={is_shared}) as store:
@@ -122,7 +122,7 @@ def test_a_mutex_excludes_greenlets_and_threads_and_does_not_block_the_hub():
     assert run_patched(body) == "[80]\n"
 
 
-def test_an_engines_thread_takes_no_lock_of_a_log_handler():
+def test_log_handlers_do_not_run_on_engine_threads():
     body = """
         import logging, threading
         from tenure.engine._runtime.greenlets import new_thread
@@ -138,7 +138,7 @@ def test_an_engines_thread_takes_no_lock_of_a_log_handler():
     assert run_patched(body) == "True\n"
 
 
-def test_a_process_whose_hub_is_blocked_takes_no_run(tmp_path):
+def test_process_with_a_blocked_hub_starts_no_jobs(tmp_path):
     body = """
         from tenure._api import problems
         import tenure._api.schedules.runner

@@ -1,4 +1,4 @@
-"""A call survives an exception, the collector, a signal handler's own call and a fork, wherever they come."""
+"""Calls survive an exception, a garbage collection, a reentrant call or a fork at any point."""
 
 import os
 import subprocess
@@ -16,9 +16,9 @@ CASES = [
     (way, disturbance)
     for way in ("shared", "connect", "open", "postgresql")
     for disturbance in ("interrupt", "collect", "nest", "fork")
-    if (way, disturbance) != ("open", "fork")  # a member that is not shared stays with the parent
+    if (way, disturbance) != ("open", "fork")  # a child cannot use an unshared member
 ]
-# CI has each disturbance with a shared store and with one other way. `test_every_point` has all pairs.
+# CI runs each disturbance on a shared store and one other kind. The release check runs all pairs.
 IN_CI = {("connect", "interrupt"), ("open", "collect"), ("connect", "nest"), ("postgresql", "fork")}
 SAMPLED = [
     pytest.param(*case, marks=[] if case[0] == "shared" or case in IN_CI else [pytest.mark.release]) for case in CASES
@@ -58,12 +58,12 @@ def check(tmp_path, way, disturbance, points):
 
 
 @pytest.mark.parametrize(("way", "disturbance"), SAMPLED)
-def test_a_sample_of_the_points(tmp_path, way, disturbance):
+def test_calls_survive_interruption_at_sampled_points(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "5") >= 50
 
 
 @pytest.mark.release
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
-def test_every_point(tmp_path, way, disturbance):
+def test_calls_survive_interruption_at_every_point(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "0") > 1000

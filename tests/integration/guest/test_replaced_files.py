@@ -1,4 +1,4 @@
-"""A process survives an upgrade of its files: after `open` and its declarations, it imports nothing of tenure."""
+"""tenure imports none of its modules after `open` and declarations, so an in-place upgrade is safe."""
 
 import subprocess
 import sys
@@ -78,7 +78,7 @@ CASES = {
 
 @pytest.mark.parametrize("way", ["own", "shared"])
 @pytest.mark.parametrize("case", CASES)
-def test_nothing_is_imported_late(case, way, tmp_path):
+def test_no_tenure_module_is_imported_after_setup(case, way, tmp_path):
     declaration, use = map(textwrap.dedent, CASES[case])
     program = PROGRAM.format(declaration=declaration, use=use)
     ran = subprocess.run([sys.executable, "-c", program, tmp_path, way], capture_output=True, text=True, check=False)

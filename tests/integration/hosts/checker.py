@@ -1,4 +1,4 @@
-"""The one checker takes a server through a start, a recycled worker, a reload and a stop, and checks all answers."""
+"""Takes a server through startup, worker recycling, reload and shutdown, checking every response."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ from tests.integration.sharing.workers import keepers
 
 CRASH = re.compile(
     r"Exception ignored|Fatal Python error|Segmentation|WORKER TIMEOUT|NO MERCY|exited prematurely: (?!signal 15)"
-    r"|\bTraceback(?!.*\n.*mark_as_worker_lost)"  # Celery prints that one if a child is recycled just after its answer
+    r"|\bTraceback(?!.*\n.*mark_as_worker_lost)"  # Celery logs this if a child is recycled right after replying
 )
-FIRST_RUN_S = 0.5  # a process takes no run before that; `services/test_schedules.py` has the real two seconds
+FIRST_RUN_S = 0.5  # scheduler startup delay; `services/test_schedules.py` tests the real two seconds
 PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._api.schedules.runner').SETTLING_S = {FIRST_RUN_S}"
-SHORT_TTL_S = 2  # of the role, for hosts whose workers end without releasing it; otherwise only a release frees it
-LONG_TTL_S = 24  # for hosts that may skip the release; at least two thirds of it are left when a holder ends
-FREED_S = 8  # so only a release frees the role in time
+SHORT_TTL_S = 2  # role TTL for servers whose workers exit without releasing it
+LONG_TTL_S = 24  # for servers that may skip the release; at least two thirds remain when a holder exits
+FREED_S = 8  # short enough to tell a release from an expiry
 
 
 class Checker:
-    """`opening` has the function of `tenure` that gives the application its store, its arguments and its options."""
+    """`opening` gives the `tenure` function, arguments and options that open the application's store."""
 
     def __init__(self, server, opening):
         self.server, self.host = server, server.host
@@ -37,7 +37,7 @@ class Checker:
         self.dropped = []
         self._names = map(str, itertools.count())
         self._published = 0
-        self._seen = {}  # by each process's watch
+        self._seen = {}  # watched values, by pid
         role_ttl_s = ENDLESS_S if self.host.exits_in_order else SHORT_TTL_S
         if self.host.may_skip_exit_hooks:
             role_ttl_s = LONG_TTL_S
@@ -112,13 +112,13 @@ class Checker:
             assert seen == list(range(seen[0], self._published + 1))
 
     def schedule_goes_on(self):
-        """No request helps it."""
+        """Check that jobs run without any requests."""
         since = time.monotonic()
         wait_until(lambda: any(run["at"] > since for run in self.diary("runs")), "the schedule goes on")
 
     @contextlib.contextmanager
     def freeing(self):
-        """Where the role's TTL may run out, only the time shows whether it was released."""
+        """If the role can also expire, use the elapsed time to check that it was released."""
         begun = time.monotonic()
         yield
         if self.host.may_skip_exit_hooks:
@@ -130,7 +130,7 @@ class Checker:
         assert answer["token"] > former_token
         return answer
 
-    # ------------------------------------------------------------------------------------------------------ the story
+    # --------------------------------------------------------------------------------------------------- the scenario
 
     def run(self):
         self.server.start()
@@ -144,7 +144,7 @@ class Checker:
         self.schedule_goes_on()
         chief = self.role_is_taken(0)
 
-        # From here on a flag is mistyped. A process keeps its last valid value, and a new one has the default.
+        # Store an invalid flag. Running processes keep the last valid value, and new ones use the default.
         assert self.ask("set_flags", "blue", "many")["flags"] == ["blue", 2]
         with self.under_load() if self.host.exits_in_order else contextlib.nullcontext():  # else a job may be lost
             self.server.recycle(chief["pid"])
@@ -165,7 +165,7 @@ class Checker:
         wait_until(lambda: not any(map(is_running, workers)) and not keepers(self.server.folder), "all processes end")
 
     def check_what_is_left(self, store):
-        """`store` is the application's, opened after the server has stopped."""
+        """Check the application's store after the server has stopped."""
         for field, key in (("count", "visits"), ("entry", "ledger")):
             numbers = [one[field] for one in self.visits]
             assert len(set(numbers)) == len(numbers)

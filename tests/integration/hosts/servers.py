@@ -1,4 +1,4 @@
-"""Starts, asks, reloads and stops the server of one row of `table.py`."""
+"""Starts, queries, reloads and stops the servers listed in `table.py`."""
 
 from __future__ import annotations
 
@@ -45,9 +45,9 @@ def has_handler(pid, number):
 
 
 class Server(contextlib.ExitStack):
-    """Leaving its block kills whatever is left of it."""
+    """A server whose remaining processes are killed on exit."""
 
-    programs = Path(__file__).with_name("programs")  # they are copied into its folder
+    programs = Path(__file__).with_name("programs")  # copied into the server's folder
 
     def __init__(self, host, folder):
         super().__init__()
@@ -62,7 +62,7 @@ class Server(contextlib.ExitStack):
         # uWSGI after a reload, and Apache, run outside the virtual environment.
         path = [self.folder, Path(tenure.__file__).parents[1], sysconfig.get_path("platlib")]
         path += filter(None, [os.environ.get("PYTHONPATH")])
-        # gunicorn's control socket would otherwise be one for all tests.
+        # Give each test its own gunicorn control socket.
         variables = {"PYTHONPATH": os.pathsep.join(map(str, path)), "XDG_RUNTIME_DIR": str(self.folder)}
         main = Process(
             [word.format_map(facts) for word in shlex.split(self.host.command)],
@@ -95,7 +95,7 @@ class Server(contextlib.ExitStack):
         assert main.stop(self.host.stop) == 0
 
     def ask(self, *call):
-        """Return the application's answer to one of its calls."""
+        """Call a function of the application and return its result."""
         raise NotImplementedError
 
 
@@ -137,7 +137,7 @@ class UwsgiServer(WebServer):
 
 
 class QueueWorker(Server):
-    """Its broker is a store of its own, which the application does not use."""
+    """A task queue worker that uses a separate store as its broker."""
 
     def __init__(self, host, folder):
         super().__init__(host, folder)
@@ -193,4 +193,4 @@ class RqWorker(QueueWorker):
             rq.Queue(connection=connection).enqueue("application.job", *arguments)
 
     def recycle(self, worker):
-        """The process of a job has ended with it."""
+        """Do nothing, because RQ forks a new process for each job."""

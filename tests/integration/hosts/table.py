@@ -1,4 +1,4 @@
-"""The hosts that tenure runs in. A new one is one row."""
+"""The application servers under test. To add one, add a row to `HOSTS`."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ from tests.integration.hosts.servers import CeleryWorker, RqWorker, Server, Uwsg
 
 UWSGI = os.environ.get("TENURE_UWSGI") or str(Path(sys.executable).with_name("uwsgi"))
 MOD_WSGI = os.environ.get("TENURE_MOD_WSGI") or "mod_wsgi-express"
-# Apache refuses to serve as root. In this namespace root has another number, and still owns its files.
+# Apache refuses to run as root, so map root to another uid in a user namespace.
 NOT_ROOT = "unshare --map-user=1 --map-group=1 " if os.geteuid() == 0 else ""
 
 
 @dataclass(frozen=True)
 class Host:
-    """How to run the application in a server, and what that server promises.
+    """How to run the application in a server, and how that server behaves.
 
     Attributes:
-        needs: the module or program without which the row is skipped.
-        command: it may contain {python}, {port}, {stats_port} and {folder}.
-        reload: the signal for the main process. None: a new server starts, and then the old one is stopped.
-        recycle: the signal on which one worker ends in order and is replaced. None: as `reload`.
-        workers: how many processes answer.
-        exits_in_order: whether workers run Python's exit hooks. Otherwise only its TTL frees a role.
-        may_skip_exit_hooks: whether a worker's release now and then fails to happen, so that the role needs a TTL.
+        needs: the required module or program. The row is skipped without it.
+        command: may contain {python}, {port}, {stats_port} and {folder}.
+        reload: the main process's reload signal, or None to start a new server and stop the old one.
+        recycle: the signal that gracefully replaces one worker, or None to reload instead.
+        workers: the number of worker processes.
+        exits_in_order: whether workers run Python's exit hooks. If not, a role is freed only by its TTL.
+        may_skip_exit_hooks: whether workers occasionally skip them, so that the role needs a TTL.
         main_runs_jobs: whether scheduled jobs may run in the main process.
-        main_may_have_threads: false if it forks without the GIL, so that a thread there can make a new worker hang.
+        main_may_have_threads: false if the main process forks without the GIL, so a thread could hang a new worker.
     """
 
     needs: str
@@ -87,7 +87,7 @@ HOSTS = {
     "uwsgi": uwsgi(""),
     "uwsgi-lazy-apps": uwsgi("--lazy-apps"),
     "uwsgi-threads": uwsgi("--threads 4"),
-    # By default uvicorn gives up a reload if a new worker needs five seconds, as Python's imports do on a busy machine.
+    # By default, uvicorn aborts a reload if a worker takes five seconds to start, which happens on a busy machine.
     "uvicorn": Host(
         "uvicorn",
         "{python} uvicorn_server.py application:asgi --port {port} --workers 2 --no-access-log "

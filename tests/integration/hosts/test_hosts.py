@@ -1,4 +1,4 @@
-"""One application, with every kind of store, in every host of `table.py`. The servers are the real ones."""
+"""Runs one application with every kind of store in every real server from `table.py`."""
 
 from __future__ import annotations
 
@@ -42,14 +42,14 @@ STORES = {
 }
 
 
-# CI gives each host a shared store, and each server one of the other kinds. The release check runs all other pairs.
+# CI runs every row with a shared store, and each server with one other kind. The release check runs the rest.
 IN_CI = {
     *product(HOSTS, ["shared"]),
     *product(["gunicorn-sync", "uvicorn", "celery-prefork", "multiprocessing-fork"], ["connect"]),
     *product(["gunicorn-gevent", "granian"], ["postgresql"]),
     *product(["uwsgi-threads", "rq"], ["shared-postgresql"]),
 }
-IN_CI -= {*product(["gunicorn-sync", "uvicorn", "granian"], ["shared"])}  # `test_stop_and_reload.py` has these
+IN_CI -= {*product(["gunicorn-sync", "uvicorn", "granian"], ["shared"])}  # covered by `test_stop_and_reload.py`
 CASES = [
     pytest.param(
         name,
@@ -62,7 +62,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("name", "kind"), CASES)
-def test_the_application_is_a_good_guest(tmp_path, name, kind):
+def test_application_survives_worker_recycling_reload_and_shutdown(tmp_path, name, kind):
     host = HOSTS[name]
     if not host.is_installed():
         pytest.skip(f"{host.needs} is not installed")
@@ -83,8 +83,8 @@ def post_fork(server, worker):
 """
 
 
-def test_a_slow_worker_is_left_alone_until_gevent_has_patched_it(tmp_path):
-    """A link to the member that begins during the patching never runs, and every call of that worker times out."""
+def test_no_thread_starts_in_a_slow_worker_before_gevent_patches_it(tmp_path):
+    """A link thread started during patching never runs, so every call would time out."""
     pytest.importorskip("gevent")
     host = gunicorn("-k gevent --preload -w 1 -c slow_boot.py")
     (tmp_path / "slow_boot.py").write_text(SLOW_BOOT)

@@ -1,4 +1,4 @@
-"""Scheduled runs and uvicorn's lifespan: each way to start and stop it, with jobs that need what the lifespan opens."""
+"""Scheduled jobs that depend on an ASGI lifespan, under each way of starting and stopping uvicorn."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ ROWS = [
 
 
 @pytest.mark.parametrize(("host", "end", "shares_store"), ROWS)
-def test_runs_stay_within_the_lifespan_and_a_stop_loses_none(tmp_path, host, end, shares_store):
+def test_jobs_run_only_within_the_lifespan_and_shutdown_loses_no_run(tmp_path, host, end, shares_store):
     def notes(event):
         lines = (tmp_path / "diary").read_text().split("\n")[:-1]
         return [one for one in map(json.loads, lines) if one["event"] == event]
@@ -77,7 +77,7 @@ def test_runs_stay_within_the_lifespan_and_a_stop_loses_none(tmp_path, host, end
 
     outside = Counter((one["pid"], one["database"]) for one in notes("tick") if one["database"] != "open")
     assert {one["module"] for one in notes("tick")} == {"with_lifespan"}
-    assert all(database == "closed" and runs == 1 for (_, database), runs in outside.items())  # it had passed its check
+    assert all(database == "closed" and runs == 1 for (_, database), runs in outside.items())  # one run may race
 
 
 EMBEDDING = f"""
@@ -107,7 +107,7 @@ asyncio.run(main())
 """
 
 
-def test_a_lifespan_may_wait_for_a_run_and_a_program_may_go_on_after_its_server(tmp_path):
+def test_lifespan_can_wait_for_a_job_and_jobs_resume_after_the_server_stops(tmp_path):
     pytest.importorskip("uvicorn")
     (tmp_path / "shop.py").write_text(EMBEDDING)
     with Processes(tmp_path) as processes:
@@ -147,7 +147,7 @@ async def app(scope, receive, send):
 
 
 @pytest.mark.parametrize("server", [UVICORN, GUNICORN], ids=["uvicorn", "gunicorn"])
-def test_a_run_that_the_lifespan_asks_for_begins_during_its_start_and_no_other(tmp_path, server):
+def test_only_jobs_requested_by_the_lifespan_run_during_startup(tmp_path, server):
     pytest.importorskip(server.split()[1])
     (tmp_path / "shop.py").write_text(ASKING)
     with Processes(tmp_path) as processes:
@@ -180,7 +180,7 @@ if __name__ == "__main__":
         ("plain", [["tick", "other"], ["tick"], ["tick"], ["tick"]]),
     ],
 )
-def test_only_a_servers_import_that_takes_part_replaces_a_scripts_schedule(tmp_path, how, started):
+def test_script_schedule_is_replaced_only_when_the_server_reimports_and_starts_it(tmp_path, how, started):
     pytest.importorskip("uvicorn")
     (tmp_path / "shop.py").write_text(TWICE)
     assert str(started) in Processes(tmp_path).run(f"python shop.py {how}", tmp_path, {})
@@ -227,7 +227,7 @@ asyncio.run(main())
 """
 
 
-def test_two_servers_may_share_a_loop_whose_tasks_are_rarely_searched(tmp_path):
+def test_lifespan_detection_handles_two_servers_on_one_loop_and_is_throttled(tmp_path):
     pytest.importorskip("uvicorn")
     (tmp_path / "shop.py").write_text(IN_ONE_LOOP)
     assert "all is well" in Processes(tmp_path).run("python shop.py", tmp_path, {})

@@ -1,4 +1,4 @@
-"""A thread that unblocks a signal takes it if it is pending. Under uWSGI, the worker's exit would then run in a job."""
+"""A thread that unblocks a pending signal receives it. Under uWSGI, a job thread would then run the worker's exit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The table "Stops and reloads" of docs/workers.md: each server is reloaded and stopped in the middle of a run."""
+"""Checks "Stops and reloads" in docs/workers.md by reloading and stopping each server during a job."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tenure.testing import Cluster
 
 pytestmark = pytest.mark.uninstrumented
 
-CONFIG = replace(NO_ELECTIONS, promise_s=0.3)  # so only a hand-over can move leadership
+CONFIG = replace(NO_ELECTIONS, promise_s=0.3)  # leadership changes only by transfer
 EDIT, RESTART = "a changed file", "a stop and a start"
 EDIT_AGAIN_S = 10  # a reloader may not have watched the file yet
 
@@ -31,7 +31,7 @@ def server(package, options):
 
 
 def row(name, host, reload=signal.SIGHUP, status=0, *, in_ci=True):
-    """`status` is the main process's after a stop, as without tenure."""
+    """`status` is the main process's exit status, the same as without tenure."""
     return pytest.param(host, reload, status, id=name, marks=[] if in_ci else [pytest.mark.release])
 
 
@@ -55,7 +55,7 @@ ROWS = [
 
 @pytest.fixture
 def others(tmp_path):
-    """Members 2 and 3 of a group whose member 1 is left to the server."""
+    """Members 2 and 3. The server under test runs member 1."""
     given = {"config": settings_of(CONFIG), "ttl": ENDLESS_S, "preparation": PREPARATION}
     with Cluster(3, directory=tmp_path, config=CONFIG) as cluster:
         (tmp_path / "store.json").write_text(json.dumps(given | {"members": dict(cluster.addresses)}))
@@ -109,7 +109,7 @@ class Deployment:
 
 
 @pytest.mark.parametrize(("host", "reload", "status"), ROWS)
-def test_a_reload_and_a_stop_lose_nothing(tmp_path, others, host, reload, status):
+def test_reload_and_stop_let_jobs_finish_and_release_locks(tmp_path, others, host, reload, status):
     if not host.is_installed():
         pytest.skip(f"{host.needs} is not installed")
     store = others[0]

@@ -1,4 +1,4 @@
-"""A supervising parent runs exactly the schedules that its workers do not, and its SIGTERM cuts off no run."""
+"""A supervisor runs exactly the schedules that its workers do not, and its SIGTERM interrupts no job."""
 
 import json
 import os
@@ -43,7 +43,7 @@ async def app(scope, receive, send):
         await asyncio.sleep(0.01)
     await send(dict(type="lifespan.shutdown.complete"))
 """
-# On a slow machine, a parent must not begin runs before it has started its server.
+# Even on a slow machine, the parent must not run jobs before starting its server.
 SCHEDULES = """
 if is_parent:
     pkgutil.resolve_name("tenure._api.schedules.runner").is_main_process = lambda: not Path("worker").exists()
@@ -81,7 +81,7 @@ def start(tmp_path):
 
 
 def runners(folder, *names):
-    """Wait for several runs of each schedule, and return which kinds of processes have made runs."""
+    """Wait for several runs of each schedule, and return which kinds of process ran them."""
 
     def runs():
         found = defaultdict(list)
@@ -100,12 +100,12 @@ def runners(folder, *names):
         pytest.param("", "hypercorn shop:app --reload -b 127.0.0.1:{}", id="hypercorn", marks=pytest.mark.release),
     ],
 )
-def test_a_reloader_runs_what_its_worker_does_not(start, tmp_path, ending, command):
+def test_reloader_runs_only_schedules_that_its_worker_does_not(start, tmp_path, ending, command):
     start(SCHEDULES + ending, command)
     assert runners(tmp_path, "indented", "unindented") == {"indented": {"worker"}, "unindented": {"parent"}}
 
 
-def test_uvicorns_parent_runs_what_its_workers_do_not_but_no_deleted_job(start, tmp_path):
+def test_uvicorn_parent_runs_schedules_its_workers_lack_except_deleted_ones(start, tmp_path):
     stopped = "if __name__ != '__mp_main__':\n    starting.append(declare('stopped').stop)\n"
     parent = start(SCHEDULES + stopped + UVICORN)
     expected = {"indented": {"worker"}, "unindented": {"parent"}, "stopped": {"parent"}}
@@ -117,7 +117,7 @@ def test_uvicorns_parent_runs_what_its_workers_do_not_but_no_deleted_job(start, 
     assert "parent" not in runners(tmp_path, "unindented").get("indented", ())
 
 
-def test_a_parent_waits_only_for_a_while_and_never_takes_the_schedules_of_a_slow_worker(start, tmp_path):
+def test_parent_stops_waiting_for_a_slow_worker_but_does_not_run_its_schedules(start, tmp_path):
     program = """
 if is_parent:
     pkgutil.resolve_name("tenure._api.schedules.runner").is_main_process = lambda: not Path("reported").exists()
@@ -151,7 +151,7 @@ def export(run):
 @pytest.mark.parametrize(
     "second_ctrl_c", [None, "before SIGTERM", pytest.param("after SIGTERM", marks=pytest.mark.release)]
 )
-def test_ctrl_c_lets_the_run_finish_unless_it_is_repeated(start, tmp_path, second_ctrl_c):
+def test_first_ctrl_c_lets_a_job_finish_and_a_second_aborts_it(start, tmp_path, second_ctrl_c):
     parent = start(LONG_JOB + UVICORN)
     wait_until((tmp_path / "begun").exists)
     wait_until(lambda: parent.log.read_text().count("startup complete") == 2)
@@ -167,7 +167,7 @@ def test_ctrl_c_lets_the_run_finish_unless_it_is_repeated(start, tmp_path, secon
         wait_until(lambda: os.killpg(parent.pid, signal.SIGINT) or parent.poll() is not None)
     elif second_ctrl_c is None:
         (tmp_path / "go").touch()
-    parent.wait(HANG_S / 2)  # a worker would wait for the run for `HANG_S`
+    parent.wait(HANG_S / 2)  # a worker waits up to `HANG_S` for its job
     assert (tmp_path / "finished").exists() == (second_ctrl_c is None)
 
 
@@ -185,7 +185,7 @@ def test_a_second_ctrl_c_ends_workers_that_got_sigterm_during_their_lifespan(sta
         wait_until((tmp_path / "stopping").exists)
     os.killpg(parent.pid, signal.SIGINT)
     (tmp_path / "linger").unlink(missing_ok=True)
-    parent.wait(HANG_S / 2)  # a worker would wait for the run for `HANG_S`
+    parent.wait(HANG_S / 2)  # a worker waits up to `HANG_S` for its job
 
 
 EXITING_WORKER = """
@@ -212,7 +212,7 @@ def test_sigterm_ends_an_exiting_worker_whose_main_thread_holds_a_lock(start, tm
 
 
 @pytest.mark.parametrize("sender", ["its user", "its user, by a file", "another user"])
-def test_a_parent_heeds_only_the_reports_of_its_own_user(monkeypatch, sender):
+def test_supervisor_accepts_reports_only_from_the_same_user(monkeypatch, sender):
     monkeypatch.setattr(supervision, "IS_LINUX", "file" not in sender)
     monkeypatch.setattr(supervision, "KNOWN", supervision.KNOWN._replace(supervising=(__name__,)))
     monkeypatch.setattr(supervision, "SILENCE_S", ENDLESS_S)

@@ -1,4 +1,4 @@
-"""The exit that precedes uvicorn's last SIGTERM, in programs that open their store and then start uvicorn."""
+"""Cleanup before uvicorn re-raises SIGTERM, in programs that open a store and then start uvicorn."""
 
 import signal
 
@@ -53,7 +53,7 @@ print("the store is still open", store.increment("afterwards"))
         ("own", 0, ["begun", "own handler", "the store is still open 1", "finished 1"]),
     ],
 )
-def test_the_run_finishes_or_tenure_warns_and_the_status_stays(tmp_path, handler, status, output):
+def test_sigterm_lets_the_job_finish_and_preserves_the_exit_status(tmp_path, handler, status, output):
     pytest.importorskip("uvicorn")
     (tmp_path / "shop.py").write_text(PROGRAM)
     with Processes(tmp_path) as processes:

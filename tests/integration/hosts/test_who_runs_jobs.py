@@ -1,4 +1,4 @@
-"""Main processes that cannot make a run leave it to their workers, unless they have none."""
+"""A server's main process leaves scheduled jobs to its workers, unless it has none."""
 
 import json
 
@@ -47,12 +47,12 @@ def start(tmp_path):
 
 
 def runners(diary):
-    """The processes that have made the first runs."""
+    """Return the pids that ran the first few jobs."""
     wait_until(lambda: diary.exists() and diary.read_text().count("\n") >= 3, "runs are made")
     return set(map(int, diary.read_text().split("\n")[:-1]))
 
 
-def test_gevent_that_patches_before_a_preload(start, tmp_path):
+def test_jobs_run_in_workers_when_gevent_patches_before_preload(start, tmp_path):
     pytest.importorskip("gevent")
     pytest.importorskip("gunicorn")
     program, port = f"from gevent import monkey; monkey.patch_all()\n{APPLICATION}", free_port()
@@ -63,14 +63,14 @@ def test_gevent_that_patches_before_a_preload(start, tmp_path):
     assert "Traceback" not in main.log.read_text()
 
 
-def test_celery_keeps_only_the_schedules_that_its_children_lack(start, tmp_path):
+def test_celery_main_process_runs_only_schedules_its_children_lack(start, tmp_path):
     pytest.importorskip("celery")
     main = start(APPLICATION + CELERY, "celery -A shop worker -c 1")
     assert main.pid not in runners(tmp_path / "early")
     assert runners(tmp_path / "late") == {main.pid}
 
 
-def test_celery_without_a_child_makes_the_runs_itself(start, tmp_path):
+def test_celery_main_process_runs_jobs_when_it_has_no_children(start, tmp_path):
     pytest.importorskip("celery")
     main = start(APPLICATION + CELERY, "celery -A shop worker --autoscale=2,0")
     assert runners(tmp_path / "early") == {main.pid}

@@ -1,4 +1,4 @@
-"""A member that exports its store, a reader of it, and processes that play either on a test's request."""
+"""A member that exports its store, a reader, and remote-controlled processes that run either."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def value_of(key, number, size):
 
 
 def round_of(values):
-    """The round that wrote these values of KEYS. Fails unless they are whole and of one instant."""
+    """Return the round that wrote these values, checking that they are intact and consistent."""
     number, size = int(values[0].split()[0]), len(values[0])
     assert values[: len(KEYS)] == [value_of(key, number, size) for key in KEYS]
     assert values[len(KEYS) :] == values[: -len(KEYS)]
@@ -66,7 +66,7 @@ def exporting(exporters):
 
 
 class Member:
-    """A group of one."""
+    """A single-member group."""
 
     def __init__(self, directory, config=STABLE):
         exporters = {}
@@ -91,7 +91,7 @@ class Member:
         self.cluster.close()
 
     def free(self):
-        """Close the member and drop all that holds its store; whether the store is unmapped."""
+        """Close the member, drop all references to its store, and wait until it is unmapped."""
         self.close()
         vars(self).clear()
 
@@ -111,7 +111,7 @@ def open_reader(asked_ns, *descriptors):
 
 
 def attach(member):
-    """A reader in this process, of an `Exporter`, a `Member`, or an `Actor` that plays one."""
+    """Attach a local reader to an `Exporter`, a `Member` or a member's `Actor`."""
     return open_reader(now_ns(), *member.admit())
 
 
@@ -129,7 +129,7 @@ class Attached:
         return round_of([self.held.get(key) for key in KEYS])
 
     def read_until_round(self, last):
-        """Spends most of its time under a pin."""
+        """Read continuously, so that a pin is held most of the time."""
         keys, seen = KEYS * 10, 0
         while seen < last:
             before, seen = seen, round_of(self.reader.get_many(keys))
@@ -157,7 +157,7 @@ class Attached:
 
 
 class Actor:
-    """A process that plays a `Member` or an `Attached`: calls of its methods are carried out there."""
+    """A proxy for a `Member` or `Attached` in a subprocess."""
 
     def __init__(self, role, *arguments, under=()):
         self.socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)

@@ -1,4 +1,4 @@
-"""Members and processes that end with their test."""
+"""Per-test member and process fixtures."""
 
 import os
 
@@ -10,7 +10,7 @@ from .actors import Actor, Member
 
 @pytest.fixture(autouse=True)
 def _collect():
-    """Each store and reader takes 64 GiB of addresses, of which ThreadSanitizer leaves few."""
+    """Each store and reader reserves 64 GiB of address space, which is scarce under ThreadSanitizer."""
     if "TENURE_SANITIZED" in os.environ:
         collect_garbage()
 
@@ -30,7 +30,7 @@ def start():
 
 @pytest.fixture
 def member(tmp_path):
-    """A group of one in this process."""
+    """A single-member group in this process."""
     member = Member(tmp_path / "data")
     member.write_round(0)
     yield member
@@ -39,7 +39,7 @@ def member(tmp_path):
 
 @pytest.fixture
 def holder(start, tmp_path):
-    """A group of one in another process."""
+    """A single-member group in another process."""
     holder = start(Member, tmp_path / "data")
     holder.write_round(0)
     return holder
@@ -47,7 +47,7 @@ def holder(start, tmp_path):
 
 @pytest.fixture
 def memory_mib(member):
-    """Tells how much memory the member's store takes."""
+    """A function that returns the store's memory use in MiB."""
     store_fd, slots_fd = member.admit()
     os.close(slots_fd)
     yield lambda: os.fstat(store_fd).st_blocks / 2048

@@ -1,4 +1,4 @@
-"""The addresses that a store reserves fit into a small address space, and stay out of core dumps."""
+"""Store mappings fit into a limited address space and are excluded from core dumps."""
 
 import os
 import re
@@ -37,7 +37,7 @@ def is_dumped(pid):
     return ["dd" not in flags.split() for flags in found]
 
 
-def test_no_process_dumps_the_store(start, holder):
+def test_store_is_excluded_from_core_dumps(start, holder):
     attached = start(Attached).attach_to(holder)
     assert is_dumped(holder.process.pid) == is_dumped(attached.process.pid) == [False]
 
@@ -50,19 +50,19 @@ def run_groups(directory, addresses_gib, groups, times=1):
 
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize(("addresses_gib", "groups"), [(512, 16), (512, 200), (24, 16)])
-def test_groups_share_the_addresses_that_there_are(tmp_path, addresses_gib, groups):
+def test_groups_fit_within_an_address_space_limit(tmp_path, addresses_gib, groups):
     ended = run_groups(tmp_path, addresses_gib, groups)
     assert ended.stdout == "3000000\n", ended.stderr
 
 
 @pytest.mark.uninstrumented
-def test_closed_engines_leave_their_addresses_to_later_ones(tmp_path):
+def test_closing_an_engine_frees_its_address_space(tmp_path):
     ended = run_groups(tmp_path, 512, 16, times=12)
     assert ended.stdout == "3000000\n", ended.stderr
 
 
 @pytest.mark.uninstrumented
-def test_too_few_addresses_are_named_as_the_cause(tmp_path):
+def test_insufficient_address_space_is_explained_in_the_error(tmp_path):
     assert (
         "not enough memory for 200 groups: each needs 256 MiB of address space" in run_groups(tmp_path, 24, 200).stderr
     )

@@ -1,4 +1,4 @@
-"""A reader of the mapping answers what the member's own machine answers."""
+"""A shared-memory reader returns the same results as the member's state machine."""
 
 import random
 import sys
@@ -18,7 +18,7 @@ from tenure.errors import Closed, InvalidArgument
 from .actors import KEYS, attach, round_of
 
 
-def test_every_read_agrees_with_the_machine(member):
+def test_reader_results_match_the_state_machine(member):
     reader, machine = attach(member), member.machine
     member.store.set("large", bytes(range(256)) * 2000)
     member.store.set("expiring", b"v", ex=1000)
@@ -42,7 +42,7 @@ def test_an_acknowledged_write_is_visible_with_its_index(member):
         assert reader.get(b"k") == b"%d" % number
 
 
-def test_reads_and_snapshots_need_nothing_of_the_member(holder):
+def test_reads_and_snapshots_work_while_the_member_is_frozen(holder):
     reader = attach(holder)
     holder.stop()
     assert round_of(reader.get_many(KEYS)) == 0
@@ -62,8 +62,8 @@ def test_max_age_does_not_read_the_memory_of_a_killed_member(holder):
     assert read() == (UNDECIDED, UNDECIDED)
 
 
-def test_a_cell_lets_go_of_each_reader_that_is_replaced_during_reads(member):
-    cell, done, value = ReaderCell(), threading.Event(), bytes(1 << 18)  # its copy releases the GIL
+def test_reader_replaced_during_concurrent_reads_is_not_leaked(member):
+    cell, done, value = ReaderCell(), threading.Event(), bytes(1 << 18)  # large enough to release the GIL
     reads, readers = LeaseReads(None, cell), [attach(member) for _ in range(2)]
     member.store.set("k", value)
     before = [sys.getrefcount(one) for one in readers]
@@ -86,7 +86,7 @@ def test_a_cell_lets_go_of_each_reader_that_is_replaced_during_reads(member):
     assert [sys.getrefcount(one) for one in readers] == before
 
 
-def test_lease_reads_follow_their_cell(member):
+def test_lease_reads_use_the_cells_current_reader(member):
     cell = ReaderCell()
     reads = LeaseReads(None, cell)
     member.store.set("k", b"v")
@@ -97,7 +97,7 @@ def test_lease_reads_follow_their_cell(member):
     assert reads._get_now("k", None, None) is UNDECIDED
 
 
-def test_snapshots_keep_their_states_in_any_order_of_release(member):
+def test_snapshots_stay_intact_when_released_in_any_order(member):
     reader, rng, held = attach(member), random.Random(1), []
     for number in range(1, 60):
         member.write_round(number, rng.choice([30, 100]))
@@ -146,16 +146,16 @@ def test_the_member_wakes_only_the_processes_that_watch_a_changed_key(member):
     assert other.wait(0, HANG_S)
     member.store.set("flags/first", b"")
     assert concerned.wait(0, HANG_S)
-    member.store.set("nobody", b"")  # by its end, the member has notified everyone of the writes before it
+    member.store.set("nobody", b"")  # ensures that notifications for earlier writes were sent
     before = other.round
     for _ in range(20):
         seen = concerned.round
         member.store.increment("flags/number")
         assert concerned.wait(seen, HANG_S)
-    assert other.round - before <= 1  # for a new part of the ring
+    assert other.round - before <= 1  # allow one wakeup for a new section of the ring
 
 
-def test_only_an_unused_machine_is_exported_and_only_a_running_member_admits(member):
+def test_export_requires_an_unused_machine_and_admit_requires_an_open_member(member):
     with pytest.raises(ValueError, match="before it is passed to a host"):
         Exporter(member.machine)
     member.close()

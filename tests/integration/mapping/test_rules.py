@@ -1,4 +1,4 @@
-"""The rules of docs/internals/design/0012-attached-processes.md, between real processes."""
+"""Checks the rules of docs/internals/design/0012-attached-processes.md with real processes."""
 
 import ctypes
 import itertools
@@ -35,12 +35,12 @@ def fill(member, mib):
 
 
 def stop_under_a_pin(member, process, write):
-    """Stop a reading process and call `write`, until that has revoked a pin. The process stays stopped."""
+    """Repeatedly freeze a reader and call `write` until a pin is revoked. The reader stays frozen."""
     revoked = member.exporter.revoked
 
     def attempt():
         process.resume()
-        time.sleep(0.01)  # it may take a pin by then
+        time.sleep(0.01)  # give it time to take a pin
         process.stop()
         write()
         return member.exporter.revoked > revoked
@@ -49,7 +49,7 @@ def stop_under_a_pin(member, process, write):
 
 
 @pytest.mark.parametrize("end", ["kill", "close"])
-def test_a1_no_lease_read_after_the_end_of_the_member(holder, end):
+def test_a1_lease_reads_fail_after_the_member_dies_or_closes(holder, end):
     reader = attach(holder)
     wait_until(reader.try_lease_read)
     getattr(holder, end)()
@@ -57,7 +57,7 @@ def test_a1_no_lease_read_after_the_end_of_the_member(holder, end):
     assert not reader.alive
 
 
-def test_a1_the_lease_of_a_stopped_member_expires(start, tmp_path):
+def test_a1_frozen_members_lease_expires(start, tmp_path):
     holder = start(Member, tmp_path / "data", SHORT_PROMISES)
     reader = attach(holder)
     wait_until(reader.try_lease_read)
@@ -67,7 +67,7 @@ def test_a1_the_lease_of_a_stopped_member_expires(start, tmp_path):
 
 
 @forks
-def test_a2_a_child_of_the_member_inherits_no_mapping_and_leaves_the_lease(holder, handlers):
+def test_a2_members_child_inherits_no_mapping_and_does_not_affect_the_lease(holder, handlers):
     reader = attach(holder)
     assert holder.fork(handlers) == 0
     holder.write_round(1)
@@ -76,7 +76,7 @@ def test_a2_a_child_of_the_member_inherits_no_mapping_and_leaves_the_lease(holde
 
 
 @forks
-def test_a3_a_child_of_a_reader_uses_none_of_its_slots(member, start, handlers):
+def test_a3_readers_child_does_not_touch_its_parents_slots(member, start, handlers):
     process = start(Attached).attach_to(member)
     process.hold()
     assert process.fork(handlers) == 0
@@ -85,7 +85,7 @@ def test_a3_a_child_of_a_reader_uses_none_of_its_slots(member, start, handlers):
     assert process.held_round() == 0
 
 
-def test_a4_what_a_killed_reader_held_is_freed(member, start, memory_mib):
+def test_a4_memory_pinned_by_a_killed_reader_is_freed(member, start, memory_mib):
     process = start(Attached).attach_to(member)
     fill(member, 24)
     process.hold()
@@ -97,7 +97,7 @@ def test_a4_what_a_killed_reader_held_is_freed(member, start, memory_mib):
     wait_until(lambda: member.exporter.attached == 0)
 
 
-def test_a5_a_stopped_reader_costs_at_most_64_mib(member, start, memory_mib):
+def test_a5_frozen_reader_retains_at_most_64_mib(member, start, memory_mib):
     process = start(Attached).attach_to(member)
     process.begin("read_until_round", LAST_ROUND)
     fill(member, 1)
@@ -118,10 +118,10 @@ def test_a6_a_revoked_reader_returns_nothing_from_freed_memory(member, start):
     def write_slowly():
         assert not select.select([process.socket], [], [], 0)[0], process.result()
         member.write_round(next(rounds))
-        time.sleep(0.11)  # a pin that is older is revoked
+        time.sleep(0.11)  # long enough for the pin to be revoked
         member.write_round(next(rounds))
 
-    for size in (30, 250, 30, 600, 1100):  # of items, of nodes, and of blobs
+    for size in (30, 250, 30, 600, 1100):  # the allocation sizes of items, nodes and blobs
         stop_under_a_pin(member, process, write_slowly)
         member.write_round(next(rounds), size)
         member.write_round(next(rounds))
@@ -130,7 +130,7 @@ def test_a6_a_revoked_reader_returns_nothing_from_freed_memory(member, start):
     assert process.result() is None
 
 
-def test_a6_a_read_that_outlasts_every_pin_still_ends(member, start):
+def test_a6_long_read_completes_despite_repeated_pin_revocations(member, start):
     process, key, times = start(Attached).attach_to(member), bytes(50_000), 100_000
     member.store.set(key, b"v")
 
@@ -145,7 +145,7 @@ def test_a6_a_read_that_outlasts_every_pin_still_ends(member, start):
         assert process.result() == {b"v"}
 
 
-def test_a8_closing_the_member_frees_nothing_under_a_reader(holder):
+def test_a8_reader_memory_stays_valid_after_the_member_closes(holder):
     reader = attach(holder)
     held = reader.hold()
     holder.write_round(1, 4000)
@@ -167,7 +167,7 @@ def test_a9_a_reader_can_neither_write_the_store_nor_resize_its_files(holder):
         assert os.fstat(store_fd).st_mode & 0o777 == 0
 
 
-def test_a10_another_layout_or_clock_is_refused(holder):
+def test_a10_mismatched_layout_or_clock_is_rejected(holder):
     store_fd, slots_fd = holder.admit()
     os.pwrite(slots_fd, b"another!", 0)
     with pytest.raises(Incompatible, match="another build"):
@@ -206,7 +206,7 @@ def test_a11_a_former_leader_exports_no_lease_and_its_reader_waits_for_an_index(
         assert not reader.wait_applied(index + 1000, 0.01)
 
 
-def test_a12_every_sleeper_notices_the_death_of_the_member(holder, start):
+def test_a12_every_blocked_reader_wakes_when_the_member_dies(holder, start):
     sleepers = [start(Attached).attach_to(holder) for _ in range(2)]
     sleepers[0].begin("wait_applied", 10**9)
     sleepers[1].begin("await_change")

@@ -17,9 +17,9 @@ def _long_time_limits():
 
 @pytest.fixture(scope="module")
 def cluster():
-    """Three members that keep their leader.
+    """Three members with a stable leader.
 
-    The tests compare dates of expiry with the source's to the millisecond, and each election under load sets the
+    The tests compare expiry times with the source's to the millisecond, and each election under load sets the
     group's time back a little against the wall clock.
     """
     with LocalCluster(3, redis=True, config=without_sync(STABLE)) as running:
@@ -37,7 +37,7 @@ def member(cluster):
 
 @pytest.fixture
 def start(tmp_path):
-    """Starts Redis servers that end with the test."""
+    """Start Redis servers and stop them after the test."""
     numbers = itertools.count()
     with contextlib.ExitStack() as stack:
 

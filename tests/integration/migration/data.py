@@ -1,4 +1,4 @@
-"""Keys of every type and encoding, writers that change them, and a view of them by ordinary commands."""
+"""Creates, mutates and compares keys of every Redis type and encoding."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def fill(client, keys=100):
 
 @contextlib.contextmanager
 def writing(server, keys=100):
-    """Change keys all the time during the block. The key "rounds" counts the batches."""
+    """Change keys continuously during the block. The key "rounds" counts the batches."""
     stop = threading.Event()
 
     def write():

@@ -1,4 +1,4 @@
-"""Real Redis and Valkey servers, and the commands of tenure as processes.
+"""Runs real Redis and Valkey servers, and tenure commands.
 
 The machine's `redis-server` is always used. TENURE_REDIS_SERVERS names further programs, separated by colons;
 `make release-check` uses it for Redis 8 and Valkey.
@@ -48,7 +48,7 @@ def client_of(engine):
 
 @contextlib.contextmanager
 def redis_server(program, directory, *options):
-    """A client of a new server."""
+    """Start a server and yield a client."""
     settings = ("--repl-diskless-sync-delay", "0", "--sanitize-dump-payload", "yes", "--hz", "100")
     with RedisServer(directory, *settings, *options, program=program) as server, Client(server.port) as client:
         client.dump_file = directory / "dump.rdb"
@@ -68,7 +68,7 @@ def tenure(*arguments, code=0):
 
 
 class Importer(Process):
-    """`tenure import --follow`. `quiet_s` replaces the time without writes that its switch waits for."""
+    """`tenure import --follow`. `quiet_s` overrides the quiet period required before switchover."""
 
     def __init__(self, source, target, log, *, quiet_s=None):
         command = command_line("import", "--follow", source.url, target.url)

@@ -1,4 +1,4 @@
-"""`tenure import` and `tenure export` without following, against real servers."""
+"""One-off `tenure import` and `tenure export` against real servers."""
 
 import dataclasses
 import gzip
@@ -47,7 +47,7 @@ def test_every_type_and_encoding_is_imported(start, member, program, way, tmp_pa
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_an_export_reaches_a_server_and_a_file_that_the_server_loads(start, member, program, tmp_path):
+def test_export_works_to_a_server_and_to_a_loadable_rdb_file(start, member, program, tmp_path):
     target = start(program)
     fill(member)
     if not target.knows("FCALL"):
@@ -63,7 +63,7 @@ def test_an_export_reaches_a_server_and_a_file_that_the_server_loads(start, memb
         copying.copy_to_file(member.url, tmp_path / "dump.rdb", Notes(), replace=False, check=True)
 
 
-def test_a_second_run_continues_and_keeps_what_differs(start, member):
+def test_repeated_import_copies_missing_keys_and_keeps_differing_ones(start, member):
     source = start()
     source("MSET same 1 missing 2 changed 3")
     member("MSET same 1 changed mine")
@@ -78,7 +78,7 @@ def test_a_second_run_continues_and_keeps_what_differs(start, member):
 
 
 @pytest.mark.parametrize("to_file", [False, True])
-def test_the_comparison_finds_what_changed_during_the_copy(start, member, to_file, tmp_path):
+def test_verification_reports_keys_changed_during_the_copy(start, member, to_file, tmp_path):
     source = start()
     fill(source, 10)
     changes = ["SET new 1", "PERSIST session:0", "LSET list:0 0 z", "SADD set:0 z", "HSET hash:0 count 2"]
@@ -114,7 +114,7 @@ class At(Notes):
 
 
 @pytest.mark.parametrize("to_file", [False, True])
-def test_a_source_that_restarts_empty_during_the_copy_is_no_success(start, member, to_file, tmp_path):
+def test_copy_fails_if_the_source_restarts_empty(start, member, to_file, tmp_path):
     source = start()
     source("MSET a 1 b 2")
     process = source.info("server")["process_id"]
@@ -130,7 +130,7 @@ def test_a_source_that_restarts_empty_during_the_copy_is_no_success(start, membe
     assert not (tmp_path / "out.rdb").exists()
 
 
-def test_keys_that_leave_the_source_during_the_copy_are_reported(start, member):
+def test_keys_deleted_from_the_source_during_the_copy_are_reported(start, member):
     source = start()
     source("MSET a 1 b 2 c 3")
     (reported,) = copy(source.url, member, At("comparing", lambda: source("DEL a b"))).different
@@ -161,7 +161,7 @@ def test_collections_are_written_in_parts(start, member, program, monkeypatch):
     assert list(copy(source.url, member).refused) == ["b'long'"]
 
 
-def test_a_collection_may_exceed_the_largest_value_but_a_string_may_not(start, member):
+def test_value_size_limit_applies_to_strings_but_not_collections(start, member):
     source, target = start(), start()
     for n in range(70):
         source("RPUSH list", bytes([n]) * 2**20)
@@ -173,7 +173,7 @@ def test_a_collection_may_exceed_the_largest_value_but_a_string_may_not(start, m
     assert target("LINDEX list 69") == bytes([69]) * 2**20
 
 
-def test_keys_of_a_database_that_the_target_lacks_are_refused(start, member):
+def test_keys_in_a_database_missing_from_the_target_are_reported(start, member):
     source = start("redis-server", "--databases", "20")
     source("MSET near 1 far 2")
     source("MOVE far 17")
@@ -183,7 +183,7 @@ def test_keys_of_a_database_that_the_target_lacks_are_refused(start, member):
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_wrong_clock_on_this_machine_changes_no_ttl(start, member, program, monkeypatch, tmp_path):
+def test_local_clock_skew_does_not_affect_ttls(start, member, program, monkeypatch, tmp_path):
     source, expected = start(program), Report(1)
     source("SET session 1 EX 1000")
     if source.knows("HEXPIRE"):
@@ -202,7 +202,7 @@ def test_a_wrong_clock_on_this_machine_changes_no_ttl(start, member, program, mo
     assert 900 < start("redis-server", "--dir", str(tmp_path))("TTL session") < 1100
 
 
-def test_reading_large_values_makes_the_source_evict_nothing(start, tmp_path):
+def test_reading_large_values_does_not_cause_evictions_on_the_source(start, tmp_path):
     source = start("redis-server", "--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru", "--rdbcompression", "no")
     for n in range(100):
         source("SET", n, bytes(100_000))
@@ -223,14 +223,14 @@ def test_a_dump_that_redis_cli_wrote_to_a_pipe_is_imported(start, member, tmp_pa
     assert copy(file, member) == Report(1)
 
 
-def test_the_base_of_an_append_only_log_is_no_complete_copy(start, member):
+def test_aof_base_file_is_reported_as_incomplete(start, member):
     source = start("redis-server", "--appendonly", "yes")
     source("SET later 1")
     (base,) = source.dump_file.parent.glob("*/*.base.rdb")
     assert list(copy(base, member).refused.values()) == [copying.AOF_BASE]
 
 
-def test_a_full_target_ends_the_copy(start):
+def test_copy_stops_when_the_target_is_out_of_memory(start):
     source = start()
     source.mset({n: bytes(100_000) for n in range(40)})
     with (
@@ -241,7 +241,7 @@ def test_a_full_target_ends_the_copy(start):
         copy(source.url, target)
 
 
-def test_a_damaged_file_is_refused_with_offset_and_reason_before_anything_is_written(start, member, tmp_path):
+def test_corrupt_rdb_file_is_rejected_before_anything_is_written(start, member, tmp_path):
     source = start()
     source("SET name some-value")
     whole = saved(source).read_bytes()
@@ -262,7 +262,7 @@ def test_a_damaged_file_is_refused_with_offset_and_reason_before_anything_is_wri
     assert copy(tmp_path / "unchecked.rdb", member) == Report(1)
 
 
-def test_random_damage_without_a_checksum_raises_nothing_unexpected(start):
+def test_fuzzed_rdb_file_raises_only_migration_error(start):
     source, rng, refused = start(), random.Random(1), 0
     fill(source, 10)
     source.delete("dense", *source("KEYS large*"))
@@ -289,7 +289,7 @@ def test_passwords_are_used_and_never_shown(start, member):
     assert copy(source.url.replace("//", "//:sesame@"), member) == Report(1)
 
 
-def test_an_export_spreads_over_a_redis_cluster(start, member):
+def test_export_distributes_keys_across_a_redis_cluster(start, member):
     buses = [str(free_port()) for _ in range(2)]
     one, other = nodes = [start("redis-server", "--cluster-enabled", "yes", "--cluster-port", bus) for bus in buses]
     one("CLUSTER ADDSLOTSRANGE 0 8000")
@@ -307,7 +307,7 @@ def test_an_export_spreads_over_a_redis_cluster(start, member):
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
 @pytest.mark.parametrize("way", ["server", "file"])
-def test_what_only_newer_servers_have_is_refused_by_name(start, member, program, way):
+def test_unsupported_types_from_newer_servers_are_reported_by_name(start, member, program, way):
     source = start(program)
     if not source.knows("HEXPIRE"):
         pytest.skip("this server has nothing that tenure lacks")

@@ -40,7 +40,7 @@ def newer(start, request):
     return server
 
 
-def test_an_exported_file_is_imported_with_them_or_without(member, tmp_path):
+def test_file_import_keeps_field_ttls_unless_asked_to_drop_them(member, tmp_path):
     fill(member)
     file = tmp_path / "dump.rdb"
     assert copying.copy_to_file(member.url, file, notes := Notes(), replace=False, check=True) == Report(3)
@@ -53,7 +53,7 @@ def test_an_exported_file_is_imported_with_them_or_without(member, tmp_path):
     assert dates(member) == {key: [-1] * 3 for key in VALUES}
 
 
-def test_an_export_to_a_server_without_them_names_the_remedy(start, member, tmp_path):
+def test_export_to_an_older_server_requires_drop_field_ttls(start, member, tmp_path):
     target = start()
     if target.knows("HEXPIRE"):
         pytest.skip("this server is newer")
@@ -66,7 +66,7 @@ def test_an_export_to_a_server_without_them_names_the_remedy(start, member, tmp_
     assert start("redis-server", "--dir", str(tmp_path))("HGET hash f") == b"v"
 
 
-def test_a_backup_has_them(cluster, member, tmp_path):
+def test_backup_preserves_field_ttls(cluster, member, tmp_path):
     fill(member)
     back_up(cluster.leader, tmp_path / "backup")
     run("restore", tmp_path / "backup", tmp_path / "restored")
@@ -80,7 +80,7 @@ def test_a_backup_has_them(cluster, member, tmp_path):
 
 
 @pytest.mark.parametrize("newer", OTHER_PROGRAMS, indirect=True)
-def test_they_move_in_from_a_server_and_its_file_and_out_again(newer, member):
+def test_field_ttls_survive_import_and_export(newer, member):
     fill(newer)
     for origin in (newer.url, saved(newer)):
         member("FLUSHALL")
@@ -91,7 +91,7 @@ def test_they_move_in_from_a_server_and_its_file_and_out_again(newer, member):
 
 
 @pytest.mark.parametrize("newer", OTHER_PROGRAMS, indirect=True)
-def test_redis_loads_an_exported_file(newer, start, member, request, tmp_path):
+def test_redis_loads_field_ttls_from_an_exported_file(newer, start, member, request, tmp_path):
     if "valkey_version" in newer("INFO server"):
         pytest.skip("Valkey has another encoding")
     fill(member)
@@ -100,7 +100,7 @@ def test_redis_loads_an_exported_file(newer, start, member, request, tmp_path):
 
 
 @pytest.mark.parametrize("newer", OTHER_PROGRAMS, indirect=True)
-def test_a_field_that_expired_in_a_lagging_target_is_copied_again_at_the_switch(newer, member):
+def test_field_that_expired_on_a_lagging_target_is_recopied_at_switchover(newer, member):
     newer("HSET hash lasts 1 renewed 2")
     newer("HPEXPIRE hash 4000 FIELDS 1 renewed")
 

@@ -1,4 +1,4 @@
-"""`tenure import --follow`. TENURE_MIGRATION_KEYS sets the number of keys that move in and out again."""
+"""`tenure import --follow`. TENURE_MIGRATION_KEYS sets the key count for the round-trip test."""
 
 import contextlib
 import dataclasses
@@ -35,7 +35,7 @@ def more_rounds(server, count=10):
 
 
 def follow(source, target, before_switch=lambda: None, notes=None, **options):
-    """Follow in this process. `before_switch` runs once the target has caught up; meanwhile nothing is applied."""
+    """Run the import in-process. Once the target has caught up, replay pauses while `before_switch` runs."""
     steps = [before_switch]
 
     def switch_requested():
@@ -49,7 +49,7 @@ def follow(source, target, before_switch=lambda: None, notes=None, **options):
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_server_moves_in_while_it_is_written_to_and_out_again(start, member, program, tmp_path):
+def test_live_import_and_export_round_trip_preserves_all_data(start, member, program, tmp_path):
     source = start(program)
     fill(source, KEYS)
     if not source.knows("FCALL"):
@@ -63,13 +63,13 @@ def test_a_server_moves_in_while_it_is_written_to_and_out_again(start, member, p
         output = importer.switch()
     summary = f"{assert_equal(source, member)} keys copied, 0 not copied, 0 different\n"
     assert output.endswith(summary)
-    assert "copied again" not in output  # no repair has hidden a fault of the replay
+    assert "copied again" not in output  # a repair could mask a replay bug
     target = start(program)
     assert tenure("export", member.url, target.url) == summary
     assert_equal(source, target)
 
 
-def test_a_ttl_that_is_renewed_while_the_target_lags_loses_no_key(start, member):
+def test_key_whose_ttl_is_extended_while_the_target_lags_is_not_lost(start, member):
     source, notes = start("redis-server", "--repl-diskless-sync", "no"), Notes()
 
     def write_and_lag():
@@ -82,7 +82,7 @@ def test_a_ttl_that_is_renewed_while_the_target_lags_loses_no_key(start, member)
     assert not any("copied again" in note for note in notes)
 
 
-def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, member, tmp_path):
+def test_import_resumes_after_disconnects_leader_changes_and_a_kill(start, cluster, member, tmp_path):
     source = start("redis-server", "--repl-backlog-size", "64mb")
     fill(source)
     with contextlib.ExitStack() as stack:
@@ -95,7 +95,7 @@ def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, me
                 cluster.leader.engine.transfer_leadership()
                 more_rounds(member)
             more_rounds(source)
-            # A stall of the writer must not pass for its end.
+            # Do not mistake a stalled writer for a stopped one.
             importer = stack.enter_context(Importer(source, member, tmp_path / "second", quiet_s=5))
             importer.wait_for("continuing at")
             importer.send_signal(signal.SIGUSR1)
@@ -106,7 +106,7 @@ def test_it_survives_broken_links_elections_and_its_own_death(start, cluster, me
     assert_equal(source, member)
 
 
-def test_an_operator_follows_over_tls_and_switches_at_the_terminal(start, member, tmp_path):
+def test_interactive_switchover_works_over_tls(start, member, tmp_path):
     authority, port = Authority(tmp_path), free_port()
     own = authority.issue()
     files = ("--tls-cert-file", own.certificate, "--tls-key-file", own.key)
@@ -134,7 +134,7 @@ def test_an_operator_follows_over_tls_and_switches_at_the_terminal(start, member
             os.close(terminal)
 
 
-def test_keys_of_the_target_are_deleted_only_on_request(start, member):
+def test_existing_target_keys_are_deleted_only_with_replace(start, member):
     source = start()
     source("SET theirs 1")
     member("SET ours 1")
@@ -156,7 +156,7 @@ def test_writes_to_the_target_are_reported_and_kept(start, member):
     assert member("MGET shared extra") == [b"ours", b"1"]
 
 
-def test_a_switch_without_the_source_keeps_what_has_arrived_and_starts_the_ttls(start, member, monkeypatch):
+def test_switchover_after_the_source_dies_keeps_received_writes_and_ttls(start, member, monkeypatch):
     source = start()
     source("SET session 1 EX 7200")
     arrived, put = [], Spool.put
@@ -175,8 +175,8 @@ def test_a_switch_without_the_source_keeps_what_has_arrived_and_starts_the_ttls(
     assert member("GET last") == b"1"
 
 
-def test_a_source_that_restarts_from_an_old_dump_during_the_switch_overwrites_nothing(start, member):
-    source = start("redis-server", "--rename-command", "APPEND", "ATTACH")  # a refused command makes the switch repair
+def test_source_restarting_from_an_old_dump_during_switchover_overwrites_nothing(start, member):
+    source = start("redis-server", "--rename-command", "APPEND", "ATTACH")  # an unknown command forces a repair
     source("SET balance old")
     source("SAVE")
     source("SET balance new")
@@ -194,7 +194,7 @@ def test_a_source_that_restarts_from_an_old_dump_during_the_switch_overwrites_no
     assert member("GET balance") == b"new"
 
 
-def test_a_write_above_the_limit_of_the_target_is_listed_and_stops_nothing(start):
+def test_oversized_write_is_reported_and_the_import_continues(start):
     source = start()
     with (
         LocalCluster(1, redis=True, config=dataclasses.replace(STABLE, max_unit_bytes=1 << 20)) as small,
@@ -216,7 +216,7 @@ def test_a_value_above_16_mib_needs_no_repair(start):
         assert (target("STRLEN large"), target("GET count")) == (17 << 20, b"2")
 
 
-def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):
+def test_oversized_transaction_is_applied_in_parts(start):
     source, notes = start(), Notes()
 
     def write():
@@ -234,7 +234,7 @@ def test_a_transaction_above_the_limit_of_the_target_arrives_in_parts(start):
         assert assert_equal(source, target) == 7
 
 
-def test_a_switch_without_the_source_lists_the_commands_that_were_refused(start, member, monkeypatch):
+def test_switchover_after_the_source_dies_lists_rejected_commands(start, member, monkeypatch):
     source = start("redis-server", "--rename-command", "APPEND", "ATTACH")
 
     class Killing(Notes):
@@ -248,7 +248,7 @@ def test_a_switch_without_the_source_lists_the_commands_that_were_refused(start,
     assert list(report.refused) == ["the source's last writes", "the effects of ATTACH commands"]
 
 
-def test_a_temporary_folder_without_room_is_named(start, member):
+def test_full_temporary_directory_error_suggests_tmpdir(start, member):
     source = start("redis-server", "--rdbcompression", "no")
     source("SET large", bytes(1 << 20))
     command = ["prlimit", "--fsize=500000", *command_line("import", "--follow", source.url, member.url)]
@@ -257,7 +257,7 @@ def test_a_temporary_folder_without_room_is_named(start, member):
     assert (done.returncode, member("DBSIZE")) == (2, 0)
 
 
-def test_the_effects_of_a_refused_command_are_copied_at_the_switch(start, member):
+def test_effects_of_a_rejected_command_are_copied_at_switchover(start, member):
     source, notes = start("redis-server", "--rename-command", "RENAME", "RELABEL"), Notes()
     source("SET old 1 EX 7200")
     follow(source, member, lambda: source("RELABEL old new"), notes, check=False)
@@ -284,7 +284,7 @@ def test_commands_that_the_source_rewrites_need_no_repair(start, member, program
 
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
-def test_newer_commands_and_field_ttls(start, member, program):
+def test_newer_commands_and_field_ttls_are_replayed(start, member, program):
     source = start(program)
     if not source.knows("MSETEX"):
         pytest.skip("this server is older")
@@ -310,7 +310,7 @@ def stream(*lines):
 
 
 @pytest.mark.parametrize("arrives", [True, False])
-def test_a_batch_without_a_reply_counts_once(replay, member, monkeypatch, arrives):
+def test_batch_with_a_lost_reply_is_applied_once(replay, member, monkeypatch, arrives):
     run = Connection.run
 
     def lose_the_first_transaction(connection, commands):
@@ -327,7 +327,7 @@ def test_a_batch_without_a_reply_counts_once(replay, member, monkeypatch, arrive
     assert member("GET count") == b"1"
 
 
-def test_a_transaction_is_applied_whole_however_its_bytes_arrive(replay, member):
+def test_transaction_received_byte_by_byte_is_applied_atomically(replay, member):
     parser, data = CommandParser(0), stream("SELECT 3", "MULTI", "FLUSHALL", "INCR a", "SWAPDB 0 3", "INCR b", "EXEC")
     for byte in data:
         assert member("GET a") is None
@@ -335,7 +335,7 @@ def test_a_transaction_is_applied_whole_however_its_bytes_arrive(replay, member)
     assert member("MGET a b", CHECKPOINT) == [b"1", None, b"history %d 3" % len(data)]
 
 
-def test_a_second_import_is_noticed(replay, member):
+def test_concurrent_import_is_detected(replay, member):
     member("SET", CHECKPOINT, "history 999 0")
     with pytest.raises(MigrationError, match="another import"):
         replay.apply(CommandParser(0).feed(stream("INCR count")))

@@ -1,4 +1,4 @@
-"""A source that is a replica is only as current as its link to the primary."""
+"""Importing from a replica that may lag behind its primary."""
 
 import os
 import signal
@@ -30,7 +30,7 @@ def replica(start, primary):
 
 def cut_off(primary, replica):
     """Break the link, and make a write that the replica misses."""
-    primary("CONFIG SET maxclients 1")  # the test has that one connection
+    primary("CONFIG SET maxclients 1")  # the test's own connection takes the only slot
     primary("CLIENT KILL TYPE replica")
     primary("SET stock new")
     wait_until(lambda: replica.info("replication")["master_link_status"] == "down")
@@ -50,7 +50,7 @@ class Reacting(Notes):
 @pytest.mark.parametrize(
     ("promoted", "stock"), [(False, b"new"), (True, b"old")], ids=["link repaired", "replica promoted"]
 )
-def test_the_switch_waits_while_the_link_is_down(primary, replica, member, promoted, stock):
+def test_switchover_waits_while_the_replication_link_is_down(primary, replica, member, promoted, stock):
     def mend():
         return replica("REPLICAOF NO ONE") if promoted else primary("CONFIG SET maxclients 100")
 
@@ -59,7 +59,7 @@ def test_the_switch_waits_while_the_link_is_down(primary, replica, member, promo
     assert (notes.steps, member("GET stock")) == ([], stock)
 
 
-def test_the_switch_waits_while_the_primary_is_silent(primary, replica, member):
+def test_switchover_waits_while_the_primary_is_unresponsive(primary, replica, member):
     process = primary.info("server")["process_id"]
 
     def fall_silent():
@@ -71,14 +71,14 @@ def test_the_switch_waits_while_the_primary_is_silent(primary, replica, member):
     assert notes.steps == []
 
 
-def test_a_copy_of_a_replica_is_complete_only_with_its_primary(primary, replica, member):
+def test_copy_from_a_disconnected_replica_is_reported_as_incomplete(primary, replica, member):
     assert copy(replica.url, member) == Report(1)
     cut_off(primary, replica)
     (reason,) = copy(replica.url, member).refused.values()
     assert f"has not heard from its primary 127.0.0.1:{primary.port}" in reason
 
 
-def test_a_copy_reports_a_silent_primary(primary, replica, member, monkeypatch):
+def test_copy_reports_an_unresponsive_primary(primary, replica, member, monkeypatch):
     primary("CONFIG SET repl-ping-replica-period 100000")
     primary("SET stock new")
     wait_until(lambda: replica("GET stock") == b"new")

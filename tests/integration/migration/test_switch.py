@@ -1,4 +1,4 @@
-"""The switch of `tenure import --follow` handles only the latest writes, and still finds every difference."""
+"""Switchover in `tenure import --follow` checks only recent writes, yet finds every difference."""
 
 import collections
 import functools
@@ -28,7 +28,7 @@ def _short_waits(monkeypatch):
 
 @pytest.fixture
 def sent(monkeypatch):
-    """Counts the commands about keys that the import sends to either side."""
+    """Count the key commands that the import sends to either server."""
     counts, run = collections.Counter(), Connection.run
 
     def counting(connection, commands):
@@ -40,7 +40,7 @@ def sent(monkeypatch):
 
 
 def follow_through(source, target, *steps, notes=None, **options):
-    """Follow, and switch after the steps. A step is repeated between the import's rounds while it returns False."""
+    """Run the steps between import rounds, then switch over. A step is repeated while it returns False."""
     left = list(steps)
     give_up = time.monotonic() + HANG_S
 
@@ -55,7 +55,7 @@ def follow_through(source, target, *steps, notes=None, **options):
 
 
 @pytest.mark.parametrize("way", ["exact", "repair", "no check"])
-def test_the_work_at_the_switch_does_not_grow_with_untouched_keys(start, member, sent, way):
+def test_switchover_cost_is_independent_of_untouched_keys(start, member, sent, way):
     source, counts = start("redis-server", "--rename-command", "APPEND", "ATTACH"), []
 
     def write():
@@ -76,7 +76,7 @@ def test_the_work_at_the_switch_does_not_grow_with_untouched_keys(start, member,
     assert 0 < sum(counts[1].values()) < 30
 
 
-def test_keys_that_have_rested_are_compared_before_the_switch(start, member, sent, monkeypatch):
+def test_idle_keys_are_compared_before_switchover(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "REST_S", 0.01)
     source = start()
 
@@ -87,7 +87,7 @@ def test_keys_that_have_rested_are_compared_before_the_switch(start, member, sen
     assert (report, sent) == (Report(700), {})
 
 
-def test_a_large_key_that_keeps_changing_is_read_once_more(start, member, sent, monkeypatch):
+def test_frequently_changing_large_key_is_reread_only_once(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "REST_S", 0.0)
     source = start()
     source("RPUSH large", bytes(2 << 20))
@@ -115,7 +115,7 @@ def test_a_write_to_the_target_is_found_after_its_key_was_compared(start, cluste
     assert sorted(follow(source, member, meddle).different) == sorted(expected)
 
 
-def test_a_fault_of_the_first_copy_is_found_in_keys_that_nobody_touches(start, member):
+def test_initial_copy_errors_are_detected_in_untouched_keys(start, member):
     source = start()
     source("MSET same 1 changed 1 lost 1")
 
@@ -128,7 +128,7 @@ def test_a_fault_of_the_first_copy_is_found_in_keys_that_nobody_touches(start, m
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_write_that_the_replay_loses_is_found_in_every_key_that_it_names(start, member, monkeypatch, program):
+def test_write_lost_in_replay_is_detected_in_every_affected_key(start, member, monkeypatch, program):
     source = start(program)
     if not source.knows("FCALL"):
         pytest.skip("this server is older")
@@ -172,7 +172,7 @@ def test_all_keys_are_compared_again_if_it_is_unknown_which_have_changed(start, 
         assert "b'moved' in database 3" in report.different
 
 
-def test_the_new_sweep_runs_before_the_switch(start, member, sent, monkeypatch):
+def test_full_recomparison_runs_before_switchover(start, member, sent, monkeypatch):
     monkeypatch.setattr(comparison, "SWEEP_AGAIN_S", 0.01)
     source, notes = start(), Notes()
     source("SET kept 1")
@@ -181,7 +181,7 @@ def test_the_new_sweep_runs_before_the_switch(start, member, sent, monkeypatch):
     assert sent[b"SCAN"] == 0
 
 
-def test_a_target_without_tracking_is_compared_at_the_switch(start):
+def test_target_without_tracking_is_fully_compared_at_switchover(start):
     source, target, notes = start(), start("redis-server", "--rename-command", "SUBSCRIBE", ""), Notes()
     source("MSET same 1 changed 1")
     source("EXPIRE same 7200")
@@ -190,14 +190,14 @@ def test_a_target_without_tracking_is_compared_at_the_switch(start):
     assert 0 < target("TTL same") <= 7200
 
 
-def test_a_write_to_a_writable_replica_is_found(start, member):
+def test_local_write_to_a_writable_replica_is_detected(start, member):
     primary = start("redis-server", "--repl-ping-replica-period", "1")
     replica = start("redis-server", "--replicaof", "127.0.0.1", str(primary.port), "--replica-read-only", "no")
     wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
     assert follow(replica, member, lambda: replica("SET local 1")).different == ["b'local'"]
 
 
-def test_a_released_ttl_is_held_again_before_it_ends(start, member, monkeypatch):
+def test_ttl_on_the_target_is_suspended_again_as_it_nears_expiry(start, member, monkeypatch):
     source, notes, ahead_ms = start(), Notes(), [0]
     monkeypatch.setattr(early_ttls, "now_ms", lambda: time.time_ns() // 10**6 + ahead_ms[0])
     source("SET session 1 EX 7200")
@@ -212,7 +212,7 @@ def test_a_released_ttl_is_held_again_before_it_ends(start, member, monkeypatch)
 
 
 @pytest.mark.parametrize("check", [True, False])
-def test_a_key_that_expires_in_the_target_while_the_import_stalls_is_copied_again(start, member, monkeypatch, check):
+def test_key_that_expires_on_the_target_during_a_stall_is_recopied(start, member, monkeypatch, check):
     source, ahead_ms = start(), [0]
     monkeypatch.setattr(early_ttls, "now_ms", lambda: time.time_ns() // 10**6 + ahead_ms[0])
     source("SET session 1 EX 7200")
@@ -220,19 +220,19 @@ def test_a_key_that_expires_in_the_target_while_the_import_stalls_is_copied_agai
     def stall():
         source("EXPIRE session 90000")
         ahead_ms[0] = 7_300_000
-        member("DEL session")  # as its TTL would
+        member("DEL session")  # simulate expiry
 
     assert follow(source, member, stall, check=check) == Report(assert_equal(source, member))
 
 
-def test_a_library_that_differs_at_the_switch_is_reported(start, member):
+def test_differing_function_library_is_reported_at_switchover(start, member):
     source = start()
     source("FUNCTION LOAD", LIBRARY)
     assert follow(source, member, lambda: member("FUNCTION FLUSH")).different == ["function library b'#!lua name=one'"]
 
 
 class DuringQuiet(Notes):
-    """Runs one of `steps` in each of the switch's waits for silence."""
+    """Runs the next step each time the switchover waits for writers to stop."""
 
     def __init__(self, *steps):
         self.steps = list(steps)
@@ -243,7 +243,7 @@ class DuringQuiet(Notes):
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_client_that_only_deletes_is_waited_for(start, member, program):
+def test_switchover_waits_for_a_client_that_only_deletes(start, member, program):
     source = start(program)
     if not source.knows("FCALL"):
         pytest.skip("this server is older")
@@ -255,7 +255,7 @@ def test_a_client_that_only_deletes_is_waited_for(start, member, program):
     assert notes.steps == []
 
 
-def test_keys_that_expire_do_not_hold_up_the_switch(start, member):
+def test_expiring_keys_do_not_delay_switchover(start, member):
     source = start()
     source("SET lasting 1")
 
@@ -268,7 +268,7 @@ def test_keys_that_expire_do_not_hold_up_the_switch(start, member):
 
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
-def test_fields_that_expire_do_not_hold_up_the_switch(start, member, program):
+def test_expiring_fields_do_not_delay_switchover(start, member, program):
     source = start(program)
     if not source.knows("HPEXPIRE"):
         pytest.skip("this server is older")

@@ -1,4 +1,4 @@
-"""DynamoDB tables move from one endpoint to another."""
+"""Copying DynamoDB tables between endpoints."""
 
 import contextlib
 import http.server
@@ -69,7 +69,7 @@ def copy(old, new, *, replace=False, kind=Endpoint):
     return copy_tables(*endpoints, ["plain"], Notes(), replace=replace, check=True)
 
 
-def test_tables_move_with_their_definitions_and_items(clients):
+def test_tables_are_copied_with_their_definitions_and_items(clients):
     old, new = clients
     create_plain(old)
     old.create_table(
@@ -132,7 +132,7 @@ def test_unprocessed_items_are_sent_again_and_a_lost_one_is_reported(clients):
     assert copy(*clients, kind=Throttling) == Report(3, different=["{'id': {'S': 'lost'}} in table plain"])
 
 
-def test_a_table_with_another_key_is_refused(clients):
+def test_target_table_with_a_different_primary_key_is_rejected(clients):
     create_plain(clients[0])
     create_plain(clients[1], AttributeDefinitions=attributes(id="N"))
     with pytest.raises(MigrationError, match="a different primary key"):
@@ -141,7 +141,7 @@ def test_a_table_with_another_key_is_refused(clients):
 
 @pytest.fixture
 def standing_in(clients, monkeypatch):
-    """Makes endpoints of tenure behind a relay. `answer(operation)` returns a status and a body, or None to pass on."""
+    """Copy through proxies. `answer(operation)` returns a status and body, or None to forward the request."""
     monkeypatch.setenv("AWS_MAX_ATTEMPTS", "1")
     monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -192,7 +192,7 @@ def lacking(*words):
     return lambda operation: refusal("UnknownOperationException") if any(one in operation for one in words) else None
 
 
-def test_a_copy_goes_on_after_throttling(clients, standing_in):
+def test_copy_retries_after_throttling(clients, standing_in):
     create_plain(clients[0])
     clients[0].put_item(TableName="plain", Item={"id": {"S": "a"}})
     refusals = {
@@ -211,13 +211,13 @@ def test_a_copy_goes_on_after_throttling(clients, standing_in):
     assert ["is throttling" in note for note in notes] == [True, True]
 
 
-def test_throttling_without_end_names_the_remedy(standing_in, monkeypatch):
+def test_persistent_throttling_suggests_raising_capacity(standing_in, monkeypatch):
     monkeypatch.setattr(tables, "THROTTLED_S", 0.1)
     with pytest.raises(MigrationError, match="raise the table's capacity"):
         standing_in(lambda _: refusal("ThrottlingException"))
 
 
-def test_an_emulator_may_lack_tags_and_time_to_live(clients, standing_in):
+def test_copy_tolerates_an_emulator_without_tags_or_ttl(clients, standing_in):
     create_plain(clients[0])
     clients[0].put_item(TableName="plain", Item={"id": {"S": "a"}})
     clients[0].update_time_to_live(TableName="plain", TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"})
@@ -225,7 +225,7 @@ def test_an_emulator_may_lack_tags_and_time_to_live(clients, standing_in):
     assert list(standing_in(target=lacking("TimeToLive")).refused) == ["the time to live of table plain"]
 
 
-def test_a_source_without_tables_is_no_success(clients, standing_in):
+def test_source_without_tables_fails_unless_allow_empty(clients, standing_in):
     with pytest.raises(MigrationError, match="no table in region eu-west-1"):
         standing_in()
     assert standing_in(allow_empty=True) == Report()
@@ -233,6 +233,6 @@ def test_a_source_without_tables_is_no_success(clients, standing_in):
     assert standing_in() == Report()
 
 
-def test_another_web_server_is_named_as_such(standing_in):
+def test_non_dynamodb_endpoint_gives_a_clear_error(standing_in):
     with pytest.raises(MigrationError, match="does not respond like DynamoDB"):
         standing_in(lambda _: (200, b"<html>Welcome</html>"))

@@ -1,4 +1,4 @@
-"""A store that `tenure import --follow` has filled without a switch never passes for a complete copy."""
+"""An import interrupted before switchover is never mistaken for a complete copy."""
 
 import json
 
@@ -31,31 +31,31 @@ def source(start, member):
     """A server whose import into `member` was interrupted after it had caught up."""
     source = start()
     source("SET session 1 EX 7200")
-    source("SET cart 2 EX 100")  # near enough to be held
+    source("SET cart 2 EX 100")  # short enough for the import to suspend it
     abandon(source, member)
     return source
 
 
-def test_a_plain_import_overwrites_it_only_on_request(source, member):
+def test_plain_import_overwrites_an_unfinished_import_only_with_replace(source, member):
     with pytest.raises(MigrationError, match=r"has not switched over.*--follow.*--replace"):
         copy(source.url, member)
     assert copy(source.url, member, replace=True) == Report(2)
     assert assert_equal(source, member) == 2
 
 
-def test_keys_that_the_source_has_deleted_since_are_listed_and_expire(source, member):
+def test_leftover_keys_deleted_from_the_source_are_reported_and_expire(source, member):
     source("DEL cart")
     (listed,) = copy(source.url, member, replace=True, check=False).different
     assert listed.startswith("b'cart'")
     assert 0 < member("TTL cart") <= 100
 
 
-def test_held_ttls_differ_also_without_the_checkpoint(source, member):
+def test_suspended_ttls_are_detected_even_without_the_checkpoint(source, member):
     member("DEL", CHECKPOINT)
     assert list(copy(source.url, member).refused) == ["b'cart'"]
 
 
-def test_an_export_has_true_ttls_and_reports_the_import(source, member, start, tmp_path):
+def test_export_restores_real_ttls_and_reports_the_unfinished_import(source, member, start, tmp_path):
     target = start()
     to_file = copy_to_file(member.url, tmp_path / "out.rdb", Notes(), replace=False, check=True)
     for report in (to_file, copy(member.url, target)):
@@ -65,7 +65,7 @@ def test_an_export_has_true_ttls_and_reports_the_import(source, member, start, t
     assert_equal(source, target)
 
 
-def test_a_redis_with_an_unfinished_import_is_no_complete_source(start, member):
+def test_source_with_an_unfinished_import_is_reported_as_incomplete(start, member):
     first, second = start(), start()
     first("SET colour green")
     abandon(first, second)
@@ -75,7 +75,7 @@ def test_a_redis_with_an_unfinished_import_is_no_complete_source(start, member):
     assert member("KEYS *") == [b"colour"]
 
 
-def test_the_status_shows_it_until_the_switch(source, member, cluster):
+def test_status_reports_an_unfinished_import_until_switchover(source, member, cluster):
     with admin.serve(cluster.leader) as server:
         address = f"127.0.0.1:{server.port}"
 
@@ -87,7 +87,7 @@ def test_the_status_shows_it_until_the_switch(source, member, cluster):
         wait_until(lambda: "unfinished_import" not in codes())
 
 
-def test_a_backup_and_its_restore_warn_of_it(source, member, cluster, tmp_path):
+def test_backup_and_restore_warn_about_an_unfinished_import(source, member, cluster, tmp_path):
     assert "has not switched over" in back_up(cluster.leader, tmp_path / "half")
     assert "has not switched over" in run("restore", tmp_path / "half", tmp_path / "restored")
     follow(source, member)

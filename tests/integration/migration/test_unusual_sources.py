@@ -1,4 +1,4 @@
-"""Sources that are old, empty, or no dump at all."""
+"""Import sources that are old, empty or not RDB files."""
 
 import bz2
 import gzip
@@ -49,7 +49,7 @@ def ziplist(*elements):
     return encoder.string(header + body + b"\xff")
 
 
-def test_old_encodings_arrive_as_redis_reads_them(start, member, tmp_path):
+def test_legacy_encodings_are_decoded_as_redis_does(start, member, tmp_path):
     file = dump_of(
         tmp_path,
         3,
@@ -69,7 +69,7 @@ def test_old_encodings_arrive_as_redis_reads_them(start, member, tmp_path):
 
 
 @pytest.mark.parametrize("program", [None, *OTHER_PROGRAMS])
-def test_field_ttls_of_a_release_candidate_are_read(start, member, program, tmp_path):
+def test_field_ttls_in_release_candidate_format_are_imported(start, member, program, tmp_path):
     fields = ((b"lasts", 0), (b"ends", now_ms() + 7_200_000), (b"gone", 1000))
     large = b"".join(encoder.length(date) + encoder.string(name) + b"\x01v" for name, date in fields)
     elements = b"".join(
@@ -98,12 +98,12 @@ def test_field_ttls_of_a_release_candidate_are_read(start, member, program, tmp_
         (record(9, b"key", b"\x04\x01\x01f\xff"), "a zipmap is damaged"),
     ],
 )
-def test_what_no_redis_reads_is_named(member, tmp_path, data, cause):
+def test_unsupported_or_corrupt_record_gives_a_specific_error(member, tmp_path, data, cause):
     with pytest.raises(MigrationError, match=cause):
         copy(dump_of(tmp_path, 8, data), member)
 
 
-def test_every_form_of_an_append_only_log_is_named(start, member, tmp_path):
+def test_append_only_files_are_rejected_with_a_hint(start, member, tmp_path):
     source = start("redis-server", "--appendonly", "yes", "--appendfsync", "always", "--aof-timestamp-enabled", "yes")
     source("SET colour green")
     folder = saved(source).parent / "appendonlydir"
@@ -115,7 +115,7 @@ def test_every_form_of_an_append_only_log_is_named(start, member, tmp_path):
             copy(path, member)
 
 
-def test_archives_folders_and_pipes_are_named(cluster, member, tmp_path):
+def test_archives_directories_and_pipes_are_rejected_with_a_hint(cluster, member, tmp_path):
     (tmp_path / "data").mkdir()
     dump = dump_of(tmp_path / "data", 3, record(0, b"key", b"\x01v")).read_bytes()
     found = {tmp_path / "data": "such as .*dump.rdb", cluster.directory / "1": "start the member"}
@@ -137,7 +137,7 @@ def test_archives_folders_and_pipes_are_named(cluster, member, tmp_path):
             copy(path, member)
 
 
-def test_an_empty_source_is_no_success_and_overwrites_nothing(start, member, tmp_path):
+def test_empty_source_fails_and_overwrites_nothing(start, member, tmp_path):
     source = start()
     expired = dump_of(tmp_path, 3, b"\xfd\x01\x00\x00\x00" + record(0, b"key", b"\x01v"))
     before = expired.read_bytes()
@@ -152,21 +152,21 @@ def test_an_empty_source_is_no_success_and_overwrites_nothing(start, member, tmp
     assert copy(source.url, member) == Report()
 
 
-def test_a_script_allows_an_empty_source_by_its_environment(start, member, monkeypatch):
+def test_environment_variable_allows_an_empty_source(start, member, monkeypatch):
     source = start()
     assert "has no keys" in tenure("import", source.url, member.url, code=2)
     monkeypatch.setenv("TENURE_ALLOW_EMPTY", "1")
     assert tenure("import", source.url, member.url) == "0 keys copied, 0 not copied, 0 different\n"
 
 
-def test_following_an_empty_source_succeeds_only_if_it_is_in_use(start, member):
+def test_following_an_empty_source_succeeds_only_after_a_write(start, member):
     source = start()
     with pytest.raises(MigrationError, match="no client has written"):
         follow(source, member)
     assert follow(source, member, lambda: source.pipeline().rpush("jobs", 1).lpop("jobs").execute()) == Report()
 
 
-def test_an_empty_source_does_not_end_an_unfinished_import(start, member):
+def test_empty_source_cannot_replace_an_unfinished_import(start, member):
     source, empty = start(), start()
     source("SET only-copy 1")
     abandon(source, member)
@@ -177,7 +177,7 @@ def test_an_empty_source_does_not_end_an_unfinished_import(start, member):
     assert follow(source, member) == Report(1)
 
 
-def test_large_collections_of_any_name_reach_a_redis_cluster(start, member, monkeypatch):
+def test_chunked_export_to_redis_cluster_handles_any_key_name(start, member, monkeypatch):
     monkeypatch.setattr(copying, "PART_BYTES", 0)
     target = start("redis-server", "--cluster-enabled", "yes", "--cluster-port", str(free_port()))
     target("CLUSTER ADDSLOTSRANGE 0 16383")

@@ -1,4 +1,4 @@
-"""`site` is an empty store in the shared server. `broken` runs a hazard's test twice: with its rule, and without."""
+"""`site` is an empty store on the shared server. `broken` runs a hazard test with and without its safeguard."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.integration.postgresql.sites import ENDLESS_S, Site
 
 @pytest.fixture(autouse=True)
 def _long_time_limits():
-    """A stall neither ends a connection nor lets `open` return without a copy. `monkeypatch.undo` leaves this alone."""
+    """Keep stalls from dropping connections or cutting `open` short. Unaffected by `monkeypatch.undo`."""
     pytest.importorskip("psycopg", exc_type=ImportError)
     from tenure._postgresql import asking, session
 
@@ -37,7 +37,7 @@ def site(stack):
 
 @pytest.fixture
 def own_site(stack):
-    """In a server that the test may stop or change."""
+    """A site on a private server that the test may stop or change."""
     return Site(stack.enter_context(Server()), stack)
 
 
@@ -48,6 +48,6 @@ def broken(request):
 
 @pytest.fixture
 def no_late_rows(monkeypatch):
-    """The server takes a row however long it was under way. Locks last that much longer."""
+    """Make the server accept long-delayed rows. Locks last correspondingly longer."""
     for name in ("SLACK_MS", "MAX_SLACK_MS"):
         monkeypatch.setattr(f"tenure._postgresql.clock.{name}", round(HANG_S * 1000))

@@ -1,4 +1,4 @@
-"""Records a store as a dump: `python -m tests.integration.postgresql.record_formats NAME`. Do it for each release."""
+"""Dumps a sample store. Run `python -m tests.integration.postgresql.record_formats NAME` for each release."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CENTURY_S = 100 * 365 * 86400
 
 
 def main(name):
-    """The store gets a snapshot, and every kind of record before and after it."""
+    """Write a snapshot, with every kind of record before and after it."""
     with contextlib.ExitStack() as stack:
         site = Site(stack.enter_context(Server()), stack)
         site.name, site.schema = "recorded", "tenure_recorded"

@@ -1,4 +1,4 @@
-"""`Site`: one store in a server, with the means to open it and to tamper with it."""
+"""Helpers to open and tamper with a PostgreSQL-backed store."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SHORT_S = 0.3  # for a call that cannot succeed
 
 
 class Site:
-    """All that it opens ends with `stack`."""
+    """One store on a server. `stack` closes everything that it opens."""
 
     def __init__(self, server, stack):
         self.server, self.stack, self.name = server, stack, new_name()
@@ -46,11 +46,11 @@ class Site:
         return worker
 
     def sql(self, text, *values):
-        """`@` stands for the schema."""
+        """Run SQL, replacing `@` with the schema name."""
         return self.server.sql(text.replace("@", self.schema), *values)
 
     def count(self, table):
-        """Without the marker that shows restores."""
+        """Count rows, excluding the restore marker."""
         return self.sql(f"SELECT count(*) FROM @.{table}" + " WHERE id <> -1" * (table == "pieces"))[0][0]
 
     def rewrite(self, function, old, new):
@@ -60,7 +60,7 @@ class Site:
         self.server.sql(text.replace(old, new.replace("@", self.schema)))
 
     def prolong_posts(self, monkeypatch):
-        """Posts outlast any stall, instead of 1.5 seconds."""
+        """Extend the 1.5-second lifetime of posts, so that they survive stalls."""
         monkeypatch.setattr("tenure._postgresql.author.POST_MS", ENDLESS_S * 1000)
         self.rewrite("exchange_1", "now_ms + 1500", f"now_ms + {ENDLESS_S * 1000}")
         self.rewrite("exchange_1", "now_ms + 5000", f"now_ms + {ENDLESS_S * 2000}")
@@ -83,7 +83,7 @@ def counts(store):
 
 
 def await_lease(store, key):
-    """Read until a read comes from memory."""
+    """Read until the key is covered by a lease."""
     wait_until(lambda: (store.get(key), store._backend.prefix_leases.covers(key.encode()))[1])
 
 
@@ -102,7 +102,7 @@ def error_of(call, *arguments):
 
 
 def await_timeout(cause, call, *arguments, may_be_sent=False):
-    """Repeat a call that must not succeed, until its `Timeout` names the cause. After a stall, none is known yet.
+    """Retry a failing call until its `Timeout` names the cause, which a stall can leave unknown.
 
     With `may_be_sent`, the server gets the statement, so a stall before its refusal leaves the outcome unknown.
     """
@@ -116,9 +116,9 @@ def await_timeout(cause, call, *arguments, may_be_sent=False):
 
 
 def errors_until(happened, call, *arguments):
-    """Repeat a call that must not succeed, until it has met the proxy's fault. Returns the types of its errors.
+    """Retry a failing call until it triggers the proxy's fault, and return the error types.
 
-    After a stall, the time of a call may be up before it is sent.
+    A stall can make a call time out before it is sent.
     """
     errors = []
     wait_until(lambda: errors.append(type(error_of(call, *arguments))) or happened.is_set())
@@ -137,7 +137,7 @@ def token_of(store, name):
 
 
 def is_free(store, name):
-    """Whether the store can take the lock now. It keeps it."""
+    """Try to acquire the lock without waiting. It is not released."""
     try:
         store.lock(name).acquire(timeout=0)
     except Timeout:

@@ -1,4 +1,4 @@
-"""The shell's commands with a URL of PostgreSQL, and moves between a directory, members and PostgreSQL."""
+"""CLI commands with a PostgreSQL URL, and migration between a directory, a cluster and PostgreSQL."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def output(*arguments):
     return done.stdout
 
 
-def test_keys_locks_and_status(site):
+def test_key_lock_and_status_commands_accept_a_postgresql_url(site):
     url, store = site.url(), site.open()
     output("set", "--url", url, "colour", "green")
     assert store["colour"] == b"green"
@@ -42,7 +42,7 @@ def test_keys_locks_and_status(site):
     assert "is already" in output("postgresql", "upgrade", "--url", url)
 
     def names(cause, failing):
-        """After a stall, the command may know no cause yet."""
+        """A stall can make the command time out before it knows the cause."""
         done = command("status", failing, "--timeout", "0.5", timeout=HANG_S)
         assert done.returncode == 1
         assert "s3cret" not in done.stdout + done.stderr
@@ -54,7 +54,7 @@ def test_keys_locks_and_status(site):
         wait_until(lambda: names("reached", url_of(refusing.getsockname()[1])))
 
 
-def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(site, monkeypatch):
+def test_upgrade_command_raises_an_old_stores_feature_level(site, monkeypatch):
     from tenure._postgresql import author
 
     monkeypatch.setattr(author, "KINDS", 13)
@@ -64,8 +64,8 @@ def test_an_operator_raises_the_level_of_a_store_that_an_older_release_has_made(
     assert "has risen from 13" in output("postgresql", "upgrade", "--url", site.url())
 
 
-def test_a_store_of_the_former_release_gets_no_seamless_epoch_until_it_is_upgraded(site, monkeypatch):
-    """That release would end its watches."""
+def test_old_store_uses_seamless_epochs_only_after_an_upgrade(site, monkeypatch):
+    """They would break the older release's watches."""
     from tenure._postgresql.rows import Row
 
     def leaps():
@@ -84,7 +84,7 @@ def test_a_store_of_the_former_release_gets_no_seamless_epoch_until_it_is_upgrad
     assert "tokens" not in output("postgresql", "upgrade", "--url", site.url())
 
 
-def test_the_page_and_its_metrics(site):
+def test_admin_page_serves_postgresql_metrics(site):
     site.open()["key"] = b""
     arguments = [*TENURE, "page", "--url", site.url(), "--port", "0"]
     with Process(arguments, stdout=subprocess.PIPE, text=True, env=environment()) as page:
@@ -99,8 +99,8 @@ def test_the_page_and_its_metrics(site):
         assert f"\ntenure_postgresql_{name} " in texts["metrics"]
 
 
-def test_the_demo_shows_three_instances_and_leaves_nothing(site):
-    for seconds in (12, 40):  # after a stall, the first may end before the role has moved
+def test_demo_runs_a_failover_and_drops_its_schema(site):
+    for seconds in (12, 40):  # retry for longer if a stall delays the failover
         shown = output("demo", "--url", site.server.url, "--seconds", seconds, "--fail-leader")
         if re.search(r"was killed.* chief ", shown, re.DOTALL):
             break
@@ -110,7 +110,7 @@ def test_the_demo_shows_three_instances_and_leaves_nothing(site):
     assert not site.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
 
 
-def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(site, stack, tmp_path):
+def test_ttls_and_token_order_survive_migration_between_all_backends(site, stack, tmp_path):
     tokens, files = [], (tmp_path / f"{number}.zip" for number in range(9))
 
     def visit(store):
@@ -158,7 +158,7 @@ def test_a_store_moves_between_all_its_homes_with_its_ttls_and_rising_tokens(sit
     assert tokens == sorted(set(tokens))
 
 
-def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(site, tmp_path):
+def test_restored_cache_keeps_field_ttls_and_is_not_evicted(site, tmp_path):
     redis = pytest.importorskip("redis")
     with tenure.open(tmp_path / "data", shared=True, redis="127.0.0.1:0", config=STABLE) as store:
         with redis.Redis.from_url(f"redis://{store.engine.redis_address}", socket_timeout=HANG_S) as client:
@@ -175,7 +175,7 @@ def test_a_restored_cache_keeps_the_ttls_of_its_fields_and_is_not_evicted(site, 
     assert store._backend.instance.copy.driver.has_ttl_below(b"flags/")
 
 
-def test_a_member_that_is_restored_from_postgresql_revokes_at_once(site, tmp_path):
+def test_member_restored_from_postgresql_can_revoke_locks_immediately(site, tmp_path):
     site.open()["key"] = b"1"
     for arguments in (
         ("backup", tmp_path / "file", "--url", site.url()),

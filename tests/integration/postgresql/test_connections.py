@@ -1,4 +1,4 @@
-"""An instance is a good guest of the server: its connections, its secrets, its timeouts and the server's log."""
+"""PostgreSQL connection handling: timeouts, credentials, and keeping values out of the server's log."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def named(site, url=None):
     return f"{url or site.server.url}&application_name={site.name}"
 
 
-def test_statements_that_wait_for_locked_tables_end_on_the_server(site, monkeypatch):
+def test_statements_blocked_by_a_table_lock_do_not_pile_up(site, monkeypatch):
     store = site.open(named(site))
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
     monkeypatch.setattr(session, "MAX_FACTOR", 2)
@@ -43,7 +43,7 @@ def test_statements_that_wait_for_locked_tables_end_on_the_server(site, monkeypa
     assert store.increment("key") == 1
 
 
-def test_timeouts_grow_until_a_slow_server_is_answered(site, monkeypatch):
+def test_timeouts_grow_to_accommodate_a_slow_server(site, monkeypatch):
     network = site.network()
     store = site.open(network)
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
@@ -52,7 +52,7 @@ def test_timeouts_grow_until_a_slow_server_is_answered(site, monkeypatch):
     assert store.increment("key") == 1
 
 
-def test_an_instance_keeps_its_place_in_a_pooler_s_queue(site, stack, monkeypatch):
+def test_calls_succeed_through_a_saturated_connection_pooler(site, stack, monkeypatch):
     url = stack.enter_context(bouncer(site.server, size=1))
     store = site.open(url)
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
@@ -73,7 +73,7 @@ def test_an_instance_keeps_its_place_in_a_pooler_s_queue(site, stack, monkeypatc
             is_over = True
 
 
-def test_a_connection_that_goes_silent_under_a_snapshot_is_given_up_like_any_other(site, monkeypatch):
+def test_connection_that_hangs_during_a_snapshot_is_replaced(site, monkeypatch):
     monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 1000)
     network = site.network()
     store = site.open(network)
@@ -83,7 +83,7 @@ def test_a_connection_that_goes_silent_under_a_snapshot_is_given_up_like_any_oth
     store.set("key", b"", timeout=25)
 
 
-def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(site, monkeypatch):
+def test_default_connect_timeout_backs_off_and_an_explicit_one_is_honoured(site, monkeypatch):
     given = []
 
     def connect(**parameters):
@@ -101,7 +101,7 @@ def test_the_user_s_own_connect_timeout_counts_and_the_default_grows(site, monke
     assert (given[-1], target.connect_timeout_s(1)) == (None, 50)
 
 
-def test_a_full_server_gets_a_second_login_only_once(site, monkeypatch):
+def test_connection_limit_error_is_diagnosed_only_once(site, monkeypatch):
     logins, diagnose = [], address.diagnose
     monkeypatch.setattr(address, "diagnose", lambda *given: logins.append(1) or diagnose(*given))
     monkeypatch.setattr(address, "CONNECT_S", ENDLESS_S)
@@ -113,7 +113,7 @@ def test_a_full_server_gets_a_second_login_only_once(site, monkeypatch):
     assert len(logins) == 1
 
 
-def test_a_working_connection_serves_until_its_successor_is_there(site, monkeypatch):
+def test_old_connection_is_used_until_its_replacement_is_ready(site, monkeypatch):
     network = site.network()
     store = site.open(named(site, network.url))
     monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
@@ -127,8 +127,8 @@ def test_a_working_connection_serves_until_its_successor_is_there(site, monkeypa
     wait_until(lambda: backends(site) == 1)
 
 
-def test_maintenance_writes_nothing_through_a_connection_that_was_not_checked(site, monkeypatch):
-    """A successor takes over at the end of any statement, and may lead to a logical subscriber."""
+def test_maintenance_never_writes_through_an_unverified_connection(site, monkeypatch):
+    """The connection can be replaced after any statement, possibly by one to a logical subscriber."""
     monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 1000)
     store, unchecked = site.open(), []
     instance = store._backend.instance
@@ -146,10 +146,10 @@ def test_maintenance_writes_nothing_through_a_connection_that_was_not_checked(si
     assert not any(unchecked)
 
 
-def test_an_instance_that_is_told_read_only_connects_anew(site, monkeypatch):
+def test_instance_reconnects_after_a_read_only_error(site, monkeypatch):
     monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
     site.open()
-    options = ["-c default_transaction_read_only=on"]  # of the first connection only
+    options = ["-c default_transaction_read_only=on"]  # first connection only
 
     def connect():
         return psycopg.connect(site.server.url, options=options.pop() if options else "")
@@ -171,7 +171,7 @@ def test_a_rotated_password_is_read_for_the_next_connection(own_site, tmp_path, 
 
 
 @pytest.mark.parametrize("owns_database", [True, False])
-def test_logins_that_rotate_share_the_store_through_their_common_role(site, owns_database):
+def test_rotating_logins_share_the_store_through_a_common_role(site, owns_database):
     common = "app" if owns_database else f"{site.name}_all"
     if not owns_database:
         site.sql(f"CREATE ROLE {common}; GRANT CREATE ON DATABASE app TO {common}")
@@ -179,7 +179,7 @@ def test_logins_that_rotate_share_the_store_through_their_common_role(site, owns
         site.sql(f"CREATE ROLE {(login := f'{site.name}_{number}')} LOGIN IN ROLE {common}")
         with site.open(url_of(site.server.port, login)) as store:
             assert store.increment("key") == number
-        site.sql(f"DROP ROLE {login}")  # it owns nothing
+        site.sql(f"DROP ROLE {login}")  # fails if the login owns anything
 
 
 def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
@@ -193,11 +193,11 @@ def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
     assert site.open(url_of(site.server.port, second)).increment("key") == 2
 
 
-def test_the_statistics_of_statements_get_no_value_and_do_not_grow(stack, monkeypatch):
+def test_pg_stat_statements_stays_bounded_and_contains_no_values(stack, monkeypatch):
     site = Site(stack.enter_context(Server(**{"pg_stat_statements.track": "all"})), stack)
     store = site.open()
     store["key"] = SECRET
-    monkeypatch.setattr(tables, "RECENT_S", 0)  # as after a second of quiet
+    monkeypatch.setattr(tables, "RECENT_S", 0)  # simulate a second of idleness
 
     def texts_after(sizes):
         for size in sizes:
@@ -208,11 +208,11 @@ def test_the_statistics_of_statements_get_no_value_and_do_not_grow(stack, monkey
 
     instance = site.open()._backend.instance
     few, many = texts_after(range(1, 4)), texts_after(range(100, 4100, 100))
-    assert len(many) < len(few) + 20  # the store's maintenance may add some, but 80 statements add none
+    assert len(many) < len(few) + 20  # maintenance may add a few entries, but the 80 statements must not
     assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]).decode() in " ".join(many)]
 
 
-def test_failed_writes_put_no_value_into_the_server_s_log(site, monkeypatch):
+def test_failed_writes_leak_no_values_into_the_server_log(site, monkeypatch):
     store, instance = site.open(), site.open()._backend.instance
     with psycopg.connect(site.server.url) as slow_commit:
         slow_commit.execute(f"INSERT INTO {site.schema}.log SELECT max(n) + 1, '', '' FROM {site.schema}.log")
@@ -236,7 +236,7 @@ def test_failed_writes_put_no_value_into_the_server_s_log(site, monkeypatch):
 
 
 @pytest.mark.parametrize("has_setting", [False, True])
-def test_the_manual_s_setting_keeps_a_write_that_loses_its_connection_out_of_the_log(stack, has_setting):
+def test_documented_log_setting_keeps_disconnected_writes_out_of_the_server_log(stack, has_setting):
     """The server sends a large reply while the statement still runs, and logs the statement if that fails."""
     site = Site(stack.enter_context(Server()), stack)
     if has_setting:
@@ -256,7 +256,7 @@ def test_the_manual_s_setting_keeps_a_write_that_loses_its_connection_out_of_the
     assert any(base64.b64encode(SECRET[at : at + 21]) in log for at in range(3)) != has_setting
 
 
-def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(site):
+def test_writes_force_synchronous_commit_on(site):
     store = site.open(f"{site.server.url}&options=-c%20synchronous_commit%3Dremote_write")
     site.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; ASSERT current_setting('synchronous_commit') = 'on';")
     assert store.increment("key") == 1
@@ -276,12 +276,12 @@ def test_a_commit_waits_for_the_standby_s_disk_whatever_the_server_defaults_to(s
         ("password=s3&cret=1", "^(?!.*cret)"),
     ],
 )
-def test_a_lasting_mistake_raises_in_open(site, query, complaint):
+def test_invalid_connection_parameter_raises_in_open(site, query, complaint):
     with pytest.raises(InvalidArgument, match=complaint):
         site.open(f"{site.server.url}&{query}")
 
 
-def test_so_it_does_if_the_server_speaks_german(stack, monkeypatch):
+def test_errors_are_recognized_with_localized_server_messages(stack, monkeypatch):
     postgresql_server.empty_data()
     monkeypatch.setattr(postgresql_server, "environment", lambda: {"PATH": os.environ["PATH"], "LANGUAGE": "de"})
     site = Site(stack.enter_context(Server(lc_messages="C.UTF-8", fsync="off")), stack)

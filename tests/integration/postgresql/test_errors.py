@@ -1,4 +1,4 @@
-"""Each error has its cause and remedy, and no password. The store heals once the cause has gone."""
+"""Errors give a cause and a fix, but no password. The store recovers once the cause is gone."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tenure.errors import DiskFull, InvalidArgument, Unauthorized
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_refused_password_and_a_missing_database_raise_at_once(site, caplog, shared):
+def test_wrong_password_or_missing_database_raises_in_open(site, caplog, shared):
     port = site.server.port
     with pytest.raises(Unauthorized, match="correct the user or the password") as wrong:
         tenure.open(url_of(port, "guarded:not-the-s3cret"), shared=shared)
@@ -29,7 +29,7 @@ def test_a_refused_password_and_a_missing_database_raise_at_once(site, caplog, s
     )
 
 
-def test_a_role_without_create_works_after_the_printed_script(site):
+def test_role_without_create_privilege_works_after_running_the_schema_script(site):
     role = f"Role-{site.name}"
     site.sql(f'CREATE ROLE "{role}" LOGIN')
     with pytest.raises(Unauthorized, match="tenure postgresql schema"):
@@ -48,7 +48,7 @@ def test_a_role_without_create_works_after_the_printed_script(site):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_an_unreachable_server_is_an_outage(site, shared):
+def test_calls_time_out_until_the_server_becomes_reachable(site, shared):
     network = site.network()
     network.point()
     store = site.open(network, shared=shared)
@@ -57,7 +57,7 @@ def test_an_unreachable_server_is_an_outage(site, shared):
     assert store.increment("key") == 1
 
 
-def test_a_silent_server_costs_a_connection_and_no_write(site, monkeypatch):
+def test_write_on_a_hung_connection_is_applied_exactly_once(site, monkeypatch):
     monkeypatch.setattr("tenure._postgresql.session.SILENCE_S", 3)
     network = site.network()
     store = site.open(network)
@@ -66,7 +66,7 @@ def test_a_silent_server_costs_a_connection_and_no_write(site, monkeypatch):
     assert store["key"] == b"1"
 
 
-def test_a_dropped_schema_is_not_made_again_by_a_running_instance(site):
+def test_running_instance_does_not_recreate_a_dropped_schema(site):
     store = site.open()
     site.sql("DROP SCHEMA @ CASCADE")
     await_timeout("schema has disappeared", store.get, "key")
@@ -81,7 +81,7 @@ def test_a_standby_is_refused_until_it_is_promoted(own_site, stack):
     assert store.increment("key") == 2
 
 
-def test_a_full_disk_refuses_writes_and_leaves_reads(own_site, stack):
+def test_full_disk_rejects_writes_but_allows_reads(own_site, stack):
     disk = new_folder()
     stack.callback(disk.rmdir)
     if os.getuid() or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "tmpfs", disk], check=False).returncode:
@@ -101,7 +101,7 @@ def test_a_full_disk_refuses_writes_and_leaves_reads(own_site, stack):
     assert own_site.open()["key"] == b"after"
 
 
-def test_acknowledged_writes_survive_a_crash_whatever_the_server_defaults_to(stack):
+def test_acknowledged_writes_survive_a_crash_despite_unsafe_server_defaults(stack):
     defaults = {"synchronous_commit": "off", "wal_writer_delay": "10s", "default_transaction_isolation": "serializable"}
     site = Site(stack.enter_context(Server(**defaults)), stack)
     site.sql("CHECKPOINT")
@@ -111,7 +111,7 @@ def test_acknowledged_writes_survive_a_crash_whatever_the_server_defaults_to(sta
         site.server.crash()
         site.server.start()
         assert site.open(failover_pause_s=ENDLESS_S).increment("key") == 21
-        with store.lock("other", ttl=ENDLESS_S, timeout=HANG_S) as later:  # a restart pauses no lock
+        with store.lock("other", ttl=ENDLESS_S, timeout=HANG_S) as later:  # no failover pause after a restart
             assert later.token > held.token
         assert not held.lost.is_set()
         with pytest.raises(tenure.errors.Compacted):

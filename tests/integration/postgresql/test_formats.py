@@ -1,4 +1,4 @@
-"""What was stored opens in every later version, and two releases can use one store at the same time."""
+"""Stored data stays readable by later versions, and two releases can share a store."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ quickly = settings(max_examples=300)
 
 
 @pytest.mark.parametrize("dump", RECORDED, ids=lambda path: path.stem)
-def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(site, dump):
+def test_recorded_store_opens_intact_and_gets_the_current_sql_functions(site, dump):
     from tenure._postgresql.tables import script
 
     old, new = databases = [f"{site.name}_{age}" for age in ("old", "new")]
@@ -52,7 +52,7 @@ def test_a_recorded_store_opens_whole_and_has_the_functions_of_a_new_one(site, d
     assert functions[0].items() <= functions[1].items(), "a changed function needs a new name, and the old one stays"
 
 
-def test_the_bytes_of_a_row_and_of_a_post():
+def test_row_and_post_encodings_are_stable():
     assert EVERYTHING.encode().hex() == (
         "010000000000000001fffffffffffffffe0000000000000003020000000d0000000000000004003a350d0a04000000070100"
         "0003e8702f030000002800000000000000060000000000000007000000000000000800000009000000000000000a0000000b"
@@ -66,7 +66,7 @@ def test_the_bytes_of_a_row_and_of_a_post():
 
 @quickly
 @given(some.integers(0, len(EVERYTHING.encode())), some.integers(0, 9), some.binary(max_size=9))
-def test_damaged_bytes_raise_nothing_unexpected(at, gone, put):
+def test_decoding_corrupt_bytes_raises_no_unexpected_error(at, gone, put):
     whole = EVERYTHING.encode()
     with contextlib.suppress(Unknown):
         assert isinstance(Row.decode(whole[:at] + put + whole[at + gone :]), Row)
@@ -83,7 +83,7 @@ def test_damaged_bytes_raise_nothing_unexpected(at, gone, put):
     some.integers(0, 2**40),
     some.binary(max_size=5),
 )
-def test_an_adjusted_request_differs_only_in_its_durations(name, holder, ttl_ms, timeout_ms, note):
+def test_adjusting_a_lock_request_changes_only_its_durations(name, holder, ttl_ms, timeout_ms, note):
     from tenure._api.repetitions import as_repetition
 
     for mark in (bytes, as_repetition):

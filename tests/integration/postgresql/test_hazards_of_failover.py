@@ -1,4 +1,4 @@
-"""The primary is replaced, or a dump is restored, and rows are lost. `conftest.py` explains `broken`."""
+"""Rows lost in a failover or restore. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tenure._store.machine import KeyValueMachine
 
 
 def lagging_standby(site):
-    """It has what was written so far, and gets no more."""
+    """Return a standby that has the writes so far but receives no more."""
     link = site.network()
     standby = site.stack.enter_context(Server(site.server, via=link.port))
     link.point()
@@ -45,7 +45,7 @@ def without_jump(monkeypatch):
     monkeypatch.setattr(author.Author, "_seamless_epoch", lambda *_: None)
 
 
-def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_site, monkeypatch, caplog, broken):
+def test_p12_lossy_failover_reuses_no_token_and_logs_an_error(own_site, monkeypatch, caplog, broken):
     name = own_site.network()
     old = own_site.open(name, failover_pause_s=0)
     old["key"] = b"kept"
@@ -67,7 +67,7 @@ def test_p12_no_token_is_given_twice_and_the_loss_is_an_error_in_the_log(own_sit
     )
 
 
-def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_site, monkeypatch, broken):
+def test_p12_transaction_that_read_lost_rows_does_not_commit(own_site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(drafts, "read_before", lambda *_: False)
     name = own_site.network()
@@ -84,7 +84,7 @@ def test_p12_a_transaction_does_not_commit_what_it_read_from_lost_rows(own_site,
     assert (store.get("copy") == b"lost") == broken
 
 
-def test_p12_one_dump_restored_twice_gives_other_tokens(site, monkeypatch, broken):
+def test_p12_restoring_a_dump_twice_reuses_no_token(site, monkeypatch, broken):
     token_of(site.open(), "door")
     dump = site.server.folder / f"{site.name}.sql"
     site.server.tool("pg_dump", "-n", site.schema, "-f", dump)
@@ -98,7 +98,7 @@ def test_p12_one_dump_restored_twice_gives_other_tokens(site, monkeypatch, broke
     assert (tokens[1] <= tokens[0]) == broken
 
 
-def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_site, broken):
+def test_p13_lock_lost_in_a_failover_is_not_regranted_within_its_ttl(own_site, broken):
     holder = own_site.open()
     standby = lagging_standby(own_site)
     held = holder.lock("door", ttl=ENDLESS_S if broken else 5).acquire()
@@ -112,7 +112,7 @@ def test_p13_a_lock_that_a_failover_has_lost_is_not_granted_within_its_ttl(own_s
         assert held.lost.is_set() != broken
 
 
-def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_site, monkeypatch, broken):
+def test_p11_write_after_a_failover_waits_for_possible_leases_to_expire(own_site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(author, "EVERY_KEY", b"no key")
 
@@ -123,14 +123,14 @@ def test_p11_a_write_waits_for_leases_that_lost_rows_may_have_given(own_site, mo
             reader = site.open(network, read_mostly=["flags/"])
             reader["flags/a"] = b"old"
             standby = lagging_standby(site)
-            standby.promote()  # already, so that little time passes below
+            standby.promote()  # promote early, to keep the steps below fast
             await_lease(reader, "flags/a")
             reader.get("elsewhere")
             network.point()
             site.open(standby)["flags/a"] = b"new"
             return is_stale(reader, "flags/a")
 
-    assert wait_until(reads_stale) if broken else not reads_stale()  # in a stall, the lease ends by itself
+    assert wait_until(reads_stale) if broken else not reads_stale()  # a stall can let the lease expire
 
 
 @pytest.mark.parametrize("has_met_it", [True, False])
@@ -155,7 +155,7 @@ def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_site, monkeyp
 
 
 def show_second_machine(monkeypatch, store):
-    """Readers get a copy as soon as its loading begins."""
+    """Inject a bug that exposes a copy while it is still loading."""
 
     def new_machine():
         machine = KeyValueMachine()
@@ -167,7 +167,7 @@ def show_second_machine(monkeypatch, store):
 
 @pytest.mark.parametrize(("shared", "broken"), [(False, False), (False, True), (True, False)])
 def test_p15_readers_never_see_a_copy_that_is_being_replaced(site, monkeypatch, broken, shared):
-    """The log goes back three times, to a row at which the key had its present value. An earlier one had another."""
+    """Rewind the log three times. The key keeps its value, but replay passes through an older one."""
     store = site.open(read_mostly=["flags/"], shared=shared, failover_pause_s=0)
     site.rewrite("tail_1", "LIMIT 2000", "LIMIT 2")  # so that catching up takes several statements
     if broken:
@@ -195,7 +195,7 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(site, monkeypatch, 
     reads = (
         lambda: store.get("flags/a"),
         lambda: store.get("flags/a", max_age=60),
-        lambda: store._backend.view().get(b"flags/a"),  # as a reader does that was paused after its check
+        lambda: store._backend.view().get(b"flags/a"),  # like a reader paused after its lease check
     )
     threads = [threading.Thread(target=repeat, args=(read,)) for read in reads]
     with store.snapshot() as held:
@@ -204,7 +204,7 @@ def test_p15_readers_never_see_a_copy_that_is_being_replaced(site, monkeypatch, 
         try:
             for _ in range(3):
                 go_back()
-            if broken:  # until a reader has run while a copy was loaded
+            if broken:  # repeat until a read overlaps a reload
                 wait_until(lambda: seen != {b"present"} or go_back())
         finally:
             stop.set()

@@ -1,4 +1,4 @@
-"""The tables stay short, and instances survive that. `conftest.py` explains `broken`."""
+"""Log trimming keeps the tables small without breaking instances. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from tenure._postgresql import author, calls, maintenance, tables  # noqa: E402
 
 @pytest.fixture
 def hurried(monkeypatch):
-    """A minute is a tenth of a second, and a few large writes make a snapshot."""
+    """Cut log retention to 0.1 s, and snapshot after a few large writes."""
     monkeypatch.setattr(tables, "KEPT_MS", 100)
     monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 100_000)
 
 
 def cut_log(site, store):
-    """Write until the present rows are gone."""
+    """Write until the current rows have been trimmed."""
     ((last,),) = site.sql("SELECT max(n) FROM @.log")
     wait_until(
         lambda: store.set("ballast", os.urandom(60_000)) or site.sql("SELECT min(n) FROM @.log")[0][0] > last + 1
@@ -35,7 +35,7 @@ def cut_log(site, store):
 
 
 @pytest.mark.usefixtures("hurried")
-def test_p19_the_first_write_after_a_cut_has_a_known_outcome(site, monkeypatch, broken):
+def test_p19_first_write_after_log_trimming_has_a_known_outcome(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(calls.Call, "mark_unsent", lambda _: None)
     unused, busy = site.open(), site.open()
@@ -50,7 +50,7 @@ def test_p19_the_first_write_after_a_cut_has_a_known_outcome(site, monkeypatch, 
 
 
 @pytest.mark.usefixtures("hurried")
-def test_p05_an_old_instance_does_not_append_into_the_cut_part(site, broken):
+def test_p05_stale_instance_cannot_append_at_a_trimmed_position(site, broken):
     unused, busy = site.open(), site.open()
     if broken:
         site.rewrite(
@@ -63,18 +63,18 @@ def test_p05_an_old_instance_does_not_append_into_the_cut_part(site, broken):
 
 
 @pytest.mark.usefixtures("hurried")
-def test_a_later_author_repeats_a_snapshot_that_has_failed(site, monkeypatch):
+def test_failed_snapshot_is_retried_by_a_later_writer(site, monkeypatch):
     network = site.network()
     first, later = site.open(network), site.open()
     happened = network.once("lose", b'INSERT INTO "%b".snapshots' % site.schema.encode())
     with monkeypatch.context() as patch:
-        patch.setattr(tables, "KEPT_MS", 60_000)  # or `first` might repeat it
+        patch.setattr(tables, "KEPT_MS", 60_000)  # keep `first` from retrying it
         for _ in range(2):
             first.set("ballast", os.urandom(60_000))
         wait_until(lambda: first.set("small", b"") or time.sleep(0.01) or happened.is_set())
         first.close()
     assert (site.count("snapshots"), site.count("pieces")) == (1, 1)
-    time.sleep(0.2)  # the attempt is older than `KEPT_MS`
+    time.sleep(0.2)  # let the attempt age past `KEPT_MS`
     later["key"] = b""
     wait_until(
         lambda: (
@@ -84,7 +84,7 @@ def test_a_later_author_repeats_a_snapshot_that_has_failed(site, monkeypatch):
     )
 
 
-def test_a_program_that_ends_at_once_finishes_its_snapshot(site):
+def test_short_lived_program_finishes_its_snapshot_before_exiting(site):
     worker = site.worker()
     worker.do("for size in (8, 6, 5): store['large'] = bytes(size << 20)\nstore['small'] = b''")
     assert worker.finish() == 0
@@ -105,8 +105,8 @@ def test_p18_steady_writes_leave_the_tables_bounded(site, monkeypatch, broken):
     assert site.count("snapshots") < 10
 
 
-def test_p18_so_does_a_waiter_that_stands_for_an_hour(site, monkeypatch, broken):
-    """It posts a thousand times as fast."""
+def test_p18_long_lock_wait_leaves_the_tables_bounded(site, monkeypatch, broken):
+    """Simulates an hour's wait by reposting 1,000 times as fast."""
     monkeypatch.setattr(author, "REPOST_S", 0.0005)
     if broken:
         monkeypatch.setattr(maintenance.Maintenance, "note_posts", lambda *_: None)
@@ -129,9 +129,9 @@ def test_p18_so_does_a_waiter_that_stands_for_an_hour(site, monkeypatch, broken)
     assert site.count("log") < 10
 
 
-def test_p16_a_long_transaction_makes_no_poll_dearer(site, broken):
+def test_p16_long_transaction_does_not_make_polls_more_expensive(site, broken):
     store = site.open()
-    if broken:  # as with one row that names the end of the log
+    if broken:  # simulate a design that updates a head row
         site.rewrite(
             "exchange_1", "fate := 'won';", "fate := 'won'; UPDATE @.snapshots SET made_ms = now_ms WHERE n = 0;"
         )
@@ -150,4 +150,4 @@ def test_p16_a_long_transaction_makes_no_poll_dearer(site, broken):
         application.execute("SELECT txid_current()")
         for _ in range(1500):
             store.increment("count")
-        assert (pages_of_a_poll() > before + 2) == broken  # the index has grown by a level
+        assert (pages_of_a_poll() > before + 2) == broken  # allow for one more index level

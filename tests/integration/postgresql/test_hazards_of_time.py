@@ -1,4 +1,4 @@
-"""The database's clock steps, or an instance's lease clock stands still. `conftest.py` explains `broken`."""
+"""The database's clock jumps, or an instance's lease clock stops. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tenure._postgresql import author, clock
     ("rival", "step_s"),
     [("running", 3600), ("new", 3600), ("unused", 20)],
 )
-def test_p07_a_step_forward_frees_no_lock(site, monkeypatch, broken, rival, step_s):
+def test_p07_forward_clock_jump_does_not_expire_locks(site, monkeypatch, broken, rival, step_s):
     if broken:
         monkeypatch.setattr(clock.GroupTime, "_step_ms", lambda *_: 0)
     other = None if rival == "new" else site.open()
@@ -30,7 +30,7 @@ def test_p07_a_step_forward_frees_no_lock(site, monkeypatch, broken, rival, step
     network = site.network()
     began, ttl_s = time.monotonic(), step_s / 2
     site.open(network).lock("door", ttl=ttl_s).acquire()
-    network.point()  # so that the rival is the first to meet the step
+    network.point()  # so that the rival sees the jump first
     if rival == "running":
         other.get("anything")
     site.shift_clock(step_s)
@@ -38,7 +38,7 @@ def test_p07_a_step_forward_frees_no_lock(site, monkeypatch, broken, rival, step
 
 
 @pytest.mark.parametrize("reader", ["running", "new"])
-def test_p07_after_a_step_back_time_goes_on(site, reader):
+def test_p07_keys_still_expire_after_a_backward_clock_jump(site, reader):
     store = site.open()
     began = time.monotonic()
     store.set("brief", b"", ex=0.4)
@@ -48,7 +48,7 @@ def test_p07_after_a_step_back_time_goes_on(site, reader):
     assert time.monotonic() - began > 0.3
 
 
-def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(site, monkeypatch):
+def test_lasting_clock_jump_changes_the_date_but_not_ttls(site, monkeypatch):
     monkeypatch.setattr(author, "DATE_TIMEOUT_MS", 500)
     store = site.open()
     store.set("key", b"", ex=1000)
@@ -57,8 +57,8 @@ def test_the_date_follows_a_step_that_lasts_and_ttls_do_not(site, monkeypatch):
     assert 900 < store.ttl("key") < 1000
 
 
-def test_p08_a_row_that_was_made_long_ago_is_refused(site, broken):
-    """Its lock would have ended before it was granted."""
+def test_p08_long_delayed_row_is_rejected(site, broken):
+    """A lock in such a row could expire before it is granted."""
     network = site.network()
     store, other = site.open(network), site.open()
     if broken:
@@ -71,14 +71,14 @@ def test_p08_a_row_that_was_made_long_ago_is_refused(site, broken):
     assert (other.get("count") == b"1") == broken
 
 
-def test_p08_a_lock_outlasts_its_ttl_by_the_slack(site):
+def test_p08_lock_expiry_includes_the_clock_safety_margin(site):
     with site.open().lock("door", ttl=3600):
         (ledger, driver) = (copy := site.open()._backend.instance.copy).ledger, copy.driver
         assert driver.due_ms - ledger.last.time_ms >= 3600_000 + clock.SLACK_MS + clock.STEP_MS
 
 
-def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still(site, tmp_path, broken):
-    """For a minute. To the instance that is the same as a step of all other clocks."""
+def test_p08_wall_clock_expires_leases_and_locks_if_the_lease_clock_stops(site, tmp_path, broken):
+    """Simulates a one-minute stop by moving the wall clock forward."""
     wall, network = WallClock(tmp_path, 1), site.network()
     launcher = ["env", *(f"{name}={value}" for name, value in wall.environment().items())]
     worker = site.worker(network, launcher, "read_mostly=['flags/']")
@@ -101,7 +101,7 @@ def test_p08_the_wall_clock_ages_a_copy_and_a_lock_whose_lease_clock_stood_still
         return [one if one == b"old" else one.partition(":")[0] for one in found]
 
     if broken:
-        wait_until(lambda: outcomes() == [b"old"] * 2)  # in a stall, the lease ends by itself
+        wait_until(lambda: outcomes() == [b"old"] * 2)  # a stall can let the lease expire
     else:
         assert outcomes() == ["Timeout"] * 2
     assert worker.do("held.lost.is_set()") != broken

@@ -1,4 +1,4 @@
-"""Hazards of appends, posts and leases. Each test shows its hazard only if the rule is `broken`."""
+"""Hazards of appends, posts and leases. `conftest.py` explains `broken`."""
 
 from __future__ import annotations
 
@@ -31,22 +31,22 @@ pytest.importorskip("psycopg", exc_type=ImportError)
 
 from tenure._postgresql import calls, clock, copy, drafts, leases, rows
 
-NEWER = b"\xff\xff"  # begins a post of a later release
+NEWER = b"\xff\xff"  # the header of a post from a newer release
 
 
 def add_post(site, body):
-    """Instances see it only after `prolong_posts`."""
+    """Insert a post. It is visible only after `prolong_posts`."""
     text = base64.b64encode(body).decode()
     site.sql("INSERT INTO @.posts VALUES (0, @.clock_ms() + %s, 0, 0, 7, %s)", ENDLESS_S * 1000, text)
 
 
 def lose_next_append(store, other):
-    """Its copy is behind afterwards, so its next request is posted."""
+    """Make `store` stale, so that its next append loses and becomes a post."""
     store.get("anything")
     other.increment("noise")
 
 
-def test_p01_a_stopped_writer_holds_up_no_other(site):
+def test_p01_frozen_writer_does_not_block_other_writers(site):
     stopped, store = site.worker(), site.open()
     stopped.order("while True: store.increment('theirs')")
     for _ in range(10):
@@ -60,7 +60,7 @@ def test_p01_a_stopped_writer_holds_up_no_other(site):
 
 
 @pytest.mark.usefixtures("no_late_rows")
-def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(site, monkeypatch, broken):
+def test_p01_writer_frozen_mid_statement_with_large_posts_does_not_block_others(site, monkeypatch, broken):
     network = site.network()
     deaf, store = site.open(network), site.open()
     if broken:
@@ -80,10 +80,10 @@ def test_p01_nor_does_one_that_stops_inside_a_statement_with_megabytes_of_posts(
     assert connections(store) == 1
 
 
-@pytest.mark.uninstrumented  # there, processor time outweighs the distances
+@pytest.mark.uninstrumented  # instrumentation overhead would outweigh the latency
 @pytest.mark.parametrize("size", [10, 100_000])
-def test_p02_a_distant_instance_gets_its_turn(site, monkeypatch, broken, size):
-    """A write takes two round trips for all. So one of four that is three times as far away makes a tenth of them."""
+def test_p02_high_latency_instance_is_not_starved(site, monkeypatch, broken, size):
+    """Every write takes two round trips, so one of four writers with triple the latency should make a tenth."""
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: False)
     stores = [site.open(site.network(delay_s)) for delay_s in (0.045, 0.015, 0.015, 0.015)]
@@ -100,10 +100,10 @@ def test_p02_a_distant_instance_gets_its_turn(site, monkeypatch, broken, size):
         with ThreadPoolExecutor(4) as pool:
             return next(pool.map(write, stores, [iter(range(total))] * 4)) < total / 13
 
-    wait_until(lambda: starves() == broken, timeout_s=4 * HANG_S)  # stalls can make the distances alike for a round
+    wait_until(lambda: starves() == broken, timeout_s=4 * HANG_S)  # stalls can mask the latency difference
 
 
-def test_p03_a_post_takes_effect_once_although_replies_are_lost_and_requests_late(site, monkeypatch, broken):
+def test_p03_post_is_applied_once_despite_lost_replies_and_delayed_requests(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: True)
     network = site.network()
@@ -121,11 +121,11 @@ def test_p03_a_post_takes_effect_once_although_replies_are_lost_and_requests_lat
                 other.increment("noise")
         return int(store["count"]) != before + 3
 
-    assert wait_until(repeats_a_post) if broken else not repeats_a_post()  # in a stall, a post ends by itself
+    assert wait_until(repeats_a_post) if broken else not repeats_a_post()  # a stall can let the post expire
 
 
 @pytest.mark.usefixtures("no_late_rows")
-def test_p04_a_timeout_is_final(site, monkeypatch, broken):
+def test_p04_sent_write_raises_outcome_unknown_instead_of_timeout(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(calls.Call, "mark_sent", lambda _: True)
     network = site.network()
@@ -136,7 +136,7 @@ def test_p04_a_timeout_is_final(site, monkeypatch, broken):
     assert wait_until(lambda: other.get("count")) == b"1"
 
 
-def test_p06_an_older_release_leaves_a_newer_post_alone(site, monkeypatch, broken):
+def test_p06_older_release_ignores_posts_from_a_newer_release(site, monkeypatch, broken):
     store = site.open()
     site.prolong_posts(monkeypatch)
     ledger = store._backend.instance.copy.ledger
@@ -163,7 +163,7 @@ def test_p06_an_older_release_leaves_a_newer_post_alone(site, monkeypatch, broke
         (lambda body: body + rows.RECORD.pack(200, 3) + b"new", None),
     ],
 )
-def test_an_instance_stops_by_name_at_what_it_may_not_skip(site, later, named):
+def test_unknown_mandatory_record_raises_newer_format(site, later, named):
     store = site.open()
     store["key"] = b"1"
     ledger = store._backend.instance.copy.ledger
@@ -177,7 +177,7 @@ def test_an_instance_stops_by_name_at_what_it_may_not_skip(site, later, named):
             call()
 
 
-def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(site, monkeypatch, broken):
+def test_p10_no_reader_sees_the_old_value_after_a_write_returns(site, monkeypatch, broken):
     network, writer = site.network(), site.open()
     reader = site.open(network, read_mostly=["flags/"])
     if broken:
@@ -192,10 +192,10 @@ def test_p10_no_reader_has_the_old_value_once_a_write_has_returned(site, monkeyp
         assert timed(writer.set, "flags/a", b"new") > 1.125 or broken
         return is_stale(reader, "flags/a")
 
-    assert wait_until(reads_stale) if broken else not reads_stale()  # in a stall, the lease ends by itself
+    assert wait_until(reads_stale) if broken else not reads_stale()  # a stall can let the lease expire
 
 
-def test_p10_the_wait_begins_once_the_closing_row_is_committed(site):
+def test_p10_wait_for_lease_expiry_starts_after_the_closing_row_commits(site):
     writer, reader = site.open(), site.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
     site.rewrite(
@@ -206,12 +206,12 @@ def test_p10_the_wait_begins_once_the_closing_row_is_committed(site):
     assert timed(writer.set, "flags/a", b"new") > 0.5 + 1.125
 
 
-def test_p20_a_new_process_goes_on_with_the_wait_of_an_earlier_one(site, monkeypatch, broken):
+def test_p20_new_process_does_not_restart_the_wait_for_lease_expiry(site, monkeypatch, broken):
     with site.open(read_mostly=["flags/"]) as reader:
         await_lease(reader, "flags/a")
     if broken:
         monkeypatch.setattr(leases.Leases, "saw_closing_before", lambda *_: False)
-    monkeypatch.setattr(leases, "now_ns", lambda: 0)  # no instance's own wait ever ends
+    monkeypatch.setattr(leases, "now_ns", lambda: 0)  # freeze each instance's local timer
 
     def passes():
         with site.open() as store, contextlib.suppress(Timeout, OutcomeUnknown):
@@ -225,7 +225,7 @@ def test_p20_a_new_process_goes_on_with_the_wait_of_an_earlier_one(site, monkeyp
 
 
 @pytest.mark.parametrize(("passed_ms", "waits"), [(1125 + 250, True), (1125 + 499, True), (1125 + 500, False)])
-def test_p20_a_wait_from_a_witness_allows_for_a_step_of_the_clock(monkeypatch, passed_ms, waits):
+def test_p20_inherited_lease_wait_allows_for_a_clock_jump(monkeypatch, passed_ms, waits):
     monkeypatch.setattr(leases, "now_ns", lambda: 0)
     closing = {b"flags/": rows.Prefix(rows.State.CLOSING, leases.LEASE_MS)}
     summary = rows.Row(5000, 0, 0, prefixes=closing, kinds=KINDS, seen_ms={b"flags/": 5000})
@@ -250,7 +250,7 @@ def test_p17_thirty_readers_do_not_starve_a_writer(site, monkeypatch, broken):
                 reader.get("flags/a")
 
     def starves():
-        """It takes 1.1 s, unless readers open the prefix meanwhile. In a stall, they do not."""
+        """The write takes 1.1 s unless readers lease the prefix again, which a stall can prevent."""
         try:
             writer.set("flags/a", b"", timeout=4)
         except (Timeout, OutcomeUnknown):

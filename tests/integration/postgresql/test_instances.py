@@ -1,4 +1,4 @@
-"""Several instances of one store: what each call costs, and that they see one history."""
+"""Consistency and statement counts with several instances of one store."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from tenure.errors import Closed, InvalidArgument, LockHeld, Timeout, TooLarge
 
 
 @pytest.mark.usefixtures("no_late_rows")
-def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_none(site):
+def test_each_call_costs_one_statement_and_an_idle_instance_sends_none(site):
     store = site.open()
     store["key"] = b"0"
     before = statements(store)
@@ -41,7 +41,7 @@ def test_a_read_and_a_write_are_one_statement_each_and_an_unused_instance_sends_
         assert store.increment("key") == number + 1
         assert store.get("key") == b"%d" % (number + 1)
     assert not store.set_if_absent("key", b"other")
-    time.sleep(0.3)  # unused
+    time.sleep(0.3)  # stay idle
     assert statements(store) - before == 41
     assert site.count("log") == 23  # the first row, the epoch and 21 writes
 
@@ -58,7 +58,7 @@ def test_a_plain_read_sees_what_another_instance_has_just_written(site):
 
 
 @pytest.mark.parametrize("is_pooled", [False, True])
-def test_counters_and_locks_hold_among_instances(site, stack, is_pooled):
+def test_counters_and_locks_are_consistent_across_instances(site, stack, is_pooled):
     via = stack.enter_context(bouncer(site.server, size=2)) if is_pooled else None
     stores, tokens = [site.open(via) for _ in range(4)], []
 
@@ -77,7 +77,7 @@ def test_counters_and_locks_hold_among_instances(site, stack, is_pooled):
     assert tokens == sorted(set(tokens))
 
 
-def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_again(site, monkeypatch):
+def test_lock_is_granted_to_waiters_in_fifo_order(site, monkeypatch):
     holder, order = site.open(), []
     site.prolong_posts(monkeypatch)
 
@@ -90,7 +90,7 @@ def test_a_lock_goes_to_its_waiters_in_their_order_before_its_holder_has_it_agai
             for number in range(3):
                 pool.submit(wait, number, site.open())
                 wait_until(lambda: site.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
-                time.sleep(0.25)  # an instance's estimate of the time of arrival may be early by a slow reply
+                time.sleep(0.25)  # a slow reply can make an instance underestimate its arrival time
         wait("holder", holder)
     assert order == [0, 1, 2, "holder"]
 
@@ -112,7 +112,7 @@ def test_a_waiter_that_gives_up_never_gets_the_lock(site):
 
 
 @pytest.mark.speed
-def test_a_key_expires_for_all_instances_at_its_time(site):
+def test_key_expires_on_time_for_all_instances(site):
     one, other = site.open(), site.open()
     began = time.monotonic()
     one.set("brief", b"here", ex=0.4)
@@ -124,11 +124,11 @@ def test_a_key_expires_for_all_instances_at_its_time(site):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("shared", [False, True])
-def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(site, shared):
+def test_max_age_reads_are_local_and_polling_stops_when_they_stop(site, shared):
     writer, reader = site.open(), site.open(shared=shared)
 
     def sent():
-        metrics = wait_until(reader._backend.monitor.metrics)  # a stalled holder gives none
+        metrics = wait_until(reader._backend.monitor.metrics)  # empty while the holder is stalled
         return next(one.value for one in metrics if one.name == "postgresql_statements_total")
 
     def sends_nothing_during(call):
@@ -150,7 +150,7 @@ def test_reads_with_max_age_come_from_memory_and_polls_end_with_them(site, share
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_all_plain_reads_below_a_leased_prefix_come_from_memory(site, shared):
+def test_reads_under_a_leased_prefix_are_served_from_memory(site, shared):
     network, writer = site.network(), site.open()
     writer["flags/a"] = b"1"
     reader = site.open(network, read_mostly=["flags/"], shared=shared)
@@ -168,14 +168,14 @@ def test_all_plain_reads_below_a_leased_prefix_come_from_memory(site, shared):
         assert asyncio.run(reader.aio.get("flags/a", timeout=0.01)) == b"1"
         return True
 
-    wait_until(reads_without_the_server, ignoring=Timeout)  # in a stall, the lease ends first
+    wait_until(reads_without_the_server, ignoring=Timeout)  # a stall can let the lease expire
     for read in (reader.get, lambda key, **limit: reader.get_many(["flags/a", key], **limit), reader.items):
         with pytest.raises(Timeout):
             read("flags", timeout=0.01)
 
 
 @pytest.mark.speed
-def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(site, monkeypatch):
+def test_only_the_first_write_to_a_leased_prefix_waits_for_lease_expiry(site, monkeypatch):
     writer, reader = site.open(), site.open(read_mostly=["flags/"])
     await_lease(reader, "flags/a")
     with monkeypatch.context() as patch:
@@ -189,7 +189,7 @@ def test_only_the_first_write_below_a_prefix_waits_and_a_short_timeout_says_why(
     assert reader.get_many(["flags/a", "flags/never"]) == [b"2", None]
 
 
-def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(site):
+def test_prefix_is_not_leased_while_it_contains_a_key_with_a_ttl(site):
     store = site.open(read_mostly=["flags/"])
     store.set("flags/brief", b"", ex=2.5)
 
@@ -203,7 +203,7 @@ def test_a_prefix_with_a_ttl_in_it_is_leased_only_once_that_key_is_gone(site):
     await_lease(store, "flags/brief")
 
 
-def test_watchers_and_settings_follow_other_instances(site):
+def test_watchers_and_settings_see_writes_from_other_instances(site):
     import dataclasses
 
     @dataclasses.dataclass
@@ -218,7 +218,7 @@ def test_watchers_and_settings_follow_other_instances(site):
     wait_until(lambda: flags.size == 3)
 
 
-def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(site):
+def test_values_up_to_the_size_limit_are_accepted_and_larger_ones_rejected(site):
     one, other = site.open(), site.open()
     large = os.urandom(32 << 20)
     one.set("large", large, timeout=HANG_S)
@@ -231,7 +231,7 @@ def test_values_up_to_the_limit_pass_and_larger_ones_are_refused(site):
     site.sql("DROP SCHEMA @ CASCADE")
 
 
-def test_a_forked_child_has_an_instance_of_its_own(site):
+def test_forked_child_gets_its_own_instance(site):
     worker = site.worker()
     fork = """
 store["before"] = b"1"
@@ -242,7 +242,7 @@ os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), store["before"], store._back
     assert worker.do(fork) == (42, b"41", 1)
 
 
-def test_closing_ends_waiting_calls_and_the_connection(site):
+def test_close_fails_pending_calls_and_disconnects(site):
     holder = site.open()
     store = tenure.open(f"{site.url()}&application_name={site.name}", config=STABLE)
     errors = []
@@ -263,7 +263,7 @@ def test_closing_ends_waiting_calls_and_the_connection(site):
     wait_until(lambda: not site.sql("SELECT FROM pg_stat_activity WHERE application_name = %s", site.name))
 
 
-def test_a_function_makes_each_connection(site):
+def test_connection_factory_is_called_for_each_connection(site):
     import psycopg
 
     network, made = site.network(), []
@@ -287,13 +287,13 @@ def test_a_function_makes_each_connection(site):
         ({"failover_pause_s": -1}, "failover_pause_s"),
     ],
 )
-def test_wrong_arguments_are_refused_before_connecting(arguments, complaint):
+def test_invalid_arguments_are_rejected_before_connecting(arguments, complaint):
     pytest.importorskip("psycopg", exc_type=ImportError)
     with pytest.raises(InvalidArgument, match=complaint):
         tenure.open("postgresql:///app?host=/no/such/folder", **arguments)
 
 
-def test_an_instance_that_refuses_from_memory_learns_that_a_limit_was_reset(site):
+def test_rate_limit_reset_reaches_an_instance_that_cached_the_rejection(site):
     one, other = site.open(), site.open()
     wait_until(lambda: not one.limit("login", 3, per=3600))
     other.reset_limit("login", per=3600)
@@ -326,7 +326,7 @@ def test_a_keeper_checks_the_certificate_against_a_relative_pgsslrootcert(own_si
             own_site.open(url, shared=True, keeper=True).increment("count", timeout=SHORT_S)
     finally:
         for keeper in keepers(trusting._backend._link.directory.path):
-            os.kill(keeper, signal.SIGTERM)  # or it would wait for further workers
+            os.kill(keeper, signal.SIGTERM)  # otherwise it waits for more workers
 
 
 def test_relative_sslrootcert_is_found_when_reconnecting_after_chdir(own_site, tmp_path, monkeypatch):
@@ -339,7 +339,7 @@ def test_relative_sslrootcert_is_found_when_reconnecting_after_chdir(own_site, t
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_tls_with_a_verified_name(own_site, tmp_path, monkeypatch, shared):
+def test_tls_works_with_sslmode_verify_full(own_site, tmp_path, monkeypatch, shared):
     serve_tls(server := own_site.server, tmp_path)
     monkeypatch.chdir(tmp_path)
     url = server.url.replace("sslmode=disable", "sslmode=verify-full&sslrootcert=authority.crt")

@@ -1,4 +1,4 @@
-"""`poll_interval` decides how often an idle process asks the database."""
+"""`poll_interval` controls how often an idle process queries the database."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Flags:
 
 
 def test_with_a_long_interval_an_idle_process_sends_nothing(site, monkeypatch):
-    """All timers that would ask the database run twenty times as fast."""
+    """Every timer that could query the database is shortened."""
     for name in (
         "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUESTS_S",
         "schedules.runner.MAX_SLEEP_S", "schedules.runner.SETTLING_S",
@@ -43,7 +43,7 @@ def test_with_a_long_interval_an_idle_process_sends_nothing(site, monkeypatch):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_settings_and_requested_runs_arrive_at_the_interval(site, shared):
+def test_polling_delivers_settings_changes_and_run_requests(site, shared):
     store, other, runs = site.open(f"{site.server.url}&poll_interval=0.1", shared=shared), site.open(), []
     flags = store.settings("flags/", Flags)
     store.every(86400, name="report")(lambda: runs.append(1))
@@ -52,7 +52,7 @@ def test_settings_and_requested_runs_arrive_at_the_interval(site, shared):
     wait_until(lambda: flags.size == 3 and runs)
 
 
-def test_after_an_outage_a_cache_does_not_wait_for_the_interval(site):
+def test_cache_recovers_from_an_outage_without_waiting_for_the_poll_interval(site):
     network, computed = site.network(), []
     store = site.open(network, poll_interval=ENDLESS_S)
     price = store.cached(ttl=ENDLESS_S, name="price", timeout=0.3)(lambda: computed.append(1))
@@ -70,7 +70,7 @@ def test_after_an_outage_a_cache_does_not_wait_for_the_interval(site):
     wait_until(is_hit)
 
 
-def test_a_poll_that_fails_is_repeated_before_the_interval_is_over(monkeypatch):
+def test_failed_poll_is_retried_before_the_next_interval(monkeypatch):
     monkeypatch.setattr(refresher, "RETRY_S", 0.01)
     cell, polls = CopyCell(()), []
 
@@ -104,6 +104,6 @@ def test_a_cache_stops_probing_a_database_that_refuses_writes(site):
 
 
 @pytest.mark.parametrize("arguments", [{"poll_interval": 0}, {"poll_interval": 1e6}, {"create": "no"}])
-def test_wrong_values_are_refused(site, arguments):
+def test_invalid_poll_interval_or_create_is_rejected(site, arguments):
     with pytest.raises(InvalidArgument, match=next(iter(arguments))):
         site.open(**arguments)

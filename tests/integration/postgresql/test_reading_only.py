@@ -1,4 +1,4 @@
-"""A read needs no write: not in a read-only database, not with a reading role, and not with a full disk."""
+"""Reads work with a read-only database, a read-only role or a full disk."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ def full_disk(site):
 
 
 @pytest.mark.parametrize("obstacle", [read_only_database, reading_role, full_disk])
-def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site, tmp_path, obstacle):
+def test_reads_status_and_backup_work_when_epochs_and_expiries_cannot_be_written(site, tmp_path, obstacle):
     def leaves_its_session():
-        """After a stall, the writer itself records the expiry."""
+        """Return False if a stall let the writer record the expiry."""
         with site.open() as writer:
             driver = writer._backend.instance.copy.driver
             writer.json["flags/size"] = 3
@@ -52,11 +52,11 @@ def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site,
 
     wait_until(leaves_its_session)
     site.sql("SELECT pg_sleep(0.3)")
-    site.rewrite("identity", "+ 1)", "+ 2)")  # as a restart does
+    site.rewrite("identity", "+ 1)", "+ 2)")  # simulate a server restart
     url, refusal = obstacle(site)
     rows = site.count("log")
     shared = obstacle is reading_role
-    collect_garbage()  # closed stores keep their addresses until then, and ThreadSanitizer leaves few
+    collect_garbage()  # free closed stores' address space, which is scarce under ThreadSanitizer
     store = site.open(url, read_mostly=["flags/"], shared=shared)
     assert store.json["flags/size"] == 3
     assert dict(store.items("flags/")) == {b"flags/size": b"3"}
@@ -78,7 +78,7 @@ def test_reads_status_and_backup_work_while_an_epoch_and_an_expiry_are_due(site,
     assert site.count("log") == rows
 
 
-def test_after_a_restart_each_read_asks_until_the_database_is_writable(stack):
+def test_no_lease_is_used_after_a_restart_until_the_database_is_writable(stack):
     site = Site(stack.enter_context(Server(fsync="off")), stack)
     store = site.open(read_mostly=["flags/"])
     store["flags/a"] = b"1"
@@ -94,7 +94,7 @@ def test_after_a_restart_each_read_asks_until_the_database_is_writable(stack):
     await_lease(store, "flags/a")
 
 
-def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(site):
+def test_read_only_instance_rejects_a_rewound_log_until_a_new_epoch_starts(site):
     with site.open() as writer:
         writer["key"] = b"old"
     url, _ = reading_role(site)
@@ -103,5 +103,5 @@ def test_without_an_epoch_an_instance_requires_the_last_row_that_it_saw(site):
         reader = site.open(url)
         assert reader["key"] == b"new"
     await_timeout("lacks rows that this instance has already seen", reader.get, "key")
-    site.open(failover_pause_s=ENDLESS_S)  # it begins the epoch
+    site.open(failover_pause_s=ENDLESS_S)  # starts a new epoch
     assert reader["key"] == b"old"

@@ -1,4 +1,4 @@
-"""Restores, copies and moves of the database, beside instances that run. The manual's section on operating it."""
+"""Restoring, copying and moving the database while instances are running, as described in the manual."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytest.importorskip("psycopg", exc_type=ImportError)
 from tenure._postgresql import maintenance, tables
 
 
-def test_no_append_wins_until_the_log_has_its_primary_key(site):
+def test_writes_fail_until_the_log_table_has_its_primary_key(site):
     stores = [site.open(), site.open()]
     assert stores[0].increment("invoice") == 1
     site.sql("ALTER TABLE @.log DROP CONSTRAINT log_pkey")  # pg_restore adds keys last
@@ -31,7 +31,7 @@ def test_no_append_wins_until_the_log_has_its_primary_key(site):
 
 
 @pytest.mark.parametrize("restore", operations.RESTORES, ids=lambda one: one.__name__)
-def test_every_kind_of_restore_begins_an_epoch_although_no_instance_saw_the_lost_rows(request, restore):
+def test_every_kind_of_restore_starts_a_new_epoch_even_with_no_instance_running(request, restore):
     site = request.getfixturevalue("own_site" if restore is operations.template else "site")
     with site.open() as store:
         store["key"] = b"saved"
@@ -58,7 +58,7 @@ def test_an_instance_that_starts_during_a_data_only_restore_waits_for_it(site, e
     assert early["key"] == b"saved"
 
 
-def test_a_semaphore_does_not_trust_a_listing_from_after_a_restore(site, monkeypatch):
+def test_semaphore_honours_the_failover_pause_after_a_mid_acquire_restore(site, monkeypatch):
     store, look_promptly = site.open(failover_pause_s=ENDLESS_S), Attempt._look_promptly
 
     def list_after_a_restore(attempt):
@@ -72,7 +72,7 @@ def test_a_semaphore_does_not_trust_a_listing_from_after_a_restore(site, monkeyp
         store.semaphore("pool", 1, ttl=ENDLESS_S).acquire(timeout=0)
 
 
-def test_rebuilding_the_tables_loses_no_lock_and_pauses_none(site):
+def test_vacuum_full_and_reindex_do_not_affect_locks(site):
     store = site.open(failover_pause_s=ENDLESS_S)
     with store.lock("door", ttl=ENDLESS_S) as held:
         site.sql("VACUUM FULL @.log, @.pieces, @.snapshots, @.posts")
@@ -84,7 +84,7 @@ def test_rebuilding_the_tables_loses_no_lock_and_pauses_none(site):
 
 
 @pytest.mark.parametrize("options", [(), ("--schema-only",)], ids=["whole", "schema only"])
-def test_a_copy_for_staging_is_a_store_of_its_own(site, options):
+def test_staging_copy_is_an_independent_store(site, options):
     live = site.open()
     live["key"] = b"live"
     site.server.sql(f"CREATE DATABASE {site.name} OWNER app")
@@ -101,7 +101,7 @@ def test_a_copy_for_staging_is_a_store_of_its_own(site, options):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_each_creation_is_logged_and_can_be_forbidden(site, caplog, shared):
+def test_schema_creation_is_logged_and_can_be_disabled(site, caplog, shared):
     for url, arguments in ((site.server.url, {"create": False}), (f"{site.server.url}&create=no", {})):
         with pytest.raises(InvalidArgument, match=f"tenure postgresql schema --name {site.name}"):
             site.open(url, shared=shared, **arguments)
@@ -113,7 +113,7 @@ def test_each_creation_is_logged_and_can_be_forbidden(site, caplog, shared):
     )
 
 
-def test_a_move_by_logical_replication(stack):
+def test_store_can_be_migrated_by_logical_replication(stack):
     blue = stack.enter_context(Server(wal_level="logical", fsync="off"))
     green = stack.enter_context(Server(wal_retrieve_retry_interval=100, fsync="off"))
     site = Site(blue, stack)
@@ -135,7 +135,7 @@ def test_a_move_by_logical_replication(stack):
     store["key"] = b"green"
     assert token_of(store, "door") > before
     epoch = store._backend.instance.copy.ledger.epoch
-    name.point(blue.port)  # a stale answer of DNS
+    name.point(blue.port)  # simulate stale DNS
     await_timeout("former primary", store.get, "key")
     name.point(green.port)
     assert store["key"] == b"green"
@@ -144,8 +144,8 @@ def test_a_move_by_logical_replication(stack):
     assert "ERROR" not in green.log.read_text()
 
 
-def test_a_primary_that_becomes_a_subscriber_takes_no_further_row(site):
-    """As the old server does if replication is reversed after a move."""
+def test_primary_that_becomes_a_subscriber_rejects_writes(site):
+    """This happens when replication is reversed after a migration."""
     store = site.open()
     store["key"] = b"1"
     rows = site.count("log")
@@ -155,7 +155,7 @@ def test_a_primary_that_becomes_a_subscriber_takes_no_further_row(site):
     site.sql("DELETE FROM pg_subscription_rel WHERE srrelid = '@.log'::regclass")
 
 
-def test_a_former_primary_that_an_instance_had_never_met_does_not_replace_the_true_one(own_site, stack):
+def test_instance_rejects_a_former_primary_it_has_never_connected_to(own_site, stack):
     old, new = own_site.server, stack.enter_context(Server(fsync="off"))
     own_site.open().close()
     operations.copy_database(old, new)
@@ -176,7 +176,7 @@ def test_a_former_primary_that_an_instance_had_never_met_does_not_replace_the_tr
 
 
 @pytest.mark.parametrize("by", ["snapshots", "backup"])
-def test_a_deleted_value_leaves_the_tables(site, monkeypatch, tmp_path, by):
+def test_deleted_value_is_purged_by_snapshots_or_by_backup_and_restore(site, monkeypatch, tmp_path, by):
     monkeypatch.setattr(tables, "KEPT_MS", 0)
     monkeypatch.setattr(maintenance, "SNAPSHOT_BYTES", 100_000)
 

@@ -1,4 +1,4 @@
-"""An instance changes its server or its connection only for a better one, and soon. Going back keeps tokens rising."""
+"""An instance switches promptly, but only to a suitable server. Tokens keep increasing after a rollback."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def failed_renewals(store):
 
 
 def renew(store):
-    """Have the next statement begin a renewal."""
+    """Trigger a connection renewal."""
     store._backend.instance.tables.session._renew_at = 0
     store.get("key")
 
@@ -41,7 +41,7 @@ def url_of_both(first, second):
 
 
 @pytest.mark.parametrize("unfit", ["standby", "former primary", "empty", "full pooler"])
-def test_a_connection_to_an_unfit_server_does_not_replace_the_working_one(own_site, stack, monkeypatch, unfit):
+def test_connection_to_an_unsuitable_server_does_not_replace_a_working_one(own_site, stack, monkeypatch, unfit):
     own_site.open()["key"] = b"blue"
     primary = moved(own_site) if unfit == "former primary" else own_site.server
     name = own_site.network()
@@ -63,14 +63,14 @@ def test_a_connection_to_an_unfit_server_does_not_replace_the_working_one(own_si
         port = own_site.server.port
     else:
         port = stack.enter_context(Server(primary if unfit == "standby" else None)).port
-    name.targets = (port,)  # open connections stay
+    name.targets = (port,)  # keeps existing connections
     renew(store)
     wait_until(lambda: failed_renewals(store))
     assert store.increment("count") == 1
     assert (connections(store), counts(store)["failures"], lock.lost.is_set()) == (1, 0, False)
 
 
-def test_after_a_refusal_the_next_host_is_tried(own_site):
+def test_next_host_is_tried_after_rejecting_a_former_primary(own_site):
     """The first host is a former primary that has come back, and is writable."""
     own_site.open()["key"] = b"blue"
     green = moved(own_site)
@@ -83,7 +83,7 @@ def test_after_a_refusal_the_next_host_is_tried(own_site):
     assert counts(store)["loads"] == 1
 
 
-def test_a_patient_attempt_to_connect_keeps_no_brief_one_from_being_made(site, monkeypatch):
+def test_slow_connection_attempt_does_not_block_quick_retries(site, monkeypatch):
     store = site.open(network := site.network())
     connect, attempts, is_over = psycopg.connect, [], threading.Event()
 
@@ -106,7 +106,7 @@ def test_a_patient_attempt_to_connect_keeps_no_brief_one_from_being_made(site, m
         is_over.set()
 
 
-def test_tokens_rise_when_a_move_is_called_off(own_site, monkeypatch, broken):
+def test_tokens_keep_increasing_after_a_migration_is_rolled_back(own_site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(author.Author, "_seamless_epoch", lambda *_: None)
     with own_site.open() as store:
@@ -118,7 +118,7 @@ def test_tokens_rise_when_a_move_is_called_off(own_site, monkeypatch, broken):
         assert (token_of(store, "door") < seen) == broken
 
 
-def test_tokens_rise_at_an_instance_that_was_idle_during_the_move(own_site, monkeypatch):
+def test_tokens_keep_increasing_on_an_instance_that_was_idle_during_a_migration(own_site, monkeypatch):
     monkeypatch.setattr("tenure._postgresql.instance.ABSENCE_S", 0)
     idle = own_site.open()
     token_of(idle, "door")
@@ -128,7 +128,7 @@ def test_tokens_rise_at_an_instance_that_was_idle_during_the_move(own_site, monk
     assert token_of(idle, "door") > seen
 
 
-def test_raising_the_version_disturbs_no_watch_transaction_or_lock(site):
+def test_version_jump_does_not_disturb_watches_transactions_or_locks(site):
     store = site.open()
     store["key"] = b"0"
     store.lock("held", ttl=ENDLESS_S).acquire()
@@ -145,7 +145,7 @@ def test_raising_the_version_disturbs_no_watch_transaction_or_lock(site):
     assert newcomer.lock("held").owner() is not None
 
 
-def test_a_newcomer_whose_rows_never_win_has_the_version_raised_by_others(site, monkeypatch):
+def test_other_instances_bump_the_version_for_a_new_one_that_never_appends(site, monkeypatch):
     writer = site.open()
     site.prolong_posts(monkeypatch)
     newcomer = site.open()
@@ -163,7 +163,7 @@ def test_a_newcomer_whose_rows_never_win_has_the_version_raised_by_others(site, 
 
 
 @pytest.mark.parametrize("is_owner", [True, False])
-def test_a_renamed_schema_is_a_store_of_its_own_or_is_refused(site, is_owner):
+def test_renamed_schema_opens_as_a_separate_store_or_is_rejected_for_a_non_owner(site, is_owner):
     with site.open() as store:
         store["plan"] = b"kept"
     renamed = type(site)(site.server, site.stack)
@@ -181,7 +181,7 @@ def test_a_renamed_schema_is_a_store_of_its_own_or_is_refused(site, is_owner):
     assert live["plan"] == b"live"
 
 
-def test_a_server_that_is_too_old_raises_in_open(site, monkeypatch):
+def test_open_rejects_an_old_server_version(site, monkeypatch):
     monkeypatch.setattr(address, "OLDEST_SERVER", 10**7)
     with pytest.raises(InvalidArgument, match=r"not supported \(version \d+ lacks .*PostgreSQL 12 or later"):
         site.open()
@@ -190,7 +190,7 @@ def test_a_server_that_is_too_old_raises_in_open(site, monkeypatch):
 @pytest.mark.parametrize(
     ("present", "lacking"), [("xmin", "no_such_column"), ("pg_advisory_xact_lock", "no_such_lock")]
 )
-def test_a_server_that_lacks_a_feature_raises_in_open(site, monkeypatch, present, lacking):
+def test_open_rejects_a_server_without_a_required_feature(site, monkeypatch, present, lacking):
     script = tables.script
     monkeypatch.setattr(tables, "script", lambda name: script(name).replace(present, lacking))
     with pytest.raises(InvalidArgument, match=rf"not supported \(.*{lacking}"):
@@ -202,7 +202,7 @@ def test_a_listing_needs_no_write_for_an_expiry_outside_its_range(site, monkeypa
     store = site.open()
     store["flags/a"] = b"1"
     store.set("sessions/ada", b"", ex=0.05)
-    with psycopg.connect(site.server.url) as slow_commit:  # as without the synchronous standby
+    with psycopg.connect(site.server.url) as slow_commit:  # simulate a missing synchronous standby
         slow_commit.execute(f"INSERT INTO {site.schema}.log SELECT max(n) + 1, '', '' FROM {site.schema}.log")
         slow_commit.execute("SELECT pg_sleep(0.1)")
         assert list(store.items("flags/")) == list(store.items(stop="sessions/ada")) == [(b"flags/a", b"1")]

@@ -1,4 +1,4 @@
-"""With a list of hosts, an instance leaves a read-only server, but only for one at which its store has gone on."""
+"""With several hosts, an instance leaves a read-only server only for one that continues its log."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def promote(standby, primary):
 
 
 def make_read_only(server):
-    """Unlike a setting of the database, this does not reach a standby."""
+    """Use a server setting, which unlike a database setting does not replicate."""
     server.set("default_transaction_read_only", "on")
     wait_until(lambda: server.sql("SHOW default_transaction_read_only") == [("on",)])
 
@@ -71,7 +71,7 @@ def test_instances_follow_a_switchover(own_site, stack, monkeypatch):
     tail = tables.Tables.tail
 
     async def trimmed(self, after, row_hash):
-        """Only a search uses tables that are not its session's own."""
+        """Report a trimmed log only to the host search, which uses a separate connection."""
         reply = await tail(self, after, row_hash)
         return reply if self._run == self.session.row else reply._replace(outcome=b"cut")
 
@@ -79,7 +79,7 @@ def test_instances_follow_a_switchover(own_site, stack, monkeypatch):
     assert site.open(both)["flag"] == b"new"
 
 
-def test_an_instance_follows_the_manuals_blue_green_upgrade(stack):
+def test_instance_follows_the_documented_blue_green_upgrade(stack):
     blue, green = (stack.enter_context(Server(wal_level="logical", fsync="off")) for _ in range(2))
     site = Site(blue, stack)
     store = site.open(url_of_all(blue, green))
@@ -91,7 +91,7 @@ def test_an_instance_follows_the_manuals_blue_green_upgrade(stack):
     assert site.open(green).get_many(["flag", "orders"]) == [b"blue", b"1"]
 
 
-def test_a_reader_moves_although_its_session_was_not_ended(own_site, stack):
+def test_reader_follows_a_switchover_without_being_disconnected(own_site, stack):
     if version() < 14:
         pytest.skip("the server does not report the change, so the instance notices it at its next renewal")
     own_site.open()["flag"] = b"old"
@@ -103,7 +103,7 @@ def test_a_reader_moves_although_its_session_was_not_ended(own_site, stack):
     wait_until(lambda: reader["flag"] == b"new")
 
 
-def test_a_silent_host_holds_up_no_read(site, stack, monkeypatch):
+def test_unresponsive_host_does_not_block_reads(site, stack, monkeypatch):
     site.open()["flag"] = b"old"
     site.sql(
         f"CREATE ROLE {site.name} LOGIN IN ROLE app; ALTER ROLE {site.name} SET default_transaction_read_only = on"
@@ -119,7 +119,7 @@ def test_a_silent_host_holds_up_no_read(site, stack, monkeypatch):
         silent.close()
 
 
-def test_an_instance_passes_over_writable_hosts_that_do_not_continue_its_log(own_site, stack):
+def test_instance_skips_writable_hosts_that_do_not_continue_its_log(own_site, stack):
     site, old = own_site, own_site.server
     other, copy = stack.enter_context(Server(fsync="off")), stack.enter_context(Server(fsync="off"))
     with site.open() as store:

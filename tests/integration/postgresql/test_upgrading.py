@@ -1,4 +1,4 @@
-"""A store that release 01a181e4 has made gets the functions of this one. `tests/faults` runs that release beside it."""
+"""Upgrading the SQL functions of a store from release 01a181e4. `tests/faults` runs both releases together."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FIRST = Path(__file__).with_name("recorded") / "first.sql"
 
 @pytest.fixture
 def first(site):
-    """The recorded store, in an epoch of this server."""
+    """Load the recorded store and open it as a non-owner."""
     site.server.sql("SET ROLE app;" + re.sub("tenure_recorded", site.schema, FIRST.read_text()))
     site.sql(f"CREATE ROLE {site.name} LOGIN; GRANT USAGE ON SCHEMA @ TO {site.name}")
     site.sql(f"GRANT SELECT, INSERT, DELETE ON ALL TABLES IN SCHEMA @ TO {site.name}")
@@ -32,7 +32,7 @@ def is_upgraded(site):
 
 
 @pytest.mark.parametrize("by", ["open", "script"])
-def test_a_lesser_role_works_and_warns_until_the_owner_upgrades(site, caplog, first, by):
+def test_non_owner_role_works_with_a_warning_until_the_owner_upgrades(site, caplog, first, by):
     held = first.lock("gate", ttl=ENDLESS_S).acquire(timeout=HANG_S)
     remedy = f"tenure postgresql schema --name {site.name}"
     wait_until(lambda: any(remedy in one.getMessage() for one in (*caplog.get_records("setup"), *caplog.records)))
@@ -60,6 +60,6 @@ def test_a_dump_from_before_the_upgrade_can_be_restored(site, first, restore):
     assert site.sql("SELECT FROM @.pieces WHERE id = -1"), "the next restore needs a marker"
 
 
-def test_only_posts_that_the_first_release_would_refuse_are_kept_from_it():
+def test_posts_use_the_new_version_only_if_the_first_release_would_reject_them():
     requests = commands.increment("key", 1), commands.mark_evictable(1, b"NO")
     assert [Post(1, 2, 3, 4, 5, one).encode()[:2] for one in requests] == [b"\0\1", b"\0\2"]

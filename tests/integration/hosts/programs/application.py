@@ -1,6 +1,6 @@
-"""The one application that every host runs. It declares everything at import, and uses it once there.
+"""The application run by every server. It declares and uses each feature at import time.
 
-It runs in a folder of its own. `store.json` there says how it gets its store; `imports` and `runs` are its diaries.
+It reads its store settings from `store.json`, and logs events to the files `imports` and `runs`.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from tenure.errors import Timeout
 FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "store.json").read_text())
 exec(GIVEN["preparation"])
-AGE_S = 10**9  # so that no window of a limit ends during a test
+AGE_S = 10**9  # so that no rate limit window ends during a test
 
 
 @dataclasses.dataclass
@@ -99,7 +99,7 @@ def set_flags(colour, size):
 
 
 def publish(number):
-    """Returns the numbers that this process's watch has not shown before."""
+    """Publish `number` and return the values newly seen by this process's watch."""
     store["news/number"] = b"%d" % number
     seen = []
     while number not in seen:
@@ -109,7 +109,7 @@ def publish(number):
 
 
 def claim():
-    """If the role is free, a thread of this process has it until it is lost."""
+    """If the role is free, hold it on a background thread until it is lost."""
     tokens = queue.Queue()
 
     def lead():
@@ -156,6 +156,6 @@ async def asgi(scope, receive, send):
 
 
 def job(reply, *call):
-    """For job queues. The answer goes to a file."""
+    """Entry point for job queues. Writes the result to a file."""
     (FOLDER / f"{reply}.new").write_text(json.dumps(answer(*call)))
     (FOLDER / f"{reply}.new").rename(FOLDER / reply)

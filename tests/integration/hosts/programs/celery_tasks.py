@@ -1,4 +1,4 @@
-"""The application as a task of Celery."""
+"""The application as a Celery task."""
 
 import application
 from celery import Celery

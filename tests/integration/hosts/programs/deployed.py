@@ -1,6 +1,6 @@
 """The application of `test_stop_and_reload.py`. It opens its store at import and never closes it, as the recipes do.
 
-The file `release` stands for its code. Started as a script, it runs uvicorn's reloader.
+The file `release` holds its simulated code version. Run as a script, it starts uvicorn's reloader.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ def note(event):
 
 
 def export(run):
-    """When the test asks for it, a run lasts until after its process has begun to end."""
+    """On request, keep running until the process starts to shut down."""
     note("run")
     if Path(f"hold-{RELEASE}").exists():
         Path(f"hold-{RELEASE}").unlink()

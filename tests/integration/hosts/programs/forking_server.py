@@ -1,4 +1,4 @@
-"""A server made of `multiprocessing`: `forking_server.py METHOD PORT`. SIGHUP replaces its workers."""
+"""A `multiprocessing` server: `forking_server.py METHOD PORT`. SIGHUP replaces its workers."""
 
 import multiprocessing
 import signal

@@ -1,4 +1,4 @@
-"""uvicorn's command line, without a race that now and then aborts a reload on a busy machine.
+"""The uvicorn CLI, with a workaround for a race that can abort a reload on a busy machine.
 
 In a worker of uvicorn 0.58, the main thread and the thread for health checks each create the server if there is none
 yet. If both do, the checks may ask the one that never starts. Workers are spawned, so they import this module too.
@@ -11,7 +11,7 @@ serve = Process.target
 
 
 def target(process, sockets=None):
-    getattr(process, "server", None)  # creates it before the second thread starts, in the versions that have it
+    getattr(process, "server", None)  # create the server, if this version has one, before the second thread starts
     return serve(process, sockets)
 
 

@@ -17,9 +17,9 @@ import tenure
 
 GIVEN = json.loads(Path("store.json").read_text())
 exec(GIVEN["preparation"])
-LINGER_S = 0.6  # in which the job `tick` would begin several runs
+LINGER_S = 0.6  # long enough for several runs of `tick`
 state = {"database": "not opened"}
-if __name__ == "__main__":  # in place of the two seconds in which a script usually reaches its server
+if __name__ == "__main__":  # replaces the two-second delay that lets a script start its server
     runner = importlib.import_module("tenure._api.schedules.runner")
     runner.is_main_process, runner.MAX_SLEEP_S = lambda: "with_lifespan" not in sys.modules, 0.1
 
@@ -69,5 +69,5 @@ async def asgi(scope, receive, send):
 
 
 if __name__ == "__main__":
-    assert not runner.lifespans().is_starting()  # what a runner finds now must not be remembered
+    assert not runner.lifespans().is_starting()  # this early result must not be cached
     uvicorn.run("with_lifespan:asgi", port=int(sys.argv[1]), workers=int(sys.argv[2]), timeout_worker_healthcheck=60)
