@@ -1,4 +1,4 @@
-"""The `quorum` files: `committed` draws every voter's index as a bar, `vote` says what a set of votes decides."""
+"""Runs the `quorum` files: `committed` draws each voter's index as a bar, and `vote` prints a vote's result."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Arithmetic:
 
 
 def draw(acked: dict[int, int], members: list[int]) -> str:
-    """A bar for each member, as long as the number of members that are behind it; `?` where nothing is known."""
+    """Draw a bar per member, whose length is the number of members with a lower index; `?` if unknown."""
     if not members:
         return "<empty majority quorum>"
     width = len(members)

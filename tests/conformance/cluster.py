@@ -1,22 +1,21 @@
-"""A cluster of pure members in one thread: the environment of the `interaction` files and of our own scenarios.
+"""A single-threaded cluster of Raft cores, which runs the `interaction` files and our own scenarios.
 
-Messages travel through one queue in the order in which they were sent and move only when a directive says so.
-Directives of etcd/raft's files mean here what they mean there. The project's own add time, disks and broken networks;
-members count from 1, durations are written `200ms`, the clock of member N starts at N times 1000 s so that no two are
-confused:
+Messages go through one FIFO queue and are delivered only by a directive. The etcd/raft directives keep their meaning.
+Ours add clocks, disks and network faults. Member ids start at 1, durations are written like `200ms`, and member N's
+clock starts at N * 1000 s so that clocks cannot be confused:
 
     add-nodes 3 voters=(1,2,3) index=10 promise=700ms [rate=1/8] [granularity=1us] [pending-reads=4] [election=10] ...
     tick 1 count=3                              several ticks, at the clock's present reading
     clock 1|all advance=200ms | freeze | thaw | fail | fix | rate=1.1
     read 1 id=7     transfer 1 to=2     step-down 1
     lease           every member's lease (remaining time on its own clock, generation) and its promise
-    hold [from=1] [to=2] [type=MsgApp]          such messages stay in the queue until `release` with the same arguments
-    drop [from=1] [to=2] [type=MsgApp]          forget such messages, held ones too
-    duplicate [from=1] [to=2] [type=MsgApp]     queue such messages once more
+    hold [from=1] [to=2] [type=MsgApp]          keep matching messages queued until `release` with the same arguments
+    drop [from=1] [to=2] [type=MsgApp]          discard matching messages, even held ones
+    duplicate [from=1] [to=2] [type=MsgApp]     queue matching messages again
     disk 2 stall | sync                         Readys are handled, but written and acknowledged only at `sync`
     pause 2, resume 2                           a paused member handles nothing, hears nothing, does not tick
     crash 3, restart 3 [promise=900ms ...]      what is not on disk is lost; so are messages sent to it meanwhile
-    wipe 3                                      a crash that takes the disk along: 3 starts empty, as add-nodes makes it
+    wipe 3                                      crash and lose the disk: 3 restarts empty
     log-state 1                                 first, last, stable, committed, applied
     configuration                               every member's, and the index of the entry that made it
 """
@@ -43,10 +42,10 @@ LEVELS = ("debug", "info", "warn", "error", "fatal", "none")
 UNLIMITED_BYTES = 1 << 62
 RELEASE = re.compile(r" Release:\d+")
 NORMAL = 0  # the kind of an entry that is not a membership change
-UNLIMITED_MESSAGES = 4096  # the core keeps a slot for each
+UNLIMITED_MESSAGES = 4096  # the core allocates a slot per message
 
 
-# The core's name for a refusal, and what etcd/raft's files print for it.
+# Maps the core's error names to the messages in etcd/raft's files.
 REFUSALS = {"Removed": "raft proposal dropped", "UnknownPeer": "raft: cannot step as peer not found"}
 
 
@@ -58,7 +57,7 @@ def parse_duration(text: str) -> int:
 
 
 def milliseconds(ns: int) -> str:
-    """Rounded down, as the lease word is."""
+    """Round down, like the lease word."""
     return f"{ns // 1_000_000}ms"
 
 
@@ -132,13 +131,13 @@ class Member:
     def configuration_at(self, index: int) -> Configuration:
         return [configuration for at, configuration in self.history if at <= index][-1]
 
-    # ---- what a host tells its core
+    # ---- calls from the host to the core
 
     def acknowledge(self, number: int) -> None:
         self.live.appended(number, self.clock.now_ns)
 
     def apply(self, entries: Iterable[Entry]) -> None:
-        """The state machine here is the configuration alone."""
+        """Apply configuration changes, and ignore other entries."""
         for entry in entries:
             if entry.kind != NORMAL:
                 self.history.append((entry.index, self.live.apply_conf_change(entry, self.clock.now_ns)))
@@ -149,7 +148,7 @@ class Member:
         self.applied(snapshot.index)
 
     def applied(self, index: int) -> None:
-        """As far as the core can tell there is a snapshot of all that is applied: a lagging member is sent that."""
+        """Report `index` as applied and snapshotted, so that a lagging member is sent a current snapshot."""
         self.live.applied_to(index, self.clock.now_ns)
         if self.live.applied > self.noted:
             self.noted = self.live.applied
@@ -158,7 +157,7 @@ class Member:
 
 @dataclass(frozen=True)
 class Filter:
-    """Which messages a `hold`, `drop` or `duplicate` means; None matches all."""
+    """Selects messages for `hold`, `drop` and `duplicate`. None matches any value."""
 
     from_: int | None
     to: int | None
@@ -180,7 +179,7 @@ class Filter:
 
 
 class Cluster:
-    """`node_type` and `guards_off` replace the core by its proof build with guards switched off."""
+    """Pass `node_type` and `guards_off` to use the proof build with some guards disabled."""
 
     def __init__(self, node_type: type[RawNode] = RawNode, guards_off: int = 0) -> None:
         self.node_type = node_type
@@ -214,7 +213,7 @@ class Cluster:
 
     @staticmethod
     def as_sent_by(member: Member | None, text: str) -> str:
-        """Without promises nothing is released: then it is the context of a transfer, which those files hide."""
+        """Strip `Release` if promises are off. It then only marks a transfer, which etcd's files omit."""
         return text if member is None or member.config["promise_ns"] else RELEASE.sub("", text)
 
     @contextmanager
@@ -278,7 +277,7 @@ class Cluster:
         else:
             member.live.step(message, member.clock.now_ns)
 
-    # ---- a host's pass
+    # ---- the host loop
 
     def handle_ready(self, member: Member) -> None:
         ready = member.live.ready()
@@ -388,7 +387,7 @@ class Cluster:
     def do_add_nodes(self, directive: Directive) -> None:
         options = dict(directive.options)
         asynchronous = options.pop("async-storage-writes", ("false",)) == ("true",)
-        options.pop("content", None)  # of the state machine, which the core never sees
+        options.pop("content", None)  # the core never sees state machine data
         voters, learners = (tuple(map(int, options.pop(key, ()))) for key in ("voters", "learners"))
         index = int(options.pop("index", ("0",))[0])
         config: dict[str, Any] = {
@@ -426,7 +425,7 @@ class Cluster:
             case "inflight":
                 config["max_inflight_messages"] = int(value)
             case "read-only":
-                # etcd/raft's lease-based reads count ticks; here a lease is a promise of a length of time.
+                # etcd/raft measures leases in ticks; tenure uses a duration.
                 config["promise_ns"] = parse_duration("700ms") if value == "lease-based" else 0
             case "promise" | "granularity":
                 config[key + "_ns"] = parse_duration(value)
@@ -543,7 +542,7 @@ class Cluster:
         self.do_raft_log(directive)
 
     def do_send_snapshot(self, directive: Directive) -> None:
-        """What the member would send now, regardless of what it thinks the other one needs."""
+        """Send the member's current snapshot, whether or not the recipient needs it."""
         member, to = self.first(directive), int(directive.words[1])
         snapshot = Snapshot(member.noted, member.term_of(member.noted), member.configuration_at(member.noted))
         message = Message("MsgSnap", from_=member.id, to=to, term=member.live.term, snapshot=snapshot)

@@ -1,9 +1,9 @@
 """Runs data-driven files: `python -m tests.conformance.datadriven [--rewrite] DIR...`
 
-One line a file, PASS or FAIL, then the totals. The environment is chosen by the folder's name: `quorum`, `confchange`,
-anything else is a cluster; a file that begins with `world` is a scenario of the simulator. Comparison is at level A:
-log lines are dropped from both sides, an expectation that becomes empty matches `ok`, and the rest must match exactly.
-`--rewrite` replaces every expectation by what was printed; read the difference before you commit it.
+Prints PASS or FAIL per file, then the totals. Folders named `quorum` and `confchange` have their own environments, and
+others run on a cluster. A file that begins with `world` runs in the simulator. Log lines are dropped from both sides,
+empty output matches `ok`, and the rest must match exactly.
+`--rewrite` replaces the expected output with the actual output; review the diff before committing.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Membership changes as the files write them, and the `confchange` files: changes made to an empty configuration.
+"""Parses membership changes and runs the `confchange` files, which start from an empty configuration.
 
 A change is a word: a letter (`v` voter, `l` learner, `r` remove, `u` update) and a member. `simple`, `enter-joint
 [autoleave=true]` and `leave-joint` print the configuration and every member's progress, or why nothing was changed.
@@ -13,7 +13,7 @@ from tests.conformance.transcript import BadTranscript, Directive
 from tenure._dev.raft.changes import Change, Changer
 from tenure.errors import TenureError
 
-# The core's name for a refusal, and what the files print for it.
+# Maps the core's error names to etcd/raft's messages.
 REFUSALS = {
     "SimpleChangeInJoint": "can't apply simple config change in joint config",
     "AlreadyJoint": "config is already joint",

@@ -1,4 +1,4 @@
-"""The simulator's own directives: `world` with the decisions of a schedule, and `run`. See `tenure.sim.text`."""
+"""Runs the simulator directives `world` and `run`. See `tenure.sim.text`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tenure.sim.text import BadScenario, outcome, read_world
 
 
 class Simulated:
-    """`guards_off` are left out of every run, besides those that a run names."""
+    """Disables `guards_off` in every run, in addition to the guards that the run disables."""
 
     def __init__(self, guards_off: tuple[str, ...] = ()) -> None:
         self.guards_off = guards_off

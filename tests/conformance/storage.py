@@ -1,4 +1,4 @@
-"""What one member of a test cluster has on its disk: the state that survives a crash."""
+"""The durable state of a member of a test cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Storage:
         return self.first_index + len(self.entries) - 1
 
     def write(self, ready: Ready) -> None:
-        """Make one Ready durable, whole."""
+        """Persist a Ready atomically."""
         if ready.snapshot is not None:
             self.snapshot = ready.snapshot
             self.entries = []

@@ -44,7 +44,7 @@ PASSING = {
 
 
 def copy_from_checkout(checkout: Path, target: Path) -> Path:
-    """Copy the files of `PASSING` into the folders whose names say how they are run."""
+    """Copy the `PASSING` files into folders named after their test environment."""
     for kind, name in (entry.split("/") for entry in PASSING):
         (target / kind).mkdir(parents=True, exist_ok=True)
         shutil.copyfile(checkout / IN_A_CHECKOUT[kind] / name, target / kind / name)
@@ -63,7 +63,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return copy_from_checkout(found, tmp_path_factory.mktemp("etcd-raft")) if (found / "go.mod").exists() else found
 
 
-def test_the_other_files_of_a_checkout_are_ignored(folder: Path, tmp_path: Path) -> None:
+def test_unlisted_files_in_a_checkout_are_ignored(folder: Path, tmp_path: Path) -> None:
     for kind, place in IN_A_CHECKOUT.items():
         shutil.copytree(folder / kind, tmp_path / "checkout" / place)
         (tmp_path / "checkout" / place / "other.txt").write_text("unknown\n----\nok\n")
@@ -72,17 +72,17 @@ def test_the_other_files_of_a_checkout_are_ignored(folder: Path, tmp_path: Path)
     assert run_file(copy / "quorum" / "joint_vote.txt").result == "PASS"
 
 
-def test_every_file_is_accounted_for(folder: Path) -> None:
+def test_data_files_match_the_expected_list(folder: Path) -> None:
     assert {str(path.relative_to(folder)) for path in find_files([folder])} == PASSING
 
 
 @pytest.mark.parametrize("name", sorted(PASSING))
-def test_passes(folder: Path, name: str) -> None:
+def test_etcd_raft_file_passes(folder: Path, name: str) -> None:
     outcome = run_file(folder / name)
     assert (outcome.result, outcome.reason) == ("PASS", "")
 
 
-def test_the_command_line_prints_a_line_a_file_and_the_totals(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_cli_prints_one_line_per_file_and_the_totals(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main([str(folder)]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert len(lines) == len(PASSING) + 1

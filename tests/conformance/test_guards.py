@@ -43,7 +43,7 @@ def test_the_scenario_fails_without_its_guard(guard: int, scenario: str) -> None
 
 
 def last_word(scenario: str, command: str, guards_off: int = 0) -> str:
-    """What the last such directive of the scenario prints."""
+    """Return the output of the scenario's last `command` directive."""
     cluster = Cluster(RawNode, guards_off)  # type: ignore[arg-type]
     printed = ""
     for directive in parse((SCENARIOS / f"{scenario}.txt").read_text(encoding="utf-8")):
@@ -54,7 +54,7 @@ def last_word(scenario: str, command: str, guards_off: int = 0) -> str:
 
 
 def old_leader_holds_a_lease(scenario: str, guards_off: int) -> bool:
-    """Member 1 of term 1, after the scenario has elected another member in term 2."""
+    """Return whether member 1 still has its lease after term 2 has elected another leader."""
     leaders = [line for line in last_word(scenario, "raft-state", guards_off).split("\n") if "StateLeader" in line]
     assert [line.split(" Term:")[1][0] for line in leaders] == ["1", "2"]
     return last_word(scenario, "lease", guards_off).startswith("1: lease ")
@@ -69,6 +69,6 @@ def old_leader_holds_a_lease(scenario: str, guards_off: int) -> bool:
         (18, "h18_replies_are_forgotten"),
     ],
 )
-def test_without_the_guard_a_lease_is_valid_while_another_member_leads_a_later_term(guard: int, scenario: str) -> None:
+def test_old_leader_keeps_its_lease_if_the_guard_is_disabled(guard: int, scenario: str) -> None:
     assert not old_leader_holds_a_lease(scenario, 0)
     assert old_leader_holds_a_lease(scenario, 1 << guard)

@@ -1,4 +1,4 @@
-"""The project's own scenarios: what the lease contract promises, as transcripts of a cluster."""
+"""Runs our own data-driven scenarios, which test the lease guarantees."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from tests.conformance.datadriven import find_files, run_file
 SCENARIOS = find_files([Path(__file__).parent / "scenarios"])
 
 
-def test_there_are_scenarios() -> None:
+def test_scenario_files_exist() -> None:
     assert SCENARIOS
 
 
 @pytest.mark.parametrize("path", SCENARIOS, ids=lambda path: path.stem)
-def test_scenario(path: Path) -> None:
+def test_scenario_prints_expected_output(path: Path) -> None:
     outcome = run_file(path)
     assert (outcome.result, outcome.reason) == ("PASS", "")

@@ -1,4 +1,4 @@
-"""The runner must be able to fail: its parser, its comparison and its rewriting."""
+"""Tests for the data-driven runner: parsing, comparison and rewriting."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STATE = """1: StateCandidate (Voter) Term:1 Lead:0
 """
 
 
-def test_a_directive_has_words_options_input_and_an_expectation() -> None:
+def test_parse_returns_all_parts_of_a_directive() -> None:
     (directive,) = parse("# comment\n\ndo 1 x key=(a, b) one=2\nfirst\nsecond\n----\nout\n more\n\n")
     assert directive.command == "do"
     assert directive.words == ["1", "x"]
@@ -25,7 +25,7 @@ def test_a_directive_has_words_options_input_and_an_expectation() -> None:
     assert directive.line == 3
 
 
-def test_a_doubled_separator_encloses_blank_lines() -> None:
+def test_doubled_separator_allows_blank_lines_in_output() -> None:
     first, second = parse("one\n----\n----\na\n\nb\n----\n----\n\ntwo\n----\nok")
     assert first.expected == "a\n\nb"
     assert second.command == "two"
@@ -55,14 +55,14 @@ def test_rewriting_keeps_everything_but_the_outputs() -> None:
         ("ok", "a", False),
     ],
 )
-def test_comparison_drops_log_lines_and_nothing_else(expected: str, printed: str, same: bool) -> None:
+def test_comparison_ignores_only_log_lines(expected: str, printed: str, same: bool) -> None:
     assert agrees(expected, printed) is same
 
 
 @pytest.mark.parametrize(
     ("expected", "result"), [(STATE, "PASS"), (STATE.replace("Candidate", "Leader"), "FAIL"), ("ok\n", "FAIL")]
 )
-def test_a_file_passes_only_if_the_cluster_does_what_it_says(tmp_path: Path, expected: str, result: str) -> None:
+def test_file_passes_only_if_output_matches(tmp_path: Path, expected: str, result: str) -> None:
     path = tmp_path / "file.txt"
     path.write_text(CLUSTER + expected)
     assert run_file(path).result == result
@@ -77,7 +77,7 @@ def test_rewrite_makes_a_file_pass(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["# nothing\n", "no-such-command\n----\nok\n", "add-nodes 1 colour=red\n----\nok\n"])
-def test_an_empty_or_unknown_file_fails(tmp_path: Path, text: str) -> None:
+def test_empty_file_or_unknown_directive_fails(tmp_path: Path, text: str) -> None:
     path = tmp_path / "file.txt"
     path.write_text(text)
     assert run_file(path).result == "FAIL"

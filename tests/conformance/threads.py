@@ -1,8 +1,8 @@
-"""Storage threads of one member, as etcd/raft's asynchronous storage writes: work is queued, done and acknowledged.
+"""Simulates a member's storage threads, like etcd/raft's asynchronous storage writes.
 
-A Ready becomes one message to the append thread and one to the apply thread. The threads do their work only when told,
-and what they answer travels through the cluster's queue like any other message. This member's own acknowledgements,
-which the core keeps to itself until the write is durable, are shown as the messages to itself that they are.
+Each Ready becomes one message to the append thread and one to the apply thread. The threads run only on request, and
+their responses go through the cluster's queue. The member's own acknowledgements, which the core holds back until the
+write is durable, are printed as messages to itself.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ APPEND_THREAD, APPLY_THREAD = "AppendThread", "ApplyThread"
 
 @dataclass
 class LocalMessage:
-    """From a thread, or from this member itself: never lost, and handled by a call."""
+    """A message from a storage thread or from the member to itself. Never dropped."""
 
     to: int
     type: str
@@ -43,7 +43,7 @@ class Work:
 
 @dataclass
 class Write:
-    """A Ready handed out; acknowledged in order, once it is written and one of its local responses has arrived."""
+    """A pending Ready. Acknowledged in order, once it is written and a local response has arrived."""
 
     number: int
     heard: bool
@@ -71,7 +71,7 @@ def hard_state_text(hard: HardState | None) -> str:
 
 
 class StorageThreads:
-    """`acknowledge` and `applied` tell the member's core what the threads have done."""
+    """Reports completed work to the core through `acknowledge` and `applied`."""
 
     def __init__(self, node: RawNode, acknowledge: Callable[[int], None], applied: Callable[[int], None]) -> None:
         self.node = node
@@ -81,10 +81,10 @@ class StorageThreads:
         self.apply_work: list[Work] = []
         self.writes: list[Write] = []
 
-    # ---- a Ready becomes work
+    # ---- queueing
 
     def take(self, ready: Ready) -> str:
-        """Queue the work; the Ready's text."""
+        """Queue the Ready's work and return its description."""
         text = ready.describe_sent_at_once().rstrip("\n")
         work = [*self.queue_append(ready), *self.queue_apply(ready)]
         if not work:
@@ -126,7 +126,7 @@ class StorageThreads:
         self.apply_work.append(work)
         return [work]
 
-    # ---- what was written is acknowledged in the order of the Readys
+    # ---- acknowledging writes in order
 
     def local(self, kind: str, text: str, number: int) -> LocalMessage:
         return LocalMessage(self.node.id, kind, text, lambda: self.hear(number))

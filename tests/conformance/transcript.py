@@ -6,7 +6,7 @@
     ----
     expected output, up to the first blank line
 
-A doubled `----` opens output that has blank lines and closes it. State persists within one file.
+Output that contains blank lines is enclosed in doubled `----` lines. State persists within a file.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ class BadTranscript(Exception):
 
 @dataclass(frozen=True)
 class Directive:
-    line: int  # of the command, counted from 1
+    line: int  # 1-based line number of the command
     command: str
     arguments: tuple[tuple[str, tuple[str, ...]], ...]  # a bare word has no values
     input: tuple[str, ...]
     expected: str
-    expected_span: tuple[int, int]  # line numbers, from 0, of everything between the separator and the next directive
+    expected_span: tuple[int, int]  # 0-based line range of the expected output
 
     @property
     def words(self) -> list[str]:
@@ -103,7 +103,7 @@ def parse(text: str) -> list[Directive]:
 
 
 def rewrite(text: str, outputs: list[tuple[Directive, str]]) -> str:
-    """The same file with what was really printed in place of what was expected."""
+    """Return `text` with each expected output replaced by the actual output."""
     lines = text.split("\n")
     for directive, output in reversed(outputs):
         printed = output.split("\n")

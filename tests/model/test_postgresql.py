@@ -1,4 +1,4 @@
-"""The model of a store in PostgreSQL keeps its promises with all rules, and breaks one without each."""
+"""The PostgreSQL model is safe with all rules enabled, and fails if a rule is disabled."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 from tests.model.postgresql.rules import NOT_REACHED, RULES
 from tests.model.postgresql.world import first_fault
 
-# A schedule that fails without the rule, as `python -m tests.model.postgresql` prints it.
+# For each rule, a seed that fails without it. Printed by `python -m tests.model.postgresql`.
 SEEDS = {
     "hash": 0, "predecessor": 5, "answered": 0, "all_rows_seen": 14, "post_ends": 138, "refusal_by_row": 29,
     "timeout_by_row": 1, "refusal_confirmed": 1, "slack": 848, "step": 28, "step_when_new": 81,
@@ -19,12 +19,12 @@ SEEDS = {
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("rule", [name for name in RULES if name not in NOT_REACHED])
-def test_a_schedule_fails_only_without_its_rule(rule):
+def test_known_seed_fails_only_if_its_rule_is_disabled(rule):
     assert first_fault([SEEDS[rule]], rule) is not None
     assert first_fault([SEEDS[rule]]) is None
 
 
 @pytest.mark.system
 @pytest.mark.parametrize("seeds", [range(100), pytest.param(range(100, 300), marks=pytest.mark.release)], ids=str)
-def test_no_schedule_breaks_a_promise(seeds):
+def test_random_schedules_pass_with_all_rules_enabled(seeds):
     assert first_fault(seeds) is None

@@ -1,4 +1,4 @@
-"""A queue of jobs as a user would write it, what its clients ask, its model, and some ways to get it wrong."""
+"""A sample job queue state machine, with its workload, its model and several buggy variants."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tenure.sim import Command, Read, Workload, Write
 
 
 class Queue:
-    """`+job` appends and answers the length, `-` takes the first; `?` reads the length."""
+    """`+job` appends and returns the length, `-` pops the first job, and `?` returns the length."""
 
     def __init__(self) -> None:
         self.jobs: list[bytes] = []
@@ -37,7 +37,7 @@ class Snapshotted(Queue):
 
 
 class Bounded(Snapshotted):
-    """It refuses what is too much."""
+    """Holds at most three jobs."""
 
     def one(self, data: bytes) -> bytes | None:
         if data.startswith(b"+") and len(self.jobs) >= 3:
@@ -46,7 +46,7 @@ class Bounded(Snapshotted):
 
 
 class Moody(Bounded):
-    """Wrong: it refuses what fits."""
+    """Buggy: rejects a valid pop."""
 
     def one(self, data: bytes) -> bytes | None:
         if data == b"-" and len(self.jobs) == 2:
@@ -55,7 +55,7 @@ class Moody(Bounded):
 
 
 class Batched(Snapshotted):
-    """Wrong: what it answers depends on what else came along."""
+    """Buggy: replies depend on the batch size."""
 
     max_batch = 100
 
@@ -64,7 +64,7 @@ class Batched(Snapshotted):
 
 
 class Hidden(Queue):
-    """Wrong: the answers are right, the state is not."""
+    """Buggy: replies are correct, but replicas diverge."""
 
     made = 0
 
@@ -75,7 +75,7 @@ class Hidden(Queue):
 
 
 class Forgetful(Snapshotted):
-    """Wrong: a snapshot lacks the newest job."""
+    """Buggy: snapshots omit the newest job."""
 
     def snapshot(self) -> Iterable[bytes]:
         return self.jobs[:-1]
@@ -135,7 +135,7 @@ BOUNDED = Workload(machine=Bounded, requests=requests, model=BoundedModel())
 
 
 class Values:
-    """A register a key: `k=v` writes, `k` reads."""
+    """One register per key: `k=v` writes, `k` reads."""
 
     def __init__(self) -> None:
         self.values: dict[bytes, bytes] = {}

@@ -1,4 +1,4 @@
-"""Logs lose their ends, one member at a time. With the mark no acknowledged write is lost; without it some are."""
+"""Truncates logs, one member at a time. The damage mark must prevent the loss of acknowledged writes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def play_worst_order(seed, off=(), *, invariants=True):
     )
 
 
-def test_random_damage_loses_nothing_and_stops_no_follower():
+def test_random_log_damage_loses_no_writes_and_stops_no_follower():
     changes = 0
     for seed in SEEDS:
         report = Simulation(seed, PROFILES["damage"]).run(operations=4_000)
@@ -35,18 +35,18 @@ def test_random_damage_loses_nothing_and_stops_no_follower():
     assert changes > 2 * len(SEEDS), "too few damaged members were replaced"
 
 
-def test_the_same_worlds_fail_without_the_mark():
+def test_random_log_damage_loses_entries_without_the_damage_mark():
     reports = (Simulation(seed, PROFILES["damage"], {"no-mark"}).run(operations=4_000) for seed in SEEDS)
     found = (one for report in reports for one in report.violations)
     assert any(isinstance(one, InvariantViolation) and one.what == LACKS for one in found)
 
 
-def test_the_group_waits_for_the_only_intact_copy():
+def test_group_waits_for_the_only_member_with_an_intact_log():
     for seed in range(1, 4):
         report = play_worst_order(seed)
         assert report.ok, report.explain()
 
 
-def test_without_the_mark_clients_see_the_loss():
+def test_clients_see_lost_writes_without_the_damage_mark():
     reports = (play_worst_order(seed, {"no-mark"}, invariants=False) for seed in SEEDS)
     assert any(isinstance(one, StaleHistory) for report in reports for one in report.violations)

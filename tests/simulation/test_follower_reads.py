@@ -1,4 +1,4 @@
-"""Reads on followers while leaders are cut off together with one companion (rule 24)."""
+"""Follower reads while the leader and one other member are partitioned off (rule 24)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_reads_on_followers_are_linearizable(name: str) -> None:
     assert sum(report.counters["elections"] for report in reports) > 40
 
 
-def test_a_partition_with_a_companion_separates_two_members_from_all_others() -> None:
+def test_companion_partition_isolates_a_pair_of_members() -> None:
     profile = replace(COMPANIONS, companion_percent=100, change_every_ns=0)
     report = Simulation(1, profile, record=True).run(operations=2_000)
     partitions = [list(cuts) for _, cuts in itertools.groupby(report.schedule.faults, lambda fault: fault.at_ns)]

@@ -1,4 +1,4 @@
-"""The group's time where wall clocks are wrong, all processes restart, or the machines were off for a day."""
+"""Tests for group time with wrong wall clocks, full restarts and long outages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ DAY = 24 * 3600 * S
 
 
 @pytest.mark.parametrize("began_ns", [1 * S, 1_800_000_000 * S, 4_070_908_800 * S], ids=["1970", "2027", "2099"])
-def test_wall_clocks_that_step_by_an_hour_move_nothing(began_ns: int) -> None:
+def test_wall_clock_steps_do_not_affect_group_time(began_ns: int) -> None:
     for seed in range(1, 6):
         profile = dataclasses.replace(STEPPING_CLOCKS, began_ns=began_ns)
         report = Simulation(seed, profile).run(operations=1_500)
@@ -23,7 +23,7 @@ def test_wall_clocks_that_step_by_an_hour_move_nothing(began_ns: int) -> None:
 
 
 def outage(at_ns: int, down_ns: int, *, rebooted: bool) -> list[Fault]:
-    """All processes end at once; with a reboot their machines' clocks start again."""
+    """Crash all members at once. A reboot also resets their clocks."""
     reading = {"reading_ns": 5 * S} if rebooted else {}
     return [Fault(kind="crash", at_ns=at_ns, member=one, until_ns=at_ns + down_ns, **reading) for one in (1, 2, 3)]
 
@@ -34,7 +34,7 @@ def outage(at_ns: int, down_ns: int, *, rebooted: bool) -> list[Fault]:
     ids=["idle hour, then all restart", "day without power"],
 )
 def test_s17_idle_time_and_downtime_count_towards_the_group_time(idle_ns: int, down_ns: int, rebooted: bool) -> None:
-    """Clients ask every ten minutes or so: the log alone knows only the time of the last write."""
+    """Requests are up to ten minutes apart, and the log records only the time of the last write."""
     quiet = dataclasses.replace(
         PROFILES["calm"],
         store=True,

@@ -1,4 +1,4 @@
-"""The checker against planted anomalies, against histories of a real register, and against its own bounds."""
+"""Tests the linearizability checker with known anomalies, valid histories and resource limits."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tenure.sim import HistoryError, Operation, Report, Verdict, check
 
 
 class Script:
-    """Writes a history down: `at(call, ret, client)` then what was asked and answered."""
+    """Builds a history. `span` is an operation's (call time, return time)."""
 
     def __init__(self) -> None:
         self.history: list[Operation] = []
@@ -54,11 +54,11 @@ def violation_of(script: Script) -> Report:
     return report
 
 
-# ---- planted anomalies, each with a history that differs only by the anomaly ----------------------------------------
+# ---- known anomalies
 
 
 @pytest.mark.parametrize(("answer", "verdict"), [("2", Verdict.LINEARIZABLE), ("1", Verdict.VIOLATION)])
-def test_stale_read(script: Script, answer: str, verdict: Verdict) -> None:
+def test_stale_read_is_a_violation(script: Script, answer: str, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.set("2", (20, 30))
     script.get(answer, (40, 50))
@@ -66,7 +66,7 @@ def test_stale_read(script: Script, answer: str, verdict: Verdict) -> None:
 
 
 @pytest.mark.parametrize(("call", "verdict"), [(30, Verdict.LINEARIZABLE), (31, Verdict.VIOLATION)])
-def test_operations_that_touch_in_time_are_concurrent(script: Script, call: int, verdict: Verdict) -> None:
+def test_operations_that_share_an_endpoint_are_concurrent(script: Script, call: int, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.set("2", (20, 30))
     script.get("1", (call, 50))
@@ -74,14 +74,14 @@ def test_operations_that_touch_in_time_are_concurrent(script: Script, call: int,
 
 
 @pytest.mark.parametrize(("second", "verdict"), [(2, Verdict.LINEARIZABLE), (1, Verdict.VIOLATION)])
-def test_lost_update(script: Script, second: int, verdict: Verdict) -> None:
+def test_lost_update_is_a_violation(script: Script, second: int, verdict: Verdict) -> None:
     script.incr(1, (0, 30), "a")
     script.incr(second, (10, 40), "b")
     assert verdict_of(script) is verdict
 
 
 @pytest.mark.parametrize(("status", "verdict"), [("unknown", Verdict.LINEARIZABLE), ("fail", Verdict.VIOLATION)])
-def test_read_of_a_failed_write(script: Script, status: str, verdict: Verdict) -> None:
+def test_reading_a_failed_write_is_a_violation(script: Script, status: str, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.set("2", (20, 30), status=status)
     script.get("2", (40, 50))
@@ -98,14 +98,14 @@ def test_unknown_increment_applies_at_most_once(script: Script, answer: int, ver
     assert verdict_of(script) is verdict
 
 
-def test_double_apply_of_an_answered_increment(script: Script) -> None:
+def test_increment_applied_twice_is_a_violation(script: Script) -> None:
     script.incr(1, (0, 10))
     script.get("2", (20, 30))
     assert verdict_of(script) is Verdict.VIOLATION
 
 
 @pytest.mark.parametrize(("third", "verdict"), [("2", Verdict.LINEARIZABLE), ("1", Verdict.VIOLATION)])
-def test_reads_go_back_across_clients_while_the_write_is_open(script: Script, third: str, verdict: Verdict) -> None:
+def test_non_monotonic_reads_during_a_write_are_a_violation(script: Script, third: str, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.set("2", (20, 100))
     script.get("2", (30, 40), "b")
@@ -121,14 +121,14 @@ def test_two_cas_from_one_value_cannot_both_succeed(script: Script, second: bool
     assert verdict_of(script) is verdict
 
 
-def test_cas_that_failed_although_its_value_stood_throughout(script: Script) -> None:
+def test_spurious_cas_failure_is_a_violation(script: Script) -> None:
     script.set("1", (0, 10))
     script.cas("1", "2", False, (20, 40))
     assert verdict_of(script) is Verdict.VIOLATION
 
 
 @pytest.mark.parametrize(("answer", "verdict"), [(None, Verdict.LINEARIZABLE), ("1", Verdict.VIOLATION)])
-def test_deleted_value_resurrects(script: Script, answer: str | None, verdict: Verdict) -> None:
+def test_resurrected_value_is_a_violation(script: Script, answer: str | None, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.delete(1, (20, 30))
     script.get(None, (40, 50))
@@ -137,7 +137,7 @@ def test_deleted_value_resurrects(script: Script, answer: str | None, verdict: V
 
 
 @pytest.mark.parametrize(("second", "verdict"), [(0, Verdict.LINEARIZABLE), (1, Verdict.VIOLATION)])
-def test_one_key_is_deleted_once(script: Script, second: int, verdict: Verdict) -> None:
+def test_concurrent_deletes_cannot_both_succeed(script: Script, second: int, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.delete(1, (20, 40), "a")
     script.delete(second, (20, 40), "b")
@@ -145,7 +145,7 @@ def test_one_key_is_deleted_once(script: Script, second: int, verdict: Verdict) 
 
 
 @pytest.mark.parametrize(("third", "verdict"), [("2", Verdict.LINEARIZABLE), ("1", Verdict.VIOLATION)])
-def test_unknown_write_appears_then_disappears(script: Script, third: str, verdict: Verdict) -> None:
+def test_unknown_write_cannot_disappear_once_read(script: Script, third: str, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.set("2", (20, 30), status="unknown")
     script.get("1", (40, 50))
@@ -155,13 +155,13 @@ def test_unknown_write_appears_then_disappears(script: Script, third: str, verdi
 
 
 @pytest.mark.parametrize(("call", "verdict"), [(55, Verdict.LINEARIZABLE), (61, Verdict.VIOLATION)])
-def test_unknown_write_is_seen_before_it_was_called(script: Script, call: int, verdict: Verdict) -> None:
+def test_unknown_write_cannot_be_read_before_its_call(script: Script, call: int, verdict: Verdict) -> None:
     script.get("2", (50, 60))
     script.set("2", (call, call + 10), status="unknown")
     assert verdict_of(script) is verdict
 
 
-def test_read_of_a_value_that_was_never_written(script: Script) -> None:
+def test_reading_an_unwritten_value_is_a_violation(script: Script) -> None:
     script.set("1", (0, 10))
     script.get("7", (20, 30))
     assert verdict_of(script) is Verdict.VIOLATION
@@ -184,7 +184,7 @@ def test_one_unknown_write_explains_one_deletion_only(script: Script) -> None:
     assert verdict_of(script) is Verdict.LINEARIZABLE
 
 
-def test_unknown_write_is_met_by_an_unknown_cas_alone(script: Script) -> None:
+def test_unknown_cas_can_depend_on_an_unknown_write(script: Script) -> None:
     script.set("x", (0, 1), status="unknown")
     script.cas("x", "y", None, (5, 6), "b", status="unknown")
     script.get(None, (10, 20))
@@ -194,7 +194,7 @@ def test_unknown_write_is_met_by_an_unknown_cas_alone(script: Script) -> None:
     assert verdict_of(script) is Verdict.VIOLATION
 
 
-# ---- the model ------------------------------------------------------------------------------------------------------
+# ---- register semantics
 
 
 @pytest.mark.parametrize(
@@ -213,13 +213,13 @@ def test_unknown_write_is_met_by_an_unknown_cas_alone(script: Script) -> None:
         ("9223372036854775808", "error", Verdict.LINEARIZABLE),
     ],
 )
-def test_increment_reads_integers_in_their_shortest_form(script: Script, held, out, verdict) -> None:  # type: ignore[no-untyped-def]
+def test_increment_accepts_only_canonical_integers(script: Script, held, out, verdict) -> None:  # type: ignore[no-untyped-def]
     script.set(held, (0, 10))
     script.incr(out, (20, 30))
     assert verdict_of(script) is verdict
 
 
-def test_integers_and_their_texts_are_one_value(script: Script) -> None:
+def test_integer_equals_its_decimal_string(script: Script) -> None:
     script.incr(-3, (0, 10), delta=-3)
     script.get("-3", (20, 30))
     script.get(-3, (30, 40))
@@ -228,28 +228,28 @@ def test_integers_and_their_texts_are_one_value(script: Script) -> None:
     assert verdict_of(script) is Verdict.LINEARIZABLE
 
 
-def test_counting_beyond_exact_integers_is_refused(script: Script) -> None:
+def test_incrementing_an_oversized_integer_raises_history_error(script: Script) -> None:
     script.set(1 << 61, (0, 10))
     script.incr((1 << 61) + 1, (20, 30))
     with pytest.raises(HistoryError, match="2\\^60"):
         check(script.history)
 
 
-def test_sums_beyond_exact_integers_are_refused(script: Script) -> None:
+def test_oversized_sum_of_increments_raises_history_error(script: Script) -> None:
     script.incr(1 << 59, (0, 10), delta=1 << 59)
     script.incr(None, (20, 30), delta=1 << 59, status="unknown")
     with pytest.raises(HistoryError, match="2\\^60"):
         check(script.history)
 
 
-def test_cas_from_absence(script: Script) -> None:
+def test_cas_on_a_missing_key_succeeds_once(script: Script) -> None:
     script.cas(None, "1", True, (0, 10))
     script.cas(None, "2", False, (20, 30))
     script.get("1", (40, 50))
     assert verdict_of(script) is Verdict.LINEARIZABLE
 
 
-def test_keys_are_checked_apart(script: Script) -> None:
+def test_keys_are_checked_independently(script: Script) -> None:
     script.set("1", (0, 10), key="x")
     script.get(None, (20, 30), key="y")
     assert verdict_of(script) is Verdict.LINEARIZABLE
@@ -259,7 +259,7 @@ def test_keys_are_checked_apart(script: Script) -> None:
     assert report.violation.key == "x"
 
 
-def test_empty_history() -> None:
+def test_empty_history_is_linearizable() -> None:
     report = check([])
     assert (report.verdict, report.operations, report.keys) == (Verdict.LINEARIZABLE, 0, 0)
 
@@ -269,7 +269,7 @@ def test_report_has_no_truth_value() -> None:
         bool(check([]))
 
 
-def test_operation_without_meaning_is_named(script: Script) -> None:
+def test_invalid_operation_is_reported_with_its_line(script: Script) -> None:
     script.set("1", (0, 10))
     script.get("1", (30, 20))
     with pytest.raises(HistoryError) as caught:
@@ -277,10 +277,10 @@ def test_operation_without_meaning_is_named(script: Script) -> None:
     assert caught.value.line == 2
 
 
-# ---- explanations ---------------------------------------------------------------------------------------------------
+# ---- violation reports
 
 
-def test_violation_shows_prefix_value_and_what_is_stuck(script: Script) -> None:
+def test_violation_reports_prefix_state_and_stuck_operation(script: Script) -> None:
     for number in range(20):
         script.set(str(number), (number * 10, number * 10 + 5))
     script.set("open", (201, 300), "c")
@@ -300,7 +300,7 @@ def test_violation_shows_prefix_value_and_what_is_stuck(script: Script) -> None:
     assert all(len(line) < 160 for line in text.splitlines())
 
 
-def test_prefix_of_a_violation_is_itself_linearizable_and_follows_its_order() -> None:
+def test_violation_prefix_is_a_valid_linearization() -> None:
     seen = 0
     for seed in range(200):
         rng = random.Random(seed)
@@ -325,7 +325,7 @@ def test_prefix_of_a_violation_is_itself_linearizable_and_follows_its_order() ->
     assert seen > 50
 
 
-def test_hostile_texts_do_not_reach_the_terminal(script: Script) -> None:
+def test_violation_report_escapes_control_characters(script: Script) -> None:
     script.set("\x1b[2J\ud800", (0, 10), client="\x1b]0;x\x07", key="\x1b[31m")
     script.get(None, (20, 30), key="\x1b[31m")
     report = violation_of(script)
@@ -335,43 +335,43 @@ def test_hostile_texts_do_not_reach_the_terminal(script: Script) -> None:
     assert text.replace("\n", "").isprintable()
 
 
-# ---- bounds ---------------------------------------------------------------------------------------------------------
+# ---- resource limits
 
 
 def crowded(clients: int) -> list[Operation]:
-    """Every client writes at once, and then two reads that no order allows: every order has to be tried."""
+    """Return concurrent writes followed by two contradictory reads, which forces an exhaustive search."""
     history = [Operation(client, "cas", "k", ("no", str(client)), False, 0, 100, "ok") for client in range(3)]
     history += [Operation(client, "set", "k", str(client), None, 0, 100, "ok") for client in range(clients)]
     history += [Operation("r", "get", "k", None, str(client), 110, 120, "ok") for client in range(2)]
     return history
 
 
-def test_small_crowd_is_decided() -> None:
+def test_violation_among_few_concurrent_writes_is_found() -> None:
     assert check(crowded(8)).verdict is Verdict.VIOLATION
 
 
 @pytest.mark.parametrize("bounds", [{"max_steps": 10_000}, {"max_bytes": 100_000}])
-def test_bound_makes_undecided_never_linearizable(bounds: dict[str, int]) -> None:
+def test_exceeding_a_resource_limit_gives_undecided(bounds: dict[str, int]) -> None:
     report = check(crowded(24), **bounds)
     assert report.verdict is Verdict.UNDECIDED
     assert report.undecided_keys == ("k",)
     assert report.violation is None
 
 
-def test_violation_elsewhere_wins_over_undecided(script: Script) -> None:
+def test_violation_takes_precedence_over_an_undecided_key(script: Script) -> None:
     script.get("1", (0, 10), key="other")
     report = check(crowded(24) + script.history, max_steps=10_000)
     assert report.verdict is Verdict.VIOLATION
 
 
-def test_correct_history_without_choice_is_never_undecided(script: Script) -> None:
+def test_valid_sequential_history_needs_no_search(script: Script) -> None:
     for number in range(1000):
         script.set(str(number), (number * 10, number * 10 + 5))
         script.get(str(number), (number * 10 + 6, number * 10 + 9))
     assert check(script.history, max_steps=0, max_bytes=0).verdict is Verdict.LINEARIZABLE
 
 
-def test_thousands_of_unknown_writes_of_unread_values_cost_nothing(script: Script) -> None:
+def test_unread_unknown_writes_need_no_search(script: Script) -> None:
     for number in range(5000):
         script.set(f"u{number}", (number * 10, 0), status="unknown")
         script.set(f"s{number}", (number * 10 + 1, number * 10 + 5))
@@ -391,11 +391,11 @@ def test_many_unknown_increments_are_interchangeable(script: Script) -> None:
     assert report.steps < 100_000
 
 
-# ---- histories of a real register -----------------------------------------------------------------------------------
+# ---- histories of a real register
 
 
 def replay(operations) -> str:  # type: ignore[no-untyped-def]
-    """Runs operations in the given order and checks every answer; the value left, as JSON."""
+    """Run the operations in order and check each result. Return the final value as JSON."""
     value: str | None = None
     for one in operations:
         value, out = applied(value, one.op, one.value)
@@ -425,8 +425,8 @@ def applied(value: str | None, op: str, argument):  # type: ignore[no-untyped-de
 def register_history(
     rng: random.Random, *, operations: int, clients: int, keys: int, unknown: float, values: int = 4
 ) -> Iterator[Operation]:
-    """Clients with random delays around a real map: the instant of the effect lies between call and return, and an
-    unknown operation may take effect long after its client gave up, or never."""
+    """Simulate clients of a real map, with random delays. An operation takes effect between its call and its return;
+    if its outcome is unknown, it may take effect much later or never."""
     agenda: list[tuple[int, int, Operation]] = []
     history = []
     free_at = [rng.randrange(100) for _ in range(clients)]
@@ -469,7 +469,7 @@ def register_history(
 
 
 def spoil(history: list[Operation], rng: random.Random) -> list[Operation]:
-    """Changes one answer."""
+    """Corrupt one read result."""
     reads = [number for number, one in enumerate(history) if one.op == "get" and one.status == "ok"]
     spoiled = list(history)
     if reads:

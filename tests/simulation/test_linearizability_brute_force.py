@@ -1,5 +1,5 @@
-"""The compiled checker against two slow ones that know none of its reductions: every permutation of small histories,
-and plain Wing-Gong with memoisation on longer ones."""
+"""Compares the compiled checker with two naive ones: all permutations for short histories, and plain Wing-Gong with
+memoisation for longer ones."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def integer(value: str) -> int | None:
 
 
 def step(value: Register, one: Operation) -> tuple[bool, Register]:
-    """Does the register answer as the client saw, and what does it hold then? Unknown answers fit always."""
+    """Return whether the recorded result is possible, and the new value. Unknown results always match."""
     sure = one.status == "ok"
     if one.op == "get":
         return not sure or value == one.out, value
@@ -125,12 +125,12 @@ def operations(draw: st.DrawFn) -> Operation:
 @settings(max_examples=1500, deadline=None)
 @given(st.lists(operations(), max_size=6))
 @example([Operation(0, "set", "k", "1", None, 0, 0), Operation(0, "get", "k", None, None, 0, 0)])
-def test_agrees_with_every_permutation(history: list[Operation]) -> None:
+def test_checker_agrees_with_brute_force(history: list[Operation]) -> None:
     agrees(history, by_permutation(history))
 
 
 def random_history(rng: random.Random, size: int, ops: Sequence[str], texts: Sequence[str]) -> list[Operation]:
-    """Answers drawn at random along one serial run that is then disturbed: about half are linearizable."""
+    """Generate a serial history and perturb it. About half of the results are linearizable."""
     value: Register = None
     history = []
     now = 0
@@ -192,7 +192,7 @@ MIXES = [
 
 
 @pytest.mark.system
-def test_agrees_with_plain_search_on_longer_histories() -> None:
+def test_checker_agrees_with_wing_gong_on_longer_histories() -> None:
     told = {True: 0, False: 0}
     for seed in range(4000):
         rng = random.Random(seed)

@@ -1,4 +1,4 @@
-"""`tenure check-history`: one exit code per result, and none of them by accident."""
+"""Tests for the output and exit codes of `tenure check-history`."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def file(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("content", [b"", b"\n\n"])
-def test_a_history_without_operations_has_no_verdict(tmp_path, content):
-    """Most often the recording failed."""
+def test_empty_history_exits_2(tmp_path, content):
+    """An empty history usually means that recording failed."""
     file = tmp_path / "history.jsonl"
     file.write_bytes(content)
     done = tenure("check-history", str(file))
@@ -44,20 +44,20 @@ def test_a_history_without_operations_has_no_verdict(tmp_path, content):
     assert "has no operations" in done.stderr
 
 
-def test_linearizable_is_0(file: Path) -> None:
+def test_linearizable_history_exits_0(file: Path) -> None:
     write_history(file, [SET, READ])
     done = tenure("check-history", str(file))
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.startswith("linearizable: 2 operations")
 
 
-def test_a_byte_order_mark_changes_nothing(file: Path) -> None:
+def test_byte_order_mark_is_ignored(file: Path) -> None:
     write_history(file, [SET, READ])
     file.write_text(file.read_text(), encoding="utf-8-sig", newline="\r\n")
     assert tenure("check-history", str(file)).stdout.startswith("linearizable: 2 operations")
 
 
-def test_violation_is_1_and_explained(file: Path) -> None:
+def test_violation_exits_1_with_an_explanation(file: Path) -> None:
     write_history(file, [SET, STALE])
     done = tenure("check-history", str(file))
     assert done.returncode == 1
@@ -65,7 +65,7 @@ def test_violation_is_1_and_explained(file: Path) -> None:
     assert "STUCK" in done.stdout
 
 
-def test_bad_line_is_2_and_named(file: Path) -> None:
+def test_malformed_line_exits_2_with_its_line_number(file: Path) -> None:
     write_history(file, [SET])
     with file.open("ab") as stream:
         stream.write(b"{}\n")
@@ -74,19 +74,19 @@ def test_bad_line_is_2_and_named(file: Path) -> None:
     assert f"{file}:2:" in done.stderr
 
 
-def test_missing_file_is_2(file: Path) -> None:
+def test_missing_file_exits_2(file: Path) -> None:
     done = tenure("check-history", str(file))
     assert done.returncode == 2
     assert str(file) in done.stderr
 
 
-def test_wrong_usage_is_2(file: Path) -> None:
+def test_usage_error_exits_2(file: Path) -> None:
     assert tenure("check-history").returncode == 2
     write_history(file, [SET])
     assert tenure("check-history", str(file), "--max-steps", "-1").returncode == 2
 
 
-def test_undecided_is_3(file: Path) -> None:
+def test_undecided_history_exits_3(file: Path) -> None:
     crowd = [Operation(client, "set", "k", str(client), None, 0, 100) for client in range(24)]
     write_history(file, [*crowd, *(Operation("r", "get", "k", None, str(one), 110, 120) for one in range(2))])
     done = tenure("check-history", str(file), "--max-steps", "1000")
@@ -95,12 +95,12 @@ def test_undecided_is_3(file: Path) -> None:
     assert "'k'" in done.stdout
 
 
-def test_standard_input(file: Path) -> None:
+def test_history_can_be_read_from_stdin(file: Path) -> None:
     write_history(file, [SET, STALE])
     assert tenure("check-history", "-", stdin=file.read_bytes()).returncode == 1
 
 
-def test_internal_error_is_no_verdict(file: Path) -> None:
+def test_internal_error_exits_70(file: Path) -> None:
     write_history(file, [SET])
     code = (
         "import sys; import tenure.cli.check_history as c\n"
@@ -113,7 +113,7 @@ def test_internal_error_is_no_verdict(file: Path) -> None:
     assert "planted" in done.stderr
 
 
-def test_missing_extra_is_told_in_one_sentence() -> None:
+def test_missing_extra_prints_install_hint() -> None:
     code = "import sys; sys.modules['click'] = None\nfrom tenure.cli import main; main()"
     done = tenure(code=code)
     assert done.returncode == 69

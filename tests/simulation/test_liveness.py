@@ -1,4 +1,4 @@
-"""Liveness is checked in a pause of the faults, which every world with too many reaches. It finds deadlocks."""
+"""Tests the liveness check, which pauses fault injection when progress stops, to detect deadlocks."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from tenure.sim.shrinking import shrink, signature
 from tenure.sim.simulation import InvariantViolation, Simulation
 
 NO_PROGRESS = "no operation ended well for too long"
-TOO_HARSH = 100  # its world crashes members so often, slow disks included, that hardly an election ends
-DEADLOCKED = 108  # two of three meet a stalled disk before any is restarted
+TOO_HARSH = 100  # with this seed, crashes and slow disks prevent almost every election
+DEADLOCKED = 108  # with this seed, two of three disks stall before any restart
 
 
-def test_a_world_that_is_too_harsh_is_left_alone_until_something_ends_well() -> None:
+def test_faults_pause_until_an_operation_succeeds() -> None:
     report = Simulation(TOO_HARSH, random_profile(TOO_HARSH)).run(operations=5_000)
     assert report.ok, report.explain()
     assert report.counters["calms"] > 0
     assert report.counters["crashes"] > 30, "a calm ends with the first success: harm goes on"
 
 
-def test_without_the_calm_nothing_ends_well_there_for_minutes() -> None:
-    """Endless faults excuse everything: without a pause, the bound is never checked."""
+def test_no_operation_succeeds_if_faults_never_pause() -> None:
+    """The liveness timeout is checked only while faults are paused."""
     harsh = dataclasses.replace(random_profile(TOO_HARSH), calm_after_ns=0)
     simulation = Simulation(TOO_HARSH, harsh)
     before = simulation.run(until_ns=20 * S).counters["ok"]
@@ -35,7 +35,7 @@ def test_without_the_calm_nothing_ends_well_there_for_minutes() -> None:
 
 
 @pytest.mark.parametrize("planted", [True, False])
-def test_a_planted_deadlock_is_found_by_the_bound_and_by_nothing_else(planted: bool) -> None:
+def test_injected_deadlock_violates_only_liveness(planted: bool) -> None:
     off = {"lost-wakeup"} if planted else set()
     report = Simulation(DEADLOCKED, random_profile(DEADLOCKED), off).run(operations=5_000)
     found = [one.what for one in report.violations if isinstance(one, InvariantViolation)]
@@ -44,8 +44,8 @@ def test_a_planted_deadlock_is_found_by_the_bound_and_by_nothing_else(planted: b
 
 
 @pytest.mark.parametrize(("down_ms", "found"), [(1_000_000, True), (40_000, False)])
-def test_a_majority_that_stays_down_is_found_and_one_that_returns_is_not(down_ms: int, found: bool) -> None:
-    """Scripted faults are treated alike: from the last of them on, after the same time without success."""
+def test_majority_outage_violates_liveness_only_if_it_persists(down_ms: int, found: bool) -> None:
+    """With scripted faults, the same timeout applies, starting at the last fault."""
     faults = [
         Fault(kind="crash", at_ns=5 * S, member=member, until_ns=5 * S + down_ms * MS, value=1) for member in (1, 2)
     ]
@@ -54,8 +54,8 @@ def test_a_majority_that_stays_down_is_found_and_one_that_returns_is_not(down_ms
 
 
 @pytest.mark.system
-def test_a_planted_deadlock_is_made_small() -> None:
-    """Of three members and three spares; nothing may name a member that is gone."""
+def test_deadlock_schedule_can_be_shrunk() -> None:
+    """There are three members and three spares. Shrinking must leave no reference to a removed member."""
     report = Simulation(DEADLOCKED, random_profile(DEADLOCKED), {"lost-wakeup"}, record=True).run(operations=5_000)
     whole = report.schedule
     small = shrink(whole, max_runs=400, max_seconds=math.inf)

@@ -1,4 +1,4 @@
-"""A user's own state machine on every member of a simulated cluster: a good one passes, each bad one is found."""
+"""Simulates user-defined state machines: correct ones pass, and buggy ones are detected."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_a_correct_machine_passes(profile: str, workload: Workload) -> None:
         (queues.Odd, "calm", "the history is not linearizable"),
     ],
 )
-def test_a_wrong_machine_is_found_and_its_run_made_small(machine: type, profile: str, found: str) -> None:
+def test_buggy_machine_is_detected_and_its_schedule_shrunk(machine: type, profile: str, found: str) -> None:
     failure = hunt(range(1, 6), PROFILES[profile], operations=1_500, workload=queues.of(machine), max_seconds=math.inf)
     assert failure is not None
     assert what(failure.report) == [found]
@@ -66,7 +66,7 @@ def test_a_wrong_machine_is_found_and_its_run_made_small(machine: type, profile:
     assert Simulation.replay(good).run().ok
 
 
-def test_the_same_seed_is_the_same_run() -> None:
+def test_same_seed_gives_identical_run() -> None:
     one, other = (Simulation(5, PROFILES["swarm"], workload=queues.GOOD).run(operations=1_000) for _ in range(2))
     assert one.fingerprint == other.fingerprint
     assert one.history == other.history
@@ -75,8 +75,8 @@ def test_the_same_seed_is_the_same_run() -> None:
 
 
 @pytest.mark.system
-def test_a_stale_read_is_found_by_the_users_model_alone() -> None:
-    """Without a guard of the lease, and with the monitor silent."""
+def test_user_model_detects_a_stale_read() -> None:
+    """Runs with a lease guard and the invariant checks disabled."""
     profile = SCENARIOS["H20"].profile
     options = {"operations": 3_000, "invariants": False, "workload": queues.VALUES, "max_seconds": 5}
     failure = hunt(range(1, 30), profile, guards_off={"H20"}, **options)
@@ -86,7 +86,7 @@ def test_a_stale_read_is_found_by_the_users_model_alone() -> None:
     assert Simulation.replay(with_guard).run().ok
 
 
-def test_a_scenario_may_name_a_workload(tmp_path: Path) -> None:
+def test_scenario_can_specify_a_workload(tmp_path: Path) -> None:
     failure = hunt([1], PROFILES["swarm"], operations=1_500, workload=queues.BATCHED, max_seconds=5)
     assert failure is not None
     path = tmp_path / "batched.txt"
@@ -97,14 +97,14 @@ def test_a_scenario_may_name_a_workload(tmp_path: Path) -> None:
     assert (outcome.result, outcome.reason) == ("PASS", "")
 
 
-def test_a_refusal_that_the_model_does_not_explain_is_found() -> None:
+def test_refusal_not_allowed_by_the_model_is_detected() -> None:
     moody = dataclasses.replace(queues.BOUNDED, machine=queues.Moody)
     report = Simulation(1, PROFILES["calm"], workload=moody).run(operations=1_000)
     assert what(report) == ["the history is not linearizable"]
     assert "not now" in report.explain()
 
 
-def test_a_hash_of_the_users_own_is_asked() -> None:
+def test_custom_state_hash_is_used() -> None:
     class Counted(queues.Hidden):
         def state_hash(self) -> bytes:
             return hashlib.sha256(b",".join(self.jobs)).digest()
@@ -112,7 +112,7 @@ def test_a_hash_of_the_users_own_is_asked() -> None:
     assert Simulation(1, PROFILES["swarm"], workload=queues.of(Counted)).run(operations=1_000).ok
 
 
-def test_what_a_workload_does_wrong_is_raised() -> None:
+def test_workload_errors_propagate() -> None:
     def broken(luck: random.Random, number: int) -> Write:
         raise LookupError("no more requests")
 
@@ -128,7 +128,7 @@ def test_what_a_workload_does_wrong_is_raised() -> None:
         Simulation(1, PROFILES["calm"], workload=blind).run(operations=10)
 
 
-def test_states_are_compared_whatever_order_they_are_kept_in() -> None:
+def test_state_comparison_ignores_dict_and_set_order() -> None:
     assert state_of({1: {3, 2}, "a": deque([b"x"])}) == state_of({"a": deque([b"x"]), 1: {2, 3}})
     assert state_of([1, 2]) != state_of([2, 1])
     assert state_of([1]) != state_of((1,))

@@ -1,4 +1,4 @@
-"""The real forwarder, evaluator and deduplication under faults that a seed draws: no socket, thread or sleep.
+"""Tests the real forwarder, evaluator and deduplication under seeded faults, without sockets or threads.
 
 `docs/internals/design/0022-repetition.md` has the rules. `TENURE_REPETITION_SEEDS=FIRST:END` runs other seeds.
 """
@@ -29,17 +29,17 @@ def run(seeds: range) -> None:
 
 
 @pytest.mark.system
-def test_the_rules_of_repetition_hold() -> None:
+def test_retry_invariants_hold_under_random_faults() -> None:
     run(range(*map(int, os.environ.get("TENURE_REPETITION_SEEDS", "0:24").split(":"))))
 
 
 @pytest.mark.release
 @pytest.mark.timeout(1800)
-def test_they_hold_for_many_more_seeds() -> None:
+def test_retry_invariants_hold_for_many_seeds() -> None:
     run(range(1000, 3000))
 
 
-def test_the_checker_finds_a_command_that_took_effect_after_a_later_one() -> None:
+def test_checker_detects_reordered_commands() -> None:
     def calls(length: int) -> list[Call]:
         return [
             Call("move", b"", 1, 0, 1, code=OK, answer=b"token:1;"),

@@ -57,5 +57,5 @@ def test_a_deterministic_class_passes(seed):
 
 
 @pytest.mark.parametrize(("cls", "finding"), [(Stamping, "different states"), (Remembering, "not linearizable")])
-def test_a_class_that_depends_on_its_process_is_found(cls, finding):
+def test_nondeterministic_class_is_detected(cls, finding):
     assert finding in simulate(cls).explain()

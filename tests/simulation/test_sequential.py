@@ -1,4 +1,4 @@
-"""The checker for models of any kind, against a search of all orders."""
+"""Tests for the linearizability checker that takes an arbitrary model."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def was_sent_before(one: Asked, other: Asked) -> bool:
 
 
 @pytest.mark.parametrize("in_turn", [False, True])
-def test_it_agrees_with_a_search_of_all_orders(in_turn: bool) -> None:
+def test_checker_agrees_with_brute_force(in_turn: bool) -> None:
     luck = random.Random(7)
     seen = {True: 0, False: 0}
     for _ in range(1_500):
@@ -61,7 +61,7 @@ def test_it_agrees_with_a_search_of_all_orders(in_turn: bool) -> None:
             data = luck.choice([b"+a", b"+b", b"-", b"?"])
             answers = {b"+": [b"1", b"2"], b"-": [b"a", b"b", None], b"?": [b"0", b"1", b"2"]}[data[:1]]
             history.append(asked(data, luck.choice(answers), call, ret, luck.randint(0, 9)))
-        if in_turn:  # one or two connections send all they have at once
+        if in_turn:  # one or two connections pipeline all their requests
             history = [replace(one, client=luck.randrange(2), call_ns=0, turn=at) for at, one in enumerate(history)]
         found = explain_history(history, QueueModel()) is None
         assert found == by_brute_force(history), history
@@ -69,7 +69,7 @@ def test_it_agrees_with_a_search_of_all_orders(in_turn: bool) -> None:
     assert min(seen.values()) > 200
 
 
-def test_it_names_what_cannot_be_explained() -> None:
+def test_checker_reports_the_stuck_operation() -> None:
     stuck = explain_history(
         [asked(b"k=1", None, 0, 1), asked(b"k", b"1", 2, 3), asked(b"k", None, 4, 5)], ValuesModel()
     )
@@ -77,12 +77,12 @@ def test_it_names_what_cannot_be_explained() -> None:
     assert (stuck.operation.call_ns, stuck.expected, stuck.explained, stuck.gave_up) == (4, b"1", 2, False)
 
 
-def test_parts_are_checked_one_by_one() -> None:
+def test_partitions_are_checked_independently() -> None:
     apart = [asked(b"a=1", None, 0, 1), asked(b"b", None, 2, 3), asked(b"a", b"1", 4, 5)]
     assert explain_history(apart, ValuesModel()) is None
 
 
-def test_a_long_history_is_explained_at_once_in_the_order_of_its_log() -> None:
+def test_history_consistent_with_log_order_needs_no_search() -> None:
     model, state, history = QueueModel(), (), []
     luck = random.Random(1)
     for number in range(3_000):
@@ -96,7 +96,7 @@ def test_a_long_history_is_explained_at_once_in_the_order_of_its_log() -> None:
 
 
 @pytest.mark.parametrize(("max_steps", "gives_up"), [(50, True), (1_000_000, False)])
-def test_it_gives_up_after_so_many_steps_and_says_so(max_steps: int, gives_up: bool) -> None:
+def test_checker_gives_up_after_max_steps(max_steps: int, gives_up: bool) -> None:
     history = [asked(b"+%d" % number, b"%d" % (number + 1), 0, 100, number) for number in range(6)]
     assert explain_history(history, QueueModel(), max_steps) is None
     unordered = [asked(b"+%d" % number, None, 0, None, number) for number in range(6)]

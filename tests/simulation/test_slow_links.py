@@ -1,6 +1,6 @@
-"""Rule 22: while messages wait behind a large frame, the leader stays, but nothing is read on the frame's account.
+"""Rule 22: a partly received frame prevents elections, but never extends a lease or confirms a read.
 
-Rule 23: it does not stay behind a backlog that keeps growing.
+Rule 23: a leader whose backlog keeps growing is replaced.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def slow(direction, lasts_ns):
 
 
 def counted(faults, from_ns, until_ns, seed=1, profile=CALM):
-    """By how much the counters grow between two instants after the fault's begin."""
+    """Return the counter increases between two times, measured from the start of the fault."""
     simulation = Simulation(seed, profile, faults=[*first_leads(3), *faults])
     before = simulation.run(until_ns=BEGIN_NS + from_ns).counters
     report = simulation.run(until_ns=BEGIN_NS + until_ns)
@@ -34,13 +34,13 @@ def counted(faults, from_ns, until_ns, seed=1, profile=CALM):
 
 
 @pytest.mark.parametrize("direction", ["out", "in", "both"])
-def test_a_frame_of_eight_election_timeouts_causes_no_election(direction):
+def test_frame_lasting_eight_election_timeouts_causes_no_election(direction):
     for seed in range(1, 6):
         assert counted([slow(direction, 8 * S)], 0, 12 * S, seed)["elections"] == 0
 
 
 @pytest.mark.parametrize("direction", ["out", "in", "both"])
-def test_leases_and_grants_end_meanwhile_and_no_read_is_confirmed(direction):
+def test_slow_frame_extends_no_lease_and_confirms_no_read(direction):
     meanwhile = counted([slow(direction, 8 * S)], 1 * S, 7900 * MS)
     assert meanwhile["progress"] > 0
     assert not any(meanwhile[name] for name in (*FROM_MEMORY, "ok", "committed"))
@@ -48,12 +48,12 @@ def test_leases_and_grants_end_meanwhile_and_no_read_is_confirmed(direction):
 
 
 @pytest.mark.parametrize("direction", ["out", "in", "both"])
-def test_a_frame_that_never_ends_counts_for_ten_election_timeouts(direction):
+def test_endless_frame_delays_election_by_ten_timeouts(direction):
     assert counted([slow(direction, 100 * S)], 0, 9 * S)["elections"] == 0
     assert counted([slow(direction, 100 * S)], 9 * S, 16 * S)["elections"] == 1
 
 
-def test_nothing_is_found_with_a_store_and_its_time():
+def test_store_invariants_hold_with_slow_links():
     profile = dataclasses.replace(PROFILES["slow-links"], store=True, observers=True, began_ns=1_700_000_000 * S)
     for seed in range(1, 4):
         report = Simulation(seed, profile).run(until_ns=12 * S)
@@ -62,8 +62,8 @@ def test_nothing_is_found_with_a_store_and_its_time():
 
 
 @pytest.mark.parametrize("planted", [False, True])
-def test_h63_a_lease_that_rests_on_progress_is_found(planted):
-    """The followers elect another leader, while their old bytes still trickle to the first."""
+def test_h63_extending_a_lease_on_partial_frames_is_detected(planted):
+    """The followers elect a new leader while their earlier data still trickles to the old one."""
     unheard = Fault(kind="partition", at_ns=BEGIN_NS, member=1, direction="out", until_ns=100 * S)
     faults = [*first_leads(3), slow("in", 8 * S), unheard]
     simulation = Simulation(1, CALM, {"lease-by-progress"} if planted else set(), faults=faults)
@@ -71,14 +71,14 @@ def test_h63_a_lease_that_rests_on_progress_is_found(planted):
     assert found == ["an entry of a higher term is committed under a valid lease"] * planted
 
 
-# ---- rule 23: each append of member 1 takes two seconds, so whole messages keep arriving, ever later
+# ---- rule 23: each append from member 1 takes two seconds, so its messages fall further and further behind
 
 THROTTLED = Fault(kind="slow_link", at_ns=BEGIN_NS, member=1, direction="out", until_ns=1000 * S, value=2 * S)
 
 
 @pytest.mark.system
 @pytest.mark.parametrize("leases", [True, False])
-def test_a_leader_behind_a_slow_uplink_is_replaced_once_and_the_group_serves_again(leases):
+def test_leader_with_a_slow_uplink_is_replaced_once_and_commits_resume(leases):
     profile = CALM if leases else dataclasses.replace(CALM, promise_ns=0, grants_wanted_ns=0, founding=True)
     for seed in range(1, 9):
         assert counted([THROTTLED], 0, 10 * S, seed, profile)["elections"] == 0
@@ -87,13 +87,13 @@ def test_a_leader_behind_a_slow_uplink_is_replaced_once_and_the_group_serves_aga
 
 
 @pytest.mark.parametrize("planted", [None, "slow-leader-stays", "backlog-stays"])
-def test_h64_a_leader_or_a_backlog_that_stays_is_found(planted):
+def test_h64_keeping_a_slow_leader_or_its_backlog_violates_liveness(planted):
     simulation = Simulation(1, CALM, {planted} - {None}, faults=[*first_leads(3), THROTTLED])
     report = simulation.run(until_ns=BEGIN_NS + 70 * S)
     assert [one.what for one in report.violations] == ["no operation ended well for too long"] * (planted is not None)
 
 
-def test_such_a_fault_is_written_and_read_as_text():
+def test_slow_link_fault_round_trips_through_text():
     for fault in (THROTTLED, slow("out", S)):
         time, _, rest = fault_line(fault).partition(" ")
         assert read_fault(instant(time), rest) == dataclasses.replace(fault, from_ns=fault.at_ns)

@@ -1,4 +1,4 @@
-"""The real store and the real evaluator in simulated worlds: the leader decides, the others apply what came of it.
+"""Simulates the real store and evaluator: the leader evaluates commands, and followers apply the effects.
 
 Every write is an atomic write over strings, hashes, lists, sets, sorted sets and streams; every read reads several
 of them. Members' states are compared at every index, and their snapshots byte by byte.
@@ -19,7 +19,7 @@ from tenure.sim.scenarios import SCENARIOS
 @pytest.mark.parametrize(
     "name", ["swarm", "swarm5", "crashes", "retries", "snapshots", "handover", "membership", "single"]
 )
-def test_the_leader_decides_in_every_world(name: str) -> None:
+def test_store_invariants_hold_in_each_profile(name: str) -> None:
     for seed in range(1, 5):
         report = Simulation(seed, dataclasses.replace(PROFILES[name], store=True)).run(operations=2_000)
         assert report.ok, report.explain()
@@ -27,12 +27,12 @@ def test_the_leader_decides_in_every_world(name: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(1, 25))
-def test_nothing_is_found_in_random_worlds_with_a_store(seed: int) -> None:
+def test_store_invariants_hold_in_random_profiles(seed: int) -> None:
     report = Simulation(seed, dataclasses.replace(random_profile(seed), store=True)).run(operations=1_000)
     assert report.ok, report.explain()
 
 
-def test_the_same_seed_is_the_same_run() -> None:
+def test_same_seed_gives_identical_run() -> None:
     profile = dataclasses.replace(PROFILES["swarm"], store=True)
     one, other = (Simulation(7, profile).run(operations=2_000) for _ in range(2))
     assert one.fingerprint == other.fingerprint
@@ -40,8 +40,8 @@ def test_the_same_seed_is_the_same_run() -> None:
 
 
 @pytest.mark.system
-def test_a_day_of_expiring_keys() -> None:
-    """Clients that ask seldom, keys with TTLs of up to a minute, and clocks that differ: the members always agree."""
+def test_members_agree_on_key_expiry_over_a_simulated_day() -> None:
+    """Requests are infrequent, TTLs are up to a minute, and the members' clocks differ."""
     idle = dataclasses.replace(
         PROFILES["calm"],
         store=True,
@@ -68,7 +68,7 @@ def test_a_day_of_expiring_keys() -> None:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("name", ["swarm", "retries", "snapshots", "membership"])
-def test_watchers_lock_holders_and_tellers_are_told_the_same(name: str) -> None:
+def test_watches_locks_and_bank_transfers_stay_consistent(name: str) -> None:
     profile = dataclasses.replace(PROFILES[name], store=True, observers=True)
     reports = [Simulation(seed, profile).run(operations=3_000) for seed in range(1, 16)]
     for report in reports:
@@ -79,8 +79,8 @@ def test_watchers_lock_holders_and_tellers_are_told_the_same(name: str) -> None:
 
 
 @pytest.mark.system
-def test_a_lock_with_two_holders_and_money_out_of_nothing_are_found() -> None:
-    """A new leader causes them if it evaluates requests before it has applied the entries that it inherited."""
+def test_checker_detects_double_lock_holders_and_wrong_balances() -> None:
+    """Both occur if a new leader evaluates requests before applying the entries of earlier terms."""
     profile = dataclasses.replace(SCENARIOS["S01"].profile, observers=True)
     wanted = {"a lock had two holders, or its token did not rise", "money came out of nothing, or went there"}
     for seed in range(1, 200):

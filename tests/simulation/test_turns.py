@@ -1,4 +1,4 @@
-"""Rule 21: after a leader's death, the voters stand in turns. Times are in election timeouts."""
+"""Rule 21: after the leader dies, voters campaign one after another. Times are in election timeouts."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ def crash(member, at_ns=DEATH_NS):
 
 
 def failover(seed, *faults, turns=True, **settings):
-    """The time from the death of member 1, which leads, until another member is elected.
+    """Return the time from the crash of the leader, member 1, until another member is elected.
 
-    It is infinite if none is, as when slow links have kept member 1 from taking over.
+    Infinite if there is no election, for example because slow links kept member 1 from becoming leader.
     """
     profile = dataclasses.replace(QUIET, turns=turns, **settings)
     simulation = Simulation(seed, profile, faults=[*first_leads(profile.members), *faults, crash(1)])
@@ -43,7 +43,7 @@ def failover(seed, *faults, turns=True, **settings):
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("members", [3, 5])
-def test_the_first_in_turn_is_elected_soon_after_the_timeout(members):
+def test_staggered_elections_finish_soon_after_the_timeout(members):
     with_turns = [failover(seed, members=members) for seed in SEEDS]
     without = [failover(seed, members=members, turns=False) for seed in SEEDS]
     assert max(with_turns) <= 1.15
@@ -51,9 +51,9 @@ def test_the_first_in_turn_is_elected_soon_after_the_timeout(members):
 
 
 @pytest.mark.parametrize("member", [2, 3])
-def test_h59_a_voter_that_alone_hears_no_leader_causes_no_election(member):
+def test_h59_one_voter_cut_off_from_the_leader_causes_no_election(member):
     cut = Fault(kind="partition", at_ns=DEATH_NS, member=1, other=member, until_ns=NEVER_NS)
-    for check_quorum in (True, False):  # without it, only the promises refuse
+    for check_quorum in (True, False):  # without check_quorum, only promises block the vote
         profile = dataclasses.replace(QUIET, turns=True, check_quorum=check_quorum)
         simulation = Simulation(1, profile, faults=[*first_leads(3), cut])
         elections = simulation.run(until_ns=DEATH_NS).counters["elections"]
@@ -65,7 +65,7 @@ def test_h59_a_voter_that_alone_hears_no_leader_causes_no_election(member):
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("promise_ns", [990 * MS, 500 * MS])
 @pytest.mark.parametrize("member", [2, 3])
-def test_h60_a_voter_with_the_shorter_log_that_has_missed_ticks_is_asked_again(member, promise_ns):
+def test_h60_vote_request_is_retried_for_a_lagging_voter_that_missed_ticks(member, promise_ns):
     behind = Fault(kind="partition", at_ns=DEATH_NS - 30 * MS, member=1, other=member, until_ns=NEVER_NS)
     pause = Fault(kind="pause", at_ns=DEATH_NS + 100 * MS, member=member, value=150 * MS)
     busy = {"think_max_ns": 10 * MS, "writer_think_max_ns": 10 * MS, "read_percent": 0}
@@ -74,7 +74,7 @@ def test_h60_a_voter_with_the_shorter_log_that_has_missed_ticks_is_asked_again(m
 
 @pytest.mark.parametrize("member", [2, 3, 4, 5])
 @pytest.mark.parametrize("state", ["dead", "behind"])
-def test_h61_a_voter_that_cannot_win_costs_one_turn(member, state):
+def test_h61_dead_or_lagging_voter_delays_election_by_one_turn(member, state):
     behind = Fault(kind="partition", at_ns=DEATH_NS - 300 * MS, member=1, other=member, until_ns=NEVER_NS)
     fault = crash(member, DEATH_NS - S) if state == "dead" else behind
     assert max(failover(seed, fault, members=5, read_percent=0) for seed in SEEDS[:5]) <= 1.25
@@ -82,7 +82,7 @@ def test_h61_a_voter_that_cannot_win_costs_one_turn(member, state):
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("round_trip_ms", [100, 200, 300])
-def test_h62_slow_links_are_no_worse_than_with_random_timeouts(round_trip_ms):
+def test_h62_staggered_elections_are_no_slower_than_random_on_slow_links(round_trip_ms):
     links = {"delay_min_ns": round_trip_ms * MS * 9 // 20, "delay_max_ns": round_trip_ms * MS * 11 // 20}
     runs = [(failover(seed, **links), failover(seed, turns=False, **links)) for seed in SEEDS]
     with_turns, without = zip(*(pair for pair in runs if pair != (math.inf, math.inf)), strict=True)

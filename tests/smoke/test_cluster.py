@@ -1,4 +1,4 @@
-"""Three real members, a failover, and one real client of each protocol. `make test-system` has each in depth."""
+"""Smoke tests with three real members: failover, and one client per protocol. `make test-system` goes deeper."""
 
 import boto3
 import pytest
@@ -21,14 +21,14 @@ def cluster():
         running.converge()
 
 
-def test_a_write_is_read_on_every_member_and_by_the_leader_under_its_lease(cluster):
+def test_write_is_visible_on_all_members_and_only_the_leader_has_a_lease(cluster):
     cluster.followers[0]["greeting"] = b"hello"
     assert [store["greeting"] for store in cluster.stores.values()] == [b"hello"] * 3
     assert cluster.leading_engine().try_lease_read() is not None
     assert [engine.try_lease_read() for engine in cluster.following_engines()] == [None, None]
 
 
-def test_writes_survive_the_loss_of_the_leader_and_reach_it_when_it_returns():
+def test_writes_survive_failover_and_reach_the_restarted_leader():
     with LocalCluster(3, config=FAILOVER) as cluster:
         cluster.stores[1]["before"] = b"1"
         former = cluster.leader_id()
@@ -41,7 +41,7 @@ def test_writes_survive_the_loss_of_the_leader_and_reach_it_when_it_returns():
         cluster.converge()
 
 
-def test_a_python_client_holds_a_lock_that_excludes_the_members(cluster):
+def test_lock_held_by_a_remote_client_blocks_members(cluster):
     addresses = ",".join(engine.redis_address for engine in cluster.engines.values())
     with tenure.connect(addresses, timeout=HANG_S) as client, client.lock("nightly", ttl=3600):
         assert client.increment("visits") == 1
@@ -57,7 +57,7 @@ def test_a_redis_client_writes_and_reads_through_a_follower(cluster):
     assert cluster.leader["colour"] == b"blue"
 
 
-def test_a_dynamodb_client_reads_at_one_member_what_it_wrote_at_another(cluster):
+def test_dynamodb_write_is_visible_on_another_member(cluster):
     with (
         dynamodb.serve(cluster.stores[1], "127.0.0.1:0") as one,
         dynamodb.serve(cluster.stores[2], "127.0.0.1:0") as two,

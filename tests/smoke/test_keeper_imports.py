@@ -1,4 +1,4 @@
-"""Calls wait while a keeper starts, and a change in any module can add to its imports."""
+"""The keeper process must import quickly, because calls block while it starts."""
 
 import subprocess
 import sys

@@ -1,6 +1,6 @@
-"""Compares two descriptions of tenure, and lists what is gone or has become stricter.
+"""Compares two descriptions of the public API, and lists what was removed or made stricter.
 
-Additions are never a break: a new name, an argument with a default, a wider range, one more field.
+Additions, such as new names, optional arguments or wider ranges, never count as breaking.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ Facts = Mapping[str, Any]
 
 
 def expanded(names: Mapping[str, str], others: Mapping[str, str]) -> dict[str, str]:
-    """Python names with what `= PATH` stands for, and all that is below it, where the others do not say the same."""
+    """Expand each `= PATH` alias into its target and members, unless `others` has the same alias."""
     found = dict(names)
     parents = {name.rpartition(".")[0] for name in (*names, *others)}  # a class that later became an alias has members
     for name, what in names.items():
@@ -60,12 +60,12 @@ def stricter_signature(old: str, new: str) -> Iterator[str]:
 
 
 def fewer_words(old: str, new: str) -> Iterator[str]:
-    """Compare descriptions in which programs may rely on every word."""
+    """Report each word of `old` that is missing from `new`."""
     yield from (f"no longer {word}" for word in old.split() if word not in new.split())
 
 
 def stricter_arity(old: int, new: int) -> Iterator[str]:
-    """As Redis writes it: the exact number of words or, if negative, the minimum."""
+    """Compare Redis arities: an exact argument count or, if negative, a minimum."""
     if new > 0 or -new > abs(old):
         yield f"took {old} words, takes {new}"
 
@@ -129,7 +129,7 @@ def breaks(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
         for name, what in before.items():
             whole = name.rpartition(".")[0]
             if name not in after:
-                if whole in after or whole not in before:  # otherwise it is gone entirely, which is reported once
+                if whole in after or whole not in before:  # if the parent was removed, report only the parent
                     yield f"{section} {name}: gone"
             elif what != after[name]:
                 yield from (f"{section} {name}: {problem}" for problem in RULES[section](what, after[name]))

@@ -1,7 +1,7 @@
-"""What is seen of a running member from outside: routes with their JSON, metrics, and what Redis clients are told.
+"""Describes a running member's external API: admin routes, metrics, and the Redis INFO and COMMAND replies.
 
-The member is `tenure serve` with every endpoint, a thread for Redis clients, a load on itself and a peer that is not
-there, since some fields appear only then.
+Runs `tenure serve` with all endpoints, a Redis I/O thread, generated load and an unreachable peer, because some fields
+appear only then.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SAMPLE = re.compile(r"tenure_(\w+?)(?:\{(.*)\})? \S+")
 
 @contextmanager
 def running_member(*, dynamodb: bool) -> Iterator[dict[str, Any]]:
-    """Addresses of a member that leads, as its first line of output has them."""
+    """Start a member and yield the addresses from its first line of output."""
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "token").write_text(TOKEN)
         arguments = ["--cluster", "surface", "--id", "1", "--directory", f"{folder}/member"]
@@ -50,7 +50,7 @@ def running_member(*, dynamodb: bool) -> Iterator[dict[str, Any]]:
 
 
 def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str:
-    """The admin endpoint's answer, even if it is an error. With a request, the method is POST."""
+    """Return the admin endpoint's response, even on error. Uses POST if `request` is given."""
     body = None if request is None else json.dumps(request).encode()
     headers = {"Content-Type": "application/json", "Authorization": f"Bearer {TOKEN}"}
     try:
@@ -63,7 +63,7 @@ def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str
 
 
 def wait_until_measured(address: str) -> None:
-    """Wait until the member leads, misses its peer and has measured its load. Only then does it report every field."""
+    """Wait until all status fields exist: the member is leader, has a peer error and has measured latencies."""
 
     def is_measured() -> bool:
         status = json.loads(asked(address, "/status"))
@@ -74,7 +74,7 @@ def wait_until_measured(address: str) -> None:
 
 
 def fields(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
-    """Every field of a JSON value by its path, with its type; what is listed counts as one, and so do tables by id."""
+    """Yield the path and type of each JSON field. List items share one path, as do numeric keys."""
     if isinstance(value, dict):
         for name, one in value.items():
             yield from fields(one, f"{path}.{'*' if name.isdecimal() else name}")
@@ -87,7 +87,7 @@ def fields(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
 
 
 def described_fields(answers: dict[str, str]) -> dict[str, str]:
-    """Each field, prefixed with the name of its answer: `GET /status .term`."""
+    """Return field types, with keys such as `GET /status .term`."""
     found: dict[str, str] = {}
     for name, answer in answers.items():
         for path, kind in fields(json.loads(answer)):
@@ -97,7 +97,7 @@ def described_fields(answers: dict[str, str]) -> dict[str, str]:
 
 
 def answers(admin: str) -> dict[str, str]:
-    """What each route answers. A field of a request that is refused shows as an error."""
+    """Return each route's response. A request field that is no longer accepted shows up as an error."""
     newcomer = {"id": ABSENT + 1, "address": f"127.0.0.1:{free_port()}", "admin": f"127.0.0.1:{free_port()}"}
     posted = {
         "/v1/members": {"change": "add-learner", **newcomer, "timeout_s": 5},
@@ -134,7 +134,7 @@ def info(client: redis.Redis) -> dict[str, str]:
 
 
 def commands(listed: Iterable[Any]) -> dict[str, int]:
-    """Each command with its arity as COMMAND tells it, `GET`, and subcommands as `CLIENT LIST`."""
+    """Return the arity of each command (`GET`) and subcommand (`CLIENT LIST`)."""
     found: dict[str, int] = {}
     for name, arity, *rest in listed:
         found[name.decode().upper().replace("|", " ")] = arity

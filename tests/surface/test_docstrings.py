@@ -1,4 +1,4 @@
-"""`help()` explains every public call: each has a docstring, which names all its parameters and no others."""
+"""Every public callable must have a docstring that documents exactly its parameters."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ import tenure
 from tenure._api import codec_python
 from tenure._docstrings import REFERENCE
 
-# The modules of the reference, and the private classes whose objects public calls return.
+# The modules in the API reference, and the private classes that public functions return.
 PAGES = "".join(page.read_text() for page in sorted(ROOT.glob("docs/reference/*.md")))
 MODULES = ["tenure", *re.findall(r"^::: (tenure\.(?!open|connect|feed_of|get_include)[a-z_.]*)$", PAGES, re.MULTILINE)]
 RETURNED = [
@@ -30,8 +30,8 @@ RETURNED = [
     "tenure._shared.store:SharedStore",
     "tenure.django._cache_locks:CacheLock",
 ]
-NOT_CALLS = {"tenure.django:store", "tenure._api.json_values:from_json"}  # the first would open a store
-# Only tenure calls these. They need a docstring, but no word on their parameters.
+NOT_CALLS = {"tenure.django:store", "tenure._api.json_values:from_json"}  # accessing `django.store` opens a store
+# Internal callables need a docstring, but need not document their parameters.
 INTERNAL = re.compile(r"Earlier(Calls|Machine)\.|(AsyncKeyValue|CacheLock|GroupEngine|Server|Store)\.__init__")
 STUBS = [
     "tenure._core.lease:Lease",
@@ -65,7 +65,7 @@ def exports_of(path):
 
 
 def calls_of(exported):
-    """Yields the name and the object of a function, or of a class and each of its public methods and properties."""
+    """Yield (name, object) for a function, or for a class and its public methods and properties."""
     yield exported.__qualname__, exported
     for owner in getattr(exported, "__mro__", ()):
         for name, member in vars(owner).items() if owner.__module__.startswith("tenure") else ():
@@ -87,7 +87,7 @@ def faults_of(name, call):
     parameters = set(inspect.signature(call).parameters) - {"self", "cls"}
     if section := re.search(r"^Args:\n((?: .*\n?)+)", text, re.MULTILINE):
         named = set(re.findall(r"^    \**(\w+):", section[1], re.MULTILINE))
-    else:  # a short docstring names them in its sentence
+    else:  # short docstrings mention parameters inline
         named = {one for one in parameters if f"`{one}`" in text}
     omitted = [f"omits `{one}`" for one in sorted(parameters - named)]
     return omitted + [f"has no parameter `{one}`" for one in sorted(named - parameters)]
@@ -108,7 +108,7 @@ def test_every_public_call_documents_exactly_its_parameters(path):
         ("Read.\n\nArgs:\n    key: a key.\n    limit: seconds.", ["omits `timeout`", "has no parameter `limit`"]),
     ],
 )
-def test_the_check_finds_each_kind_of_fault(docstring, faults):
+def test_docstring_check_detects_each_kind_of_error(docstring, faults):
     def read(key, timeout): ...
 
     read.__doc__ = docstring
@@ -116,8 +116,8 @@ def test_the_check_finds_each_kind_of_fault(docstring, faults):
 
 
 @pytest.mark.parametrize("path", STUBS)
-def test_stubs_repeat_the_compiled_docstrings(path):
-    """Editors and the site read the stub, and `help()` reads the compiled class."""
+def test_stub_docstrings_match_compiled_docstrings(path):
+    """Editors and the docs use the stub, but `help()` uses the compiled class."""
     compiled = load(path)
     stub = ast.parse((ROOT / "src").joinpath(*path.partition(":")[0].split(".")).with_suffix(".pyi").read_text())
     (declared,) = [one for one in stub.body if getattr(one, "name", None) == compiled.__name__]
@@ -126,7 +126,7 @@ def test_stubs_repeat_the_compiled_docstrings(path):
     assert first_overloads == {name: (getattr(compiled, name).__doc__ or "").split() for name in first_overloads}
 
 
-def test_a_client_without_compiled_code_has_the_same_docstrings():
+def test_pure_python_docstrings_match_compiled_docstrings():
     for name in ("get", "exists", "ttl"):
         assert inspect.getdoc(getattr(codec_python.LeaseReads, name)) == inspect.getdoc(getattr(tenure.Store, name))
     assert inspect.getdoc(codec_python.JsonReads.get) == inspect.getdoc(
@@ -134,7 +134,7 @@ def test_a_client_without_compiled_code_has_the_same_docstrings():
     )
 
 
-def test_help_on_an_open_store_names_the_errors():
+def test_store_method_docstrings_list_exceptions():
     with tenure.open("memory://") as store:
         for face in (store, store.aio, store.json, store.aio.json):
             assert "Timeout:" in inspect.getdoc(face.get)
@@ -142,14 +142,14 @@ def test_help_on_an_open_store_names_the_errors():
         assert "OutcomeUnknown:" in inspect.getdoc(store.cached(ttl=1, name="one")(lambda: 1).invalidate)
 
 
-def test_help_on_the_awaited_run_says_when_a_coroutine_function_is_refused():
+def test_aio_run_docstring_says_when_coroutine_functions_are_rejected():
     with tenure.open("memory://") as store:
         errors = inspect.getdoc(store.aio.run).partition("Raises:")[2]
     assert "tenure.connect" in errors
     assert "aio.run" not in errors
 
 
-def test_help_on_the_engine_of_a_shared_store_explains_its_calls():
+def test_shared_engine_methods_have_docstrings_and_signatures():
     engine = load("tenure._shared.store:SharedEngine")(None)
     text = pydoc.render_doc(engine.add_voter, renderer=pydoc.plaintext)
     assert "add_voter(" in text

@@ -1,4 +1,4 @@
-"""Sees real time and every commit, and raises at the first promise that is broken."""
+"""Observes real time and every commit, and raises on the first violated guarantee."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class Fault(Exception):
 
 @dataclass
 class Call:
-    """A request, as its caller and the log know it."""
+    """The timing and outcome of a request."""
 
     kind: Kind
     began: float
@@ -30,7 +30,7 @@ class Write:
 
     value: int
     committed: float
-    row: int  # by its hash
+    row: int  # the row's hash
     is_lost: bool = False
 
 
@@ -45,7 +45,7 @@ class Checker:
         self._holder = self._token = 0
 
     def committed(self, row: Row, last: Row) -> None:
-        """`last` was the end of the log."""
+        """Check `row`, which was appended after `last`."""
         self.applied(row, last)
         self.seen["skews"] += row.skew != last.skew
         self.seen["epochs"] += row.epoch != last.epoch
@@ -78,13 +78,13 @@ class Checker:
             raise Fault(f"twice: request {id}")
         if call.refused:
             raise Fault(f"after a refusal: request {id}")
-        # A post ends by the group's time, which a step of the database's clock can hold back.
+        # Posts expire by group time, which a database clock step can delay.
         if not (self.seen["skews"] or self.seen["steps back"]) and self.now > call.last_sent + POST + STEP + row.slack:
             raise Fault(f"late: request {id}, {self.now - call.last_sent:.2f} s after it was last sent")
         call.took_effect = True
         self.seen[call.kind.name] += 1
         if call.kind is Kind.LOCK:
-            # A clock that went back and a lost epoch together leave nothing to count from.
+            # Tokens may decrease if the clock went back and an epoch was lost too.
             if row.version <= self._token and not (self.seen["steps back"] and self.seen["lost rows"]):
                 raise Fault(f"token: {row.version} after {self._token}")
             self._holder, self._token = id, row.version
@@ -92,7 +92,7 @@ class Checker:
             self._writes.append(Write(id, self.now, row.hash))
 
     def _values_since(self, began: float) -> list[int]:
-        """A lost value may be read until a write has replaced it. The expiry of an older value does not."""
+        """Return the values a read may see. A lost value stays readable until the next write (not expiry)."""
         values, is_replaced = [], False
         for write in reversed(self._writes):
             if write.is_lost or not is_replaced:
@@ -109,7 +109,7 @@ class Checker:
             raise Fault(f"stale read: {value} among the {source}")
 
     def shows(self, version: int, before: int) -> None:
-        """An instance answers a read. Its watchers and snapshots rely on versions that only rise."""
+        """Check that an instance's version never decreases; watchers and snapshots rely on this."""
         if version < before:
             raise Fault(f"went back: version {version} after {before}")
 

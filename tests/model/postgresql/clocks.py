@@ -33,20 +33,20 @@ class Clocks:
         return self.now().lease - since.lease
 
     def age(self, since: Instant) -> float:
-        """The wall clock is read as slow as the lease clock may be, so that it cannot hide a missing margin."""
+        """Return the elapsed time. The wall clock is slowed by `DRIFT` so that it cannot hide a missing margin."""
         by_wall = (self._world.now - since.wall) * (1 - DRIFT) if self._world.on("age_by_wall") else 0.0
         return max(self.waited(since), by_wall)
 
 
 class GroupTime:
-    """What the replies tell an instance of the group's time. It errs on the early side."""
+    """An instance's estimate of the group time, based on replies. It errs on the early side."""
 
     def __init__(self, world: World, clocks: Clocks) -> None:
         self._on, self._clocks = world.on, clocks
         self._arrived: Instant | None = None
-        self._last_skew = 0.0  # of the copy's last row, at the last reply
+        self._last_skew = 0.0  # skew of the replica's last row at the last reply
         self.reading = Reading()
-        self.asked = Instant(-1.0, -1.0)  # when the statement left that made the reading
+        self.asked = Instant(-1.0, -1.0)  # send time of the statement that produced `reading`
         self.skew = 0.0  # for the next row
 
     def is_recent(self) -> bool:
@@ -57,7 +57,7 @@ class GroupTime:
         return self.reading.database - self.skew + self._clocks.waited(self._arrived) / (1 + DRIFT)
 
     def learn(self, clock: float, sent: Instant, last: Row) -> None:
-        """The statement that left at `sent` has read `clock`, and found that `last` ends the log."""
+        """Update the estimate from a statement sent at `sent`, which returned `clock` and the `last` row."""
         is_running = self.is_recent() and last.skew == self._last_skew
         before, skew = (self.reading, self.skew) if is_running else (last.reading, last.skew)
         step = (clock - before.database) - max(0.0, sent.wall - before.wall)

@@ -1,4 +1,4 @@
-"""PostgreSQL, as far as the rules rely on it: a statement is atomic, and the primary key picks the winner."""
+"""A minimal model of PostgreSQL: statements are atomic, and the primary key resolves races."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Database:
-    """The primary, whichever server that is now."""
+    """The current primary server."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -26,7 +26,7 @@ class Database:
         return self.world.now + self.clock_offset
 
     def execute(self, statement: Statement, checked: float | None = None) -> Reply:
-        """`checked` is the clock at which the row's time was checked, if its commit has taken long."""
+        """Run a statement. For a slow commit, `checked` is when the row's time was validated."""
         on, row, clock = self.world.on, statement.row, self.clock()
         position = statement.last.n - self.log[0].n
         known = statement.identity == self.identity
@@ -55,11 +55,11 @@ class Database:
         del self.log[:-kept]
 
     def end_sessions(self) -> None:
-        """A move takes longer than a post lasts."""
+        """Drop all posts: they expire during a move to another server."""
         self._posts = []
 
     def restart(self) -> None:
-        """The table of posts is unlogged, so they are gone."""
+        """A restart loses the posts, because their table is unlogged."""
         self.identity = self.identity._replace(start=self.identity.start + 1)
         self._posts = []
 

@@ -1,4 +1,4 @@
-"""What epochs, time and requests do to the state. Each function returns the row as it is afterwards."""
+"""State transitions for epochs, expiry and requests. The functions return the updated row."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An instance: its callers, its copy of the store, and the one statement that it has under way."""
+"""Models an instance: its callers, its replica and its single in-flight statement."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Request:
 
 
 class Flight(NamedTuple):
-    """A statement under way, and what its reply will settle."""
+    """An in-flight statement, with the reads and refusals awaiting its reply."""
 
     statement: Statement
     sent: Instant
@@ -35,7 +35,7 @@ class Flight(NamedTuple):
 
 
 class Instance:
-    """A new one has no copy."""
+    """A process that uses the store. It starts without a replica."""
 
     def __init__(self, world: World) -> None:
         self.world, self.on = world, world.on
@@ -46,7 +46,7 @@ class Instance:
         self._identity = self._last.epoch
         self._loaded_at = self._highest_version = self._shown_version = 0
         self._answered: set[int] = set()
-        self._fresh: Instant | None = None  # None: this copy may lack any number of rows
+        self._fresh: Instant | None = None  # None if the replica may be arbitrarily stale
         self._closing_seen = self._write_seen = self.clocks.now()
         self._slack = SLACK
         self._arrived = 0.0  # the database's clock at the first reply
@@ -75,7 +75,7 @@ class Instance:
             self.send()
 
     def use_lock(self) -> None:
-        """Work under the lock, or ask for it."""
+        """Use the lock if it is held; otherwise request it."""
         if self._held is None:
             if not any(one.kind is Kind.LOCK for one in self._requests.values()):
                 self.request(Kind.LOCK)
@@ -118,7 +118,7 @@ class Instance:
         return self.clocks.waited(request.began) > TIMEOUT
 
     def _decide(self) -> tuple[Row | None, tuple[Post, ...], tuple[int, ...]]:
-        """The row to append, the posts in case it loses, and the refusals that need no row."""
+        """Return the row to append, the posts to store if that fails, and the refusals that need no row."""
         last, wall = self._last, self.clocks.now().wall
         start = last._replace(
             n=last.n + 1, hash=self.world.new_id(), previous=last.hash, time=max(last.time, self._time.estimate()),
@@ -184,7 +184,7 @@ class Instance:
         )
 
     def _with_lease(self, row: Row) -> Row:
-        """What an instance does that only reads."""
+        """Update the lease when there are no pending writes."""
         if row.prefix is Prefix.CLOSING and self.clocks.waited(self._closing_seen) >= 3 * LEASE:
             row = row._replace(prefix=Prefix.OPEN)
         is_quiet = self.clocks.waited(self._write_seen) >= LEASE
@@ -195,7 +195,7 @@ class Instance:
     # ---- receiving
 
     def give_up(self, statement: Statement) -> None:
-        """The connection seems dead. The statement may still arrive."""
+        """Stop waiting for the reply. The statement may still execute."""
         if self._flight is not None and self._flight.statement is statement:
             self._flight = None
             self.send()

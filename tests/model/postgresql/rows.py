@@ -1,4 +1,4 @@
-"""What instances and the database exchange. A row carries the whole state after it, so a snapshot is just a row."""
+"""Messages between instances and the database. Each row holds the full state, so a snapshot is just a row."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Reading(NamedTuple):
 
 
 class Row(NamedTuple):
-    """One key below a prefix, and one lock. Times are the group's."""
+    """The full state: one key under a prefix, and one lock. Times are in group time."""
 
     n: int = 0
     hash: int = 0
@@ -40,8 +40,8 @@ class Row(NamedTuple):
     value_ends: float | None = None
     prefix: Prefix = Prefix.OPEN
     closed_by: int = 0  # the hash of the latest closing row
-    closed_at: float = 0.0  # when it was made, by the wall clock; only a broken rule reads it
-    seen_closing: float | None = None  # the time of a row whose author had seen that row committed
+    closed_at: float = 0.0  # wall time of that row; read only if a rule is disabled
+    seen_closing: float | None = None  # time of a row whose writer had seen the closing row commit
     holder: int = 0  # the id of the request that took the lock
     lock_ends: float = 0.0
     answers: tuple[tuple[int, Answer], ...] = ()
@@ -53,14 +53,14 @@ class Post(NamedTuple):
     id: int
     kind: Kind
     holder: int  # whose lock an UNLOCK releases
-    after: int  # the last row that its owner had applied
+    after: int  # the last row that the requester had applied
     epoch: Identity
     ends: float
     waits: bool
 
 
 class Statement(NamedTuple):
-    """Append `row` if `last` is the last one. Otherwise keep the posts, and return what is newer."""
+    """Appends `row` if `last` ends the log. Otherwise stores the posts and returns the newer rows."""
 
     last: Row
     identity: Identity
@@ -76,5 +76,5 @@ class Reply(NamedTuple):
     posts: tuple[Post, ...]
     identity: Identity
     clock: float
-    mistimed: bool  # the row was refused for its time
+    mistimed: bool  # the row's timestamp was rejected
     is_read_only: bool

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-DRIFT = 1 / 8  # of an instance's lease clock
-LEASE = 1.0  # of the prefix
-TTL = 2.0  # of the lock, and of a value that has one
-SLACK, MAX_SLACK = 0.25, 5.0  # by which a row's time may lag the database's clock
-STEP = 0.25  # a step of the database's clock up to this size passes unnoticed
-RECENT = 1.0  # an instance whose last statement is older counts as new
-POST = 1.5  # for which a post lasts
-TIMEOUT = 3.0  # of a request
+DRIFT = 1 / 8  # maximum drift of a lease clock
+LEASE = 1.0  # prefix lease duration
+TTL = 2.0  # applies to the lock and to expiring values
+SLACK, MAX_SLACK = 0.25, 5.0  # how far a row's time may lag the database clock
+STEP = 0.25  # largest database clock step that goes undetected
+RECENT = 1.0  # an instance idle for longer is treated as new
+POST = 1.5  # lifetime of a post
+TIMEOUT = 3.0  # request timeout
 
 
 class Rule(NamedTuple):

@@ -1,4 +1,4 @@
-"""One schedule: three instances and a database, with callers and faults that the seed chooses."""
+"""Simulates three instances and a database, with seeded random calls and faults."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 LENGTH = 30.0
 STEPS = (0.2, 0.4, 1.0, 2 * TTL, 3600.0)
-BETWEEN_STEPS = 2 * TTL + MAX_SLACK  # the margin covers one unnoticed step in the life of a lock
+BETWEEN_STEPS = 2 * TTL + MAX_SLACK  # the safety margin covers one undetected clock step per lock
 
 
 class World:
-    """Each seed leaves out most kinds of faults, so that the others have time to meet."""
+    """One simulation. Each seed enables only a few kinds of fault, so that they can interact."""
 
     def __init__(self, seed: int, off: str | None = None) -> None:
         self.random = random.Random(seed)
@@ -35,10 +35,10 @@ class World:
         self._events: list[tuple[float, int, Instance | None, Callable[[], None]]] = []
         self._order = itertools.count()
         self._stepped_at = -BETWEEN_STEPS
-        self._sessions = 0  # how often all were ended
+        self._sessions = 0  # incremented when all sessions are ended
         pick = self.random.choice
         self._loss, self._lateness = pick((0, 0, 0.05, 0.2)), pick((0, 0.02, 0.1, 0.25))
-        self._has_slow_commits = seed % 5 == 0  # of closing rows; readers see the lease until then
+        self._has_slow_commits = seed % 5 == 0  # closing rows commit late, so readers still see the lease
         self.database = Database(self)
         self.instances = [Instance(self) for _ in range(3)]
         for position in range(3):
@@ -74,7 +74,7 @@ class World:
         return self.checker
 
     def later(self, delay: float, instance: Instance | None, event: Callable[[], None]) -> None:
-        """An instance's event waits while it is frozen, and is dropped once it has died."""
+        """Schedule an event. It is deferred while `instance` is frozen, and dropped if it has died."""
         heapq.heappush(self._events, (self.now + delay, next(self._order), instance, event))
 
     def _repeat(self, mean: float, event: Callable[[], None]) -> None:
@@ -126,7 +126,7 @@ class World:
         self.instances[self.random.randrange(3)] = Instance(self)
 
     def _call_off_move(self) -> None:
-        """A copy on another server has given a token. All instances start again here, without their sessions."""
+        """Abort a move after the other server has issued a token. All instances restart with new sessions."""
         if not self.checker.seen["steps back"] and not self.checker.seen["steps forward"]:
             self._stepped_at = math.inf  # the two servers' clocks agree
             self.checker.granted_elsewhere(int(self.database.clock() * 1e6) - 1)
@@ -155,7 +155,7 @@ class World:
 
 
 def first_fault(seeds: Iterable[int], off: str | None = None) -> tuple[int, Fault] | None:
-    """The first seed whose schedule breaks a promise, with the rule `off` switched off."""
+    """Return the first failing seed and its fault, with the rule `off` disabled."""
     for seed in seeds:
         try:
             World(seed, off).run()

@@ -1,4 +1,4 @@
-"""The clients of a simulated world, and what must hold for them. Each check names the rule that it belongs to."""
+"""Simulated clients and their invariants. Each assertion names the rule that it checks."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ OK, UNKNOWN = 0, 101
 LARGE = b"." * (1 << 20)
 LANES = 6
 FORWARD = 1
-FORWARD_HEAD = struct.Struct("<24xQBQ")  # the term, and the language and session of a numbered request
+FORWARD_HEAD = struct.Struct("<24xQBQ")  # term, language and session of a numbered request
 EVENT = re.compile(rb"event:\d+;")
 TAKER = re.compile(rb"taker:\d+;")
 STORM_STEPS = 200
-CALM_MS = (20,) * 20 + (0,) * 8  # longer than every wait of the forwarder
-MAX_LOST = 2  # elections that a command outlasts
+CALM_MS = (20,) * 20 + (0,) * 8  # longer than any forwarder timeout
+MAX_LOST = 2  # elections that a command survives
 
 
 def parse(data: bytes, at: int = 0):
-    """A reply of RESP2, and where it ends."""
+    """Parse a RESP2 reply. Return it with its end offset."""
     end = data.index(b"\r\n", at)
     mark, text, at = data[at : at + 1], data[at + 1 : end], end + 2
     assert mark != b"-", text
@@ -47,19 +47,19 @@ def parse(data: bytes, at: int = 0):
 @dataclass(eq=False)
 class Call:
     kind: str
-    name: bytes  # what it stores, or under which name it takes something
+    name: bytes  # the value written, or the consumer's name
     host: int
     sent_ms: int
     term: int
-    timeout_ms: int | None = None  # None: it does not block; 0: without limit
+    timeout_ms: int | None = None  # None if non-blocking; 0 blocks forever
     handle: int = 0
     code: int | None = None
     answer: object = None
     ended_ms: int = 0
     ended_term: int = 0
-    is_followed: bool = False  # its connection sent another command before this one's answer
+    is_followed: bool = False  # another command was pipelined after this one
     has_left: bool = False
-    blocked_ms: int | None = None  # it was blocked at the leader by then
+    blocked_ms: int | None = None  # when it was first seen blocked on the leader
     earlier_events: frozenset[bytes] = frozenset()
 
     def __repr__(self) -> str:
@@ -68,7 +68,7 @@ class Call:
 
 @dataclass
 class Lane:
-    """A connection whose commands all concern its own list, so that the list shows their order."""
+    """A connection that operates on its own list, so that the list records the command order."""
 
     number: int
     host: int
@@ -88,8 +88,8 @@ class Clients:
         self.open: dict[tuple[int, int], Call] = {}
         self.lanes: list[Lane] = []
         self.current = [self.new_lane() for _ in range(LANES)]
-        self.events: dict[bytes, int] = {}  # when each was committed
-        self.cancelled: defaultdict[int, set[bytes]] = defaultdict(set)  # the takers that each host knows to have left
+        self.events: dict[bytes, int] = {}  # commit time by event
+        self.cancelled: defaultdict[int, set[bytes]] = defaultdict(set)  # disconnected consumers known to each host
         self.sends_large = self.random.random() < 0.1
         world.on_entry, world.on_commit, world.on_restart = self.check_entry, self.note_commit, self.lose_clients
         world.on_frame = self.check_frame
@@ -128,7 +128,7 @@ class Clients:
     def send_in_lane(self) -> None:
         lane = self.random.choice(self.current)
         if lane.number % 2 and lane.calls and lane.calls[-1].code is None:
-            return  # every other connection waits for each answer
+            return  # odd-numbered lanes do not pipeline
         for call in lane.calls:
             call.is_followed |= call.code is None
         kind = self.random.choice(("push", "move", "move", "length"))
@@ -171,14 +171,14 @@ class Clients:
             "idle": self.random.choice(idle),
         }[kind]
         if kind == "reader":
-            self.world.catch_up(host)  # the fence of a read
+            self.world.catch_up(host)  # simulate the read fence
         self.send(kind, name, host, *arguments, timeout_ms=ms).earlier_events = frozenset(self.events)
 
     def blocked(self) -> list[Call]:
         return [call for call in self.open.values() if call.timeout_ms is not None and not call.has_left]
 
     def leave(self) -> None:
-        """Half of the clients with a timeout wait until it is over."""
+        """Disconnect a blocked client. Half of those with a timeout are exempt."""
         if not (blocked := [call for call in self.blocked() if not call.timeout_ms or call.sent_ms % 2]):
             return
         call = self.random.choice(blocked[-3:] if self.random.random() < 0.5 else blocked)
@@ -248,7 +248,7 @@ class Clients:
         assert copies == len(blocked), f"one copy: the leader holds {copies} requests of {len(blocked)} clients"
         for call in blocked:
             if call.timeout_ms and call.blocked_ms is not None:
-                # A repetition can be late by no more than this storm, and by the one before it.
+                # Only this fault phase and the previous one can delay a retry.
                 late_ms = storm_began_ms - call.blocked_ms - call.timeout_ms
                 assert late_ms < 1000, f"one meaning: {call} waits {late_ms} ms beyond its deadline"
             call.blocked_ms = call.blocked_ms or world.now_ms
@@ -295,7 +295,7 @@ class Clients:
 
 
 def check_order(calls: list[Call], stored: list[bytes]) -> None:
-    """The answers and the list must be those of running the commands in their order, some unknown ones left out."""
+    """Check that replies and list match in-order execution. Commands with unknown outcome may be skipped."""
     lengths = {0}
     for at, call in enumerate(calls):
         lengths = {after for length in lengths for after in lengths_after(call, length, stored)}

@@ -1,7 +1,7 @@
-"""Three hosts, the connections between them, and a log that stands in for Raft. A seed decides all that happens.
+"""A seeded simulation of three hosts, their connections, and a log that stands in for Raft.
 
-A connection delivers a prefix of what was sent on it, in order, as TCP does. Its sender may notice a reset late. A
-former leader may go on evaluating for a while, but nothing that it proposes then is committed.
+Like TCP, a connection delivers a prefix of what was sent, in order, and the sender may notice a reset late. A deposed
+leader may keep evaluating commands for a while, but its proposals never commit.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ GREETING = object()
 
 @dataclass
 class Connection:
-    """What one member sends to another."""
+    """A one-way connection between members."""
 
     is_open: bool = False  # as its sender sees it
     is_broken: bool = False
-    frames: deque = field(default_factory=deque)  # (kind, bytes), GREETING, or a function to call at its arrival
-    numbers: dict = field(default_factory=dict)  # for the checker: what was sent since it opened
-    notices: list = field(default_factory=list)  # such functions that have not arrived yet
+    frames: deque = field(default_factory=deque)  # (kind, bytes), GREETING, or a callback to run on arrival
+    numbers: dict = field(default_factory=dict)  # request numbers sent since connecting, for the checker
+    notices: list = field(default_factory=list)  # undelivered callbacks
 
 
 class World:
-    """The `on_` attributes report an entry of the current leader, its commit, a sent frame and a restart."""
+    """Calls the `on_` hooks when the leader appends or commits, a frame is sent, or a host restarts."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -51,7 +51,7 @@ class World:
         return Host(id, self.random.getrandbits(64), KeyValueMachine())
 
     def pair(self) -> tuple[int, int]:
-        """Mostly one with the leader, since the others carry no command."""
+        """Pick a connection. Prefer the leader's, since only they carry commands."""
         pairs = [pair for pair in self.connections if self.leader in pair or self.random.random() < 0.2]
         return self.random.choice(pairs)
 
@@ -75,7 +75,7 @@ class World:
                 self.hosts[receiver].deliver(sender, *frame)
 
     def notify(self, sender: int, receiver: int, function) -> None:
-        """Call `function` once all that the sender could send until now has arrived, on this connection or a later."""
+        """Call `function` once everything sent so far has arrived, possibly after a reconnect."""
         self.connections[sender, receiver].notices.append(function)
 
     def send_notices(self, sender: int) -> None:
@@ -96,7 +96,7 @@ class World:
                 connection.notices.append(frame)
 
     def mend(self, sender: int, receiver: int) -> None:
-        """The next step of a connection towards being open."""
+        """Advance the reconnection by one step."""
         connection = self.connections[sender, receiver]
         self.full -= {(sender, receiver)}
         if connection.is_broken or not connection.is_open:
@@ -115,13 +115,13 @@ class World:
     # ------------------------------------------------------------------------------------------------------ consensus
 
     def elect(self) -> None:
-        """The next leader has some of the entries that were not committed."""
+        """Elect a leader, which keeps a random prefix of the uncommitted entries."""
         if self.leader:
             self.hosts[self.leader].set_lease(False)
         del self.log[self.random.randint(self.commit, len(self.log)) :]
         self.term += 1
         self.leader = self.random.choice(IDS)
-        self.hosts[self.leader].follow(self.term, 0)  # a candidate, for a pass at least
+        self.hosts[self.leader].follow(self.term, 0)  # spend at least one step as a candidate
         self.hosts[self.leader].step()
         self.log.append((self.term, b""))
         self.first_index = len(self.log)
@@ -185,7 +185,7 @@ class World:
         faults[name][1]()
 
     def stormy_step(self) -> None:
-        """Some things happen, and others are late."""
+        """Run one step with random faults and delays."""
         chance = self.random.random
         self.pass_time(self.random.choice((0, 0, 1, 1, 2, 10)))
         if chance() < 0.06:
@@ -210,7 +210,7 @@ class World:
                 self.run_host(id)
 
     def calm_step(self, ms: int) -> None:
-        """Everything works, and nothing is late."""
+        """Run one step without faults or delays."""
         self.pass_time(ms)
         leader = self.hosts[self.leader]
         leader.set_lease(True)

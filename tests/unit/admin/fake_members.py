@@ -1,4 +1,4 @@
-"""A member whose group changes at once, or refuses to: what the admin endpoint drives in its tests."""
+"""A fake engine for the admin endpoint tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tenure.errors import AlreadyMember, NotALearner, NotLeader, UnknownMember, 
 
 
 class FakeMembers:
-    """An engine as far as `MemberControl` is concerned: it applies changes at once and remembers what it was asked."""
+    """A fake engine for `MemberControl` that applies changes immediately and records requests."""
 
     def __init__(self, member_id: int = 1, *, leader: int | None = 1) -> None:
         self.member_id = member_id

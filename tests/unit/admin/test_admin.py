@@ -1,4 +1,4 @@
-"""The admin endpoint: what it reports, to which clients, and how it treats clients that misbehave."""
+"""Tests for the admin endpoint's status, health and metrics, and its handling of bad clients."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_status_is_json(server):
     assert json.loads(body) == REPORT
 
 
-def test_head_answers_as_get_does_without_a_body(server):
+def test_head_matches_get_without_a_body(server):
     connection = http.client.HTTPConnection(server.host, server.port, timeout=HANG_S)
     with contextlib.closing(connection):
         for path, code in (("/health", 200), ("/status", 200), ("/metrics", 200), ("/nowhere", 404)):
@@ -96,7 +96,7 @@ def test_head_answers_as_get_does_without_a_body(server):
             assert said == len(fetch(server, path)[1])
 
 
-def test_health_follows_the_member():
+def test_health_status_code_reflects_member_health():
     for healthy, expected in ((True, 200), (False, 503)):
         with AdminServer(FixedReport(healthy=healthy), "127.0.0.1", 0) as running:
             code, body = fetch(running, "/health")
@@ -123,13 +123,13 @@ def test_other_paths_and_methods_are_refused(server):
 
 
 @pytest.mark.parametrize(("beginning", "status"), [(b"GET /", b"414"), (b"GET / HTTP/1.1\r\nlong: ", b"431")])
-def test_a_line_is_refused_before_it_ends(server, beginning, status):
+def test_overlong_line_is_rejected_before_it_is_complete(server, beginning, status):
     with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(beginning + b"x" * (65_537 - len(beginning.rpartition(b"\n")[2])))
         assert client.recv(100).split()[1] == status
 
 
-def test_metrics_are_prometheus_text(server):
+def test_metrics_use_prometheus_text_format(server):
     code, body = fetch(server, "/metrics")
     assert code == 200
     samples = {}
@@ -153,14 +153,14 @@ def test_metrics_are_prometheus_text(server):
     assert samples['tenure_peer_state_seconds{peer="3",address="three.example:7101"}'] == 4
     assert samples['tenure_peer_trouble{peer="3",address="three.example:7101",trouble="name_unknown"}'] == 1
     assert samples['tenure_latency_seconds{call="lease_read",quantile="0.99"}'] == 1.5e-06
-    assert not any("state_hash" in name for name in samples)  # a hash is no number to draw
+    assert not any("state_hash" in name for name in samples)  # a hash is meaningless as a metric
 
 
-def test_metrics_of_a_closed_member():
+def test_closed_member_reports_tenure_up_0():
     assert "tenure_up 0" in metrics_text({"member_id": 1, "state": "closed"})
 
 
-def test_silent_clients_do_not_keep_others_out_for_long(monkeypatch):
+def test_idle_connections_do_not_starve_other_clients(monkeypatch):
     monkeypatch.setattr(server_module, "REQUEST_S", 0.3)
     monkeypatch.setattr(server_module.AdminHandler, "timeout", 0.3)
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
@@ -170,7 +170,7 @@ def test_silent_clients_do_not_keep_others_out_for_long(monkeypatch):
             one.close()
 
 
-def test_a_client_that_sends_a_byte_at_a_time_is_hung_up_on(monkeypatch):
+def test_client_sending_one_byte_at_a_time_is_disconnected(monkeypatch):
     monkeypatch.setattr(server_module, "REQUEST_S", 0.3)
     with (
         AdminServer(FixedReport(), "127.0.0.1", 0) as running,
@@ -182,7 +182,7 @@ def test_a_client_that_sends_a_byte_at_a_time_is_hung_up_on(monkeypatch):
 
 @pytest.fixture
 def endless_requests(monkeypatch):
-    """No request runs out of time, so a server that waits for a silent client hangs."""
+    """Disable request timeouts, so that waiting for an idle client would hang the test."""
     monkeypatch.setattr(server_module, "REQUEST_S", 3600)
     monkeypatch.setattr(server_module.AdminHandler, "timeout", 3600)
 
@@ -194,7 +194,7 @@ def connect_silently(stack: contextlib.ExitStack, server: AdminServer) -> None:
     assert fetch(server, "/health")[0] == 200  # connections are accepted in order
 
 
-def test_silent_clients_do_not_hold_up_the_end(endless_requests):
+def test_idle_connections_do_not_block_close(endless_requests):
     with contextlib.ExitStack() as stack:
         running = AdminServer(FixedReport(), "127.0.0.1", 0)
         connect_silently(stack, running)
@@ -221,17 +221,17 @@ def test_a_request_whose_timer_cannot_start_frees_its_slot(monkeypatch):
         assert fetch(running, "/status")[0] == 200
 
 
-def test_an_address_in_use_is_a_typed_error(server):
+def test_address_in_use_raises_address_unavailable(server):
     with pytest.raises(AddressUnavailable) as caught:
         AdminServer(FixedReport(), "127.0.0.1", server.port)
     assert caught.value.address == f"127.0.0.1:{server.port}"
 
 
-def test_ask_status(server):
+def test_ask_status_returns_the_report(server):
     assert ask_status(f"127.0.0.1:{server.port}") == REPORT
 
 
-def test_ask_status_of_a_silent_server_and_of_a_closed_port():
+def test_ask_status_raises_on_timeout_and_on_closed_port():
     with socket.create_server(("127.0.0.1", 0)) as stranger:
         address = f"127.0.0.1:{stranger.getsockname()[1]}"
         with pytest.raises(Timeout):
@@ -240,7 +240,7 @@ def test_ask_status_of_a_silent_server_and_of_a_closed_port():
         ask_status(address, timeout=1)
 
 
-def test_ask_status_of_another_http_server(monkeypatch):
+def test_ask_status_raises_protocol_error_on_unexpected_json(monkeypatch):
     monkeypatch.setattr(FixedReport, "status", lambda self: ["no member"])
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running, pytest.raises(ProtocolError):
         ask_status(f"127.0.0.1:{running.port}")
@@ -250,19 +250,19 @@ def test_ask_status_of_another_http_server(monkeypatch):
     ("text", "found"),
     [("10.0.0.1:80", ("10.0.0.1", 80)), ("[::1]:7001", ("::1", 7001)), ("localhost:0", ("localhost", 0))],
 )
-def test_addresses(text, found):
+def test_split_address_returns_host_and_port(text, found):
     assert split_address(text) == found
 
 
 @pytest.mark.parametrize(
     "text", ["", "host", ":80", "host:", "host:http", "host:70000", "host:-1", "a\r\nB: c:80", "a b:80"]
 )
-def test_what_is_no_address(text):
+def test_split_address_rejects_malformed_input(text):
     with pytest.raises(ValueError, match="host:port"):
         split_address(text)
 
 
-def test_a_ring_keeps_the_last_samples():
+def test_ring_buffer_keeps_the_latest_samples():
     ring = Ring(kept=100)
     assert ring.summary() == {"count": 0}
     for value in range(1, 1001):
@@ -270,16 +270,16 @@ def test_a_ring_keeps_the_last_samples():
     assert ring.summary() == {"count": 1000, "p50_ns": 950, "p99_ns": 999}
 
 
-def test_percentiles_of_few_samples():
+def test_percentiles_work_with_one_or_two_samples():
     latencies = Latencies("read")
     latencies["read"].record(5)
     assert latencies.summary() == {"read": {"count": 1, "p50_ns": 5, "p99_ns": 5}}
     latencies["read"].record(9)
     assert latencies.summary() == {"read": {"count": 2, "p50_ns": 5, "p99_ns": 9}}
-    assert KEPT >= 1000  # or a 99th percentile means little
+    assert KEPT >= 1000  # enough samples for a meaningful p99
 
 
-def test_a_member_that_is_closed_while_it_reports_says_what_can_still_be_said(tmp_path):
+def test_status_succeeds_if_the_member_closes_mid_request(tmp_path):
     address = f"127.0.0.1:{free_port()}"
     machine = KeyValueMachine()
     engine = NativeEngine(machine, directory=tmp_path, cluster_id=bytes(16), member_id=1, members={1: address})
@@ -298,7 +298,7 @@ def test_a_member_that_is_closed_while_it_reports_says_what_can_still_be_said(tm
     assert (code, json.loads(body)["state"]) == (200, "closed")
 
 
-def test_idle_connections_delay_no_request(endless_requests, server):
+def test_idle_connections_do_not_delay_requests(endless_requests, server):
     with contextlib.ExitStack() as stack:
         connect_silently(stack, server)
         for _ in range(5):

@@ -1,4 +1,4 @@
-"""The admin endpoint with a certificate: a client that trusts its authority is served, others are told why not."""
+"""Tests for the admin endpoint over HTTPS."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ def address(own):
         yield f"127.0.0.1:{server.port}"
 
 
-def test_a_client_that_trusts_the_authority_is_served(authority, address):
+def test_client_that_trusts_the_ca_can_connect(authority, address):
     tls = client_tls(authority.certificate)
     assert ask_status(address, tls=tls) == REPORT
     assert AdminClient([address], tls=tls).get("/status") == REPORT
 
 
-def test_a_client_that_trusts_another_authority_fails_verification(tmp_path, address):
+def test_client_that_trusts_another_ca_fails_verification(tmp_path, address):
     tls = client_tls(Authority(tmp_path / "theirs").certificate)
     with pytest.raises(OSError, match="certificate verify failed"):
         ask_status(address, tls=tls)
@@ -51,7 +51,7 @@ def test_a_plain_http_client_is_told_to_use_https(address):
         AdminClient([address]).post("/v1/snapshot", timeout=0.5)
 
 
-def test_silent_and_garbled_connections_delay_no_other_client(authority, address):
+def test_stalled_and_garbled_handshakes_do_not_block_other_clients(authority, address):
     host, port = address.split(":")
     with socket.create_connection((host, int(port))), socket.create_connection((host, int(port))) as noisy:
         noisy.sendall(b"\x16\x03\x01\x00\x05" + os.urandom(5))
@@ -63,12 +63,12 @@ def test_a_new_certificate_is_served_without_a_restart(tmp_path, authority, own,
     ask_status(address, tls=client_tls(authority.certificate))
     new = theirs.issue()
     os.replace(new.certificate, own.certificate)  # noqa: PTH105
-    ask_status(address, tls=client_tls(authority.certificate))  # half of it is no use, and does no harm
+    ask_status(address, tls=client_tls(authority.certificate))  # old certificate is served until the key matches
     os.replace(new.key, own.key)  # noqa: PTH105
     assert ask_status(address, tls=client_tls(theirs.certificate)) == REPORT
 
 
-def test_other_machines_are_served_with_a_certificate_and_a_token_only(own):
+def test_non_loopback_address_requires_certificate_and_token(own):
     certificate = ServerCertificate(own.certificate, own.key)
     for given, lacking in (
         ({}, "a certificate_file with its key_file and an admin_token_file"),
@@ -80,7 +80,7 @@ def test_other_machines_are_served_with_a_certificate_and_a_token_only(own):
     AdminServer(FixedReport(), "0.0.0.0", 0, certificate=certificate, token=TOKEN).close()
 
 
-def test_files_of_no_use_are_named(tmp_path, own):
+def test_missing_or_invalid_certificate_raises_credentials_error(tmp_path, own):
     with pytest.raises(CredentialsError, match=r"nowhere\.crt"):
         ServerCertificate(str(tmp_path / "nowhere.crt"), own.key)
     with pytest.raises(CredentialsError, match="cannot be used"):

@@ -1,4 +1,4 @@
-"""Settings, URLs and slots of a store whose groups are in processes of their own."""
+"""Tests for the settings, URLs and slots of a store whose groups run in separate processes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ UUID = str(uuid.UUID(int=7))
 
 
 def table(*groups, **changes):
-    """Settings with a member in each of these groups. `changes` concern the last member; None removes a setting."""
+    """Build settings with one member per argument. `changes` apply to the last member; None removes a key."""
     members = {
         str(id): {"group": group, "peer": f"host-{id}:7101", "redis": f"host-{id}:7121", "directory": f"data-{id}"}
         for id, group in enumerate(groups, 1)
@@ -26,7 +26,7 @@ def table(*groups, **changes):
     return {"cluster": "shop", "members": members}
 
 
-def test_a_members_cluster_is_its_group():
+def test_cluster_name_and_members_are_scoped_to_the_group():
     settings = parse_settings(table(1, 0, 1, 2), member_id=3)
     assert (settings.cluster, list(settings.members)) == ("shop/1-of-3", [1, 3])
     assert member_flag("4=a:1,redis=a:2,group=2")[1]["group"] == 2
@@ -36,7 +36,7 @@ def test_a_members_cluster_is_its_group():
     ("in_file", "in_flag", "cluster", "store"),
     [(UUID, None, f"{UUID}/0-of-2", UUID), ("shop", "copy", "copy/0-of-2", "copy"), ("shop", UUID, UUID, "shop")],
 )
-def test_only_a_uuid_in_the_flag_gets_no_suffix(in_file, in_flag, cluster, store):
+def test_cluster_name_gets_a_group_suffix_unless_the_flag_is_a_uuid(in_file, in_flag, cluster, store):
     settings = parse_settings(table(0, 1) | {"cluster": in_file}, member_id=1, cluster=in_flag)
     assert (settings.cluster, settings.layout.store) == (cluster, store)
 
@@ -58,18 +58,18 @@ def test_only_a_uuid_in_the_flag_gets_no_suffix(in_file, in_flag, cluster, store
         (table(0, 1, redis="host-1:7121"), "member 1 has the same address"),
     ],
 )
-def test_a_mistake_in_any_group_stops_every_member(settings, reason):
+def test_invalid_settings_in_any_group_are_rejected(settings, reason):
     with pytest.raises(InvalidArgument, match=reason):
         parse_settings(settings, member_id=1)
 
 
 @pytest.mark.parametrize("count", range(2, MAX_GROUPS + 1))
-def test_the_slots_of_the_groups_are_those_that_keys_are_routed_by(count):
+def test_group_slot_ranges_match_key_routing(count):
     owners = [group for group in range(count) for _ in slots_of(group, count)]
     assert owners == [slot * count // SLOTS for slot in range(SLOTS)]
 
 
-def test_a_plus_separates_groups_only_among_the_addresses_of_members():
+def test_plus_separates_groups_only_in_the_host_part_of_a_tenure_url():
     url = "tenure://:a+b@one,two:2+[::1]:3+four?timeout_s=1"
     parsed = parse_url(url)
     assert (",".join(parsed.addresses), parsed.password) == ("one:6379,two:2+[::1]:3+four:6379", "a+b")

@@ -1,4 +1,4 @@
-"""The checks of the demo's load: they count stale reads, and only those."""
+"""Tests for stale read detection in the demo's load generators."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tenure.errors import OutcomeUnknown, Timeout
 
 
 class Replies:
-    """A server that answers INCR and GET with what a test decides."""
+    """A fake Redis server with scripted replies to INCR and GET."""
 
     def __init__(self, answer) -> None:
         self._answer = answer
@@ -61,7 +61,7 @@ def counts_after(address: str, calls: int) -> dict[str, int]:
     return clients.counts
 
 
-def test_a_counter_that_only_grows_is_not_stale(serve):
+def test_increasing_counter_is_not_counted_as_stale(serve):
     value = 0
 
     def answer(command: bytes) -> bytes:
@@ -74,25 +74,25 @@ def test_a_counter_that_only_grows_is_not_stale(serve):
     assert counts["gets"] > counts["incrs"] > 0
 
 
-def test_a_counter_that_shrinks_is_stale(serve):
+def test_decreasing_counter_is_counted_as_stale(serve):
     values = iter(range(1000, 0, -1))
     counts = counts_after(serve(lambda command: b":%d\r\n" % next(values)), 20)
     assert counts["stale"] >= counts["gets"] + counts["incrs"] - 1
 
 
-def test_an_increment_that_was_lost_is_stale(serve):
+def test_lost_increment_is_counted_as_stale(serve):
     counts = counts_after(serve(lambda command: b":7\r\n"), 40)
     assert counts["stale"] == counts["incrs"] > 0
 
 
-def test_errors_and_silence_are_counted_as_such(serve):
+def test_errors_and_timeouts_are_not_counted_as_stale(serve):
     counts = counts_after(serve(lambda command: b"-NOTLEADER try again\r\n"), 1)
     assert (counts["errors"], counts["stale"]) == (1, 0)
     counts = counts_after(serve(lambda command: b""), 1)
     assert (counts["unanswered"], counts["stale"]) == (1, 0)
 
 
-def test_replies_of_every_kind(serve):
+def test_redis_connection_parses_strings_nulls_and_errors(serve):
     replies = iter([b"$-1\r\n", b"+OK\r\n", b"$3\r\na\r\n\r\n", b"$0\r\n\r\n", b"_\r\n", b"-ERR no\r\n"])
     connection = RedisConnection(serve(lambda command: next(replies)))
     assert [connection.call(b"GET", b"k") for _ in range(5)] == [None, b"OK", b"a\r\n", b"", None]
@@ -102,7 +102,7 @@ def test_replies_of_every_kind(serve):
 
 
 class FakeGroup:
-    """A coordinator with a counter, whose reads a test may falsify."""
+    """A fake coordinator with a counter. Tests can override what reads return."""
 
     def __init__(self) -> None:
         self.value = 0
@@ -141,7 +141,7 @@ def exercised(group: FakeGroup) -> dict:
         exerciser.close()
 
 
-def test_an_exerciser_finds_nothing_wrong_with_a_store_that_is_right():
+def test_exerciser_reports_no_errors_for_a_correct_store():
     report = exercised(FakeGroup())
     fences = report["fences"]
     assert fences["stale"] == fences["misses"] == fences["unknown"] == fences["failed"] == 0
@@ -152,7 +152,7 @@ def test_an_exerciser_finds_nothing_wrong_with_a_store_that_is_right():
     assert report["latencies"]["lease_read"]["count"] > 0
 
 
-def test_a_slow_timer_at_the_start_does_not_make_later_calls_look_free(monkeypatch):
+def test_slow_clock_at_startup_does_not_skew_later_latencies(monkeypatch):
     group, now_ns = FakeGroup(), 0
 
     def clock():
@@ -169,13 +169,13 @@ def test_a_slow_timer_at_the_start_does_not_make_later_calls_look_free(monkeypat
     assert exercised(group)["latencies"]["lease_read"]["p50_ns"] == 60
 
 
-def test_an_exerciser_reports_reads_that_lag_behind():
+def test_exerciser_reports_stale_reads():
     group = FakeGroup()
     group.shown = lambda value: value - 1
     assert exercised(group)["fences"]["stale"] > 50
 
 
-def test_an_exerciser_tells_misses_from_hits():
+def test_exerciser_counts_reads_without_a_lease_as_misses():
     group = FakeGroup()
     group.lease = False
     fences = exercised(group)["fences"]
@@ -183,7 +183,7 @@ def test_an_exerciser_tells_misses_from_hits():
     assert fences["misses"] > 0
 
 
-def test_an_exerciser_tells_unknown_from_failed():
+def test_exerciser_distinguishes_unknown_outcomes_from_failures():
     group = FakeGroup()
     group.increment_error = OutcomeUnknown()
     fences = exercised(group)["fences"]

@@ -1,4 +1,4 @@
-"""`tenure log`: what it says of whole, torn and damaged directories, and that it changes nothing."""
+"""Tests for `tenure log` on intact, torn and corrupt data directories."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CLUSTER = bytes(range(16))
 
 @pytest.fixture
 def folder(tmp_path):
-    """Three segments; group 3 begins behind a snapshot, group 4 has none."""
+    """A log with three segments. Group 3 starts after a snapshot; group 4 has none."""
     path = tmp_path / "host"
     with WriteAheadLog(path, CLUSTER, 7, segment_bytes=16384) as log:
         log.add(4, hard=(2, 0, 0, 0), entries=[(2, 1, b"only", 1)])
@@ -38,7 +38,7 @@ def run(*arguments):
 
 
 def verify(folder):
-    """(exit code, the report)"""
+    """Run `log verify`. Return the exit code and the JSON report."""
     before = {path.name: path.read_bytes() for path in folder.iterdir()}
     result = run("verify", folder, "--json")
     assert {path.name: path.read_bytes() for path in folder.iterdir()} == before, "it only looks"
@@ -51,7 +51,7 @@ def segments(folder):
     return sorted(folder.glob("wal-*.log"))
 
 
-def test_a_whole_directory(folder):
+def test_verify_exits_0_for_an_intact_directory(folder):
     code, report = verify(folder)
     assert code == 0
     assert (report["verdict"], report["host_id"], report["starts"]) == ("whole", 7, 1)
@@ -68,7 +68,7 @@ def test_a_whole_directory(folder):
     ]
 
 
-def test_a_torn_tail(folder):
+def test_verify_exits_1_for_a_torn_tail(folder):
     path = segments(folder)[-1]
     content = bytearray(path.read_bytes())
     with WriteAheadLog(folder, CLUSTER, 7, segment_bytes=16384) as log:
@@ -88,7 +88,7 @@ def test_a_torn_tail(folder):
 
 
 @pytest.mark.parametrize("which", [0, -1])
-def test_a_flipped_bit_below_what_was_synced(folder, which):
+def test_verify_exits_3_for_a_bit_flip_in_synced_data(folder, which):
     path = segments(folder)[which]
     content = bytearray(path.read_bytes())
     content[300] ^= 4
@@ -103,7 +103,7 @@ def test_a_flipped_bit_below_what_was_synced(folder, which):
     assert (len(dumped.stdout.splitlines()) > 30) == (which == -1)
 
 
-def test_a_batch_whose_records_make_no_sense(folder):
+def test_verify_exits_3_for_a_malformed_record(folder):
     """The checksums are valid: the log was forged, or a bug wrote it."""
     path = segments(folder)[-1]
     content = bytearray(path.read_bytes())
@@ -118,14 +118,14 @@ def test_a_batch_whose_records_make_no_sense(folder):
     assert run("dump", folder).exit_code == 3
 
 
-def test_a_lost_segment(folder):
+def test_verify_exits_3_for_a_missing_segment(folder):
     segments(folder)[1].unlink()
     code, report = verify(folder)
     assert code == 3
     assert "not a complete tenure data directory" in report["damage"][0]["what"]
 
 
-def test_a_damaged_snapshot_is_named_and_the_log_checked_by_the_other(folder):
+def test_verify_reports_a_corrupt_snapshot_and_falls_back_to_the_older_one(folder):
     newest = max(folder.glob("snap-*"))
     newest.write_bytes(newest.read_bytes()[:-1])
     code, report = verify(folder)
@@ -140,14 +140,14 @@ def test_a_damaged_snapshot_is_named_and_the_log_checked_by_the_other(folder):
     assert "no intact snapshot connects to the log of group 3" in report["damage"][-1]["what"]
 
 
-def test_what_was_never_finished_is_named(folder):
+def test_verify_lists_unfinished_snapshot_files(folder):
     (folder / "snapnew-00000003-0000000000000028-0000000000000001").write_bytes(b"half")
     code, report = verify(folder)
     assert code == 0
     assert report["unfinished"] == ["snapnew-00000003-0000000000000028-0000000000000001"]
 
 
-def test_a_running_member_is_left_alone(folder):
+def test_verify_and_dump_exit_4_while_the_directory_is_in_use(folder):
     with WriteAheadLog(folder, CLUSTER, 7, segment_bytes=16384):
         result = run("verify", folder)
         assert result.exit_code == 4
@@ -156,7 +156,7 @@ def test_a_running_member_is_left_alone(folder):
     assert run("verify", folder).exit_code == 0
 
 
-def test_what_is_no_directory_of_a_member(folder, tmp_path):
+def test_verify_exits_4_for_an_invalid_data_directory(folder, tmp_path):
     assert run("verify", tmp_path).exit_code == 4
     assert run("verify", tmp_path / "nowhere").exit_code == 4
     (folder / "identity").write_bytes(bytes(64))
@@ -176,7 +176,7 @@ def test_verify_exits_with_4_for_a_newer_format(folder):
 
 
 @pytest.mark.skipif(os.geteuid() == 0, reason="root may write whatever the mode says")
-def test_a_directory_that_may_only_be_read(folder):
+def test_verify_works_on_a_read_only_directory(folder):
     for path in folder.iterdir():
         path.chmod(0o400)
     folder.chmod(0o500)
@@ -192,7 +192,7 @@ def records(folder, *arguments):
     return [json.loads(line) for line in result.stdout.splitlines()]
 
 
-def test_the_dump_has_every_record_in_its_order(folder):
+def test_dump_lists_all_records_in_order(folder):
     found = records(folder, "--group", "3", "--data")
     entries = [record for record in found if record["what"] == "entry"]
     assert [record["index"] for record in entries] == list(range(1, 41))
@@ -206,7 +206,7 @@ def test_the_dump_has_every_record_in_its_order(folder):
     assert numbers == sorted(numbers)
 
 
-def test_the_dump_of_a_range(folder):
+def test_dump_filters_by_group_and_index_range(folder):
     entries = [r for r in records(folder, "--group", "3", "--first", "8", "--last", "11") if r["what"] == "entry"]
     assert [record["index"] for record in entries] == [8, 9, 10, 11]
     assert "data" not in entries[0]
@@ -214,7 +214,7 @@ def test_the_dump_of_a_range(folder):
     assert (lone["term"], lone["index"], lone["kind"], lone["size"]) == (2, 1, "conf_change", 4)
 
 
-def test_the_plain_dump_is_one_line_a_record(folder):
+def test_text_dump_prints_one_line_per_record(folder):
     lines = run("dump", folder).stdout.splitlines()
     fields = "term=2 vote=0 commit=0 promise_bound_ns=0 founders=0 group_nonce=0 word_term=0 word_index=0"
     assert lines[0] == f"wal-0000000000000001.log @192 #2 group 4 hard_state {fields}"

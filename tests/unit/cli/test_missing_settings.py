@@ -1,4 +1,4 @@
-"""The advice for a missing setting names only options that the caller has."""
+"""The error for a missing setting suggests only options available to the caller."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ def options_in(text):
 
 
 @pytest.mark.parametrize("command", ["set k v --url", "restore --empty --after 1"])
-def test_a_command_is_told_of_its_own_options(file, missing, command):
+def test_cli_error_suggests_only_options_of_that_command(file, missing, command):
     said = CliRunner().invoke(app, [*command.split(), str(file)]).stderr
     assert f"{missing}: " in said
     assert options_in(said) == ({"--id"} if missing == "id" and "restore" in command else set())
 
 
-def test_a_program_is_told_of_no_option(file, missing):
+def test_python_api_error_suggests_no_cli_options(file, missing):
     with pytest.raises(InvalidArgument, match=f"^{missing}: ") as caught:
         tenure.open(file)
     assert not options_in(str(caught.value))
 
 
-def test_the_advice_for_serve_names_its_options(file, missing):
+def test_serve_error_suggests_the_missing_option(file, missing):
     with pytest.raises(InvalidArgument, match=f"use --{missing.removesuffix('s')}"):
         parse_settings(load(file))

@@ -1,4 +1,4 @@
-"""Which option or variable says where a cluster's admin endpoints are."""
+"""Tests for how the CLI finds admin endpoints from options and environment variables."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def asked_by_status(*arguments, **variables):
     return [json.loads(line)["member_id"] for line in done.stdout.splitlines()]
 
 
-def test_the_command_line_beats_the_admin_variable_and_that_beats_the_url_variable(endpoint, tmp_path):
+def test_precedence_is_command_line_then_tenure_admin_then_tenure_url(endpoint, tmp_path):
     one, two, file = endpoint(1), endpoint(2), settings(tmp_path / "cluster.toml", endpoint(3))
     assert asked_by_status(TENURE_URL=file) == [3]
     assert asked_by_status(TENURE_URL=file, TENURE_ADMIN=two) == [2]
@@ -73,7 +73,7 @@ def test_the_command_line_beats_the_admin_variable_and_that_beats_the_url_variab
     assert asked_by_status("--url", file, TENURE_ADMIN=two) == asked_by_status(file, TENURE_ADMIN=two) == [3]
 
 
-def test_for_status_a_database_in_the_url_variable_beats_only_the_admin_variable(endpoint, monkeypatch):
+def test_status_prefers_postgresql_tenure_url_to_tenure_admin_but_not_to_flags(endpoint, monkeypatch):
     monkeypatch.setattr(postgresql, "show_status", lambda *_, **__: sys.exit(7))
     one = endpoint(1)
     assert tenure("status", TENURE_URL=DATABASE, TENURE_ADMIN=one).exit_code == 7
@@ -81,7 +81,7 @@ def test_for_status_a_database_in_the_url_variable_beats_only_the_admin_variable
     assert asked_by_status("--admin", one, TENURE_URL=DATABASE) == [1]
 
 
-def test_a_silent_address_of_the_file_counts_only_if_no_member_knows_better(endpoint, tmp_path):
+def test_status_ignores_an_unreachable_address_of_a_removed_member(endpoint, tmp_path):
     removed = f"127.0.0.1:{free_port()}"
     assert asked_by_status("--url", settings(tmp_path / "cluster.toml", removed, endpoint(2))) == [2]
     done = tenure("status", "--url", settings(tmp_path / "cluster.toml", removed))
@@ -89,7 +89,7 @@ def test_a_silent_address_of_the_file_counts_only_if_no_member_knows_better(endp
     assert removed in done.stdout
 
 
-def test_of_the_members_in_a_file_the_leader_is_asked(endpoint, tmp_path, monkeypatch):
+def test_command_is_sent_to_the_leader_among_configured_members(endpoint, tmp_path, monkeypatch):
     monkeypatch.setattr(cluster_options, "STATUS_TIMEOUT_S", 60)
     removed, leader = FakeMembers(), FakeMembers()
     file = settings(tmp_path / "cluster.toml", endpoint(1, "follower", removed), endpoint(2, "leader", leader))
@@ -98,7 +98,7 @@ def test_of_the_members_in_a_file_the_leader_is_asked(endpoint, tmp_path, monkey
 
 
 @pytest.mark.parametrize("command", ["members list", "members remove 3", "transfer-leader 2"])
-def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
+def test_settings_file_supplies_admin_addresses_and_token(endpoint, tmp_path, command):
     (tmp_path / "token").write_text(TOKEN)
     admins = (f"127.0.0.1:{free_port()}", None, endpoint(1, token=TOKEN))
     file = settings(tmp_path / "cluster.toml", *admins, top='admin_token_file = "token"')
@@ -127,7 +127,7 @@ def test_a_file_gives_addresses_and_the_token(endpoint, tmp_path, command):
         ("members remove 2 --url {groups}", "lists several groups"),
     ],
 )
-def test_what_does_not_name_the_right_members_is_refused(tmp_path, command, message):
+def test_ambiguous_or_unusable_target_is_a_usage_error(tmp_path, command, message):
     silent = f"127.0.0.1:{free_port()}"
     file, bare = settings(tmp_path / "cluster.toml", silent), settings(tmp_path / "bare.toml", None)
     groups = settings(tmp_path / "groups.toml", silent, member="group = 0")
@@ -137,7 +137,7 @@ def test_what_does_not_name_the_right_members_is_refused(tmp_path, command, mess
 
 
 @pytest.mark.parametrize("command", ["status", "members list", "transfer-leader 2", "snapshot"])
-def test_without_any_name_the_ways_are_listed(command):
+def test_missing_target_error_lists_the_available_options(command):
     done = tenure(*command.split())
     assert done.exit_code == 2
     assert "with --admin, or the settings file with --url or TENURE_URL" in done.stderr
@@ -147,7 +147,7 @@ def test_without_any_name_the_ways_are_listed(command):
     ("url", "message"),
     [("memory://", "TENURE_URL is not a settings file"), ("tenur://127.0.0.1:1", "Invalid value for TENURE_URL")],
 )
-def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
+def test_error_names_the_invalid_environment_variable(url, message):
     done = tenure("members", "list", TENURE_URL=url)
     assert done.exit_code == 2
     assert message in done.stderr
@@ -162,12 +162,12 @@ def test_a_refusal_names_the_variable_that_is_at_fault(url, message):
         ("keys", "tenur://127.0.0.1:1"),
     ],
 )
-def test_a_bad_url_is_blamed_on_what_gave_it(command, url):
+def test_invalid_url_error_names_the_flag_or_variable_used(command, url):
     assert "Invalid value for TENURE_URL: " in tenure(*command.split(), TENURE_URL=url).stderr
     assert "Invalid value for --url: " in tenure(*command.split(), "--url", url, TENURE_URL=DATABASE).stderr
 
 
-def test_the_variable_is_blamed_if_it_names_no_database():
+def test_postgresql_command_rejects_a_non_database_tenure_url():
     done = CliRunner().invoke(app, ["postgresql", "upgrade"], env={"TENURE_URL": "a-directory"})
     assert done.exit_code == 2
     assert "Invalid value for TENURE_URL: " in done.stderr
@@ -175,7 +175,7 @@ def test_the_variable_is_blamed_if_it_names_no_database():
 
 @pytest.mark.parametrize("url", [None, ""])
 @pytest.mark.parametrize("command", ["postgresql upgrade", "backup saved", "keys"])
-def test_a_missing_url_is_asked_for(command, url):
+def test_missing_url_is_a_usage_error(command, url):
     done = CliRunner().invoke(app, command.split(), env={"TENURE_URL": url})
     assert done.exit_code == 2
     assert "Error: Specify " in done.stderr

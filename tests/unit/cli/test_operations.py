@@ -1,4 +1,4 @@
-"""The commands that drive a running member, against an endpoint with a fake member behind it."""
+"""Tests the admin commands against an endpoint backed by a fake member."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def tenure(*arguments: str, **environment: str):
     return CliRunner().invoke(app, arguments, env={"TENURE_ADMIN": None, "TENURE_ADMIN_TOKEN": None} | environment)
 
 
-def test_members_are_listed(address):
+def test_members_list_prints_addresses_and_roles(address):
     done = tenure("members", "list", "--admin", address)
     assert done.exit_code == 0, done.output
     lines = done.stdout.splitlines()
@@ -50,7 +50,7 @@ def test_members_are_listed(address):
     ]
 
 
-def test_members_are_changed(address, engine):
+def test_members_subcommands_change_the_membership(address, engine):
     for arguments, voters, learners in [
         (("add-learner", "4", "10.0.0.4:7101"), {1, 2, 3}, {4}),
         (("promote", "4"), {1, 2, 3, 4}, set()),
@@ -63,7 +63,7 @@ def test_members_are_changed(address, engine):
         assert (engine.voters, engine.learners) == (voters, learners)
 
 
-def test_every_answer_may_be_json(address):
+def test_admin_commands_support_json_output(address):
     for arguments, field, value in [
         (("members", "list"), "asked", 1),
         (("members", "add-learner", "4", "10.0.0.4:7101"), "learners", [4]),
@@ -75,17 +75,17 @@ def test_every_answer_may_be_json(address):
         assert json.loads(done.stdout)[field] == value
 
 
-def test_leadership_and_snapshots(address):
+def test_snapshot_and_transfer_leader_print_their_results(address):
     assert tenure("snapshot", "--admin", address).stdout == "member 1 has a snapshot at index 4,711\n"
     assert tenure("transfer-leader", "--admin", address).stdout == "member 2 leads\n"
-    assert tenure("transfer-leader", "3", "--admin", address, "--timeout", "0.3").exit_code == 1  # it leads no longer
+    assert tenure("transfer-leader", "3", "--admin", address, "--timeout", "0.3").exit_code == 1  # no longer leader
 
 
 def test_the_address_may_come_from_the_environment(address):
     assert tenure("members", "list", TENURE_ADMIN=address).exit_code == 0
 
 
-def test_a_refusal_ends_with_1_and_its_reason(address, engine):
+def test_rejected_change_exits_1_with_the_reason(address, engine):
     engine.refusals = [WouldLoseQuorum("nobody would be left to vote")]
     done = tenure("members", "remove", "3", "--json", "--admin", address)
     assert done.exit_code == 1
@@ -93,13 +93,13 @@ def test_a_refusal_ends_with_1_and_its_reason(address, engine):
     assert done.stderr == "tenure: nobody would be left to vote\n"
 
 
-def test_an_unknown_outcome_ends_with_3(address, engine):
+def test_unknown_outcome_exits_3_without_retrying(address, engine):
     engine.refusals = [OutcomeUnknown("no outcome before the deadline")]
     assert tenure("members", "remove", "3", "--admin", address).exit_code == 3
     assert len(engine.asked) == 1
 
 
-def test_a_learner_is_waited_for(address, engine):
+def test_promote_waits_for_the_learner_to_catch_up(address, engine):
     engine.learners.add(4)
     engine.refusals = [LearnerBehind("behind", id=4)] * 3
     assert tenure("members", "promote", "4", "--admin", address).exit_code == 0
@@ -125,7 +125,7 @@ def test_ipv6_address_is_not_treated_as_markup_or_emoji(address, engine, peer):
     assert peer in tenure("members", "list", "--admin", address).stdout
 
 
-def test_an_address_without_a_server_exits_with_1():
+def test_unreachable_address_exits_1():
     address = f"127.0.0.1:{free_port()}"
     done = tenure("members", "list", "--admin", address)
     assert done.exit_code == 1
@@ -143,11 +143,11 @@ def test_an_address_without_a_server_exits_with_1():
         ("members", "list", "--admin", "127.0.0.1:1", "--token-file", "/nonexistent/token"),
     ],
 )
-def test_a_command_line_that_makes_no_sense_ends_with_2(arguments):
+def test_invalid_arguments_exit_2(arguments):
     assert tenure(*arguments).exit_code == 2
 
 
-def test_a_token_from_a_file_or_the_environment(engine, tmp_path):
+def test_token_is_read_from_a_file_or_the_environment(engine, tmp_path):
     file = tmp_path / "token"
     file.write_text(TOKEN + "\n")
     with AdminServer(NoReport(), "127.0.0.1", 0, control=MemberControl(engine), token=TOKEN) as server:

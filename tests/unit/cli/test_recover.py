@@ -37,7 +37,7 @@ def cluster_of(directory):
     return uuid.UUID(bytes=identity_of(directory)[0])
 
 
-def test_typing_it_does_it(directory):
+def test_typed_confirmation_starts_recovery(directory):
     done = recover(directory, typed="recover member 2\n")
     assert done.exit_code == 0, done.output
     assert "ends at index 2 of term 7; entries up to 1 are known to be committed" in done.stderr
@@ -57,7 +57,7 @@ def test_the_printed_commands_are_quoted_for_a_shell(directory):
 
 
 @pytest.mark.parametrize("typed", ["", "\n", "y\n", "yes\n", "recover member 1\n", "recover\n"])
-def test_nothing_else_does(directory, typed):
+def test_wrong_confirmation_changes_nothing(directory, typed):
     done = recover(directory, typed=typed)
     assert done.exit_code == 2
     assert "nothing was changed" in done.stderr
@@ -65,14 +65,14 @@ def test_nothing_else_does(directory, typed):
     assert not (directory / "recovered").exists()
 
 
-def test_the_directory_knows_whose_it_is(directory, tmp_path):
+def test_member_id_defaults_to_the_one_in_the_directory(directory, tmp_path):
     done = recover(directory, UNDERSTOOD, "--json", member=None)
     assert done.exit_code == 0, done.output
     assert json.loads(done.stdout)["member"] == 2
     assert recover(tmp_path, UNDERSTOOD, member=None).stderr == f"tenure: {tmp_path} does not contain a member's data\n"
 
 
-def test_scripts_say_that_they_understand(directory):
+def test_confirmation_flag_skips_the_prompt(directory):
     done = recover(directory, UNDERSTOOD, "--json")
     assert done.exit_code == 0, done.output
     answer = json.loads(done.stdout)
@@ -84,7 +84,7 @@ def test_scripts_say_that_they_understand(directory):
     }
 
 
-def test_what_cannot_be_recovered_ends_with_1(directory, tmp_path):
+def test_wrong_member_id_or_empty_directory_exits_1(directory, tmp_path):
     (tmp_path / "nothing").mkdir()
     for where, member in ((directory, "3"), (tmp_path / "nothing", "2")):
         done = recover(where, UNDERSTOOD, member=member)
@@ -123,7 +123,7 @@ def test_a_lone_member_keeps_its_address_by_default(directory, roster, given, ad
     [None, TWO, ALONE.with_entry(3, "10.0.0.3:7101", 2), Roster(OLD, (1, 2), entries=ALONE.entries), Roster(OLD, (2,))],
     ids=["no file", "two", "grown", "another without an address", "no address"],
 )
-def test_any_other_needs_an_address(directory, roster):
+def test_address_is_required_unless_a_sole_member_has_one_on_record(directory, roster):
     if roster is not None:
         members_file.write(directory, roster)
     done = recover(directory, UNDERSTOOD, address=None)
@@ -132,19 +132,19 @@ def test_any_other_needs_an_address(directory, roster):
 
 
 def replace_by_member_5(directory):
-    """The host keeps the id 2 in its directory, but the address book knows it as 5."""
+    """Keep host id 2 in the directory, but list the host as member 5 in the roster."""
     with WriteAheadLog(directory, OLD.bytes, 2) as log:
         log.identify(5, 9)
     members_file.write(directory, ALONE.with_entry(5, ALONE.addresses[2], 1).with_entry(2, None, 2))
 
 
-def test_a_lone_member_that_was_replaced_keeps_its_address_too(directory):
+def test_replaced_sole_member_keeps_its_address(directory):
     replace_by_member_5(directory)
     assert recover(directory, UNDERSTOOD, address=None).exit_code == 0
     assert members_file.read(directory).addresses == ALONE.addresses
 
 
-def test_a_removed_member_does_not_take_the_address_of_the_last_one(directory):
+def test_removed_member_does_not_default_to_the_remaining_members_address(directory):
     members_file.write(directory, TWO.with_entry(2, None, 2))
     assert "--address is required" in recover(directory, UNDERSTOOD, address=None).stderr
 
@@ -155,7 +155,7 @@ def test_a_lone_member_with_a_damaged_identity_keeps_its_address(directory):
     assert recovery.lone_address(directory, 2) == ALONE.addresses[2]
 
 
-def test_an_interrupted_recovery_of_a_lone_member_needs_no_address_either(directory, monkeypatch):
+def test_resuming_recovery_of_a_sole_member_needs_no_address(directory, monkeypatch):
     def move_once(*arguments, **more):
         move(*arguments, **more)
         raise KeyboardInterrupt

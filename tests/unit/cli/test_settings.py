@@ -35,7 +35,7 @@ def table():
     return tomllib.loads(FILE)
 
 
-def test_a_file_describes_every_member():
+def test_members_and_config_are_parsed_from_the_file():
     settings = parse_settings(table(), member_id=1)
     assert (settings.cluster, settings.member_id, settings.directory) == ("shop", 1, Path("/data/1"))
     assert settings.own.admin == "127.0.0.1:7201"
@@ -44,8 +44,8 @@ def test_a_file_describes_every_member():
     assert settings.config.clock_rate_bound == Fraction(1, 16)
 
 
-def test_a_byte_order_mark_changes_nothing(tmp_path):
-    """Editors on other systems begin files with it."""
+def test_byte_order_mark_is_ignored(tmp_path):
+    """Some editors add one to UTF-8 files."""
     for name, text in {
         "cluster.toml": FILE,
         "password": "open sesame\n",
@@ -62,14 +62,14 @@ def test_a_byte_order_mark_changes_nothing(tmp_path):
     assert settings.dynamodb_keys == {"AKID": "s3cret"}
 
 
-def test_a_settings_file_in_another_encoding_is_refused_by_name(tmp_path):
+def test_non_utf8_settings_file_is_rejected(tmp_path):
     (tmp_path / "cluster.toml").write_text(FILE, encoding="utf-16")
     with pytest.raises(InvalidArgument, match=r"cluster\.toml is not UTF-8 text: save it in that encoding"):
         load(tmp_path / "cluster.toml")
 
 
 def in_folders(tmp_path, monkeypatch):
-    """Settings with relative paths in `etc`, while the working directory is `work`."""
+    """Write a settings file with relative paths to `etc`, and change directory to `work`."""
     for name in ("etc", "work"):
         (tmp_path / name).mkdir()
     monkeypatch.chdir(tmp_path / "work")
@@ -78,17 +78,17 @@ def in_folders(tmp_path, monkeypatch):
     return tmp_path / "etc" / "cluster.toml"
 
 
-def test_relative_paths_count_from_the_folder_of_the_settings(tmp_path, monkeypatch):
+def test_relative_paths_are_resolved_against_the_settings_file(tmp_path, monkeypatch):
     file = in_folders(tmp_path, monkeypatch)
     (tmp_path / "etc" / "token").write_text("t" * 32)
     settings = parse_settings(load(file))
     assert settings.directory == tmp_path / "etc" / "data"
     assert settings.admin_token == "t" * 32
-    assert parse_settings(load(file), directory="other").directory == Path("other")  # a flag counts from where one is
+    assert parse_settings(load(file), directory="other").directory == Path("other")  # flags are relative to the cwd
 
 
-def test_what_earlier_versions_found_in_the_working_directory_is_found_there(tmp_path, monkeypatch, caplog):
-    """A member that were given an empty directory instead would have lost its disk."""
+def test_relative_paths_fall_back_to_existing_files_in_the_working_directory(tmp_path, monkeypatch, caplog):
+    """Earlier versions resolved paths there. Without the fallback, an upgraded member would lose its data."""
     file = in_folders(tmp_path, monkeypatch)
     (tmp_path / "work" / "data").mkdir()
     (tmp_path / "work" / "data" / "identity").write_bytes(b"a member's")
@@ -102,7 +102,7 @@ def test_what_earlier_versions_found_in_the_working_directory_is_found_there(tmp
     assert parse_settings(load(file)).directory == tmp_path / "etc" / "data"
 
 
-def test_flags_win():
+def test_flags_override_the_settings_file():
     settings = parse_settings(
         table(),
         member_id=2,
@@ -118,18 +118,18 @@ def test_flags_win():
     assert settings.config.election_timeout_s == 0.7
 
 
-def test_threads_for_redis_clients():
+def test_io_threads_comes_from_file_or_flag_and_defaults_to_0():
     assert parse_settings(table(), member_id=1).io_threads == 0
     assert parse_settings({"io_threads": 3} | table(), member_id=1).io_threads == 3
     assert parse_settings({"io_threads": 3} | table(), member_id=1, io_threads=0).io_threads == 0
 
 
-def test_a_member_alone_needs_no_id():
+def test_id_is_optional_with_a_single_member():
     alone = {"cluster": "c", "directory": "d", "members": {"7": {"peer": "127.0.0.1:7101"}}}
     assert parse_settings(alone).member_id == 7
 
 
-def test_flags_alone_suffice():
+def test_flags_work_without_a_settings_file():
     settings = parse_settings(
         {}, member_id=1, cluster="c", directory="d", members=dict([member_flag("1=127.0.0.1:7101")])
     )
@@ -167,13 +167,13 @@ def test_flags_alone_suffice():
         ({"config": 3}, "config"),
     ],
 )
-def test_every_mistake_is_named(change, named):
+def test_error_names_the_invalid_setting(change, named):
     with pytest.raises(InvalidArgument, match=named):
         parse_settings(table() | change, member_id=1)
 
 
 @pytest.mark.parametrize("text", ["127.0.0.1:7101", "=127.0.0.1:7101", "x=127.0.0.1:7101"])
-def test_what_is_no_member_flag(text):
+def test_malformed_member_flag_is_rejected(text):
     with pytest.raises(InvalidArgument, match="ID=HOST:PORT"):
         member_flag(text)
 
@@ -185,7 +185,7 @@ def test_a_member_flag_with_an_unknown_part_is_refused():
         )
 
 
-def test_files_that_are_of_no_use(tmp_path):
+def test_missing_or_unparsable_settings_file_is_rejected(tmp_path):
     with pytest.raises(InvalidArgument, match="cannot read"):
         load(tmp_path / "none.toml")
     bad = tmp_path / "bad.toml"
@@ -197,13 +197,13 @@ def test_files_that_are_of_no_use(tmp_path):
         load(bad)
 
 
-def test_a_cluster_is_its_name_or_its_uuid():
+def test_cluster_uuid_accepts_a_name_or_a_uuid():
     identity = uuid.uuid4()
     assert cluster_uuid(str(identity)) == identity
     assert cluster_uuid("shop") == cluster_uuid("shop") != cluster_uuid("shed")
 
 
-def test_the_admin_token_comes_from_a_file_that_the_settings_name(tmp_path):
+def test_admin_token_is_read_from_admin_token_file(tmp_path):
     file = tmp_path / "token"
     file.write_text("correct-horse-battery-staple\n")
     named = table() | {"admin_token_file": str(file)}
@@ -213,19 +213,19 @@ def test_the_admin_token_comes_from_a_file_that_the_settings_name(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["/nonexistent/token", 5, "/"])
-def test_a_token_file_that_cannot_be_read_is_named(name):
+def test_unreadable_token_file_is_rejected(name):
     with pytest.raises(InvalidArgument) as caught:
         parse_settings(table() | {"admin_token_file": name}, member_id=1)
     assert caught.value.details["field"] == "admin_token_file"
 
 
-def test_the_own_address_may_be_said_by_itself():
+def test_peer_flag_sets_the_local_members_address():
     settings = parse_settings({"cluster": "c"}, member_id=4, peer="127.0.0.1:7104", directory="d")
     assert settings.own.peer == "127.0.0.1:7104"
     assert parse_settings(table(), member_id=2, peer="127.0.0.1:1", directory="d").own.peer == "127.0.0.1:1"
 
 
-def test_where_to_listen_is_said_for_all_for_one_or_by_flags():
+def test_listen_address_can_be_set_globally_per_member_or_by_flag():
     wide = {"listen": "0.0.0.0:7101", "admin_listen": "0.0.0.0:7201"}
     settings = parse_settings(table() | wide, member_id=1)
     assert (settings.own.peer, settings.own.listen) == ("127.0.0.1:7101", "0.0.0.0:7101")
@@ -237,7 +237,7 @@ def test_where_to_listen_is_said_for_all_for_one_or_by_flags():
     assert parse_settings(of_its_own, member_id=1, listen="10.0.0.2:1").own.listen == "10.0.0.2:1"
 
 
-def test_a_listen_address_alone_is_advertised_with_the_host_of_the_member():
+def test_advertised_address_defaults_to_peer_host_and_listen_port():
     own = parse_settings(table(), member_id=1, redis_listen="0.0.0.0:6379").own
     assert (own.redis, own.redis_listen) == ("127.0.0.1:6379", "0.0.0.0:6379")
 

@@ -1,4 +1,4 @@
-"""How `tenure serve` waits for signals. It runs in a process of its own, since it installs handlers."""
+"""Tests signal handling in `tenure serve`. Each test uses a subprocess, since it installs handlers."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ def run(program):
     subprocess.run([sys.executable, "-c", BEGIN + program], check=True, timeout=HANG_S)
 
 
-def test_a_timeout_that_passes_as_the_wait_begins_ends_the_wait():
-    """A tiny timeout stands for a pause of the process at that instant."""
+def test_wait_returns_if_the_timeout_expires_just_as_it_starts():
+    """The tiny timeout simulates a process pause at that moment."""
     run("""
 for _ in range(20_000):
     signal.raise_signal(signal.SIGUSR1)
@@ -24,8 +24,8 @@ for _ in range(20_000):
 """)
 
 
-def test_a_signal_ends_the_wait_and_none_is_lost():
-    """Python runs no handler for a signal that comes just before the wait blocks, until another interrupts the wait."""
+def test_wait_returns_every_signal_received():
+    """If a signal arrives just before the wait blocks, Python delays its handler until the next signal."""
     run("""
 signal.signal(signal.SIGALRM, lambda *_: None)
 signal.setitimer(signal.ITIMER_REAL, 1, 1)

@@ -1,7 +1,6 @@
-"""Engines that replicate nothing: one process, one member, everything in memory.
+"""Fake single-member, in-memory engines.
 
-They keep a real log, a real term and a real role, apply what is proposed, and say what an engine has to say; a test
-decides when leadership goes and what happens in the middle of a proposal.
+They keep a log, a term and a role. Tests control leadership changes and can run hooks during a proposal.
 """
 
 from __future__ import annotations
@@ -96,7 +95,7 @@ class SingleProcessEngine:
 
 
 class DurationEngine(SingleProcessEngine):
-    """A `LeaseProvider` that only says how long a confirmation is worth."""
+    """A `LeaseProvider`: it supplies the lease duration, but keeps no lease itself."""
 
     def __init__(self, lease_duration_ns: int = 3_600_000_000_000) -> None:
         super().__init__()

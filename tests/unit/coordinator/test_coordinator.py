@@ -1,4 +1,4 @@
-"""`Coordinator` over engines of every kind: where leases come from, what extends them and what ends them."""
+"""Tests for how `Coordinator` acquires, extends and revokes leases with each kind of engine."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from .single_process import DurationEngine, LeaseKeepingEngine, SingleProcessEng
 
 SECOND = 1_000_000_000
 HOUR = 3600 * SECOND
-GRAIN_NS = 2**21  # a lease's end is rounded down to about this
+GRAIN_NS = 2**21  # approximate rounding of the lease expiry
 
 
 def let_pass(duration_ns: int) -> None:
@@ -40,12 +40,12 @@ def let_pass(duration_ns: int) -> None:
 
 
 def end_of_lease(coordinator: Coordinator) -> tuple[int, int]:
-    """The earliest and the latest instant at which the lease may end."""
+    """Return lower and upper bounds on the lease expiry."""
     before, remaining = now_ns(), coordinator.lease_remaining_ns
     return before + remaining, now_ns() + remaining
 
 
-def test_the_engines_of_these_tests_are_what_they_claim():
+def test_fake_engines_implement_the_expected_protocols():
     assert isinstance(SingleProcessEngine(), Engine)
     assert not isinstance(SingleProcessEngine(), LeaseProvider)
     assert isinstance(DurationEngine(), LeaseProvider)
@@ -53,10 +53,10 @@ def test_the_engines_of_these_tests_are_what_they_claim():
     assert isinstance(LeaseKeepingEngine(), LeaseReader)
 
 
-# ---------------------------------------------------------------------------------------------- where reads come from
+# ---- read paths
 
 
-def test_an_engine_that_takes_its_timeout_by_name_gets_it_in_seconds():
+def test_keyword_only_timeout_is_passed_to_the_engine_in_seconds():
     class Noting(LeaseKeepingEngine):
         def lease_read(self, *, timeout=None):
             return timeout
@@ -65,7 +65,7 @@ def test_an_engine_that_takes_its_timeout_by_name_gets_it_in_seconds():
     assert [read(), read(2.0), read(timeout=3.0), read(timedelta(seconds=4))] == [None, 2.0, 3.0, 4.0]
 
 
-def test_lease_reads_are_the_engines_own_methods_where_it_keeps_the_lease():
+def test_lease_reads_go_directly_to_an_engine_that_keeps_its_own_lease():
     class Positional(LeaseKeepingEngine):
         def lease_read(self, timeout=None):
             return super().lease_read(timeout=timeout)
@@ -77,7 +77,7 @@ def test_lease_reads_are_the_engines_own_methods_where_it_keeps_the_lease():
     coordinator.dispatch(b"a")
     assert coordinator.lease_read() == 1
     assert engine.quorum_reads == 0
-    assert engine.callbacks == []  # the coordinator keeps nothing of its own
+    assert engine.callbacks == []  # the coordinator has no lease to revoke
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_lease_reads_are_the_engines_own_methods_where_it_keeps_the_lease():
     [SingleProcessEngine(), DurationEngine(0), LeaseKeepingEngine(0)],
     ids=lambda engine: type(engine).__name__,
 )
-def test_every_lease_read_asks_a_quorum_where_there_are_no_leases(engine):
+def test_lease_read_uses_a_quorum_if_leases_are_unavailable(engine):
     coordinator = Coordinator(engine)
     assert coordinator.dispatch(b"a", timeout=1) == ProposalResult(1, 1, b"A")
     for asked in (1, 2, 3):
@@ -95,7 +95,7 @@ def test_every_lease_read_asks_a_quorum_where_there_are_no_leases(engine):
     assert coordinator.lease_remaining_ns == 0
 
 
-def test_a_lease_read_for_a_key_is_the_groups_lease_read():
+def test_lease_read_for_key_uses_the_group_lease():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     assert coordinator.lease_read_for_key(b"k", timeout=1) == 0
@@ -105,7 +105,7 @@ def test_a_lease_read_for_a_key_is_the_groups_lease_read():
     assert engine.quorum_reads == 1
 
 
-def test_a_linearizable_read_asks_a_quorum_although_a_lease_holds():
+def test_linearizable_read_uses_a_quorum_even_with_a_valid_lease():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
@@ -114,10 +114,10 @@ def test_a_linearizable_read_asks_a_quorum_although_a_lease_holds():
     assert engine.quorum_reads == 1
 
 
-# --------------------------------------------------------------------------------- the lease that a coordinator keeps
+# ---- leases kept by the coordinator
 
 
-def test_no_lease_before_the_first_quorum():
+def test_first_quorum_read_establishes_the_lease():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     assert coordinator.try_lease_read() is None
@@ -125,7 +125,7 @@ def test_no_lease_before_the_first_quorum():
     assert engine.quorum_reads == 1
 
 
-def test_a_quorum_read_extends_the_lease_from_the_instant_before_it_began():
+def test_quorum_read_extends_the_lease_from_its_start_time():
     engine, asking = DurationEngine(lease_duration_ns=HOUR), []
     engine.during_read = lambda: (asking.append(now_ns()), let_pass(10 * GRAIN_NS))
     coordinator = Coordinator(engine)
@@ -145,7 +145,7 @@ def test_a_quorum_read_extends_the_lease_from_the_instant_before_it_began():
         ("", "lose_leadership win_leadership"),
     ],
 )
-def test_a_quorum_read_gives_no_lease_unless_the_member_led_in_one_term_although_callbacks_are_late(before, during):
+def test_quorum_read_grants_no_lease_after_an_unreported_leadership_change(before, during):
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     engine.callbacks.clear()
@@ -156,8 +156,8 @@ def test_a_quorum_read_gives_no_lease_unless_the_member_led_in_one_term_although
     assert coordinator.try_lease_read() is None
 
 
-def test_h20_the_generation_of_a_quorum_read_is_taken_before_its_round():
-    """A compiled engine withdraws only the word at once."""
+def test_h20_lease_generation_is_sampled_before_the_quorum_read():
+    """A compiled engine invalidates the lease word at once, but reports the loss later."""
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     engine.during_read = engine.callbacks[-1]
@@ -197,7 +197,7 @@ def test_quorum_reads_give_a_lease_again_in_a_later_term(transfers):
         assert coordinator.try_lease_read() == 0
 
 
-def test_an_engine_with_a_part_of_a_lease_provider_is_told_what_it_lacks(caplog):
+def test_incomplete_lease_provider_logs_the_missing_method(caplog):
     engine = SingleProcessEngine()
     engine.lease_duration_ns, engine.applied_index = HOUR, 0
     Coordinator(engine).lease_read()
@@ -230,12 +230,12 @@ def test_asyncio_calls_extend_the_lease_too(first, has_aio):
     assert [thread is threading.current_thread() for thread in threads] == [has_aio]
 
 
-def test_read_over_another_engine_is_refused_with_the_remedy():
+def test_read_with_a_custom_engine_raises_and_suggests_lease_read():
     with pytest.raises(InvalidArgument, match="call lease_read, and then read under the lock"):
         Coordinator(DurationEngine(), machine={}).read(len)
 
 
-def test_a_commit_extends_the_lease_from_the_instant_before_its_dispatch():
+def test_commit_extends_the_lease_from_the_dispatch_time():
     engine, committing = DurationEngine(lease_duration_ns=HOUR), []
     engine.before_commit = lambda: (committing.append(now_ns()), let_pass(10 * GRAIN_NS))
     coordinator = Coordinator(engine)
@@ -244,11 +244,11 @@ def test_a_commit_extends_the_lease_from_the_instant_before_its_dispatch():
     assert coordinator.try_lease_read() == 1
     earliest, latest = end_of_lease(coordinator)
     assert earliest <= committing[0] + HOUR
-    assert before + HOUR - GRAIN_NS < latest  # not much before either
+    assert before + HOUR - GRAIN_NS < latest
     assert engine.quorum_reads == 0
 
 
-def test_a_commit_that_took_longer_than_the_duration_gives_no_lease():
+def test_commit_slower_than_the_lease_duration_grants_no_lease():
     engine = DurationEngine(lease_duration_ns=50_000_000)
     engine.before_commit = lambda: let_pass(50_000_000)
     coordinator = Coordinator(engine)
@@ -256,7 +256,7 @@ def test_a_commit_that_took_longer_than_the_duration_gives_no_lease():
     assert coordinator.try_lease_read() is None
 
 
-def test_the_lease_ends_by_itself():
+def test_lease_expires_after_its_duration():
     engine = DurationEngine(lease_duration_ns=30_000_000)
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
@@ -266,7 +266,7 @@ def test_the_lease_ends_by_itself():
     assert engine.quorum_reads == 1
 
 
-def test_a_lease_read_sees_what_was_applied_after_the_lease_was_extended():
+def test_lease_read_sees_entries_applied_after_the_lease_was_extended():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
@@ -274,7 +274,7 @@ def test_a_lease_read_sees_what_was_applied_after_the_lease_was_extended():
     assert coordinator.try_lease_read() == 2
 
 
-def test_h20_a_completion_after_leadership_was_lost_and_won_again_revives_no_lease():
+def test_h20_commit_spanning_a_reelection_grants_no_lease():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
 
@@ -284,14 +284,14 @@ def test_h20_a_completion_after_leadership_was_lost_and_won_again_revives_no_lea
 
     engine.before_commit = lose_and_win_back
     term = engine.term
-    engine.term = term  # the proposal is of this term
+    engine.term = term  # the term of the proposal
     result = coordinator.dispatch(b"a")
     assert result.term == term
     assert coordinator.try_lease_read() is None
 
 
-def test_h20_the_generation_is_what_refuses_a_late_completion():
-    """The role and the term look unchanged here: only the generation tells."""
+def test_h20_stale_generation_prevents_lease_extension():
+    """The role and term stay the same; only the generation changes."""
     engine = DurationEngine()
     coordinator = Coordinator(engine)
 
@@ -305,7 +305,7 @@ def test_h20_the_generation_is_what_refuses_a_late_completion():
     assert coordinator.try_lease_read() is None
 
 
-def test_h30_a_leader_of_a_later_term_gets_no_lease_from_an_older_commit_although_the_callback_is_late():
+def test_h30_commit_from_an_earlier_term_grants_no_lease_if_callback_is_late():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     late = list(engine.callbacks)
@@ -323,7 +323,7 @@ def test_h30_a_leader_of_a_later_term_gets_no_lease_from_an_older_commit_althoug
     assert coordinator.try_lease_read() is None
 
 
-def test_h30_no_lease_for_a_member_that_leads_no_more_although_the_callback_is_late():
+def test_h30_deposed_leader_gets_no_lease_if_callback_is_late():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     engine.callbacks.clear()
@@ -332,8 +332,8 @@ def test_h30_no_lease_for_a_member_that_leads_no_more_although_the_callback_is_l
     assert coordinator.try_lease_read() is None
 
 
-def test_no_lease_without_a_quorum():
-    """An engine returns index 0 for an answer without a commit."""
+def test_reply_without_a_commit_grants_no_lease():
+    """Index 0 means that nothing was committed."""
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     engine.propose = lambda data, *, timeout=None: ProposalResult(0, engine.term, b"cached")
@@ -350,7 +350,7 @@ def test_no_lease_for_a_command_that_another_member_committed():
     assert coordinator.try_lease_read() is None
 
 
-def test_no_lease_from_a_clock_that_cannot_be_read(monkeypatch):
+def test_no_lease_if_the_clock_is_unreadable(monkeypatch):
     monkeypatch.setattr("tenure.coordinator._own_lease.now_ns", lambda: 0)
     engine = DurationEngine(lease_duration_ns=10**18)
     coordinator = Coordinator(engine)
@@ -374,7 +374,7 @@ def test_a_call_succeeds_without_a_lease_if_leadership_ends_while_it_is_checked(
     assert coordinator.try_lease_read() is None
 
 
-def test_h03_a_transfer_that_begins_just_after_a_commit_keeps_later_reads_from_starting_a_lease():
+def test_h03_transfer_right_after_a_commit_stops_reads_from_granting_a_lease():
     coordinator = Coordinator(engine := DurationEngine())
     engine.after_commit = engine.report_loss
     coordinator.dispatch(b"a")
@@ -382,7 +382,7 @@ def test_h03_a_transfer_that_begins_just_after_a_commit_keeps_later_reads_from_s
     assert coordinator.try_lease_read() is None
 
 
-def test_h03_a_transfer_in_the_first_term_of_a_former_follower_gives_no_lease():
+def test_h03_newly_elected_leader_gets_no_lease_during_a_transfer():
     (engine := DurationEngine()).lose_leadership()
     coordinator = Coordinator(engine)
     engine.win_leadership()
@@ -391,7 +391,7 @@ def test_h03_a_transfer_in_the_first_term_of_a_former_follower_gives_no_lease():
     assert coordinator.try_lease_read() is None
 
 
-def test_the_first_callback_for_a_loss_ends_the_lease():
+def test_first_leader_loss_callback_revokes_the_lease():
     coordinator = Coordinator(engine := DurationEngine())
     coordinator.dispatch(b"a")
     engine.callbacks[0]()
@@ -413,12 +413,12 @@ def test_loss_of_leadership_ends_the_lease_at_once():
     engine.lose_leadership()
     assert coordinator.try_lease_read() is None
     engine.win_leadership()
-    assert coordinator.try_lease_read() is None  # not even when it leads again
+    assert coordinator.try_lease_read() is None  # re-election does not restore the lease
     coordinator.dispatch(b"b")
     assert coordinator.try_lease_read() == 2
 
 
-def test_an_engine_that_says_not_leader_ends_the_lease_although_the_callback_is_late():
+def test_not_leader_error_revokes_the_lease_before_the_callback():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
@@ -441,7 +441,7 @@ def test_an_engine_that_says_not_leader_ends_the_lease_although_the_callback_is_
     ],
     ids=lambda error: type(error).__name__,
 )
-def test_what_is_no_loss_of_leadership_neither_ends_nor_extends_the_lease(error):
+def test_errors_unrelated_to_leadership_leave_the_lease_unchanged(error):
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
@@ -459,7 +459,7 @@ def test_what_is_no_loss_of_leadership_neither_ends_nor_extends_the_lease(error)
 
 @both_forms
 @pytest.mark.parametrize("error", [MemberFailed("stopped", cause="memory"), Closed("closed")], ids=["failed", "closed"])
-def test_an_engine_that_has_stopped_ends_the_lease_although_the_callback_is_late(form, error):
+def test_stopped_engine_error_revokes_the_lease_before_the_callback(form, error):
     coordinator = Coordinator(engine := DurationEngine())
     coordinator.dispatch(b"a")
     assert coordinator.try_lease_read() == 1
@@ -469,7 +469,7 @@ def test_an_engine_that_has_stopped_ends_the_lease_although_the_callback_is_late
     assert coordinator.try_lease_read() is None
 
 
-def test_a_read_that_fails_leaves_the_lease_alone():
+def test_failed_read_does_not_revoke_the_lease():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
@@ -479,7 +479,7 @@ def test_a_read_that_fails_leaves_the_lease_alone():
     assert coordinator.try_lease_read() == 1
 
 
-def test_an_older_completion_never_shortens_a_lease():
+def test_out_of_order_completion_never_shortens_the_lease():
     engine = DurationEngine(lease_duration_ns=SECOND)
     coordinator = Coordinator(engine)
     entered, go_on = threading.Event(), threading.Event()
@@ -501,11 +501,11 @@ def test_an_older_completion_never_shortens_a_lease():
     assert end_of_lease(coordinator)[1] >= earliest
 
 
-# ---------------------------------------------------------------------------------------------------------------- end
+# ---- closing
 
 
 @pytest.mark.parametrize("kind", [SingleProcessEngine, DurationEngine, LeaseKeepingEngine])
-def test_after_close_nothing_is_answered(kind):
+def test_calls_after_close_raise_closed(kind):
     engine = kind()
     with Coordinator(engine) as coordinator:
         coordinator.dispatch(b"a")
@@ -517,7 +517,7 @@ def test_after_close_nothing_is_answered(kind):
     coordinator.close()
 
 
-def test_close_ends_the_lease_and_the_registration_and_may_leave_the_engine_open():
+def test_close_revokes_lease_and_callbacks_even_if_the_engine_stays_open():
     engine = DurationEngine()
     coordinator = Coordinator(engine, close_engine=False)
     coordinator.dispatch(b"a")
@@ -529,7 +529,7 @@ def test_close_ends_the_lease_and_the_registration_and_may_leave_the_engine_open
         coordinator.lease_read()
 
 
-def test_a_second_close_calls_nothing_of_another_engine():
+def test_close_is_idempotent_with_a_custom_engine():
     class Strict(DurationEngine):
         def register_leader_loss_callback(self, fn):
             self.callbacks.append(fn)
@@ -545,7 +545,7 @@ def test_a_second_close_calls_nothing_of_another_engine():
     assert (engine.callbacks, engine.closed_with) == ([], [True])
 
 
-def test_a_closed_coordinator_reads_nothing_although_its_engine_runs():
+def test_closed_coordinator_rejects_reads_while_its_engine_still_runs():
     engine = LeaseKeepingEngine()
     coordinator = Coordinator(engine, close_engine=False)
     assert coordinator.try_lease_read() == 0
@@ -558,7 +558,7 @@ def test_a_closed_coordinator_reads_nothing_although_its_engine_runs():
         coordinator.lease_read(timeout=1)
 
 
-def test_a_dispatch_under_way_while_the_coordinator_closes_revives_nothing():
+def test_dispatch_racing_with_close_does_not_restore_the_lease():
     engine = DurationEngine()
     coordinator = Coordinator(engine, close_engine=False)
     engine.after_commit = coordinator.close
@@ -566,12 +566,12 @@ def test_a_dispatch_under_way_while_the_coordinator_closes_revives_nothing():
     assert coordinator.try_lease_read() is None
 
 
-def test_kv_needs_the_store_below_the_engine():
+def test_kv_requires_a_key_value_machine():
     with pytest.raises(InvalidArgument, match="KeyValueMachine"):
         _ = Coordinator(SingleProcessEngine()).kv
 
 
-def test_an_engine_that_has_a_machine_is_given_no_other() -> None:
+def test_machine_argument_must_match_the_engines_machine() -> None:
     class Holding(SingleProcessEngine):
         state_machine = object()
 

@@ -1,4 +1,4 @@
-"""What a `Coordinator` passes on to each kind of engine: the command, the timeout and the other options."""
+"""Tests that `Coordinator` forwards commands, timeouts and options to each kind of engine."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tenure.errors import Closed, Timeout
 
 from .single_process import DurationEngine, LeaseKeepingEngine, SingleProcessEngine
 
-TIMEOUTS = ((None, None), (0, 0), (2.5, 2.5), (timedelta(days=1, milliseconds=500), 86400.5))  # given, and in seconds
+TIMEOUTS = ((None, None), (0, 0), (2.5, 2.5), (timedelta(days=1, milliseconds=500), 86400.5))  # (input, seconds)
 
 
 def add_aio(engine):
@@ -56,7 +56,7 @@ def awaited_once(coordinator, request, timeout):
 
 @both_forms
 @pytest.mark.parametrize("options", [{}, {"forward": False}], ids=str)
-def test_a_command_reaches_the_engine_with_its_timeout_in_seconds(engine, form, options):
+def test_dispatch_passes_the_timeout_to_the_engine_in_seconds(engine, form, options):
     coordinator = form(Coordinator(engine, **options))
     for index, (timeout, seconds) in enumerate(TIMEOUTS, 2):
         assert coordinator.dispatch(b"a", timeout=timeout) == ProposalResult(index, 1, b"A")
@@ -76,20 +76,20 @@ def test_a_request_is_deduplicated_if_it_may_be_forwarded(engine, dispatch_once,
 
 
 @pytest.mark.parametrize("dispatch_once", [blocking_once, awaited_once])
-def test_an_engine_that_cannot_deduplicate_is_not_asked_to(dispatch_once):
+def test_dispatch_once_works_with_an_engine_without_deduplication(dispatch_once):
     assert dispatch_once(Coordinator(SingleProcessEngine()), b"a", None) == ProposalResult(1, 1, b"A")
 
 
 @both_forms
 @pytest.mark.parametrize("call", ["lease_read", "linearizable_read"])
-def test_a_read_without_a_lease_reaches_the_engine_with_its_timeout_in_seconds(engine, form, call):
+def test_quorum_read_passes_the_timeout_to_the_engine_in_seconds(engine, form, call):
     engine.lose_leadership()
     read = getattr(form(Coordinator(engine)), call)
     assert [read(timeout) for timeout, _ in TIMEOUTS] == [1] * len(TIMEOUTS)
     assert engine.linearizable_read.mock_calls == [mock.call(timeout=seconds) for _, seconds in TIMEOUTS]
 
 
-def test_a_read_for_a_key_passes_its_timeout_on(engine):
+def test_lease_read_for_key_forwards_its_timeout(engine):
     engine.lose_leadership()
     assert Coordinator(engine).lease_read_for_key(b"key", 2.5) == 1
     engine.linearizable_read.assert_called_once_with(timeout=2.5)
@@ -112,7 +112,7 @@ def test_a_linearizable_read_ignores_the_lease(engine, form):
 
 @both_forms
 @pytest.mark.parametrize("options", [{}, {"graceful": False}], ids=str)
-def test_close_passes_its_options_on_once(engine, form, options):
+def test_close_forwards_its_options_and_closes_the_engine_once(engine, form, options):
     coordinator = form(Coordinator(engine))
     coordinator.close(timeout=timedelta(seconds=2.5), **options)
     coordinator.close()
@@ -120,7 +120,7 @@ def test_close_passes_its_options_on_once(engine, form, options):
 
 
 @both_forms
-def test_a_close_that_timed_out_has_ended_the_reads_and_can_be_retried(engine, form):
+def test_timed_out_close_stops_reads_and_can_be_retried(engine, form):
     coordinator = Coordinator(engine)
     coordinator.dispatch(b"a")
     engine.close.side_effect = [Timeout("the disk hangs"), None]
@@ -139,7 +139,7 @@ def test_an_awaited_close_does_not_block_the_event_loop(engine):
 
 
 @both_forms
-def test_a_closed_coordinator_passes_nothing_on(engine, form):
+def test_closed_coordinator_never_calls_the_engine(engine, form):
     coordinator = Coordinator(engine, close_engine=False)
     coordinator.dispatch(b"a")
     form(coordinator).close()

@@ -1,4 +1,4 @@
-"""The pool of links, whose entries the collector removes at any moment."""
+"""The link pool must tolerate garbage collection of its entries at any time."""
 
 import gc
 import weakref
@@ -10,7 +10,7 @@ from tenure._remote.pools import Links
 
 
 class Abandoned:
-    """Stands for a link that only the collector can free."""
+    """A fake link in a reference cycle, so only the GC can free it."""
 
     def __init__(self):
         self.cycle = self
@@ -21,8 +21,8 @@ class Abandoned:
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("allocations", range(1, 10))
-def test_links_may_be_collected_while_the_pool_lists_them(allocations):
-    """Python 3.11 collects inside `dict.copy`, if it has no spare dictionary. The copy then has a wrong size."""
+def test_links_can_be_garbage_collected_during_iteration(allocations):
+    """Python 3.11 can run the GC inside `dict.copy` if the dict free list is empty, corrupting the copy's size."""
     pool, thresholds = Links(), gc.get_threshold()
     gc.collect(0)
     gc.disable()

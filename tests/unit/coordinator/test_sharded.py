@@ -19,12 +19,12 @@ from tenure.errors import InvalidArgument, SpansGroups
 
 from .single_process import DurationEngine
 
-KEYS = ("b", "c", "a")  # their slots are 3300, 7365 and 15495, one in each third
+KEYS = ("b", "c", "a")  # slots 3300, 7365 and 15495: one per group
 
 
 @pytest.fixture
 def sharded():
-    """Three groups that have no lease yet. The applied index of each is its number."""
+    """Three groups without leases. Group N has applied index N."""
     engines = [DurationEngine() for _ in KEYS]
     for number, engine in enumerate(engines):
         engine.log += [(1, b"earlier")] * number
@@ -50,27 +50,27 @@ def test_commands_and_reads_reach_the_owning_group_with_their_timeouts(sharded, 
     propose.assert_called_once_with(b"x", timeout=2.5)
 
 
-def test_each_group_owns_an_equal_run_of_slots(sharded):
+def test_each_group_owns_an_equal_range_of_slots(sharded):
     owners = {0: 0, 5461: 0, 5462: 1, 10922: 1, 10923: 2, 16383: 2}
     keys = {slot_of(key): key for key in (number.to_bytes(2) for number in range(1 << 16))}
     assert {slot: sharded.groups.index(sharded.group_of(keys[slot])) for slot in owners} == owners
 
 
-def test_keys_have_an_only_group_if_one_owns_them_all(sharded):
+def test_only_group_of_raises_unless_one_group_owns_all_keys(sharded):
     assert sharded.only_group_of(["c", b"{c}/1"]) is sharded.groups[1]
     for keys in ([], ["c", "{c}/1", "a"]):
         with pytest.raises(SpansGroups):
             sharded.only_group_of(keys)
 
 
-def test_a_read_of_several_keys_asks_only_their_groups_that_have_no_lease(sharded):
+def test_multi_key_read_uses_a_quorum_only_for_groups_without_a_lease(sharded):
     first, _, last = sharded.groups
     first.lease_read()
     assert sharded.lease_read_for_keys(["a", "b", "{a}/1"]) == {first: 0, last: 2}
     assert [group.engine.quorum_reads for group in sharded.groups] == [1, 0, 1]
 
 
-def test_leases_are_checked_before_any_quorum_is_asked(sharded):
+def test_multi_key_read_checks_all_leases_before_any_quorum_read(sharded):
     first, _, last = sharded.groups
     first.lease_read()
     last.engine.during_read = first.engine.lose_leadership
@@ -78,7 +78,7 @@ def test_leases_are_checked_before_any_quorum_is_asked(sharded):
     assert first.engine.quorum_reads == 1
 
 
-def test_the_groups_of_a_read_share_its_timeout(sharded):
+def test_multi_key_read_shares_one_timeout_across_groups(sharded):
     reads = [spy(group, "linearizable_read") for group in sharded.groups]
     sharded.lease_read_for_keys(KEYS, timedelta(hours=1))
     first, second, third = (read.call_args.kwargs["timeout"] for read in reads)
@@ -97,7 +97,7 @@ def test_a_with_block_closes_every_group_gracefully(sharded):
     assert [group.engine.closed_with for group in sharded.groups] == [[True]] * 3
 
 
-def test_there_must_be_between_one_group_and_one_for_each_slot_without_duplicates(sharded):
+def test_empty_oversized_or_duplicate_group_list_is_rejected(sharded):
     groups = [copy.copy(sharded.groups[0]) for _ in range(SLOTS + 1)]
     assert ShardedCoordinator(groups[:SLOTS]).group_of("a") is groups[15495]
     for invalid in ([], groups, groups[:2] * 2):

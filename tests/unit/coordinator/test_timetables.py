@@ -1,4 +1,4 @@
-"""When schedules are due, also on the days when the clocks change."""
+"""Tests for schedule due times, including across DST changes."""
 
 from datetime import datetime, timedelta, tzinfo
 
@@ -35,7 +35,7 @@ def at(text):
         (timedelta(minutes=15), "2026-01-01T00:07+01:00", "2026-01-01T00:15+01:00"),
     ],
 )
-def test_the_next_run(every, after, due):
+def test_next_due_time_for_each_schedule_format(every, after, due):
     assert date_of(timetable_of(every, BERLIN)(at(after)), BERLIN).isoformat(timespec="minutes") == due
 
 
@@ -43,7 +43,7 @@ def test_the_next_run(every, after, due):
 @pytest.mark.parametrize(
     ("name", "pattern", "wanted"), [("@weekly", "%w", "0"), ("@monthly", "%d", "01"), ("@yearly", "%j", "001")]
 )
-def test_a_named_line_is_due_at_the_next_wanted_midnight(zone, name, pattern, wanted):
+def test_cron_alias_is_due_at_the_next_matching_midnight(zone, name, pattern, wanted):
     """Santiago changes its clocks at midnight, and Apia had no 30 December 2011."""
     zone, midnights = zone_of(zone), [at("2011-01-02T00:00+00:00")]
     daily, named = timetable_of("@daily", zone), timetable_of(name, zone)
@@ -54,8 +54,8 @@ def test_a_named_line_is_due_at_the_next_wanted_midnight(zone, name, pattern, wa
         assert named(after) == next(one for one in due if one > after)
 
 
-def test_a_zone_of_pytz_has_todays_offset():
-    class Berlin(tzinfo):  # as pytz has it, until `localize` is called
+def test_pytz_zone_uses_the_current_utc_offset():
+    class Berlin(tzinfo):  # mimics a pytz zone before `localize`
         zone, localize = "Europe/Berlin", None
 
         def utcoffset(self, date):
@@ -66,7 +66,7 @@ def test_a_zone_of_pytz_has_todays_offset():
 
 @settings(deadline=None, max_examples=50)
 @given(st.sampled_from(["02:30", "30 2 * * *", "*/20 1-3 * * *", timedelta(hours=5)]), st.integers(-1000, 400_000_000))
-def test_bisection_finds_the_run_that_stepping_finds(every, elapsed):
+def test_latest_due_matches_a_linear_search(every, elapsed):
     timetable, after = timetable_of(every, BERLIN), at("2026-10-23T00:00Z")
     expected = None
     while (due := timetable(expected or after)) <= after + elapsed:
@@ -74,7 +74,7 @@ def test_bisection_finds_the_run_that_stepping_finds(every, elapsed):
     assert latest_due(timetable, after, after + elapsed) == expected
 
 
-def test_the_latest_run_after_a_long_outage_takes_few_looks():
+def test_latest_due_after_a_long_outage_needs_few_evaluations():
     looks = []
     latest = latest_due(lambda after: looks.append(after) or (after // 1000 + 1) * 1000, 0, 10**12 + 500)
     assert (latest, len(looks)) == (10**12, 4)

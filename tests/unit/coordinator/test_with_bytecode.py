@@ -30,7 +30,7 @@ class Recorder:
         self.recognized += 1
 
     def __enter__(self):
-        """Return whether the exit was looked up before this call, and the interpreter still has it."""
+        """Return whether the interpreter has looked up `__exit__` and still references it."""
         return bool(self.exits) and self.exits[-1].is_open()
 
     @ExitOfBlock

@@ -1,7 +1,7 @@
-"""The lease word taken apart: what each operation should do at once (the specification), and the atomic steps in which
-the code really does it (loads and swaps), with ways to break them. Explores every interleaving of small threads.
+"""A model of the lease word: an atomic specification, the loads and swaps that implement it, and injectable bugs.
+`explore` checks every interleaving of a few short threads.
 
-A word is (generation, expiry). The generations here are few, so that wrapping is part of every exploration.
+A word is (generation, expiry). There are only a few generations, so that wraparound is covered.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ def next_generation(generation: int, last: int = LAST_GENERATION) -> int:
     return 1 if generation == last else generation + 1
 
 
-# --- the specification: one operation, one instant
+# --- specification: each operation is atomic
 
 
 def spec(word: Word, name: str, arguments: tuple[int, ...], last: int = LAST_GENERATION) -> tuple[Word, Any]:
@@ -42,12 +42,12 @@ def spec(word: Word, name: str, arguments: tuple[int, ...], last: int = LAST_GEN
     raise ValueError(name)
 
 
-# --- the steps: each yield is one atomic access; ("load",) gives the word, ("swap", old, new) gives (done, seen word).
+# --- implementation: each yield is one atomic access. "load" returns the word; "swap" returns (succeeded, word).
 
 
 @dataclass(frozen=True)
 class Mutation:
-    """A way to get it wrong."""
+    """Bugs to inject."""
 
     ignores_generation: bool = False
     ignores_later_end: bool = False
@@ -101,7 +101,7 @@ def steps(name: str, arguments: tuple[int, ...], broken: Mutation) -> Steps:
     raise ValueError(name)
 
 
-# --- threads: a list of (operation, arguments); the argument "g" of extend is the generation the thread sampled last
+# --- a thread is a list of (operation, arguments); "g" stands for the generation that it last sampled
 
 Program = tuple[tuple[str, tuple[Any, ...]], ...]
 
@@ -114,7 +114,7 @@ class Violation(AssertionError):
 def _replay(
     program: Program, answers: tuple[Any, ...], broken: Mutation
 ) -> tuple[Access | None, list[tuple[Any, ...]]]:
-    """The next access of the thread (None: finished), and (name, arguments, result) of each finished operation."""
+    """Return the thread's next access (None if done) and the (name, arguments, result) of finished operations."""
     finished: list[tuple[Any, ...]] = []
     sampled = 0
     used = 0
@@ -137,9 +137,9 @@ def _replay(
 
 
 def explore(programs: Iterable[Program], start: Word, broken: Mutation = CORRECT) -> int:
-    """Run every interleaving; each operation must agree with the specification at the access that ended it.
+    """Run every interleaving, and return the number of distinct states.
 
-    Returns the number of distinct states; raises Violation. An access that ends no operation must leave the word alone.
+    Raises Violation if an operation's last access contradicts the specification, or an earlier one changes the word.
     """
     threads = tuple(programs)
     seen: set[tuple[Word, tuple[tuple[Any, ...], ...]]] = set()

@@ -1,4 +1,4 @@
-"""The fence: the applied index under a valid lease, nothing otherwise."""
+"""`Fence` returns the applied index if the lease is valid, and None otherwise."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ def held() -> tuple[Lease, AppliedIndex, Fence]:
     return lease, applied, Fence(lease, applied)
 
 
-def test_under_a_lease_it_gives_the_applied_index(held: tuple[Lease, AppliedIndex, Fence]) -> None:
+def test_valid_lease_returns_the_applied_index(held: tuple[Lease, AppliedIndex, Fence]) -> None:
     _, applied, checked = held
     assert checked.try_lease_read() == 41
     applied.publish(1 << 40)
     assert checked.try_lease_read() == 1 << 40
 
 
-def test_index_zero_is_an_answer_and_not_a_refusal() -> None:
+def test_applied_index_zero_is_returned_rather_than_none() -> None:
     lease = Lease()
     lease.extend(clock.now_ns() + 10**12, 1)
     assert Fence(lease, AppliedIndex()).try_lease_read() == 0
 
 
-def test_without_a_lease_it_refuses(held: tuple[Lease, AppliedIndex, Fence]) -> None:
+def test_missing_or_revoked_lease_returns_none(held: tuple[Lease, AppliedIndex, Fence]) -> None:
     lease, applied, checked = held
     assert Fence(Lease(), applied).try_lease_read() is None
     lease.invalidate()
@@ -43,7 +43,7 @@ def test_without_a_lease_it_refuses(held: tuple[Lease, AppliedIndex, Fence]) -> 
     assert checked.try_lease_read() is None
 
 
-def test_after_its_end_it_refuses() -> None:
+def test_expired_lease_returns_none() -> None:
     lease, applied = Lease(), AppliedIndex()
     checked = Fence(lease, applied)
     end_ns = clock.now_ns() + 30_000_000
@@ -55,7 +55,7 @@ def test_after_its_end_it_refuses() -> None:
     assert checked.try_lease_read() is None
 
 
-def test_h08_without_a_clock_it_refuses(held: tuple[Lease, AppliedIndex, Fence]) -> None:
+def test_h08_unreadable_clock_returns_none(held: tuple[Lease, AppliedIndex, Fence]) -> None:
     _, _, checked = held
     try:
         clock._set_source(9999)
@@ -65,7 +65,7 @@ def test_h08_without_a_clock_it_refuses(held: tuple[Lease, AppliedIndex, Fence])
     assert checked.try_lease_read() == 41
 
 
-def test_it_outlives_the_objects_it_was_made_of() -> None:
+def test_fence_keeps_its_lease_and_applied_index_alive() -> None:
     lease, applied = Lease(), AppliedIndex()
     lease.extend(clock.now_ns() + 10**12, 1)
     applied.publish(5)
@@ -78,6 +78,6 @@ def test_it_outlives_the_objects_it_was_made_of() -> None:
 
 
 @pytest.mark.parametrize("arguments", [(None, None), (1, 2), (), (Lease(),), (AppliedIndex(), Lease())])
-def test_it_is_made_of_a_lease_and_an_applied_index(arguments: tuple[object, ...]) -> None:
+def test_fence_rejects_wrong_argument_types(arguments: tuple[object, ...]) -> None:
     with pytest.raises(TypeError):
         Fence(*arguments)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""`FencedRead`: one call that answers from the lease, or hands over to the slower way."""
+"""`FencedRead` uses the lease if it is valid, and otherwise calls a fallback."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def parts():
     return lease, FencedRead(Fence(lease, applied), slower).lease_read, asked
 
 
-def test_under_a_lease_the_applied_index_is_returned_without_the_fallback(parts):
+def test_valid_lease_skips_the_fallback(parts):
     lease, lease_read, asked = parts
     assert lease.extend(clock.now_ns() + 10**10, lease.generation)
     assert lease_read() == 7
@@ -31,13 +31,13 @@ def test_under_a_lease_the_applied_index_is_returned_without_the_fallback(parts)
     assert asked == []
 
 
-def test_without_a_lease_the_slower_way_answers_and_learns_the_time_limit(parts):
+def test_fallback_is_called_with_the_timeout_if_there_is_no_lease(parts):
     _, lease_read, asked = parts
     assert [lease_read(), lease_read(timeout=2.5)] == [99, 99]
     assert asked == [None, 2.5]
 
 
-def test_a_lease_that_ended_is_not_used_again(parts):
+def test_invalidated_lease_uses_the_fallback(parts):
     lease, lease_read, asked = parts
     lease.extend(clock.now_ns() + 10**10, lease.generation)
     lease.invalidate()
@@ -45,7 +45,7 @@ def test_a_lease_that_ended_is_not_used_again(parts):
     assert asked == [None]
 
 
-def test_what_the_slower_way_raises_is_raised(parts):
+def test_fallback_exception_propagates(parts):
     lease, _, _ = parts
 
     def slower(*, timeout):
@@ -55,6 +55,6 @@ def test_what_the_slower_way_raises_is_raised(parts):
         FencedRead(Fence(lease, AppliedIndex()), slower).lease_read(timeout=1)
 
 
-def test_the_time_limit_may_be_given_by_position(parts):
+def test_timeout_can_be_passed_positionally(parts):
     _, lease_read, asked = parts
     assert (lease_read(1.0), asked) == (99, [1.0])

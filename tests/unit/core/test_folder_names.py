@@ -1,4 +1,4 @@
-"""The files of a folder are one extension module, so a top-level name must have one meaning among them."""
+"""A folder's files compile into one extension module, so their top-level names must not clash."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from tests.harness.folder_names import clashes, needs_among
 FOLDERS = sorted(SOURCES.rglob("compiled.pyx"))
 
 
-def test_a_top_level_name_has_one_meaning_in_a_folder():
+def test_top_level_names_do_not_clash_within_a_folder():
     assert len(FOLDERS) > 30
     assert [clash for source in FOLDERS for clash in clashes(source)] == []
 
 
-def test_each_file_is_included_after_those_that_it_needs():
-    """A file's top-level statements run in that order, at import."""
+def test_each_file_is_included_after_its_dependencies():
+    """Top-level statements run in include order at import time."""
     late = []
     for source in FOLDERS:
         parts = parts_of(source)
@@ -68,12 +68,12 @@ DEFINITIONS = {
 
 
 @pytest.mark.parametrize("definition", DEFINITIONS.values(), ids=DEFINITIONS)
-def test_every_kind_of_duplicate_is_refused_with_both_files(folder, definition):
+def test_duplicate_definition_is_reported_with_both_files(folder, definition):
     found = folder(definition, "def twice():\n    pass")
     assert found == ["`twice` means different things in tenure/one.pyx and tenure/other.pyx"]
 
 
-def test_one_name_from_two_modules_is_refused(folder):
+def test_same_name_cimported_from_two_modules_is_a_clash(folder):
     found = folder("from posix.unistd cimport close", "from tenure.posix cimport close", posix="cdef int close(int fd)")
     assert found == ["`close` means different things in tenure/one.pyx and tenure/other.pyx"]
 
@@ -83,11 +83,11 @@ def test_a_shadowed_builtin_is_refused(folder, definition):
     assert folder(definition, "") == ["`abs` means different things in tenure/one.pyx and Python's builtins"]
 
 
-def test_a_star_is_refused(folder):
+def test_star_import_is_rejected(folder):
     assert folder("from libc.math cimport *", "") == ["`import *` hides the names of tenure/one.pyx"]
 
 
-def test_one_thing_may_be_cimported_by_several_files_and_by_several_ways(folder):
+def test_cimporting_one_definition_by_different_paths_is_not_a_clash(folder):
     one, other = "from tenure.types cimport Entry", "from tenure.state cimport Entry"
     assert folder(one, other, types="cdef struct Entry:\n    int term", state=one) == []
 

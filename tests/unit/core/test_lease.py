@@ -1,4 +1,4 @@
-"""The lease word, one thread at a time: packing, rounding, wrapping, closing, and the failing clock."""
+"""Single-threaded tests of the lease word: packing, rounding, wraparound, closing and clock failure."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ LAST_GENERATION = (1 << 24) - 1
 NO_SUCH_CLOCK = 9999
 
 
-def test_a_new_lease_does_not_hold() -> None:
+def test_new_lease_is_invalid() -> None:
     fresh = Lease()
     assert not fresh.valid()
     assert (fresh.generation, fresh.expiry_ns, fresh.remaining_ns) == (1, 0, 0)
 
 
-def test_a_lease_holds_until_strictly_before_its_end() -> None:
+def test_lease_is_valid_strictly_before_its_expiry() -> None:
     held = Lease()
     assert held.extend(5 * UNIT, 1)
     assert held.valid_at(1)
@@ -39,7 +39,7 @@ def test_a_lease_holds_until_strictly_before_its_end() -> None:
 
 
 @given(st.integers(min_value=-(1 << 63), max_value=(1 << 63) - 1))
-def test_the_end_is_rounded_down_and_never_up(until_ns: int) -> None:
+def test_expiry_is_rounded_down(until_ns: int) -> None:
     held = Lease()
     held.extend(until_ns, held.generation)
     assert held.expiry_ns <= max(until_ns, 0)
@@ -48,7 +48,7 @@ def test_the_end_is_rounded_down_and_never_up(until_ns: int) -> None:
     assert not held.valid_at(max(until_ns, 0))
 
 
-def test_an_end_beyond_forty_bits_is_cut_and_does_not_reach_the_generation() -> None:
+def test_expiry_is_clamped_to_40_bits_without_corrupting_the_generation() -> None:
     held = Lease()
     assert held.extend((1 << 63) - 1, 1)
     assert held.generation == 1
@@ -56,13 +56,13 @@ def test_an_end_beyond_forty_bits_is_cut_and_does_not_reach_the_generation() -> 
 
 
 @given(st.integers(min_value=-(1 << 63), max_value=0))
-def test_an_instant_that_is_no_instant_is_never_covered(now_ns: int) -> None:
+def test_lease_is_invalid_at_non_positive_times(now_ns: int) -> None:
     held = Lease()
     held.extend(1 << 50, 1)
     assert not held.valid_at(now_ns)
 
 
-def test_only_a_later_end_replaces_an_end() -> None:
+def test_extend_never_shortens_the_lease() -> None:
     held = Lease()
     assert held.extend(5 * UNIT, 1)
     assert not held.extend(5 * UNIT + 1, 1), "the same end after rounding"
@@ -71,7 +71,7 @@ def test_only_a_later_end_replaces_an_end() -> None:
     assert held.expiry_ns == 6 * UNIT
 
 
-def test_h20_an_extension_of_an_older_generation_fails() -> None:
+def test_h20_extend_with_a_stale_generation_fails() -> None:
     held = Lease()
     sampled = held.generation
     held.invalidate()
@@ -80,7 +80,7 @@ def test_h20_an_extension_of_an_older_generation_fails() -> None:
 
 
 @pytest.mark.system
-def test_the_generation_wraps_and_skips_the_closed_one() -> None:
+def test_generation_wraps_around_and_skips_zero() -> None:
     held = Lease()
     for _ in range(LAST_GENERATION - 1):
         held.invalidate()
@@ -91,13 +91,13 @@ def test_the_generation_wraps_and_skips_the_closed_one() -> None:
 
 
 @pytest.mark.parametrize("generation", [0, 2, LAST_GENERATION + 1, LAST_GENERATION + 2, (1 << 32) - 1])
-def test_no_other_number_passes_for_the_generation(generation: int) -> None:
+def test_extend_with_a_wrong_generation_fails(generation: int) -> None:
     held = Lease()
     assert not held.extend(5 * UNIT, generation)
     assert held.expiry_ns == 0
 
 
-def test_closed_is_for_ever() -> None:
+def test_closed_lease_can_never_be_extended() -> None:
     held = Lease()
     held.extend(5 * UNIT, 1)
     held.close()
@@ -120,7 +120,7 @@ def test_valid_and_remaining_read_the_clock() -> None:
     assert past.remaining_ns == 0
 
 
-def test_h08_without_a_clock_there_is_no_lease() -> None:
+def test_h08_lease_is_invalid_if_the_clock_is_unreadable() -> None:
     held = Lease()
     held.extend(clock.now_ns() + 10**12, 1)
     try:
@@ -133,7 +133,7 @@ def test_h08_without_a_clock_there_is_no_lease() -> None:
 
 
 class LeaseAgainstTheModel(RuleBasedStateMachine):
-    """Any sequence of calls on the real word does what the model of the interleaving check says."""
+    """Checks random call sequences on a real `Lease` against `lease_model.spec`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -178,7 +178,7 @@ TestLeaseAgainstTheModel = LeaseAgainstTheModel.TestCase
 TestLeaseAgainstTheModel.settings = settings(max_examples=100, stateful_step_count=40, deadline=None)
 
 
-def test_h31_a_forked_child_finds_every_lease_closed() -> None:
+def test_h31_leases_are_closed_in_a_forked_child() -> None:
     leases = [Lease() for _ in range(50)]
     for held in leases:
         held.extend(clock.now_ns() + 10**12, 1)
@@ -186,7 +186,7 @@ def test_h31_a_forked_child_finds_every_lease_closed() -> None:
     child = os.fork()
     if child == 0:
         fine = not any(held.valid() or held.generation or held.extend(1 << 55, 1) for held in leases)
-        fine = fine and Lease().extend(1 << 50, 1)  # and the child can make leases of its own
+        fine = fine and Lease().extend(1 << 50, 1)  # new leases still work in the child
         os._exit(0 if fine else 1)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
     assert all(held.valid() for held in leases)
@@ -226,7 +226,7 @@ def test_h31_forking_while_threads_make_and_drop_leases_does_not_hang() -> None:
     assert ran.stdout.strip() == "fine", ran.stderr
 
 
-def test_the_class_is_closed_to_subclasses_and_pickles() -> None:
+def test_lease_cannot_be_subclassed_or_pickled() -> None:
     with pytest.raises(TypeError):
         type("Loose", (Lease,), {})
     with pytest.raises(TypeError):

@@ -1,4 +1,4 @@
-"""Every interleaving of three threads on one lease word is as specified; every planted mistake is found."""
+"""Model-checks all interleavings of three threads that share a lease word."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def explore_all(broken: Mutation) -> int:
 
 
 @pytest.mark.system
-def test_every_interleaving_of_three_threads_is_as_specified() -> None:
+def test_all_interleavings_of_three_threads_match_the_specification() -> None:
     states = explore_all(CORRECT)
     assert states > 50_000, "the exploration became too small to mean anything"
 
@@ -47,13 +47,13 @@ def test_every_interleaving_of_three_threads_is_as_specified() -> None:
         "valid_without_clock",
     ],
 )
-def test_a_mistake_in_the_steps_is_found(mistake: str) -> None:
+def test_injected_bug_is_detected(mistake: str) -> None:
     with pytest.raises(Violation):
         explore_all(Mutation(**{mistake: True}))
 
 
-def test_h20_a_late_completion_revives_nothing() -> None:
-    """Generation sampled, lease withdrawn, then the completion: the swap must refuse it, wherever it was cut."""
+def test_h20_late_extend_does_not_restore_an_invalidated_lease() -> None:
+    """If the lease is invalidated after the generation was sampled, `extend` must fail."""
     late: Program = (("generation", ()), ("extend", (9, "g")))
     withdraw: Program = (("invalidate", ()), ("valid", (1,)))
     explore([late, late, withdraw], (1, 3))

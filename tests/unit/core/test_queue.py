@@ -1,4 +1,4 @@
-"""The bounded queue, used by one thread at a time: order, bounds, closing."""
+"""Single-threaded tests of the bounded queue."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_a_queue_too_large_to_allocate_is_refused() -> None:
         PointerQueue(1 << 60)
 
 
-def test_full_is_an_answer() -> None:
+def test_push_returns_false_when_full() -> None:
     queue = PointerQueue(4)
     assert [queue.push(i) for i in range(6)] == [True] * 4 + [False] * 2
     assert len(queue) == 4
@@ -34,7 +34,7 @@ def test_full_is_an_answer() -> None:
     assert queue.pop_batch(100) == []
 
 
-def test_a_closed_queue_refuses_pushes_and_gives_out_the_rest() -> None:
+def test_closed_queue_rejects_pushes_but_can_be_drained() -> None:
     queue = PointerQueue(4)
     queue.push(1)
     assert not queue.drained
@@ -49,7 +49,7 @@ def test_a_closed_queue_refuses_pushes_and_gives_out_the_rest() -> None:
 
 
 class QueueAgainstAList(RuleBasedStateMachine):
-    """Any sequence of calls does what a list with a bound does."""
+    """Checks random call sequences against a bounded list."""
 
     def __init__(self) -> None:
         super().__init__()

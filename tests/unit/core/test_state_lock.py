@@ -15,7 +15,7 @@ HOUR_NS = 3600 * 10**9
 
 @pytest.mark.system
 def test_the_last_reader_wakes_the_writer():
-    """The writer is asleep when the reader leaves, and its own time limit is too far off to wake it."""
+    """The writer is asleep when the reader exits, and its timeout is too long to wake it."""
     slow_readers, drained = [], []
     lock = StateLock(object(), 0, slow_readers.append)
     writer = threading.Thread(target=lambda: drained.append(lock.drain(HOUR_NS)), daemon=True)

@@ -11,6 +11,6 @@ def db():
 
 @pytest.fixture
 def table(db):
-    """A database with the table things, whose key is the text p."""
+    """A database with one table, `things`, keyed by the string `p`."""
     db.table()
     return db

@@ -11,7 +11,7 @@ def written(folder, text, mode=0o600):
     return path
 
 
-def test_the_file_that_sdks_read_serves(tmp_path):
+def test_aws_credentials_file_is_parsed(tmp_path):
     path = written(
         tmp_path,
         """
@@ -29,7 +29,7 @@ def test_the_file_that_sdks_read_serves(tmp_path):
 
 
 @pytest.mark.parametrize("end", ["\r", "\r\n"])
-def test_any_line_ends(tmp_path, end):
+def test_cr_and_crlf_line_endings_are_accepted(tmp_path, end):
     lines = ["[default]", "aws_access_key_id = A", "aws_secret_access_key = b", ""]
     assert read_access_keys(written(tmp_path, end.join(lines))) == {"A": "b"}
 
@@ -43,7 +43,7 @@ def test_any_line_ends(tmp_path, end):
         ("[a]\nx = 1\nx = 2", "already exists"),
     ],
 )
-def test_files_without_keys(tmp_path, text, message):
+def test_file_without_valid_keys_is_rejected(tmp_path, text, message):
     with pytest.raises(CredentialsError, match=message):
         read_access_keys(written(tmp_path, text))
 
@@ -53,7 +53,7 @@ def test_a_world_readable_file_is_refused(tmp_path):
         read_access_keys(written(tmp_path, "", 0o644))
 
 
-def test_a_file_that_changes_is_read_again(tmp_path, caplog):
+def test_changed_key_file_is_reloaded_only_if_valid(tmp_path, caplog):
     def keys(id):
         return f"[shop]\naws_access_key_id = {id}\naws_secret_access_key = s\n"
 
@@ -80,7 +80,7 @@ def test_a_file_that_changes_is_read_again(tmp_path, caplog):
 
 
 @pytest.mark.parametrize(("secret", "warns"), [('"abc"', True), ("abc  # since May", True), ("a#b c", False)])
-def test_quotes_and_comments_in_a_key_are_pointed_out(tmp_path, caplog, secret, warns):
+def test_quotes_or_comments_in_a_secret_log_a_warning(tmp_path, caplog, secret, warns):
     path = written(tmp_path, f"[shop]\naws_access_key_id = AKID\naws_secret_access_key = {secret}\n")
     assert read_access_keys(path) == {"AKID": secret}
     assert ("profile shop: quotes and comments" in caplog.text) == warns

@@ -19,7 +19,7 @@ def delete(**key):
     return {"DeleteRequest": {"Key": values(key)}}
 
 
-def test_a_batch_puts_and_deletes(table):
+def test_batch_write_applies_puts_and_deletes(table):
     table.put(p="old")
     assert write(table, put(p="a", n=1), delete(p="old"), delete(p="zz")) == {"UnprocessedItems": {}}
     assert [item["p"]["S"] for item in table("Scan", TableName="things")["Items"]] == ["a"]
@@ -37,20 +37,20 @@ def test_a_batch_puts_and_deletes(table):
         ([{}], "Supplied WriteRequest is empty"),
     ],
 )
-def test_one_bad_entry_refuses_a_whole_batch(table, requests, message):
+def test_one_invalid_request_fails_the_whole_batch(table, requests, message):
     with invalid(message):
         write(table, *requests)
     assert table("Scan", TableName="things")["Count"] == 0
 
 
-def test_an_empty_batch(db):
+def test_batch_write_rejects_empty_request_and_missing_table(db):
     with invalid("The requestItems parameter is required for BatchWriteItem"):
         db("BatchWriteItem", RequestItems={})
     with refused("ResourceNotFoundException"):
         db("BatchWriteItem", RequestItems={"nowhere": [put(p="a")]})
 
 
-def test_a_batch_of_reads_leaves_out_what_is_missing(table):
+def test_batch_get_omits_missing_items(table):
     table.put(p="a", n=1)
     keys = [{"p": {"S": name}} for name in "ab"]
     found = table("BatchGetItem", RequestItems={"things": {"Keys": keys, "ProjectionExpression": "n"}})
@@ -61,7 +61,7 @@ def test_a_batch_of_reads_leaves_out_what_is_missing(table):
         table("BatchGetItem", RequestItems={"things": {"Keys": keys[:1] * 2}})
 
 
-def test_a_batch_of_reads_answers_16_megabytes_and_names_the_rest(table):
+def test_batch_get_returns_unprocessed_keys_beyond_16_mb(table):
     names = [f"k{number}" for number in range(45)]
     for name in names:
         table.put(p=name, big="x" * 400_000)
@@ -95,7 +95,7 @@ def key(name):
 ONE = {":one": {"N": "1"}}
 
 
-def test_a_transaction_changes_all(table):
+def test_transaction_applies_all_its_writes(table):
     table.put(p="gone")
     table.put(p="count", n=1)
     update = {**key("count"), "UpdateExpression": "ADD n :one", "ExpressionAttributeValues": ONE}
@@ -150,7 +150,7 @@ def test_a_transaction_changes_nothing_if_one_condition_is_false(table):
         ),
     ],
 )
-def test_what_does_not_fit_the_table_is_a_reason(table, action, message):
+def test_invalid_action_cancels_the_transaction_with_a_reason(table, action, message):
     with refused("TransactionCanceledException", "ValidationError") as caught:
         transact(table, ("Put", {"Item": {"p": {"S": "new"}}}), action)
     assert message in caught.value.body["CancellationReasons"][1]["Message"]
@@ -171,17 +171,17 @@ def test_what_does_not_fit_the_table_is_a_reason(table, action, message):
         ([("Put", {"Item": {"p": {"S": "a"}, "b": {"SS": []}}})], "may not be empty"),
     ],
 )
-def test_transactions_that_make_no_sense(table, actions, message):
+def test_malformed_transaction_raises_validation_error(table, actions, message):
     with invalid(message):
         transact(table, *actions)
 
 
-def test_a_transaction_on_no_table(db):
+def test_transaction_on_a_missing_table_raises_resource_not_found(db):
     with refused("ResourceNotFoundException"):
         transact(db, ("Delete", key("a")))
 
 
-def test_a_token_counts_once(table):
+def test_client_request_token_makes_a_transaction_idempotent(table):
     add = ("Update", {**key("count"), "UpdateExpression": "ADD n :one", "ExpressionAttributeValues": ONE})
     transact(table, add, token="mine")
     answer = transact(table, add, token="mine", ReturnConsumedCapacity="TOTAL")
@@ -195,7 +195,7 @@ def test_a_token_counts_once(table):
         transact(table, add, token="x" * 37)
 
 
-def test_a_refused_transaction_leaves_its_token_free(table):
+def test_cancelled_transaction_does_not_consume_its_token(table):
     check = ("ConditionCheck", {**key("a"), "ConditionExpression": "attribute_exists(p)"})
     with refused("TransactionCanceledException"):
         transact(table, check, token="mine")
@@ -203,7 +203,7 @@ def test_a_refused_transaction_leaves_its_token_free(table):
     assert transact(table, check, token="mine") == {}
 
 
-def test_reads_of_one_instant(table):
+def test_transact_get_returns_items_in_order_and_rejects_duplicates(table):
     table.put(p="a", n=1)
     gets = [{"Get": {"TableName": "things", **key(name)}} for name in ("zz", "a")]
     assert table("TransactGetItems", TransactItems=gets) == {"Responses": [{}, {"Item": values({"p": "a", "n": 1})}]}
@@ -211,7 +211,7 @@ def test_reads_of_one_instant(table):
         table("TransactGetItems", TransactItems=gets[:1] * 2)
 
 
-# What it would cost.
+# Consumed capacity.
 
 
 def capacity(answer):
@@ -219,14 +219,14 @@ def capacity(answer):
     return found["CapacityUnits"] if isinstance(found, dict) else found
 
 
-def test_consumed_capacity(table):
+def test_consumed_capacity_is_reported_for_each_operation(table):
     told = {"ReturnConsumedCapacity": "TOTAL"}
     large = {"p": {"S": "k"}, "a": {"S": "x" * 5000}}
     assert capacity(table("PutItem", TableName="things", Item=large, **told)) == 5
     assert capacity(table("GetItem", TableName="things", Key={"p": {"S": "k"}}, **told)) == 1
     assert capacity(table("GetItem", TableName="things", Key={"p": {"S": "k"}}, ConsistentRead=True, **told)) == 2
     assert capacity(table("GetItem", TableName="things", Key={"p": {"S": "zz"}}, **told)) == 0.5
-    assert capacity(table("PutItem", TableName="things", Item={"p": {"S": "k"}}, **told)) == 5  # the larger of both
+    assert capacity(table("PutItem", TableName="things", Item={"p": {"S": "k"}}, **told)) == 5  # old item is larger
     assert capacity(table("DeleteItem", TableName="things", Key={"p": {"S": "zz"}}, **told)) == 1
     assert capacity(table("Scan", TableName="things", **told)) == 0.5
     gets = [{"Get": {"TableName": "things", **key(name)}} for name in ("k", "zz")]
@@ -238,7 +238,7 @@ def test_consumed_capacity(table):
     )
 
 
-def test_consumed_capacity_of_indexes(db):
+def test_consumed_capacity_includes_indexes(db):
     name = {
         "IndexName": "idx",
         "KeySchema": [{"AttributeName": "g", "KeyType": "HASH"}],
@@ -268,15 +268,15 @@ ENTRY = b'{"Put":{"TableName":"things","Item":{"p":{"S":"a"}}}}'
     ids=lambda one: one if isinstance(one, str) else "",
 )
 @pytest.mark.speed
-def test_huge_requests_are_refused_before_they_are_read(table, operation, opening, entry, end):
+def test_oversized_request_is_rejected_before_parsing(table, operation, opening, entry, end):
     body = opening + b",".join([entry] * (15_000_000 // len(entry))) + end
     began = time.process_time()
     with pytest.raises(Refusal):
         table.raw(operation, body)
-    took_less(time.process_time() - began, 0.5)  # reading it takes seconds
+    took_less(time.process_time() - began, 0.5)  # parsing would take seconds
 
 
-def test_batches_may_be_large(table):
+def test_batch_write_accepts_25_large_items(table):
     items = [values({"p": f"k{number}", "v": "x" * 390_000}) for number in range(25)]
     table("BatchWriteItem", RequestItems={"things": [{"PutRequest": {"Item": item}} for item in items]})
     assert table.get(p="k24") == items[24]
@@ -291,7 +291,7 @@ def test_batches_may_be_large(table):
         ("ConditionCheck", {**key(""), "ConditionExpression": "attribute_exists(p)"}),
     ],
 )
-def test_an_empty_key_is_no_reason_but_an_error(table, action):
+def test_empty_key_in_a_transaction_raises_validation_error(table, action):
     message = "key attribute cannot contain an empty string value. Key: p"
     with invalid(message):
         transact(table, ("Put", {"Item": {"p": {"S": "new"}}}), action)
@@ -300,7 +300,7 @@ def test_an_empty_key_is_no_reason_but_an_error(table, action):
 
 
 @pytest.mark.parametrize("wrong", [{"z": {"S": "a"}}, {"p": {"N": "1"}}, {"p": {"S": "a"}, "s": {"S": "b"}}])
-def test_a_read_with_a_key_that_does_not_fit_cancels_all(table, wrong):
+def test_transact_get_is_cancelled_by_a_key_that_violates_the_schema(table, wrong):
     gets = [{"Get": {"TableName": "things", "Key": one}} for one in ({"p": {"S": "a"}}, wrong)]
     with refused("TransactionCanceledException", r"specific reasons \[None, ValidationError\]") as caught:
         table("TransactGetItems", TransactItems=gets)

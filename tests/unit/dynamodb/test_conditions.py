@@ -1,4 +1,4 @@
-"""Condition expressions: what is true of which item, and what AWS refuses before it reads any."""
+"""Tests for evaluating and validating condition expressions."""
 
 import pytest
 from tests.harness.dynamo import Refusal, invalid, refused, value
@@ -21,7 +21,7 @@ ITEM = {
 
 
 def holds(db, expression, names=None, **given):
-    """Whether the expression is true of the item k."""
+    """Return whether the expression matches `ITEM`."""
     more = {}
     if given:
         more["ExpressionAttributeValues"] = {f":{name}": value(plain) for name, plain in given.items()}
@@ -124,16 +124,16 @@ def item(table):
         ("attribute_exists(p) and attribute_exists(n) and attribute_exists(s) or attribute_exists(gone)", {}, True),
     ],
 )
-def test_what_is_true(item, expression, given, truth):
+def test_condition_evaluates_to_the_expected_result(item, expression, given, truth):
     assert holds(item, expression, **given) is truth
 
 
-def test_an_alias_is_one_name_even_with_dots(item):
+def test_name_placeholder_containing_dots_is_not_a_path(item):
     assert holds(item, "m.#n = :v", {"#n": "b.c"}, v="dotted")
     assert not holds(item, "#n = :v", {"#n": "m.a"}, v=1)
 
 
-def test_the_expression_that_boto3_writes(item):
+def test_boto3_generated_expression_is_accepted(item):
     expression = "((NOT (attribute_exists(#n0.#n1[0]) OR #n2 IN (:v0, :v1))) AND size(#n3) > :v2)"
     assert holds(item, expression, {"#n0": "x", "#n1": "y", "#n2": "n", "#n3": "s"}, v0=1, v1=2, v2=3)
 
@@ -199,7 +199,7 @@ def test_the_expression_that_boto3_writes(item):
         ("a[99999999999] = :v", {"v": 1}, "List index"),
     ],
 )
-def test_what_is_refused_though_the_table_is_empty(table, expression, given, message):
+def test_invalid_expression_is_rejected_even_on_an_empty_table(table, expression, given, message):
     more = {"ExpressionAttributeValues": {f":{name}": value(plain) for name, plain in given.items()}} if given else {}
     with invalid(message):
         table("Scan", TableName="things", FilterExpression=expression, **more)
@@ -242,7 +242,7 @@ def test_what_is_refused_though_the_table_is_empty(table, expression, given, mes
         ),
     ],
 )
-def test_substitutions_must_make_sense(table, members, message):
+def test_invalid_expression_attribute_names_or_values_are_rejected(table, members, message):
     with invalid(message):
         table("PutItem", TableName="things", Item={"p": {"S": "k"}}, **members)
 
@@ -266,7 +266,7 @@ def test_substitutions_must_make_sense(table, members, message):
     ],
 )
 @pytest.mark.speed
-def test_hostile_conditions_are_checked_in_milliseconds(table, text):
+def test_pathological_expressions_are_handled_quickly(table, text):
     import time
 
     began = time.process_time()
@@ -278,11 +278,11 @@ def test_hostile_conditions_are_checked_in_milliseconds(table, text):
     took_less(time.process_time() - began, 0.25)
 
 
-def test_the_deepest_condition_that_is_allowed_is_checked(item):
+def test_condition_at_the_nesting_limit_is_evaluated(item):
     assert holds(item, "NOT (" * 298 + "n = :v" + ")" * 298, v=5)
 
 
-def test_a_false_condition_shows_the_item_if_asked(item):
+def test_failed_condition_returns_the_item_if_requested(item):
     members = {"TableName": "things", "Key": {"p": {"S": "k"}}, "ConditionExpression": "attribute_not_exists(p)"}
     with refused("ConditionalCheckFailedException", "The conditional request failed") as caught:
         item("DeleteItem", **members)
@@ -292,7 +292,7 @@ def test_a_false_condition_shows_the_item_if_asked(item):
     assert caught.value.body["Item"]["s"] == {"S": "hello"}
 
 
-def test_a_lock_is_taken_once(table):
+def test_put_if_not_exists_succeeds_only_once(table):
     members = {"TableName": "things", "Item": {"p": {"S": "lock"}}, "ConditionExpression": "attribute_not_exists(p)"}
     table("PutItem", **members)
     with refused("ConditionalCheckFailedException"):

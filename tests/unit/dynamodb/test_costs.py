@@ -1,4 +1,4 @@
-"""A large value of a request is not paid for again by each change, or by each item of a page."""
+"""A large value in a request must not be reprocessed for each action or item."""
 
 import time
 from base64 import b64encode
@@ -59,7 +59,7 @@ def test_a_large_binary_is_not_decoded_for_each_item(items, test, count):
         )
 
 
-def test_a_legacy_filter_has_a_limit(table):
+def test_legacy_filter_is_limited_to_1000_conditions(table):
     conditions = {f"a{number}": {"ComparisonOperator": "NULL"} for number in range(1000)}
     table.put(p="k")
     assert table("Scan", TableName="things", ScanFilter=conditions)["Count"] == 1

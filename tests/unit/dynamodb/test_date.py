@@ -13,7 +13,7 @@ THEN = 1_900_000_000
 
 
 class DatedSpace(MemorySpace):
-    """A space that knows the group's date and expires its keys by it."""
+    """A `MemorySpace` that expires keys by a settable group date."""
 
     now = float(THEN)
     expires = True
@@ -55,7 +55,7 @@ def dated(monkeypatch):
     database.close()
 
 
-def test_items_expire_by_the_groups_date(dated):
+def test_item_ttl_uses_the_group_date(dated):
     dated("UpdateTimeToLive", TableName="things", TimeToLiveSpecification={"Enabled": True, "AttributeName": "ends"})
     dated.put(p="a", ends=THEN + 10)
     maintenance = Maintenance(dated.space)
@@ -66,7 +66,7 @@ def test_items_expire_by_the_groups_date(dated):
     assert dated.get(p="a") is None
 
 
-def test_streams_have_the_groups_date_and_its_day(dated):
+def test_stream_timestamps_and_retention_use_the_group_date(dated):
     assert dated("DescribeTable", TableName="things")["Table"]["CreationDateTime"] == THEN
     dated.put(p="a")
     arn = dated("ListStreams")["Streams"][0]["StreamArn"]
@@ -82,7 +82,7 @@ def test_streams_have_the_groups_date_and_its_day(dated):
         assert [one["dynamodb"]["ApproximateCreationDateTime"] for one in records] == [THEN] * left
 
 
-def test_a_record_with_a_date_that_was_wrong_holds_up_none(dated):
+def test_future_dated_stream_records_do_not_block_trimming(dated):
     dated.space.now = THEN + 1e9
     for number in range(10):
         dated.put(p="a", n=number)
@@ -98,11 +98,11 @@ def test_a_record_with_a_date_that_was_wrong_holds_up_none(dated):
     assert maintenance.streams.count == 3
 
 
-def test_answers_are_kept_by_the_groups_date(dated, monkeypatch):
+def test_stored_responses_expire_by_the_group_date(dated, monkeypatch):
     request = {"TableName": "things", "Key": values({"p": "a"}), "UpdateExpression": "ADD n :one"}
     request |= {"ExpressionAttributeValues": {":one": {"N": "1"}}, "ReturnValues": "UPDATED_NEW"}
     first = dated("UpdateItem", b"id-1", **request)
-    monkeypatch.setattr(time, "time", lambda: 0.0)  # the next member's clock
+    monkeypatch.setattr(time, "time", lambda: 0.0)  # another member's clock
     maintenance = Maintenance(dated.space)
     dated.run(maintenance.round())
     assert dated("UpdateItem", b"id-1", **request) == first
@@ -112,7 +112,7 @@ def test_answers_are_kept_by_the_groups_date(dated, monkeypatch):
 
 
 @pytest.mark.parametrize("begun", [0, 1, 300, 599])
-def test_a_token_counts_for_ten_minutes(dated, begun):
+def test_client_request_token_expires_after_ten_minutes(dated, begun):
     dated.space.now = THEN // 600 * 600 + begun
     add = {"TableName": "things", "Key": values({"p": "a"}), "UpdateExpression": "ADD n :one"}
     items = [{"Update": {**add, "ExpressionAttributeValues": {":one": {"N": "1"}}}}]

@@ -1,4 +1,4 @@
-"""The protocol on the wire: headers, errors, limits and signatures, as SDKs and load balancers see them."""
+"""Tests for the HTTP layer: headers, errors, limits and signatures."""
 
 import http.client
 import json
@@ -43,7 +43,7 @@ def ask(server, method="POST", target="ListTables", body=b"{}", headers=None):
     return found
 
 
-def test_an_answer_has_what_clients_check(server):
+def test_response_has_the_headers_that_sdks_expect(server):
     status, headers, body = ask(server)
     assert (status, json.loads(body)) == (200, {"TableNames": []})
     assert headers["content-type"] == "application/x-amz-json-1.0"
@@ -73,13 +73,13 @@ def test_errors_are_json_with_a_type(server, target, body, kind):
     assert headers["x-amz-crc32"] == str(crc32(answer))
 
 
-def test_load_balancers_are_told_that_it_is_healthy(server):
+def test_health_check_returns_200_when_healthy(server):
     status, _, body = ask(server, "GET", None, None)
     assert (status, body) == (200, f"healthy: {server.address} ".encode())
     assert ask(server, "PUT", None)[0] == 404
 
 
-def test_load_balancers_are_told_when_it_is_not(server, monkeypatch):
+def test_health_check_returns_503_when_unhealthy(server, monkeypatch):
     monkeypatch.setattr(MemorySpace, "healthy", False, raising=False)
     status, _, body = ask(server, "GET", None, None)
     assert status == 503
@@ -96,13 +96,13 @@ def test_load_balancers_are_told_when_it_is_not(server, monkeypatch):
         b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 16777217\r\n\r\n",
     ],
 )
-def test_every_answer_is_dated(server, asked):
+def test_every_response_has_a_date_header(server, asked):
     with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(asked)
         assert client.recv(10_000).count(b"\r\ndate: ") == 1
 
 
-def test_cors_is_allowed_only_where_requests_are_signed(server, guarded):
+def test_cors_is_allowed_only_if_signatures_are_required(server, guarded):
     asked = {
         "Origin": "http://a",
         "Access-Control-Request-Headers": "x-amz-target",
@@ -116,7 +116,7 @@ def test_cors_is_allowed_only_where_requests_are_signed(server, guarded):
     assert "access-control-max-age" in headers
     assert not any(name.startswith("access-control") for name in ask(server, "OPTIONS", None, None, asked)[1])
     assert not any(name.startswith("access-control") for name in ask(guarded, "OPTIONS", None, None)[1])
-    assert ask(server, headers={"Origin": "http://a"})[0] == 403  # also from a page that calls this host its own
+    assert ask(server, headers={"Origin": "http://a"})[0] == 403  # rejected even if the origin resolves to this host
 
 
 def test_a_body_over_the_limit_is_refused_before_it_is_read(server):
@@ -134,7 +134,7 @@ def test_a_chunked_body_over_the_limit_is_refused(server):
         assert client.recv(100).startswith(b"HTTP/1.1 413 ")
 
 
-def test_bodies_that_find_no_room_are_refused_for_a_while(server, monkeypatch):
+def test_request_gets_503_while_the_body_buffer_limit_is_exceeded(server, monkeypatch):
     monkeypatch.setattr("tenure.adapters.dynamodb.http.MAX_HELD_BYTES", 100_000)
     head = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 90000\r\n\r\n"
     with (
@@ -157,7 +157,7 @@ def test_bodies_that_find_no_room_are_refused_for_a_while(server, monkeypatch):
     "nonsense",
     [b"nonsense\r\n\r\n", b"POST / HTTP/1.1\r\n" + b"a: " + b"x" * 70_000 + b"\r\n\r\n", b"\x16\x03\x01" * 10],
 )
-def test_what_is_no_http_is_refused(server, nonsense):
+def test_malformed_http_returns_400_and_closes_the_connection(server, nonsense):
     with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(nonsense)
         assert client.recv(1000).startswith(b"HTTP/1.1 400 ")
@@ -175,7 +175,7 @@ def test_what_is_no_http_is_refused(server, nonsense):
     ],
     ids=["url", "name", "value", "chunk", "trailer"],
 )
-def test_a_line_is_refused_before_it_ends(server, beginning):
+def test_overlong_line_is_rejected_before_it_is_complete(server, beginning):
     with (
         socket.create_connection((server.host, server.port), timeout=HANG_S) as client,
         client.makefile("rb") as answer,
@@ -186,21 +186,21 @@ def test_a_line_is_refused_before_it_ends(server, beginning):
     assert b"at most 65536 bytes" in text
 
 
-def test_only_the_head_counts_against_its_limit(server):
+def test_body_does_not_count_towards_the_header_size_limit(server):
     body = b"{" + b" " * 1_000_000 + b"}"
     chunks = (body[at : at + 50] for at in range(0, len(body), 50))
     for sent in (body, chunks):
         assert ask(server, body=sent, headers={"long": "x" * 60_000})[0] == 200
 
 
-def test_requests_sent_together_are_answered_in_order(server):
+def test_pipelined_requests_are_answered_in_order(server):
     requests = b"".join(
         b"POST / HTTP/1.1\r\nhost: a\r\nx-amz-target: DynamoDB_20120810.%s\r\ncontent-length: 2\r\n\r\n{}" % target
         for target in (b"ListTables", b"Nope", b"DescribeLimits")
     )
     with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(requests[:30])
-        assert ask(server)[0] == 200  # by now the server has read that part
+        assert ask(server)[0] == 200  # lets the server read the partial request
         client.sendall(requests[30:])
         found = b""
         while b"TableMaxWrite" not in found:
@@ -208,7 +208,7 @@ def test_requests_sent_together_are_answered_in_order(server):
     assert found.index(b"TableNames") < found.index(b"UnknownOperation") < found.index(b"AccountMax")
 
 
-def test_a_connection_is_kept_unless_the_client_says_otherwise(server):
+def test_connection_close_header_is_honoured(server):
     with socket.create_connection((server.host, server.port), timeout=HANG_S) as client:
         client.sendall(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n")
         found = b""
@@ -217,14 +217,14 @@ def test_a_connection_is_kept_unless_the_client_says_otherwise(server):
         assert b"connection: close" in found
 
 
-def test_strangers_are_kept_away():
+def test_non_loopback_address_requires_access_keys_and_tls():
     with pytest.raises(InvalidArgument, match="access keys and TLS"):
         serve(MemorySpace(), "0.0.0.0:0")
     with pytest.raises(InvalidArgument, match="TLS"):
         serve(MemorySpace(), "0.0.0.0:0", keys=KEYS)
 
 
-def test_an_address_that_is_taken(server):
+def test_address_in_use_raises_address_unavailable(server):
     with pytest.raises(AddressUnavailable):
         serve(MemorySpace(), server.address)
 
@@ -249,12 +249,12 @@ def kind(answer):
     return json.loads(answer[2])["__type"].partition("#")[2]
 
 
-def test_every_known_key_is_let_in(guarded):
+def test_every_configured_access_key_is_accepted(guarded):
     assert ask(guarded, headers=signed(guarded))[0] == 200
     assert ask(guarded, headers=signed(guarded, "AKIDTWO", "second secret", region="us-west-2"))[0] == 200
 
 
-def test_blanks_between_parts_do_not_matter(guarded):
+def test_spaces_after_commas_in_authorization_are_optional(guarded):
     headers = signed(guarded)
     assert ", " in headers["Authorization"]
     assert ask(guarded, headers={**headers, "Authorization": headers["Authorization"].replace(", ", ",")})[0] == 200
@@ -280,7 +280,7 @@ def test_missing_wrong_and_malformed_signatures_are_refused(guarded):
 
 
 @pytest.mark.parametrize(("minutes", "message"), [(-16, "Signature expired"), (16, "Signature not yet current")])
-def test_a_clock_that_is_off(minutes, message):
+def test_clock_skew_over_15_minutes_is_rejected(minutes, message):
     from tenure.adapters.dynamodb.errors import ApiError
     from tenure.adapters.dynamodb.signature import check_time
 

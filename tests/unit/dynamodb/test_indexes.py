@@ -39,7 +39,7 @@ def query(db, name, partition, key="g", **more):
     )
 
 
-def test_an_item_is_in_an_index_only_with_all_its_keys(indexed):
+def test_item_is_indexed_only_if_it_has_all_index_key_attributes(indexed):
     indexed.put(p="x", s=1, g="one", h=2)
     indexed.put(p="x", s=2, g="one")
     indexed.put(p="x", s=3)
@@ -48,7 +48,7 @@ def test_an_item_is_in_an_index_only_with_all_its_keys(indexed):
     assert indexed("Scan", TableName="things", IndexName="keys")["Count"] == 2
 
 
-def test_an_index_follows_its_items(indexed):
+def test_index_reflects_puts_updates_and_deletes(indexed):
     indexed.put(p="x", s=1, g="one", a=1)
     indexed.put(p="x", s=1, g="two", a=2)
     assert query(indexed, "keys", "one")["Count"] == 0
@@ -70,7 +70,7 @@ def test_an_index_follows_its_items(indexed):
     assert records == []
 
 
-def test_projections_of_indexes(indexed):
+def test_global_index_returns_only_projected_attributes(indexed):
     indexed.put(p="x", s=1, g="one", h=5, l="loc", a=1, b=2)
     keys = {"p": "x", "s": 1, "g": "one"}
     assert query(indexed, "keys", "one")["Items"] == [values(keys)]
@@ -84,7 +84,7 @@ def test_projections_of_indexes(indexed):
         query(indexed, "every", "one", ConsistentRead=True)
 
 
-def test_a_local_index_fetches_what_it_does_not_have(indexed):
+def test_local_index_fetches_unprojected_attributes_from_the_table(indexed):
     indexed.put(p="x", s=1, l="loc", a=1)
     assert query(indexed, "local", "x", "p")["Items"] == [values({"p": "x", "s": 1, "l": "loc"})]
     assert query(indexed, "local", "x", "p", Select="ALL_ATTRIBUTES", ConsistentRead=True)["Items"][0]["a"] == {
@@ -102,7 +102,7 @@ def test_a_local_index_fetches_what_it_does_not_have(indexed):
         ({"l": {"S": "x" * 1025}}, "size limit of 1024 bytes"),
     ],
 )
-def test_a_write_that_an_index_cannot_sort_is_refused(indexed, attribute, message):
+def test_write_with_an_invalid_index_key_is_rejected(indexed, attribute, message):
     with invalid(message):
         indexed.put(p="x", s=1, **attribute)
     ((name, value),) = values(attribute).items()
@@ -117,7 +117,7 @@ def test_a_write_that_an_index_cannot_sort_is_refused(indexed, attribute, messag
 
 
 @pytest.mark.parametrize("forward", [True, False])
-def test_equal_index_keys_are_paged_without_a_gap_and_exactly_reversed(indexed, forward):
+def test_pagination_handles_duplicate_index_keys_in_both_directions(indexed, forward):
     for number in range(20):
         indexed.put(p=f"x{number % 3}", s=number, g="same", h=number % 2)
     found, start = [], {}
@@ -143,7 +143,7 @@ def add_index(db, *more, name="late", kind="S", **members):
     )["TableDescription"]
 
 
-def test_definitions_that_a_later_index_does_not_use_are_left_out(table):
+def test_adding_an_index_drops_unused_attribute_definitions(table):
     told = add_index(table, {"AttributeName": "unused", "AttributeType": "S"})
     assert {one["AttributeName"] for one in told["AttributeDefinitions"]} == {"p", "g"}
 
@@ -151,14 +151,14 @@ def test_definitions_that_a_later_index_does_not_use_are_left_out(table):
 @pytest.mark.parametrize(
     ("change", "every", "local"),
     [
-        ("SET g = :new", 2, None),  # an entry less and one more
+        ("SET g = :new", 2, None),  # one delete and one insert
         ("SET h = :three", 2, None),
         ("SET a = :new", 1, None),
         ("SET l = :new", 1, 2),
         ("REMOVE g", 1, None),
     ],
 )
-def test_an_entry_that_moves_costs_twice(indexed, change, every, local):
+def test_changing_an_index_key_consumes_two_write_units(indexed, change, every, local):
     indexed.put(p="x", s=1, g="one", h=2, l="loc")
     given = values({":new": "two", ":three": 3})
     told = indexed(
@@ -173,7 +173,7 @@ def test_an_entry_that_moves_costs_twice(indexed, change, every, local):
     assert told.get("LocalSecondaryIndexes") == (None if local is None else {"local": {"CapacityUnits": local}})
 
 
-def test_an_index_that_comes_later_has_the_items_that_fit(table):
+def test_index_can_be_added_to_and_deleted_from_a_populated_table(table):
     table.put(p="1", g="one")
     table.put(p="2", g=5)
     table.put(p="3")
@@ -216,7 +216,7 @@ VIOLATIONS = {
 
 
 def late_index(db, *names, kind="S"):
-    """An index that comes when its items are there already."""
+    """Add an index to a populated table, and return its status."""
     return db(
         "UpdateTable",
         TableName="things",
@@ -226,12 +226,12 @@ def late_index(db, *names, kind="S"):
 
 
 @pytest.mark.parametrize("value", VIOLATIONS.values(), ids=VIOLATIONS)
-def test_an_index_leaves_out_what_was_there_and_does_not_fit(table, value):
+def test_backfill_skips_items_with_invalid_index_keys(table, value):
     table.put(p="fits", g="one")
     table.put(p="not", g=value)
     assert late_index(table, "g") == "ACTIVE"
     assert table("Scan", TableName="things", IndexName="late")["Items"] == [values({"p": "fits", "g": "one"})]
-    # As on AWS the item stays as it is until it fits, or goes.
+    # As on AWS, updates fail unless they fix or remove the invalid key.
     change = {"TableName": "things", "Key": values({"p": "not"})}
     with invalid("attempted to update (the|a) secondary index key"):
         table("UpdateItem", **change, UpdateExpression="SET a = p")
@@ -247,7 +247,7 @@ def test_an_index_leaves_out_what_was_there_and_does_not_fit(table, value):
 
 
 @pytest.mark.parametrize("value", VIOLATIONS.values(), ids=VIOLATIONS)
-def test_what_does_not_fit_can_be_deleted_in_every_way(table, value):
+def test_item_with_an_invalid_index_key_can_be_deleted_or_expire(table, value):
     for name in "abc":
         table.put(p=name, g=value, ends=1_800_000_000)
     late_index(table, "g")
@@ -261,7 +261,7 @@ def test_what_does_not_fit_can_be_deleted_in_every_way(table, value):
 
 
 @pytest.mark.parametrize("value", VIOLATIONS.values(), ids=VIOLATIONS)
-def test_no_write_brings_in_what_an_index_cannot_sort(indexed, value):
+def test_every_write_operation_rejects_invalid_index_keys(indexed, value):
     item = values({"p": "x", "s": 1}) | {"g": value}
     with invalid():
         indexed("PutItem", TableName="things", Item=item)
@@ -277,7 +277,7 @@ def test_no_write_brings_in_what_an_index_cannot_sort(indexed, value):
     assert indexed("Scan", TableName="things")["Count"] == 0
 
 
-def test_a_sort_key_of_an_index_has_a_limit_of_its_own(table):
+def test_backfill_skips_index_sort_keys_over_1024_bytes(table):
     table.put(p="1", g="one", h="x" * 1024)
     table.put(p="2", g="one", h="x" * 1025)
     assert late_index(table, "g", "h") == "ACTIVE"
@@ -285,7 +285,7 @@ def test_a_sort_key_of_an_index_has_a_limit_of_its_own(table):
     table("DeleteItem", TableName="things", Key=values({"p": "2"}))
 
 
-def test_entries_from_before_there_was_a_limit_go_with_their_item(table, monkeypatch):
+def test_oversized_legacy_index_entry_is_deleted_with_its_item(table, monkeypatch):
     table.put(p="1", g="x" * 3000)
     with monkeypatch.context() as then:
         then.setattr("tenure.adapters.dynamodb.schema.MAX_PARTITION_BYTES", 1 << 20)

@@ -1,4 +1,4 @@
-"""The order of encoded keys is the order of the values, whatever follows them."""
+"""Key encoding preserves sort order, even with a suffix appended."""
 
 from base64 import b64encode
 from decimal import Decimal
@@ -21,7 +21,7 @@ def in_order(one, other, first: bytes, second: bytes) -> bool:
 
 
 @given(texts, texts)
-def test_texts_are_sorted_by_their_utf8_bytes(one, other):
+def test_strings_are_sorted_by_utf8_bytes(one, other):
     assert in_order(one.encode(), other.encode(), keys.encoded("S", one), keys.encoded("S", other))
 
 
@@ -38,20 +38,20 @@ def test_numbers_are_sorted_by_value(one, other):
 
 
 @given(decimals, decimals, tails, tails)
-def test_what_follows_a_number_never_disturbs_the_order(one, other, tail, other_tail):
+def test_suffix_does_not_affect_the_order_of_numbers(one, other, tail, other_tail):
     if one < other:
         first, second = (keys.encoded("N", numbers.canonical(str(number))) for number in (one, other))
         assert first + tail < second + other_tail
 
 
 @given(texts, texts, tails, tails)
-def test_what_follows_a_text_never_disturbs_the_order(one, other, tail, other_tail):
+def test_suffix_does_not_affect_the_order_of_strings(one, other, tail, other_tail):
     if one.encode() < other.encode():
         assert keys.encoded("S", one) + tail < keys.encoded("S", other) + other_tail
 
 
 @given(binaries, binaries, tails)
-def test_what_begins_with_a_binary_lies_between_its_opening_and_the_next(one, other, tail):
+def test_prefix_range_contains_exactly_the_binaries_with_that_prefix(one, other, tail):
     opening = keys.opening("B", b64encode(one).decode())
     key = keys.encoded("B", b64encode(other).decode()) + tail
     end = keys.after(opening)
@@ -60,7 +60,7 @@ def test_what_begins_with_a_binary_lies_between_its_opening_and_the_next(one, ot
 
 
 @given(st.binary(max_size=5), st.binary(max_size=5))
-def test_the_key_after_a_prefix_is_above_all_that_begin_with_it(prefix, tail):
+def test_prefix_upper_bound_exceeds_every_key_with_that_prefix(prefix, tail):
     end = keys.after(prefix)
     if end is None:
         assert not prefix.strip(b"\xff")

@@ -1,4 +1,4 @@
-"""Background work."""
+"""Tests for background expiry and index backfill."""
 
 from tenure.adapters.dynamodb import indexing
 from tenure.adapters.dynamodb.maintenance import Maintenance
@@ -37,7 +37,7 @@ def test_an_index_with_long_keys_is_backfilled_in_several_steps(db, monkeypatch)
     assert db("Scan", TableName="things", IndexName="late")["Count"] == 20
 
 
-def test_a_table_that_cannot_be_backfilled_holds_up_no_other_one(db, monkeypatch):
+def test_failed_backfill_does_not_block_other_tables(db, monkeypatch):
     index = {"IndexName": "late", "KeySchema": [{"AttributeName": "g", "KeyType": "HASH"}]}
     for name in ("aside", "things"):
         db.table(name)

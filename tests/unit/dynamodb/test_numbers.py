@@ -1,4 +1,4 @@
-"""Numbers, as AWS returns and refuses them."""
+"""Numbers are normalized and validated as on AWS."""
 
 from decimal import Decimal
 
@@ -35,14 +35,14 @@ exact = st.builds(
         ("1" + "0" * 50, "1" + "0" * 50),
     ],
 )
-def test_a_number_has_one_text(written, kept):
+def test_number_is_normalized_to_canonical_form(written, kept):
     assert numbers.canonical(written) == kept
 
 
 @pytest.mark.parametrize(
     "text", ["", "abc", "NaN", "Infinity", "-inf", "0x10", " 1", "1 ", "1_0", "٣", "--1", ".", "1e", "³"]
 )
-def test_what_is_no_number_is_refused(text):
+def test_non_numeric_string_is_rejected(text):
     with pytest.raises(ApiError, match="cannot be converted to a numeric value"):
         numbers.canonical(text)
 
@@ -64,19 +64,19 @@ def test_a_number_out_of_range_is_refused(text, problem):
         numbers.canonical(text)
 
 
-def test_the_limits_themselves_are_kept():
+def test_largest_and_smallest_numbers_are_accepted():
     assert Decimal(numbers.canonical("9." + "9" * 37 + "E125")) == Decimal("9." + "9" * 37 + "E125")
     assert Decimal(numbers.canonical("1E-130")) == Decimal("1E-130")
 
 
 @given(exact)
-def test_equal_numbers_have_equal_texts(number):
+def test_equal_numbers_have_the_same_canonical_form(number):
     text = numbers.canonical(str(number))
     assert Decimal(text) == number
     assert numbers.canonical(f"{number:E}") == text == numbers.canonical(text)
 
 
-def test_sums_are_exact_or_refused():
+def test_addition_is_exact_or_raises_overflow():
     assert numbers.add("0.1", "0.2") == "0.3"
     assert numbers.subtract("1", "1") == "0"
     with pytest.raises(ApiError, match="overflow"):
@@ -89,5 +89,5 @@ def test_sums_are_exact_or_refused():
     ("text", "size"),
     [("3.14159", 5), ("123456", 4), ("1" + "0" * 125, 2), ("1", 2), ("-1", 3), ("100", 2), ("0.01", 2)],
 )
-def test_the_size_counts_two_digits_a_byte(text, size):
+def test_number_size_counts_two_digits_per_byte(text, size):
     assert numbers.size(text) == size

@@ -1,4 +1,4 @@
-"""The compiled fast path of GetItem answers as the general path does, or leaves the request to it."""
+"""The compiled GetItem fast path must match the general path, or fall back to it."""
 
 import json
 
@@ -63,7 +63,7 @@ def both(db, data):
 
 @pytest.mark.parametrize(("table", "item"), [(name, item) for name, items in ITEMS.items() for item in items])
 @pytest.mark.parametrize("spaces", [True, False])
-def test_a_whole_item_by_its_key_takes_the_fast_path(db, table, item, spaces):
+def test_plain_get_item_uses_the_fast_path_unless_the_key_is_binary(db, table, item, spaces):
     key = {name: item[name] for name in TABLES[table]["kinds"]}
     for members in ({}, {"ConsistentRead": True}, {"ConsistentRead": False}):
         body = json.dumps({"TableName": table, "Key": key} | members, separators=None if spaces else (",", ":"))
@@ -123,8 +123,7 @@ ODD = st.one_of(
 @pytest.mark.system
 @settings(max_examples=1500)
 @given(plain=PLAIN, strange=st.none() | REQUESTS, odd=st.just({}) | ODD.map(dict), compact=st.booleans())
-def test_no_client_sees_which_path_its_request_took(db, plain, strange, odd, compact):
-    """Fails when the fast path accepts what the general path refuses, waits for, or understands differently."""
+def test_fast_path_matches_the_general_path_on_fuzzed_requests(db, plain, strange, odd, compact):
     separators = (",", ":") if compact else None
     body = json.dumps(strange or plain, separators=separators, ensure_ascii=compact).encode()
     headers = [odd["header"]] if "header" in odd else []
@@ -136,8 +135,7 @@ def test_no_client_sees_which_path_its_request_took(db, plain, strange, odd, com
     assert short is None or short == general
 
 
-def test_a_request_that_has_begun_is_not_taken_for_another(db):
-    """Fails when the rest of a body that looks like a request is answered as one."""
+def test_body_that_looks_like_a_request_is_not_parsed_as_one(db):
     inner = request(b'{"TableName": "by-text", "Key": {"p": {"S": "one"}}}')
     outer = request(inner)
 

@@ -49,7 +49,7 @@ def sorts(page, name="s"):
         ("p = :p AND s > :a", {"a": {"N": "2.5"}}, "3456789"),
     ],
 )
-def test_key_conditions(db_sorted, condition, given, expected):
+def test_key_condition_selects_matching_items_in_both_directions(db_sorted, condition, given, expected):
     page = query(db_sorted, condition, given={"p": "a", **given})
     assert "".join(sorts(page)) == expected
     backwards = query(db_sorted, condition, given={"p": "a", **given}, ScanIndexForward=False)
@@ -80,18 +80,18 @@ def test_key_conditions(db_sorted, condition, given, expected):
         ("p = :a AND s = p", {"a": "x"}, "KeyConditionExpression"),
     ],
 )
-def test_key_conditions_that_are_refused(db_sorted, condition, given, message):
+def test_invalid_key_condition_is_rejected(db_sorted, condition, given, message):
     with invalid(message):
         query(db_sorted, condition, given=given)
 
 
-def test_texts_are_found_by_their_beginning(db):
+def test_begins_with_matches_string_sort_keys_by_prefix(db):
     db.table(sort="S")
     for text in ("a", "ab", "abc", "b", "a\x00", "é", "𝄞", "\uffff"):
         db.put(p="x", s=text)
     found = query(db, "p = :p AND begins_with(s, :b)", given={"p": "x", "b": "a"})
     assert sorts(found) == ["a", "a\x00", "ab", "abc"]
-    assert sorts(query(db, "p = :p", given={"p": "x"}))[-3:] == ["é", "\uffff", "𝄞"]  # not the order of UTF-16
+    assert sorts(query(db, "p = :p", given={"p": "x"}))[-3:] == ["é", "\uffff", "𝄞"]  # UTF-8 order, not UTF-16
     assert query(db, "p = :p AND begins_with(s, :b)", given={"p": "x", "b": ""})["Count"] == 8
 
 
@@ -104,7 +104,7 @@ def test_numbers_are_sorted_by_value(db):
 
 
 def pages(db, ask):
-    """All pages of a request, one after the other."""
+    """Yield every page of a request."""
     start = {}
     for _ in range(100):
         page = ask(**start)
@@ -117,7 +117,7 @@ def pages(db, ask):
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 4, 9, 10])
 @pytest.mark.parametrize("forward", [True, False])
-def test_pages_follow_each_other_without_a_gap(db_sorted, limit, forward):
+def test_pagination_returns_every_item_once(db_sorted, limit, forward):
     found = [
         number
         for page in pages(
@@ -131,13 +131,13 @@ def test_pages_follow_each_other_without_a_gap(db_sorted, limit, forward):
     assert "".join(found) == ("123456789" if forward else "987654321")
 
 
-def test_the_limit_counts_what_is_read_and_not_what_passes(db_sorted):
+def test_limit_is_applied_before_the_filter(db_sorted):
     page = query(db_sorted, "p = :p", given={"p": "a", "v": 0}, FilterExpression="odd = :v", Limit=1)
     assert (page["Items"], page["Count"], page["ScannedCount"]) == ([], 0, 1)
     assert page["LastEvaluatedKey"] == {"p": {"S": "a"}, "s": {"N": "1"}}
 
 
-def test_a_page_ends_after_a_megabyte(db):
+def test_query_page_is_limited_to_1_mb(db):
     db.table(sort="N")
     for number in range(12):
         db.put(p="a", s=number, big="x" * 300_000)
@@ -145,11 +145,11 @@ def test_a_page_ends_after_a_megabyte(db):
     assert [page["Count"] for page in found] == [4, 4, 4, 0]
 
 
-def test_a_count_has_no_items(db_sorted):
+def test_select_count_returns_no_items(db_sorted):
     assert query(db_sorted, "p = :p", given={"p": "a"}, Select="COUNT") == {"Count": 9, "ScannedCount": 9}
 
 
-def test_a_start_key_need_not_exist_but_must_fit(db_sorted):
+def test_start_key_need_not_exist_but_must_match_schema_and_range(db_sorted):
     def ask(**start):
         return query(db_sorted, "p = :p AND s > :a", given={"p": "a", "a": 2}, ExclusiveStartKey=values(start))
 
@@ -185,12 +185,12 @@ def test_a_start_key_need_not_exist_but_must_fit(db_sorted):
         ),
     ],
 )
-def test_queries_that_make_no_sense(db_sorted, more, message):
+def test_invalid_query_parameters_are_rejected(db_sorted, more, message):
     with invalid(message):
         query(db_sorted, "p = :p", given={"p": "a"}, **more)
 
 
-def test_old_key_conditions_and_filters(db_sorted):
+def test_legacy_key_conditions_and_filters_are_supported(db_sorted):
     conditions = {
         "p": {"ComparisonOperator": "EQ", "AttributeValueList": [{"S": "a"}]},
         "s": {"ComparisonOperator": "GE", "AttributeValueList": [{"N": "3"}]},
@@ -212,7 +212,7 @@ P_IS_A = {"p": {"ComparisonOperator": "EQ", "AttributeValueList": [{"S": "a"}]}}
         ({"ProjectionExpression": "#s", "ExpressionAttributeNames": {"#s": "s"}}, "123456789"),
     ],
 )
-def test_old_key_conditions_go_with_expressions(db_sorted, more, found):
+def test_legacy_key_conditions_work_with_filter_and_projection_expressions(db_sorted, more, found):
     assert sorts(db_sorted("Query", TableName="things", KeyConditions=P_IS_A, **more)) == list(found)
 
 
@@ -224,13 +224,13 @@ def test_old_key_conditions_go_with_expressions(db_sorted, more, found):
         {"ProjectionExpression": "s", "AttributesToGet": ["s"]},
     ],
 )
-def test_other_old_parameters_do_not(db_sorted, more):
+def test_legacy_parameter_conflicts_with_its_expression_equivalent(db_sorted, more):
     with invalid("Can not use both expression and non-expression parameters"):
         db_sorted("Query", TableName="things", KeyConditions=P_IS_A, **more)
 
 
 @pytest.mark.parametrize("names", ["psa", "psod", "xyz"])
-def test_a_query_has_one_or_two_key_conditions(db_sorted, names):
+def test_more_than_two_key_conditions_are_rejected(db_sorted, names):
     given = {":v": {"S": "a"}}
     tests = " AND ".join(f"{name} = :v" for name in names)
     with invalid("Conditions can be of length 1 or 2 only"):
@@ -286,12 +286,12 @@ def test_segments_are_disjoint_and_complete(db, segments):
         ),
     ],
 )
-def test_scans_that_make_no_sense(db_sorted, more, message):
+def test_invalid_scan_parameters_are_rejected(db_sorted, more, message):
     with invalid(message):
         db_sorted("Scan", TableName="things", **more)
 
 
-def test_a_segment_does_not_begin_in_another(db):
+def test_start_key_from_another_segment_is_rejected(db):
     db.table()
     for number in range(20):
         db.put(p=f"k{number}")
@@ -303,7 +303,7 @@ def test_a_segment_does_not_begin_in_another(db):
             db("Scan", **half, ExclusiveStartKey=others)
 
 
-def test_a_scan_of_no_table(db):
+def test_scan_of_a_missing_table_raises_resource_not_found(db):
     with refused("ResourceNotFoundException", "Requested resource not found"):
         db("Scan", TableName="nowhere")
 
@@ -332,7 +332,7 @@ DOCUMENT = {
         ("p, a", {"p": "k", "a": 1}),
     ],
 )
-def test_projections(table, projection, expected):
+def test_projection_returns_only_the_requested_paths(table, projection, expected):
     table.put(**DOCUMENT)
     members = {"TableName": "things", "ProjectionExpression": projection}
     assert table("GetItem", Key={"p": {"S": "k"}}, **members)["Item"] == values(expected)
@@ -358,12 +358,12 @@ def test_projections(table, projection, expected):
         ("a[x]", "Syntax error"),
     ],
 )
-def test_projections_that_are_refused(table, projection, message):
+def test_invalid_projection_is_rejected(table, projection, message):
     with invalid(message):
         table("GetItem", TableName="things", Key={"p": {"S": "k"}}, ProjectionExpression=projection)
 
 
-def test_a_missing_item_has_no_projection(table):
+def test_projection_of_a_missing_item_returns_an_empty_response(table):
     assert table("GetItem", TableName="things", Key={"p": {"S": "k"}}, ProjectionExpression="a") == {}
 
 

@@ -1,4 +1,4 @@
-"""A request that an SDK retries takes effect once. Concurrent writes take effect one after the other."""
+"""SDK retries take effect once, and concurrent writes are serializable."""
 
 import asyncio
 import json
@@ -22,20 +22,20 @@ INCREMENT = {
 }
 
 
-def test_a_repetition_gets_the_same_answer_and_counts_once(table):
+def test_retry_returns_the_same_response_and_applies_once(table):
     first = table("UpdateItem", b"id-1", **INCREMENT)
     assert table("UpdateItem", b"id-1", **INCREMENT) == first == {"Attributes": {"n": {"N": "1"}}}
     assert table("UpdateItem", b"id-2", **INCREMENT) == {"Attributes": {"n": {"N": "2"}}}
     assert table("UpdateItem", **INCREMENT) == {"Attributes": {"n": {"N": "3"}}}
 
 
-def test_another_request_with_the_same_id_is_another_request(table):
+def test_different_request_with_the_same_id_is_not_deduplicated(table):
     table("UpdateItem", b"id-1", **INCREMENT)
     table("UpdateItem", b"id-1", **{**INCREMENT, "ReturnValues": "NONE"})
     assert table.get(p="count")["n"] == {"N": "2"}
 
 
-def test_a_refusal_is_checked_anew(table):
+def test_failed_condition_is_reevaluated_on_retry(table):
     members = {"TableName": "things", "Key": {"p": {"S": "k"}}, "ConditionExpression": "attribute_exists(p)"}
     with refused("ConditionalCheckFailedException"):
         table("DeleteItem", b"id-1", **members)
@@ -43,12 +43,12 @@ def test_a_refusal_is_checked_anew(table):
     assert table("DeleteItem", b"id-1", **members) == {}
 
 
-def test_an_answer_is_found_by_another_member_and_dropped_in_time(table, monkeypatch):
+def test_stored_response_is_shared_between_members_and_expires(table, monkeypatch):
     now = [1_000_000.0]
     monkeypatch.setattr("tenure.adapters.dynamodb.service.time.time", lambda: now[0])
     other = Database(table.space)
     table("UpdateItem", b"id-1", **INCREMENT)
-    for seconds in (100, -100, 99):  # the other's clock, too
+    for seconds in (100, -100, 99):  # clock skew in both directions
         now[0] = 1_000_000.0 + seconds
         assert other("UpdateItem", b"id-1", **INCREMENT)["Attributes"]["n"] == {"N": "1"}
     maintenance = Maintenance(table.space, clock=lambda: now[0])
@@ -60,7 +60,7 @@ def test_an_answer_is_found_by_another_member_and_dropped_in_time(table, monkeyp
     other.close()
 
 
-def test_repetitions_that_overtake_the_first_count_once():
+def test_concurrent_retries_apply_once():
     db = Database(MemorySpace())
     db.table()
     body = json.dumps(INCREMENT).encode()
@@ -73,7 +73,7 @@ def test_repetitions_that_overtake_the_first_count_once():
     db.close()
 
 
-def test_increments_that_meet_are_all_counted():
+def test_concurrent_increments_are_not_lost():
     db = Database(MemorySpace())
     db.table()
     body = json.dumps(INCREMENT).encode()
@@ -87,7 +87,7 @@ def test_increments_that_meet_are_all_counted():
     db.close()
 
 
-def test_a_lock_that_many_want_is_taken_by_one():
+def test_exactly_one_concurrent_conditional_put_succeeds():
     db = Database(MemorySpace())
     db.table()
 
@@ -110,7 +110,7 @@ def test_a_lock_that_many_want_is_taken_by_one():
     db.close()
 
 
-def test_money_is_neither_made_nor_lost():
+def test_concurrent_transfers_preserve_the_total_balance():
     db = Database(MemorySpace())
     db.table()
     for account in range(4):
@@ -140,7 +140,7 @@ def test_money_is_neither_made_nor_lost():
 
 
 class Refusing:
-    """A space that cannot be used."""
+    """A fake store whose reads and writes raise `error`."""
 
     def __init__(self, error) -> None:
         self.error = error
@@ -165,7 +165,7 @@ class Refusing:
         (ZeroDivisionError(), 500, "InternalServerError", False),
     ],
 )
-def test_what_the_store_says_becomes_what_sdks_repeat(error, status, name, has_retry_after):
+def test_store_errors_map_to_dynamodb_errors(error, status, name, has_retry_after):
     body = b'{"TableName":"things","Key":{"p":{"S":"k"}}}'
 
     async def ask():
@@ -178,17 +178,17 @@ def test_what_the_store_says_becomes_what_sdks_repeat(error, status, name, has_r
 
 
 def large(**more):
-    """An update of an item that is large, of which each answer has the whole."""
+    """Return an update request whose response contains the whole item."""
     return {**INCREMENT, "ReturnValues": "ALL_NEW", **more}
 
 
 def kept_bytes(db) -> int:
-    """The space that stored answers take."""
+    """Return the total size of stored responses."""
     start = deduplication.INVOCATIONS.start
     return sum(len(value) for _, value in db.run(db.space.read(lambda reader: list(reader.items(start, b"B")))))
 
 
-def test_answers_that_are_alike_are_kept_once(table):
+def test_similar_stored_responses_share_storage(table):
     table.service.parts = deduplication.Parts(whole=0)
     item = {"p": "count", "a": "x" * 100_000, "m": {"M": {"deep": {"L": [{"S": "é" * 500}]}}}}
     table.put(**item)
@@ -205,7 +205,7 @@ def test_answers_that_are_alike_are_kept_once(table):
 
 @pytest.mark.parametrize("operation", ["PutItem", "DeleteItem"])
 @pytest.mark.parametrize("whole", [0, 1_000_000])
-def test_the_old_item_is_told_again(table, operation, whole):
+def test_retry_returns_the_same_old_item(table, operation, whole):
     table.service.parts = deduplication.Parts(whole=whole)
     item = values({"p": "k", "a": "x" * 5000, "n": 1})
     table("PutItem", TableName="things", Item=item)
@@ -216,7 +216,7 @@ def test_the_old_item_is_told_again(table, operation, whole):
     assert table(operation, b"id-1", **request) == first
 
 
-def test_large_answers_have_a_limit_and_what_was_done_stays_done(table):
+def test_retry_after_its_response_was_evicted_fails_without_reapplying(table):
     table.service.parts = deduplication.Parts(100_000, whole=0)
     for number in range(50):
         changed = {"UpdateExpression": "SET a = :a ADD n :one"}
@@ -230,7 +230,7 @@ def test_large_answers_have_a_limit_and_what_was_done_stays_done(table):
     assert table.get(p="count")["n"] == {"N": "50"}
 
 
-def test_a_few_large_answers_are_kept_as_earlier_builds_know_them(table):
+def test_first_few_large_responses_are_stored_in_the_legacy_format(table):
     table.service.parts = deduplication.Parts(whole=25_000)
     table.put(p="count", a="x" * 10_000)
     for number in range(10):
@@ -242,7 +242,7 @@ def test_a_few_large_answers_are_kept_as_earlier_builds_know_them(table):
     assert sum(map(len, kept)) < 35_000
 
 
-def test_answers_are_found_that_other_builds_have_kept_whole(table):
+def test_response_stored_in_the_legacy_format_is_replayed(table):
     body = json.dumps(large()).encode()
     answer = b'{"Attributes":{"p":{"S":"count"},"a":{"S":"%s"}}}' % (b"x" * 5000)
     digest = deduplication.digest_of(b"id-1", b"DynamoDB_20120810.UpdateItem", body)

@@ -1,4 +1,4 @@
-"""Signed requests on the compiled fast path of GetItem: it answers only those that the general path answers alike."""
+"""The GetItem fast path must accept only signatures that the general path accepts."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from tenure.adapters.dynamodb.signature import Verifier
 
 KEYS = {"AKIDONE": "first secret", "AKID/TWO": "second/secret"}
 BODY = b'{"TableName": "things", "Key": {"p": {"S": "one"}}}'
-NOW = datetime(2026, 12, 23, 0, 5, tzinfo=UTC).timestamp()  # so that some clocks are a day behind
+NOW = datetime(2026, 12, 23, 0, 5, tzinfo=UTC).timestamp()  # just after midnight, so skew can change the date
 TARGET = "DynamoDB_20120810.GetItem"
 
 
 class Guarded:
-    """Both paths over one verifier, whose caches last from request to request."""
+    """Runs both paths with one verifier, whose caches persist across requests."""
 
     def __init__(self, db: Database) -> None:
         self.db = db
@@ -35,7 +35,7 @@ class Guarded:
         return self.db.both_ways(self.front, data)
 
     def is_let_in(self, data: bytes) -> bool:
-        """Whether the fast path answers. If it does, the answer must be right."""
+        """Return whether the fast path accepts the request, and check that both paths agree."""
         short, general = self.both(data)
         assert short is None or short == general
         assert (short is not None) == general.startswith(b"HTTP/1.1 200")
@@ -73,7 +73,7 @@ def signed(
     body=BODY,
     sent=None,
 ):
-    """A request as an SDK signs it, in which anything may be odd. `after` is added to it once it is signed."""
+    """Build a SigV4-signed request. The headers in `after` are added after signing."""
     stamp = datetime.fromtimestamp(NOW + skew, UTC).strftime("%Y%m%dT%H%M%SZ")
     fields = [
         ("Host", "127.0.0.1:8000"),
@@ -112,7 +112,7 @@ def signed(
     ],
 )
 def test_requests_signed_by_sdks_take_the_fast_path(guarded, how):
-    """Twice: the second is checked with what was kept of the first."""
+    """The second request exercises the verifier's caches."""
     assert guarded.is_let_in(signed(**how))
     assert guarded.is_let_in(signed(**how))
 
@@ -142,8 +142,8 @@ def test_a_badly_signed_request_is_refused_on_both_paths(guarded, how):
     assert guarded.is_let_in(signed())
 
 
-def test_a_key_that_is_removed_or_changed_counts_no_more_at_once(guarded):
-    """Fails when a signing key outlives the secret that it was derived from."""
+def test_removed_or_changed_secret_is_rejected_immediately(guarded):
+    """A cached signing key must not outlive its secret."""
     old, new = signed(), signed(secret="new secret")
     assert (guarded.is_let_in(old), guarded.is_let_in(new)) == (True, False)
     guarded.verifier.secrets["AKIDONE"] = "new secret"
@@ -158,7 +158,6 @@ def test_a_key_that_is_removed_or_changed_counts_no_more_at_once(guarded):
 
 
 def test_replaced_access_keys_take_effect_on_both_paths(guarded):
-    """Fails when reloading the file of access keys affects only the general path."""
     front = Front(guarded.db.service, Verifier(KEYS))
     old, new = signed(), signed(secret="new secret")
     assert front.point_reads.answer(old)
@@ -167,8 +166,7 @@ def test_replaced_access_keys_take_effect_on_both_paths(guarded):
     assert front.point_reads.answer(new)
 
 
-def test_what_was_signed_in_time_expires(guarded, monkeypatch):
-    """Fails when a second that was accepted once counts for ever."""
+def test_previously_accepted_signature_expires(guarded, monkeypatch):
     data = signed()
     assert guarded.is_let_in(data)
     monkeypatch.setattr(time, "time", lambda: NOW + 901)
@@ -176,14 +174,14 @@ def test_what_was_signed_in_time_expires(guarded, monkeypatch):
 
 
 @pytest.mark.parametrize("size", range(0, 131, 2))
-def test_signed_texts_of_every_length(guarded, size):
-    """Fails when a digest is wrong for texts that end near the end of a block: of the body, the headers, the scope."""
+def test_signature_is_verified_for_inputs_of_any_length(guarded, size):
+    """Covers bodies, headers and scopes that end near a SHA-256 block boundary."""
     assert guarded.is_let_in(signed(body=BODY + b" " * size))
     assert guarded.is_let_in(signed(names=("host", "x-a"), more=[("X-A", "a" * (size + 1))]))
     assert guarded.is_let_in(signed(region="a" * (size + 1)))
 
 
-def test_more_signers_than_are_kept(guarded):
+def test_verification_works_after_the_signing_key_cache_overflows(guarded):
     requests = [signed(region=f"region-{number}", skew=number) for number in range(300)]
     assert all(guarded.is_let_in(request) for request in requests + requests[:3])
 
@@ -231,7 +229,6 @@ SECRETS = st.sampled_from([KEYS, KEYS, KEYS, {}, {"AKIDONE": "wrong"}, {"AKIDONE
 @given(how=ODD, cut=st.none() | CUTS, secrets=SECRETS)
 @example(how={}, cut=None, secrets=KEYS)
 def test_the_fast_path_accepts_no_request_that_the_general_path_refuses(guarded, how, cut, secrets):
-    """Fails when the fast path accepts a signature, a header, a clock or a key that the general path does not."""
     guarded.verifier.secrets = dict(secrets)
     data = signed(**how)
     if cut is not None:

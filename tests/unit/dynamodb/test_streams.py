@@ -1,4 +1,4 @@
-"""Streams."""
+"""Tests for DynamoDB Streams."""
 
 import pytest
 from tests.harness.dynamo import invalid, refused, values
@@ -27,7 +27,7 @@ def records(db, at=None, **more):
     return db("GetRecords", ShardIterator=at or iterator(db), **more)
 
 
-def test_changes_are_told_in_order(streamed):
+def test_stream_records_changes_in_order(streamed):
     streamed.put(p="a", n=1)
     streamed.put(p="a", n=1)  # changes nothing
     streamed.put(p="a", n=2)
@@ -45,7 +45,7 @@ def test_changes_are_told_in_order(streamed):
     assert len(numbers[0]) >= 21
 
 
-def test_iterators(streamed):
+def test_each_shard_iterator_type_starts_at_the_right_record(streamed):
     latest = iterator(streamed, "LATEST")
     for number in range(5):
         streamed.put(p="a", n=number)
@@ -62,7 +62,7 @@ def test_iterators(streamed):
         iterator(streamed, "LATEST", SequenceNumber=second)
 
 
-def test_a_stream_that_has_ended_has_no_next_iterator(streamed):
+def test_disabled_stream_has_no_next_iterator(streamed):
     streamed.put(p="a")
     streamed("UpdateTable", TableName="things", StreamSpecification={"StreamEnabled": False})
     streamed.put(p="b")
@@ -91,13 +91,13 @@ def test_records_are_kept_for_a_day(streamed):
     assert records(streamed)["Records"] == []
 
 
-def test_a_stream_that_is_not_there(table):
+def test_describing_a_missing_stream_raises_resource_not_found(table):
     with refused("ResourceNotFoundException"):
         table("DescribeStream", StreamArn="arn:aws:dynamodb:us-east-1:000000000000:table/things/stream/2026")
 
 
 def change(db, count, table="things"):
-    """Change one item this many times."""
+    """Update one item `count` times."""
     for _ in range(count):
         db(
             "UpdateItem",
@@ -109,17 +109,17 @@ def change(db, count, table="things"):
 
 
 def finish(db, maintenance):
-    """Do everything that is due."""
+    """Run maintenance until no work is left."""
     while db.run(maintenance.round()):
         pass
 
 
 def kept(db, **more):
-    """What n was changed to by the records that are still there."""
+    """Return the new value of `n` in each remaining record."""
     return [int(one["dynamodb"]["NewImage"]["n"]["N"]) for one in records(db, **more)["Records"]]
 
 
-def test_records_go_when_they_take_too_much(streamed):
+def test_oldest_records_are_trimmed_at_the_size_limit(streamed):
     maintenance = Maintenance(streamed.space, max_stream_bytes=20_000)
     beginning = iterator(streamed)
     change(streamed, 10)
@@ -134,7 +134,7 @@ def test_records_go_when_they_take_too_much(streamed):
     assert left == list(range(101 - len(left), 101))
     assert maintenance.streams.count == len(left)
     assert 19_000 < maintenance.streams.size <= 20_000
-    # A reader of the oldest record gets the oldest one kept. A reader of a given record is told that it is gone.
+    # TRIM_HORIZON moves to the oldest remaining record. Iterators at a trimmed record fail.
     assert kept(streamed, at=beginning) == left
     for late in (
         lambda: records(streamed, page["NextShardIterator"]),
@@ -148,7 +148,7 @@ def test_records_go_when_they_take_too_much(streamed):
     assert kept(streamed, at=iterator(streamed, "AT_SEQUENCE_NUMBER", SequenceNumber=oldest)) == left
 
 
-def test_a_reader_that_found_nothing_yet_is_told_what_it_missed(streamed):
+def test_iterator_from_an_empty_stream_detects_trimmed_records(streamed):
     maintenance = Maintenance(streamed.space, max_stream_bytes=1)
     at = records(streamed)["NextShardIterator"]
     assert records(streamed, at)["Records"] == []
@@ -161,7 +161,7 @@ def test_a_reader_that_found_nothing_yet_is_told_what_it_missed(streamed):
     assert kept(streamed, at=after) == [2]
 
 
-def test_a_busy_stream_costs_a_quiet_one_nothing(streamed):
+def test_trimming_a_busy_stream_spares_a_quiet_one(streamed):
     streamed.table("quiet", StreamSpecification={"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"})
     maintenance = Maintenance(streamed.space, max_stream_bytes=30_000)
     change(streamed, 10, "quiet")
@@ -174,7 +174,7 @@ def test_a_busy_stream_costs_a_quiet_one_nothing(streamed):
     assert len(records(streamed, streamed("GetShardIterator", **asked)["ShardIterator"])["Records"]) == 10
 
 
-def test_a_member_that_does_not_lead_measures_and_drops_nothing(streamed, monkeypatch):
+def test_follower_counts_stream_records_but_does_not_trim(streamed, monkeypatch):
     maintenance = Maintenance(streamed.space, max_stream_bytes=1)
     monkeypatch.setattr(type(streamed.space), "leads", False)
     change(streamed, 5)

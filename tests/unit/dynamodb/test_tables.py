@@ -1,4 +1,4 @@
-"""Tables themselves."""
+"""Tests for table management."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ def index(name="idx", keys=BOTH, **projection):
     return {"IndexName": name, "KeySchema": keys, "Projection": projection or {"ProjectionType": "ALL"}}
 
 
-def test_a_description_has_the_fields_that_clients_read(table):
+def test_describe_table_returns_the_fields_that_clients_need(table):
     table.put(p="k")
     told = table("DescribeTable", TableName="things")["Table"]
     assert told["TableStatus"] == "ACTIVE"
@@ -43,7 +43,7 @@ def test_a_description_has_the_fields_that_clients_read(table):
     assert "GlobalSecondaryIndexes" not in told
 
 
-def test_a_table_is_made_once(table):
+def test_creating_an_existing_table_raises_resource_in_use(table):
     with refused("ResourceInUseException", "Table already exists: things"):
         table.table()
 
@@ -100,7 +100,7 @@ def test_a_table_is_made_once(table):
         ({**ON_DEMAND, "StreamSpecification": {"StreamEnabled": True}}, "StreamViewType is required"),
     ],
 )
-def test_tables_that_make_no_sense_are_not_made(db, members, message):
+def test_invalid_table_definition_is_rejected(db, members, message):
     with invalid(message):
         db(
             "CreateTable",
@@ -110,12 +110,12 @@ def test_tables_that_make_no_sense_are_not_made(db, members, message):
 
 
 @pytest.mark.parametrize("operation", ["DescribeTable", "DeleteTable", "DescribeTimeToLive"])
-def test_operations_on_a_table_name_the_one_that_is_missing(db, operation):
+def test_error_names_the_missing_table(db, operation):
     with refused("ResourceNotFoundException", "Requested resource not found: Table: nowhere not found"):
         db(operation, TableName="nowhere")
 
 
-def test_names_are_listed_in_order_and_in_pages(db):
+def test_list_tables_is_sorted_and_paginated(db):
     for name in ("ccc", "aaa", "bbb", "aaa.b"):
         db.table(name)
     assert db("ListTables") == {"TableNames": ["aaa", "aaa.b", "bbb", "ccc"]}
@@ -126,7 +126,7 @@ def test_names_are_listed_in_order_and_in_pages(db):
         db("ListTables", Limit=101)
 
 
-def test_a_dropped_table_is_gone_and_later_nothing_is_left_of_it(table):
+def test_deleted_table_disappears_at_once_and_is_purged_later(table):
     for number in range(500):
         table.put(p=f"k{number}")
     told = table("DeleteTable", TableName="things")["TableDescription"]
@@ -144,13 +144,13 @@ def test_a_dropped_table_is_gone_and_later_nothing_is_left_of_it(table):
     assert sorted(key[:1] for key in table.kept_keys()) == [b"C"]
 
 
-def test_a_protected_table_stays(table):
+def test_deletion_protection_blocks_delete_table(table):
     table("UpdateTable", TableName="things", DeletionProtectionEnabled=True)
     with invalid("protected against deletion"):
         table("DeleteTable", TableName="things")
 
 
-def test_billing_can_change(table):
+def test_billing_mode_and_throughput_can_be_updated(table):
     units = {"ReadCapacityUnits": 5, "WriteCapacityUnits": 6}
     with invalid("must both be specified"):
         table("UpdateTable", TableName="things", BillingMode="PROVISIONED")
@@ -182,12 +182,12 @@ def described(db, operation="DescribeTable", **members):
         ({"TableClass": "STANDARD", "MultiRegionConsistency": "STRONG"}, "MultiRegionConsistency is not supported"),
     ],
 )
-def test_changes_of_tables_that_make_no_sense(table, members, message):
+def test_invalid_update_table_request_is_rejected(table, members, message):
     with invalid(message):
         table("UpdateTable", TableName="things", **members)
 
 
-def test_limits_of_requests_are_remembered(db):
+def test_on_demand_throughput_settings_are_stored(db):
     most = {"MaxReadRequestUnits": 10, "MaxWriteRequestUnits": 20}
     wanted = {**index("idx", defined_keys("q")), "OnDemandThroughput": {"MaxReadRequestUnits": 3}}
     db.table(OnDemandThroughput=most, kinds={"q": "S"}, GlobalSecondaryIndexes=[wanted])
@@ -206,7 +206,7 @@ def test_limits_of_requests_are_remembered(db):
     )
 
 
-def test_other_options_of_terraform_are_remembered(db):
+def test_encryption_and_warm_throughput_settings_are_stored(db):
     encryption = {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": "arn:aws:kms:us-east-1:0:key/one"}
     db.table(SSESpecification=encryption, WarmThroughput={"ReadUnitsPerSecond": 13_000})
     told = described(db)
@@ -219,7 +219,7 @@ def test_other_options_of_terraform_are_remembered(db):
     assert "SSEDescription" not in described(db, "UpdateTable", SSESpecification={"Enabled": False})
 
 
-def test_continuous_backups_are_remembered(table):
+def test_continuous_backup_settings_are_stored(table):
     def told(operation="DescribeContinuousBackups", **members):
         return described(table, operation, **members)["PointInTimeRecoveryDescription"]
 
@@ -240,7 +240,7 @@ def test_continuous_backups_are_remembered(table):
             table(operation, TableName="nowhere", **members)
 
 
-# What the first version knew of a table.
+# The first version's table record.
 Former = msgspec.defstruct(
     "Former",
     [
@@ -250,7 +250,7 @@ Former = msgspec.defstruct(
 )
 
 
-def test_earlier_versions_read_and_write_what_describes_a_table(table):
+def test_table_record_survives_a_rewrite_by_an_earlier_version(table):
     before = described(table)
     described(table, "UpdateContinuousBackups", PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
     record = table.run(table.space.read(lambda reader: reader.get(TABLES + b"things")))
@@ -264,7 +264,7 @@ def defined_keys(*names):
     return [{"AttributeName": name, "KeyType": kind} for name, kind in zip(names, ("HASH", "RANGE"), strict=False)]
 
 
-def test_labels(table):
+def test_tags_can_be_added_listed_and_removed(table):
     arn = table("DescribeTable", TableName="things")["Table"]["TableArn"]
     for part in ("index/idx", "stream/2026"):
         with invalid("Invalid ResourceArn"):
@@ -280,7 +280,7 @@ def test_labels(table):
         table("ListTagsOfResource", ResourceArn=arn.replace("things", "nowhere"))
 
 
-def test_what_terraform_and_others_ask_besides(table):
+def test_auxiliary_describe_calls_work_and_partiql_is_rejected(table):
     assert (
         table("DescribeContinuousBackups", TableName="things")["ContinuousBackupsDescription"][
             "ContinuousBackupsStatus"
@@ -302,7 +302,7 @@ def ttl(db, *, enabled, attribute="ends"):
     )
 
 
-def test_time_to_live_is_switched_once(table):
+def test_enabling_or_disabling_ttl_twice_is_rejected(table):
     assert table("DescribeTimeToLive", TableName="things") == {
         "TimeToLiveDescription": {"TimeToLiveStatus": "DISABLED"}
     }
@@ -341,7 +341,7 @@ def test_items_expire_when_their_time_has_passed(table):
     assert {item["p"]["S"] for item in table("Scan", TableName="things")["Items"]} == {"text", "ancient"}
 
 
-def test_the_leader_does_the_maintenance(table, monkeypatch):
+def test_only_the_leader_runs_maintenance(table, monkeypatch):
     maintenance = Maintenance(table.space)
     table("DeleteTable", TableName="things")
     with monkeypatch.context() as elsewhere:
@@ -353,7 +353,7 @@ def test_the_leader_does_the_maintenance(table, monkeypatch):
 def test_a_large_table_is_counted_in_the_background(table):
     for number in range(2100):
         table.put(p=str(number))
-    assert table("DescribeTable", TableName="things")["Table"]["ItemCount"] == 1001  # at least this many
+    assert table("DescribeTable", TableName="things")["Table"]["ItemCount"] == 1001  # a lower bound
     maintenance = Maintenance(table.space)
     while table.run(maintenance.round()):
         pass

@@ -1,4 +1,4 @@
-"""Update expressions: what becomes of an item, what is returned, what is refused."""
+"""Tests for update expressions."""
 
 import pytest
 from tests.harness.dynamo import Refusal, invalid, value, values
@@ -80,7 +80,7 @@ def numbers(*found):
         ),
     ],
 )
-def test_what_becomes_of_an_item(item, expression, given, changed):
+def test_update_expression_produces_the_expected_item(item, expression, given, changed):
     expected = {name: value(plain) for name, plain in {**ITEM, **changed}.items() if plain is not None}
     assert update(item, expression, **given) == expected
     assert item.get(p="k") == expected
@@ -145,7 +145,7 @@ def test_what_becomes_of_an_item(item, expression, given, changed):
         ("SET a = " + "(if_not_exists(a," * 200, {}, "nesting"),
     ],
 )
-def test_what_is_refused(item, expression, given, message):
+def test_invalid_update_is_rejected_and_leaves_the_item_unchanged(item, expression, given, message):
     with invalid(message):
         update(item, expression, **given)
     assert item.get(p="k") == values(ITEM)
@@ -165,21 +165,21 @@ def test_what_is_refused(item, expression, given, message):
         ("SET l[100] = :v", {"v": 1}, "UPDATED_NEW", None),
         ("SET l[1] = :v, l[3] = :v", {"v": 7}, "UPDATED_NEW", {"l": numbers(7, 7)}),
         ("REMOVE l[1], l[9]", {}, "UPDATED_OLD", {"l": numbers(1)}),
-        ("REMOVE l[1]", {}, "UPDATED_NEW", {"l": numbers(2)}),  # the current value
+        ("REMOVE l[1]", {}, "UPDATED_NEW", {"l": numbers(2)}),  # the element now at index 1
         ("REMOVE l[4]", {}, "UPDATED_NEW", None),
         ("SET l[0] = :v REMOVE l[1]", {"v": 7}, "UPDATED_NEW", {"l": numbers(7, 2)}),
         ("SET n = :v", {"v": 1}, "NONE", None),
     ],
 )
-def test_what_is_returned(item, expression, given, returns, expected):
+def test_return_values_selects_the_returned_attributes(item, expression, given, returns, expected):
     assert update(item, expression, returns=returns, **given) == (None if expected is None else values(expected))
 
 
-def test_all_old_of_a_missing_item_is_nothing(table):
+def test_all_old_returns_nothing_for_a_missing_item(table):
     assert update(table, "SET a = :v", v=1, returns="ALL_OLD") is None
 
 
-def test_the_operator_limit_counts_every_change(table):
+def test_each_update_action_counts_towards_the_operator_limit(table):
     with invalid("too many operators; operator count: 301"):
         update(table, "REMOVE " + ",".join(f"a{number}" for number in range(301)))
 
@@ -196,12 +196,12 @@ def test_the_operator_limit_counts_every_change(table):
         ("SET a = :v REMOVE b.c", {"v": 1}, {"a": 1}),
     ],
 )
-def test_what_an_update_makes_of_nothing(table, expression, given, expected):
+def test_update_creates_a_missing_item_unless_it_only_removes(table, expression, given, expected):
     update(table, expression, key="new", **given)
     assert table.get(p="new") == (None if expected is None else values({"p": "new", **expected}))
 
 
-def test_celery_counts_in_lower_case(table):
+def test_lowercase_set_keyword_used_by_celery_is_accepted(table):
     for count in (1, 2, 3):
         returned = update(
             table, "set chord_count = if_not_exists(chord_count, :z) + :num", returns="UPDATED_NEW", num=1, z=0
@@ -209,7 +209,7 @@ def test_celery_counts_in_lower_case(table):
         assert returned == {"chord_count": {"N": str(count)}}
 
 
-def test_puts_and_deletes_return_the_old_item_or_nothing_else(item):
+def test_put_and_delete_support_return_values_all_old(item):
     new = {"TableName": "things", "Item": {"p": {"S": "k"}}}
     with invalid("ReturnValues can only be ALL_OLD or NONE"):
         item("PutItem", **new, ReturnValues="ALL_NEW")
@@ -218,7 +218,7 @@ def test_puts_and_deletes_return_the_old_item_or_nothing_else(item):
     assert "Attributes" not in item("PutItem", **new, ReturnValues="ALL_OLD")
 
 
-# The old parameters.
+# Legacy parameters.
 
 
 def old_update(db, returns="ALL_NEW", **updates):
@@ -227,7 +227,7 @@ def old_update(db, returns="ALL_NEW", **updates):
     ]
 
 
-def test_old_updates_put_add_and_delete(item):
+def test_legacy_attribute_updates_support_put_add_and_delete(item):
     changed = old_update(
         item,
         a={"Value": {"S": "new"}},
@@ -255,7 +255,7 @@ def test_old_updates_put_add_and_delete(item):
         ("n", "ADD", {"L": [{"N": "1"}]}),
     ],
 )
-def test_old_updates_of_another_type(item, name, action, operand):
+def test_legacy_update_with_a_mismatched_type_is_rejected(item, name, action, operand):
     with invalid("Type mismatch for attribute to update"):
         old_update(item, **{name: {"Action": action, "Value": operand}})
 
@@ -273,7 +273,7 @@ def test_old_updates_of_another_type(item, name, action, operand):
         ("BETWEEN", [{"N": "10"}, {"N": "9"}], "lower bound is greater than the upper bound"),
     ],
 )
-def test_old_comparisons_with_values_that_make_no_sense(table, operator, listed, message):
+def test_legacy_comparison_with_invalid_operands_is_rejected(table, operator, listed, message):
     test = {"a": {"ComparisonOperator": operator, "AttributeValueList": listed}}
     with invalid(message):
         table("DeleteItem", TableName="things", Key={"p": {"S": "k"}}, Expected=test)
@@ -298,7 +298,7 @@ def test_old_comparisons_with_values_that_make_no_sense(table, operator, listed,
         ({"n": {"Value": {"N": "6"}}, "s": {"Value": {"S": "text"}}}, "AND", False),
     ],
 )
-def test_old_expectations(item, expected, operator, truth):
+def test_legacy_expected_conditions_are_evaluated(item, expected, operator, truth):
     more = {} if operator is None else {"ConditionalOperator": operator}
     try:
         item("PutItem", TableName="things", Item=values(ITEM), Expected=expected, **more)
@@ -322,6 +322,6 @@ def test_old_expectations(item, expected, operator, truth):
         {"Expected": {"n": {"ComparisonOperator": "BETWEEN", "AttributeValueList": [{"N": "1"}]}}},
     ],
 )
-def test_old_expectations_that_make_no_sense(table, members):
+def test_invalid_legacy_expected_condition_is_rejected(table, members):
     with invalid():
         table("PutItem", TableName="things", Item={"p": {"S": "k"}}, **members)

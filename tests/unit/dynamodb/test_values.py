@@ -1,4 +1,4 @@
-"""Attribute values and items, as AWS takes and returns them."""
+"""Tests for validating and normalizing attribute values and items."""
 
 import json
 
@@ -31,7 +31,7 @@ def nested(levels):
         ({"L": [{"M": {"a": {"N": "1E2"}}}]}, {"L": [{"M": {"a": {"N": "100"}}}]}),
     ],
 )
-def test_what_is_put_is_got(table, sent, returned):
+def test_value_round_trips_in_normalized_form(table, sent, returned):
     table.put(p="k", a=sent)
     assert table.get(p="k") == {"p": {"S": "k"}, "a": returned}
 
@@ -53,7 +53,7 @@ def test_what_is_put_is_got(table, sent, returned):
         ({"L": [{"N": "x"}]}, "cannot be converted to a numeric value: x"),
     ],
 )
-def test_what_is_no_value_is_refused(table, value, message):
+def test_invalid_attribute_value_is_rejected(table, value, message):
     with invalid(message):
         table.put(p="k", a=value)
 
@@ -78,17 +78,17 @@ def test_what_is_no_value_is_refused(table, value, message):
         None,
     ],
 )
-def test_json_of_another_type_is_no_request(table, value):
+def test_wrong_json_type_raises_serialization_exception(table, value):
     with refused("SerializationException"):
         table.put(p="k", a=value)
 
 
-def test_thirty_one_maps_around_a_scalar_are_fine(table):
+def test_31_levels_of_nested_maps_are_accepted(table):
     table.put(p="k", a=nested(31))
     assert table.get(p="k")["a"] == nested(31)
 
 
-def test_an_item_has_409600_bytes_and_not_one_more(table):
+def test_item_size_limit_is_409600_bytes(table):
     table.put(p="k", a="x" * (409_600 - 3))
     with invalid("Item size has exceeded the maximum allowed size"):
         table.put(p="k", a="x" * (409_600 - 2))
@@ -114,13 +114,13 @@ def test_an_update_may_not_make_an_item_too_large(table):
         ({"N": "123456"}, 4),
     ],
 )
-def test_sizes_are_those_of_aws(value, size):
+def test_value_sizes_match_aws(value, size):
     from tenure.adapters.dynamodb.values import value_size
 
     assert value_size(value) == size
 
 
-def test_a_wrong_surrogate_is_no_text(table):
+def test_lone_surrogate_raises_serialization_exception(table):
     body = b'{"TableName":"things","Item":{"p":{"S":"\\ud800"}}}'
     with refused("SerializationException"):
         table.raw("PutItem", body)
@@ -138,12 +138,12 @@ def test_a_wrong_surrogate_is_no_text(table):
     ],
 )
 @pytest.mark.parametrize("operation", ["GetItem", "DeleteItem", "UpdateItem"])
-def test_a_key_must_be_the_tables(table, operation, key, message):
+def test_key_must_match_the_table_schema(table, operation, key, message):
     with invalid(message):
         table(operation, TableName="things", Key=key)
 
 
-def test_a_put_says_what_is_wrong_with_its_key(db):
+def test_put_with_an_invalid_key_reports_the_reason(db):
     db.table(sort="N")
     with invalid("Missing the key s in the item"):
         db.put(p="x")
@@ -153,14 +153,14 @@ def test_a_put_says_what_is_wrong_with_its_key(db):
         db.put(p="", s=1)
 
 
-def test_a_sort_key_has_1024_bytes(db):
+def test_sort_key_size_limit_is_1024_bytes(db):
     db.table(sort="S")
     db.put(p="x", s="y" * 1024)
     with invalid("Aggregated size of all range keys has exceeded the size limit of 1024 bytes"):
         db.put(p="x", s="y" * 1025)
 
 
-def test_numbers_that_are_equal_are_one_key(db):
+def test_numerically_equal_keys_refer_to_the_same_item(db):
     db.table(kinds={"p": "N"})
     db.put(p={"N": "1"}, a="first")
     db.put(p={"N": "1.0"}, a="second")
@@ -168,7 +168,7 @@ def test_numbers_that_are_equal_are_one_key(db):
     assert db.get(p={"N": "01"})["a"] == {"S": "second"}
 
 
-def test_answers_without_anything_to_tell_are_empty(table):
+def test_response_is_an_empty_object_if_there_is_no_result(table):
     assert table.put(p="k") == {}
     assert table("GetItem", TableName="things", Key={"p": {"S": "missing"}}) == {}
     assert table("UpdateItem", TableName="things", Key={"p": {"S": "k"}}) == {}
@@ -209,6 +209,6 @@ LONG = "n" * 65_536
         },
     ],
 )
-def test_names_of_attributes_have_a_limit(table, members):
+def test_overlong_attribute_name_is_rejected(table, members):
     with invalid("Attribute name is too large, must be less than 65536 bytes"):
         table("PutItem", TableName="things", **members)

@@ -1,4 +1,4 @@
-"""A fake host backed by lists, with the calls that an engine's threads make."""
+"""A fake host for testing the engine's threads."""
 
 import threading
 import time

@@ -1,4 +1,4 @@
-"""The thread of a state machine written in Python, over a fake host."""
+"""Tests the apply thread for Python state machines, using a fake host."""
 
 import hashlib
 import pickle
@@ -24,7 +24,7 @@ from .fake_core import FakeCore
 
 
 class FakeEdge:
-    """Hands out the items that it was created with, and records the calls that it gets."""
+    """A fake host that returns the given work items and records calls."""
 
     def __init__(self, lifecycle, *work):
         self.lifecycle, self.work, self.told = lifecycle, list(work), []
@@ -53,7 +53,7 @@ class FakeEdge:
 
 
 class Machine:
-    """Answers `=data`, or with what `answer` makes of a batch."""
+    """Replies with `=data`, or with `answer(batch)` if given."""
 
     def __init__(self, answer=None):
         self.batches = []
@@ -76,7 +76,7 @@ class Dumped(Machine):
 
 
 def run(machine, *work, applied=0):
-    """The calls that the host receives."""
+    """Process `work` and return the calls made to the host."""
     lifecycle = Lifecycle(FakeCore(), 1.0)
     edge = FakeEdge(lifecycle, *work)
     checked = CheckedMachine(machine)
@@ -108,14 +108,14 @@ def test_commands_are_applied_one_by_one_and_answered_in_order():
     assert told == [("applied", 3, [None, b"=a", b"=b"]), ("applied", 4, [b"=c"])]
 
 
-def test_a_machine_that_wants_batches_gets_them():
+def test_commands_are_batched_up_to_max_batch():
     machine = Dumped()
     told = run(machine, entries(1, b"a", None, b"b", b"c", b"d"))
     assert [[command.index for command in batch] for batch in machine.batches] == [[1, 3, 4], [5]]
     assert told == [("applied", 5, [b"=a", None, b"=b", b"=c", b"=d"])]
 
 
-def test_entries_of_the_core_never_reach_the_machine():
+def test_internal_raft_entries_are_not_passed_to_the_machine():
     machine = Machine()
     told = run(machine, (ENTRIES, [(1, 1, 0, None), (2, 1, 1, b"a change of the members"), (3, 1, 3, b"a mark")]))
     assert machine.batches == []
@@ -142,7 +142,7 @@ def raising(error):
     ],
     ids=["raises", "exits", "interrupts", "too few", "too many", "nothing", "no list"],
 )
-def test_a_command_that_goes_wrong_is_named_after_those_before_it_were_answered(caplog, answer):
+def test_failing_command_is_reported_after_earlier_commands_complete(caplog, answer):
     machine = Machine(lambda batch: answer(batch) if batch[0].data == b"!" else [b"ok"])
     told = run(machine, entries(2, b"a", None, b"!", b"b"))
     assert told == [("applied", 3, [b"ok", None]), ("went_wrong", 4)]
@@ -150,11 +150,11 @@ def test_a_command_that_goes_wrong_is_named_after_those_before_it_were_answered(
     assert len(machine.batches) == 2, "nothing is applied after a failure"
 
 
-def test_the_first_command_of_all_may_go_wrong():
+def test_failure_of_the_first_command_is_reported():
     assert run(Machine(raising(KeyError("x"))), entries(2, b"!")) == [("went_wrong", 2)]
 
 
-def test_of_a_batch_that_goes_wrong_the_same_commands_come_again_one_by_one():
+def test_failed_batch_is_retried_one_command_at_a_time():
     machine = Dumped(lambda batch: [1 / 0 if command.data == b"!" else None for command in batch])
     told = run(machine, entries(1, b"a", b"!", b"b"), (RESTORE, (0, 0, False)), entries(1, b"a", b"!", b"b"))
     assert told == [("went_wrong", 0), ("applied", 0, []), ("applied", 1, [None]), ("went_wrong", 2)]
@@ -163,14 +163,14 @@ def test_of_a_batch_that_goes_wrong_the_same_commands_come_again_one_by_one():
 @pytest.mark.parametrize(
     "answer", [raising(Refused("no", why="because")), lambda batch: [Refused("no", why="because")]]
 )
-def test_a_refusal_is_an_answer(answer):
+def test_refused_is_returned_as_the_commands_result(answer):
     ((_, index, (answer,)),) = run(Machine(answer), entries(7, b"a"))
     assert index == 7
     refusal = refusal_from_bytes(*answer)
     assert (type(refusal), str(refusal), refusal.details) == (Refused, "no", {"why": "because"})
 
 
-def test_details_that_are_no_json_are_told_as_text():
+def test_non_json_refusal_details_are_converted_to_strings():
     assert refusal_from_bytes(refusal_to_bytes(Refused("no", of={1}))).details == {"of": "{1}"}
 
 
@@ -201,12 +201,12 @@ CYCLE.append(CYCLE)
     ],
     ids=["bytes as keys", "tuples as keys", "a cycle", "no text", "too many digits"],
 )
-def test_a_detail_that_json_refuses_becomes_text_and_the_others_stay(detail, text):
+def test_unserializable_detail_does_not_affect_other_details(detail, text):
     ((_, _, (answer,)),) = run(Machine(raising(Refused("no", odd=detail, left=[1]))), entries(7, b"a"))
     assert refusal_from_bytes(*answer).details == {"odd": text, "left": [1]}
 
 
-def test_a_refusal_without_text_or_details_is_still_a_refusal():
+def test_unprintable_refusal_can_still_be_serialized():
     class Bare(Unprintable, Refused):
         def __init__(self):
             pass
@@ -216,7 +216,7 @@ def test_a_refusal_without_text_or_details_is_still_a_refusal():
     assert refusal_from_bytes(refusal_to_bytes(Refused("no", deep=nested(1_000_000)))).details == {"deep": "<list>"}
 
 
-def test_a_snapshot_is_that_of_the_last_command():
+def test_snapshot_is_taken_at_the_last_applied_index():
     assert run(Dumped(), entries(1, b"a", b"b"), (DUMP, None)) == [
         ("applied", 2, [b"=a", b"=b"]),
         ("dumped", 2, [b"at first"]),
@@ -224,20 +224,20 @@ def test_a_snapshot_is_that_of_the_last_command():
 
 
 @pytest.mark.parametrize("wrong", [lambda: 1 / 0, lambda: None, lambda: "text", lambda: ["text"], lambda: bytearray(3)])
-def test_a_snapshot_that_cannot_be_taken_is_none(caplog, wrong):
+def test_failed_snapshot_is_logged_and_reported_as_none(caplog, wrong):
     machine = Dumped()
     machine.snapshot = wrong
     assert run(machine, (DUMP, None), applied=5) == [("dumped", 5, None)]
     assert "could not take a snapshot" in caplog.text
 
 
-def test_bytes_alone_are_a_snapshot_of_one_piece():
+def test_snapshot_may_return_plain_bytes():
     machine = Dumped()
     machine.snapshot = lambda: b"all"
     assert run(machine, (DUMP, None)) == [("dumped", 0, [b"all"])]
 
 
-def test_a_batch_that_goes_wrong_ends_a_member_that_cannot_go_back(caplog):
+def test_failed_batch_stops_the_member_if_the_machine_cannot_roll_back(caplog):
     class Batched(Machine):
         max_batch = 3
 
@@ -248,7 +248,7 @@ def test_a_batch_that_goes_wrong_ends_a_member_that_cannot_go_back(caplog):
 
 
 @pytest.mark.parametrize("pieces", [[], [b""], [b"a,b"]])
-def test_a_single_piece_may_be_taken_for_its_bytes(pieces):
+def test_single_chunk_snapshot_can_be_restored_as_bytes(pieces):
     got = []
     machine = Dumped()
     machine.restore = got.append
@@ -263,7 +263,7 @@ def test_a_single_piece_may_be_taken_for_its_bytes(pieces):
     assert list(data) == []
 
 
-def test_of_a_single_piece_the_first_may_be_taken_before_the_others():
+def test_restore_can_call_next_regardless_of_chunk_count():
     seen = []
 
     class Headed(Dumped):
@@ -277,7 +277,7 @@ def test_of_a_single_piece_the_first_may_be_taken_before_the_others():
         assert seen == pieces
 
 
-def test_the_machine_becomes_what_it_is_told(monkeypatch):
+def test_restore_loads_the_requested_snapshot_or_the_initial_state(monkeypatch):
     slept = []
     monkeypatch.setattr(applying.time, "sleep", slept.append)
     machine = Dumped()
@@ -304,7 +304,7 @@ class Hashed(Machine):
         return self.seen.to_bytes(8, "little")
 
 
-def test_states_are_hashed_at_the_same_indexes_however_entries_come():
+def test_state_is_hashed_at_the_same_indexes_regardless_of_batching():
     every = applying.HASH_EVERY
     commands = [b"x"] * (2 * every + 5)
     hashed = set()
@@ -314,12 +314,12 @@ def test_states_are_hashed_at_the_same_indexes_however_entries_come():
     assert hashed == {(("hashed", every, every), ("hashed", 2 * every, 2 * every))}
 
 
-def test_states_are_hashed_at_rest_once():
+def test_state_is_hashed_once_when_idle():
     told = run(Hashed(), entries(1, b"a"), None, None, None)
     assert told == [("applied", 1, [b"=a"]), ("hashed", 1, 1)]
 
 
-def test_a_hash_that_means_nothing_elsewhere_is_not_used(caplog):
+def test_process_dependent_state_hash_is_ignored(caplog):
     machine = Hashed()
     machine.state_hash = lambda: hash("a")
     assert run(machine, entries(1, b"a"), None, entries(2, b"b"), None) == [
@@ -329,7 +329,7 @@ def test_a_hash_that_means_nothing_elsewhere_is_not_used(caplog):
     assert "differs from process to process" in caplog.text
 
 
-def test_a_digest_of_any_length_is_a_hash():
+def test_long_state_hash_is_truncated_to_8_bytes():
     machine = Hashed()
     machine.state_hash = hashlib.sha256(b"a").digest
     ((_, _, said),) = [told for told in run(machine, entries(1, b"a"), None, None) if told[0] == "hashed"]
@@ -344,7 +344,7 @@ def test_a_digest_of_any_length_is_a_hash():
         ({"apply": max, "max_batch": 0}, "must be a whole number"),
     ],
 )
-def test_a_machine_that_cannot_be_used_says_what_is_missing(has, why):
+def test_invalid_state_machine_is_rejected_with_the_reason(has, why):
     with pytest.raises(InvalidArgument, match=why) as caught:
         CheckedMachine(type("Odd", (), has)())
     assert caught.value.details["field"] == "state_machine"

@@ -1,4 +1,4 @@
-"""The settings: defaults that agree with each other, and bad values refused by name."""
+"""Tests for `Config` defaults and validation."""
 
 import dataclasses
 import re
@@ -11,7 +11,7 @@ from tenure.config import Config, UnsafeConfigWarning, check_listen_address
 from tenure.errors import InvalidArgument
 
 
-def test_the_defaults_are_the_published_ones():
+def test_defaults_match_the_documented_values():
     config = Config()
     assert config.options() == {
         "election_ticks": 100,
@@ -44,20 +44,20 @@ def test_the_defaults_are_the_published_ones():
     assert config.lease_ns == 770_000_000
 
 
-def test_the_promise_follows_the_election_timeout():
+def test_promise_duration_is_derived_from_the_election_timeout():
     assert Config(election_timeout_s=2.0).promise_ns == 1_990_000_000
     assert Config(election_timeout_s=0.5, heartbeat_s=0.05, promise_s=0.3).promise_ns == 300_000_000
     assert Config(election_timeout_s=30.0).promise_ns == 10_000_000_000, "nobody promises for longer than 10 s"
 
 
-def test_without_leases_nothing_is_promised():
+def test_read_index_mode_disables_promises_and_leases():
     config = Config(reads="read_index")
     assert config.promise_ns == 0
     assert config.lease_ns == 0
     assert config.options()["promise_ns"] == 0
 
 
-def test_a_tighter_rate_bound_is_a_longer_lease():
+def test_tighter_clock_rate_bound_gives_a_longer_lease():
     assert Config(clock_rate_bound=Fraction(0)).lease_ns == 990_000_000
     assert Config(clock_rate_bound=Fraction(1, 100)).lease_ns == 990_000_000 * 99 // 101
 
@@ -107,13 +107,13 @@ def test_a_tighter_rate_bound_is_a_longer_lease():
         ("snapshot_every", 1 << 70),
     ],
 )
-def test_a_bad_value_is_refused_by_name(field, value):
+def test_error_names_the_invalid_field(field, value):
     with pytest.raises(InvalidArgument, match=rf"^{re.escape(field)}: ") as refusal:
         Config(**{field: value})
     assert refusal.value.details["field"] == field
 
 
-def test_the_largest_values_are_what_the_compiled_host_can_take(tmp_path):
+def test_compiled_host_accepts_the_maximum_values(tmp_path):
     config = Config(
         tick_s=1.0, heartbeat_s=1.0, election_timeout_s=5e8, stall_limit_s=1e9, shutdown_timeout_s=1e9,
         max_inflight_messages=(1 << 31) - 1, max_pending_reads=(1 << 31) - 1, max_uncommitted_bytes=1 << 62,
@@ -127,7 +127,7 @@ def test_the_largest_values_are_what_the_compiled_host_can_take(tmp_path):
     core.close(True)
 
 
-def test_a_short_queue_has_room_for_one_frame():
+def test_max_frame_bytes_must_fit_in_max_queued_bytes():
     for queued, frame in ((16 << 20, 16 << 20), (39 << 20, 39 << 20), (40 << 20, 40 << 20), (64 << 20, 40 << 20)):
         config = Config(max_queued_bytes=queued)
         assert config.max_frame_bytes == frame
@@ -143,12 +143,12 @@ def test_a_promise_over_ten_seconds_is_refused():
         Config(election_timeout_s=20.0, promise_s=11.0)
 
 
-def test_a_config_does_not_change():
+def test_config_is_immutable():
     with pytest.raises(dataclasses.FrozenInstanceError):
         Config().tick_s = 1.0
 
 
-def test_no_fsync_warns_where_it_is_written():
+def test_fsync_never_warns_at_the_call_site():
     with pytest.warns(UnsafeConfigWarning, match="power cut") as caught:
         config = Config(fsync="never")
     assert config.options()["fsync"] is False
@@ -161,19 +161,19 @@ def test_loopback_needs_no_insecure_setting(address):
 
 
 @pytest.mark.parametrize("address", ["0.0.0.0", "::", "192.0.2.7", "fe80::1"])
-def test_any_other_address_needs_credentials_or_the_insecure_setting(address):
+def test_non_loopback_address_needs_credentials_or_insecure(address):
     with pytest.raises(InvalidArgument, match=r"^insecure: .*a secret and a key"):
         check_listen_address(address, insecure=False, lacking=["a secret", "a key"])
     check_listen_address(address, insecure=True, lacking=["a secret"])
     check_listen_address(address, insecure=False, lacking=[])
 
 
-def test_a_name_is_no_numeric_address():
+def test_listen_address_must_be_numeric():
     with pytest.raises(InvalidArgument, match="not a numeric IP address"):
         check_listen_address("localhost", insecure=True, lacking=[])
 
 
-def test_a_credential_file_may_be_a_path(tmp_path):
+def test_secret_file_accepts_a_path_object(tmp_path):
     assert Config(secret_file=tmp_path / "secret") == Config(secret_file=str(tmp_path / "secret"))
 
 
@@ -181,7 +181,7 @@ def test_a_credential_file_may_be_a_path(tmp_path):
     ("field", "value"),
     [("eviction_policy", "lru"), *(("evictable_databases", one) for one in (1, "1", [16], [-1], [True], None))],
 )
-def test_invalid_settings_of_eviction_are_refused_by_name(field, value):
+def test_invalid_eviction_setting_is_rejected(field, value):
     with pytest.raises(InvalidArgument, match=f"^{field}: "):
         Config(**{field: value})
 

@@ -1,4 +1,4 @@
-"""The event thread, over a fake host."""
+"""Tests the event thread, using a fake host."""
 
 import logging
 
@@ -26,7 +26,7 @@ def lifecycle(core):
 
 
 def run_events(core, lifecycle, *events):
-    """Run the pump over these events to its end; the host has stopped already."""
+    """Process `events` on a stopped host, and return the callbacks that ran."""
     calls = []
     pump = EventPump(core, lifecycle)
     pump.register(lambda: calls.append("first"))
@@ -41,12 +41,12 @@ def test_callbacks_run_in_order_of_registration(core, lifecycle):
     assert run_events(core, lifecycle, (ROLE, LEADER, 2, 1, 0), (LOST, FOLLOWER, 3, 0, 0)) == ["first", "second"]
 
 
-def test_one_loss_is_told_once(core, lifecycle):
+def test_callbacks_run_once_per_leadership_loss(core, lifecycle):
     events = [(ROLE, LEADER, 2, 1, 0), (LOST, FOLLOWER, 3, 0, 0), (ROLE, FOLLOWER, 3, 0, 0), (ROLE, FOLLOWER, 3, 2, 0)]
     assert run_events(core, lifecycle, *events) == ["first", "second"]
 
 
-def test_a_follower_loses_nothing(core, lifecycle):
+def test_follower_term_changes_run_no_callbacks(core, lifecycle):
     assert run_events(core, lifecycle, (ROLE, FOLLOWER, 2, 3, 0), (ROLE, FOLLOWER, 3, 2, 0)) == []
 
 
@@ -60,13 +60,13 @@ def test_a_follower_loses_nothing(core, lifecycle):
         ),
     ],
 )
-def test_every_end_of_a_leadership_is_a_loss(core, lifecycle, end):
+def test_callbacks_run_on_stop_failure_and_reelection(core, lifecycle, end):
     calls = run_events(core, lifecycle, (ROLE, LEADER, 2, 1, 0), *end)
     losses = 2 if len(end) == 2 else 1
     assert calls == ["first", "second"] * losses
 
 
-def test_a_loss_counts_though_the_win_was_never_seen(core, lifecycle):
+def test_callbacks_run_even_if_the_election_event_was_missed(core, lifecycle):
     assert run_events(core, lifecycle, (LOST, FOLLOWER, 3, 0, 0)) == ["first", "second"]
 
 
@@ -100,7 +100,7 @@ def test_callbacks_run_even_if_the_event_handler_raises(core, lifecycle, caplog)
     assert "nobody expected that" in caplog.text
 
 
-def test_deregistering_twice_takes_back_only_its_own(core, lifecycle):
+def test_deregistering_twice_removes_only_one_registration(core, lifecycle):
     pump = EventPump(core, lifecycle)
     calls = []
 
@@ -117,7 +117,7 @@ def test_deregistering_twice_takes_back_only_its_own(core, lifecycle):
     assert calls == [1]
 
 
-def test_a_callback_may_take_back_a_later_one(core, lifecycle):
+def test_callback_can_deregister_a_later_callback(core, lifecycle):
     pump = EventPump(core, lifecycle)
     calls = []
     deregister = []
@@ -140,7 +140,7 @@ def test_role_changes_failures_and_stalls_are_logged_with_fields(core, lifecycle
 
 
 @pytest.mark.parametrize("has_led", [False, True])
-def test_only_a_leader_logs_that_it_has_given_up_leadership(core, lifecycle, caplog, has_led):
+def test_stall_log_mentions_stepping_down_only_on_a_leader(core, lifecycle, caplog, has_led):
     run_events(core, lifecycle, (STALLED, FOLLOWER, 2, 0, int(has_led)))
     assert caplog.records[0].event == "stalled"
     assert ("stepped down as leader" in caplog.text) == has_led

@@ -1,4 +1,4 @@
-"""Which changes of a program change the fingerprint of its state machine."""
+"""Tests which code changes affect a state machine's fingerprint."""
 
 from __future__ import annotations
 
@@ -88,17 +88,17 @@ def fingerprint_of(monkeypatch, old="", new=""):
     "old",
     ["= 3", "return 1\n", "500", "[30]", '"c"', '"s"', "= 7", "11", "13", "17", "19", "23", "29", "31", "37", '"v"'],
 )
-def test_a_change_of_what_the_class_reaches_counts(monkeypatch, old):
+def test_fingerprint_changes_if_reachable_code_or_constants_change(monkeypatch, old):
     new = old.replace('"', '"x', 1) if '"' in old else old.replace("1", "9").replace("3", "8").replace("7", "6")
     assert fingerprint_of(monkeypatch, old, new if new != old else old + "0") != fingerprint_of(monkeypatch)
 
 
 @pytest.mark.parametrize(("old", "new"), [("41", "42"), ("return 2\n", "return 3\n"), ("class Base", "\n\nclass Base")])
-def test_other_code_and_line_numbers_do_not(monkeypatch, old, new):
+def test_fingerprint_ignores_unreachable_code_and_line_numbers(monkeypatch, old, new):
     assert fingerprint_of(monkeypatch, old, new) == fingerprint_of(monkeypatch)
 
 
-def test_a_collaborator_of_the_object_counts():
+def test_fingerprint_includes_functions_in_instance_attributes():
     class Machine:
         def __init__(self, rule):
             self.rule = rule
@@ -107,7 +107,7 @@ def test_a_collaborator_of_the_object_counts():
 
 
 @pytest.mark.system
-def test_processes_agree_whatever_their_hash_seed_folder_and_way_of_starting(tmp_path):
+def test_fingerprint_is_independent_of_hash_seed_path_and_entry_point(tmp_path):
     show = "from tenure.engine._runtime.fingerprint import Reach; print(Reach(Shop()).fingerprint)"
     printed = set()
     for seed, start in enumerate((["program.py"], ["-c", "import program"], ["-m", "program"])):
@@ -150,7 +150,7 @@ PROGRAMS = {
     "replicated": REPLICATED_CLASS,
     **{name: NAMES_A_FUNCTION.format(module="tenure.replicated", name=name) for name in ("command", "local")},
 }
-# As release 0cf2017e computes them. They include code from `typing` and `dataclasses`, which any update of Python may
+# Computed with release 0cf2017e. The values cover code from `typing` and `dataclasses`, which any Python update may
 # change. To move to another version of Python, compute them again with that release, and never with the current code.
 RECORDED_ON = (3, 11, 7)
 RECORDED = {
@@ -167,7 +167,7 @@ RECORDED = {
 
 @pytest.mark.skipif(sys.version_info[:3] != RECORDED_ON, reason="the fingerprints were recorded on another Python")
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_a_class_that_builds_on_ours_keeps_its_fingerprint_across_releases(monkeypatch, name):
+def test_fingerprints_of_user_classes_are_stable_across_releases(monkeypatch, name):
     monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
     exec(PROGRAMS[name], vars(module))
     assert Reach(module.Shop(), lambda cls: local_names(cls, module.Shop)).fingerprint == RECORDED[name]

@@ -1,4 +1,4 @@
-"""Converting directories of the first store: all members reach one state, and an interruption loses nothing."""
+"""Tests for upgrading data directories from the first storage format."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ from tenure.engine._directory.first_store.state import FirstStore
 from tenure.engine.native import NativeEngine
 
 CLUSTER = uuid.UUID("5f0c9d9e-7f6b-4f0e-9d5a-0c7c3f1c2b11")
-SECOND = 1000 << 16  # of a timestamp
+SECOND = 1000 << 16  # in timestamp units
 NOW_MS = 1_700_000_000_000
 NOW = NOW_MS << 16
-CHANGE = 2  # kind of an entry that changes the group
+CHANGE = 2  # entry kind of a membership change
 VOTERS = (1, 2)
 
 
@@ -57,7 +57,7 @@ def delta(number: int) -> bytes:
     return number.to_bytes(8, "little", signed=True)
 
 
-# ------------------------------------------------------------------------------------------------------------- commands
+# ---- commands
 
 
 @pytest.mark.parametrize(
@@ -105,15 +105,14 @@ def delta(number: int) -> bytes:
         ),
         ([put(b"k", b"a")], command(Opcode.COLLECT, b"k"), (b"a", 0)),
         ([], command(Opcode.BATCH, put(b"k", b"a"), command(Opcode.APPEND, b"k", b"v")), (b"av", 0)),
-        # what it refused
+        # invalid commands
         ([put(b"k", b"a")], command(Opcode.SET, b"k", b"v", flags=Flag.NX | Flag.XX), (b"a", 0)),
         ([put(b"k", b"a")], command(Opcode.BATCH, put(b"k", b"v"), b"else"), (b"a", 0)),
         ([put(b"k", b"a")], put(b"k", b"v") + b"more", (b"a", 0)),
         ([put(b"k", b"a")], b"\x02" + put(b"k", b"v")[1:], (b"a", 0)),
     ],
 )
-def test_a_command_does_what_it_did(before, done, after):
-    """And its effects make today's store the same."""
+def test_legacy_command_has_the_same_effect_in_both_stores(before, done, after):
     old, new = FirstStore(), StoreDriver()
     for index, one in enumerate([*before, done], 1):
         assert new.apply(index, 1, entry(1, None, old.apply(one))) == 0
@@ -121,8 +120,7 @@ def test_a_command_does_what_it_did(before, done, after):
     assert {key: (value, end) for (_, key), (_, end, value) in new.committed().items()} == old.items
 
 
-def test_effects_follow_any_commands():
-    """Fails when an effect says something else than what the old store did: random commands on few keys."""
+def test_random_legacy_commands_keep_both_stores_equal():
     rng = random.Random(17)
     old, new = FirstStore(), StoreDriver()
     keys = [b"a", b"b", b"c"]
@@ -144,11 +142,11 @@ def test_effects_follow_any_commands():
         assert found == old.items, (index, opcode)
 
 
-# ---------------------------------------------------------------------------------------------------------- directories
+# ---- directories
 
 
 def as_first(folder: Path) -> Path:
-    """Its identity says that the first store wrote it."""
+    """Set the format version in the identity file to 1."""
     identity = bytearray((folder / "identity").read_bytes())
     identity[8] = 1
     struct.pack_into("<I", identity, 12, crc32c(identity[16:], crc32c(identity[:12])))
@@ -157,7 +155,7 @@ def as_first(folder: Path) -> Path:
 
 
 def old_dump(commands: list[bytes]) -> bytes:
-    """A snapshot's content as the first store wrote it."""
+    """Return a snapshot in the legacy format."""
     store = FirstStore()
     for one in commands:
         store.apply(one)
@@ -177,11 +175,11 @@ def old_directory(
     state=None,
     sync: bool = False,
 ) -> Path:
-    """A member's directory. `entries`: data or, for a change of the group, None, from index 1 on.
+    """Create a legacy data directory. `entries` start at index 1; None is a membership change.
 
-    `snapshot`: the index of one. `received`: from the leader, so that the log has nothing up to there. `known`: the
-    indexes at which members came, as the roster has them. `voters`, `state`: of the snapshot; the latter where it is
-    another machine's.
+    `snapshot` is the snapshot's index, `voters` its voters, and `state` its content for a custom machine. If `received`
+    is set, the snapshot came from the leader, so the log lacks the entries that it covers. `known` lists the indexes at
+    which the roster says that members joined.
     """
     with WriteAheadLog(folder, CLUSTER.bytes, 1, segment_bytes=64 << 10, sync=sync) as log:
         log.add(0, hard=(3, 2, len(entries), 400_000_000))
@@ -206,7 +204,7 @@ def old_directory(
 
 
 def state_of(folder: Path) -> StoreDriver:
-    """The state after all of a converted directory's log."""
+    """Replay a converted directory's log and return the store."""
     store = StoreDriver()
     with LogReader(folder) as log:
         group = log.recover()[0][0]
@@ -243,7 +241,7 @@ def files(folder: Path) -> dict[str, bytes]:
 
 
 def check_new(folder: Path) -> None:
-    """Completely converted, with the old files kept."""
+    """Assert that the upgrade is complete and kept the old files."""
     assert not is_first(folder)
     assert not pending(folder)
     assert not (folder / "upgraded").exists()
@@ -261,7 +259,7 @@ def check_new(folder: Path) -> None:
     assert group.snapshot == Snapshot(4, 1, voters=VOTERS)
 
 
-def test_a_directory_is_converted(directory):
+def test_upgrade_converts_a_directory_and_is_idempotent(directory):
     starts = identity_of(old_identity(directory))[2]
     made = upgrade(directory)
     assert (made.cluster_id, made.member_id, made.last_index, made.keys) == (CLUSTER, 1, 7, 3)
@@ -274,7 +272,7 @@ def test_a_directory_is_converted(directory):
 
 
 def old_identity(folder: Path) -> Path:
-    """A folder with the same identity, readable today."""
+    """Copy the identity file to a new folder, in the current format."""
     into = folder.with_name("readable")
     into.mkdir()
     identity = bytearray((folder / "identity").read_bytes())
@@ -285,8 +283,8 @@ def old_identity(folder: Path) -> Path:
 
 
 @pytest.mark.parametrize("last", [5, 7])
-def test_members_come_to_the_same_state_wherever_their_snapshots_end(tmp_path, last):
-    """Also where that is a change of the group, or the log ends with one: versions are part of the state."""
+def test_upgraded_state_is_independent_of_the_snapshot_index(tmp_path, last):
+    """Versions must match even if the snapshot or log ends with a membership change."""
     entries = [b"", put(b"one", b"1"), command(Opcode.SET, b"two", b"2", instant=NOW_MS + 5), None, None, b"", None][
         :last
     ]
@@ -301,11 +299,11 @@ def test_members_come_to_the_same_state_wherever_their_snapshots_end(tmp_path, l
     assert len(found) == 1, found
 
 
-def test_a_snapshot_that_may_end_with_a_promotion_needs_a_later_command(tmp_path):
-    """Fails when a member counts versions otherwise than one that has the whole log. Where the leader had sent a
-    snapshot whose last entry promoted a member, neither log nor roster say so.
+def test_upgrade_needs_a_later_write_if_the_snapshot_may_end_with_a_promotion(tmp_path):
+    """If a received snapshot ends with a promotion, neither the log nor the roster records that. The member would then
+    compute different versions than one with the full log.
     """
-    entries = [b"", put(b"one", b"1"), None, None]  # a learner came at 3, and votes since 4
+    entries = [b"", put(b"one", b"1"), None, None]  # a learner joins at 3 and is promoted at 4
     received = old_directory(tmp_path / "received", entries, snapshot=4, received=True, known=[3], voters=(1, 2, 3))
     before = files(received)
     with pytest.raises(errors.StorageError, match="Start the old version of tenure again, write a key"):
@@ -321,8 +319,7 @@ def test_a_snapshot_that_may_end_with_a_promotion_needs_a_later_command(tmp_path
     assert len(found) == 1, found
 
 
-def test_entries_are_the_same_on_all_members(tmp_path):
-    """Fails when a member that began with a snapshot would send others something else than they have."""
+def test_converted_entries_are_independent_of_the_snapshot_index(tmp_path):
     found = {}
     for at in range(len(LOG)):
         folder = old_directory(tmp_path / str(at), LOG, snapshot=at)
@@ -333,7 +330,7 @@ def test_entries_are_the_same_on_all_members(tmp_path):
     assert sorted(found) == [1, 2, 3, 4, 5, 6, 7]
 
 
-def test_the_log_of_a_python_machine_stays(tmp_path):
+def test_upgrade_preserves_the_log_of_a_python_machine(tmp_path):
     folder = old_directory(tmp_path / "member", [b"", b"+job", b"", None, b"-"])
     assert upgrade(folder).keys is None
     with LogReader(folder) as log:
@@ -343,7 +340,7 @@ def test_the_log_of_a_python_machine_stays(tmp_path):
     ]  # fmt: skip
 
 
-def test_the_snapshots_of_other_compiled_machines_stay(tmp_path):
+def test_upgrade_preserves_snapshots_of_custom_compiled_machines(tmp_path):
     folder = old_directory(tmp_path / "member", [b"", b"+job", b"-"], snapshot=2, state=b"its own")
     assert upgrade(folder).keys is None
     assert SnapshotFolder(folder, CLUSTER.bytes).read(0, 2, 1) == (Snapshot(2, 1, voters=VOTERS), b"its own")
@@ -351,8 +348,8 @@ def test_the_snapshots_of_other_compiled_machines_stay(tmp_path):
         assert [one.data for one in log.recover()[0][0].entries] == [b"-"]
 
 
-def test_a_directory_is_converted_once(directory, monkeypatch):
-    """Another process has converted it between the check of the directory and the lock."""
+def test_concurrent_upgrades_convert_the_directory_once(directory, monkeypatch):
+    """Another process completes the upgrade between the format check and taking the lock."""
 
     def lock(folder):
         monkeypatch.undo()
@@ -379,15 +376,15 @@ def upgrade_module():
     return sys.modules[package_upgrade.__module__]
 
 
-# ------------------------------------------------------------------------------------------------------ what goes wrong
+# ---- failures
 
 
 class PowerCut(BaseException):
-    """The process ends here, and cleans nothing up."""
+    """Simulates a crash without cleanup."""
 
 
 def cut_after(monkeypatch, steps: int) -> list[str]:
-    """Let the process end before the step of that number, of those that a directory sees."""
+    """Raise `PowerCut` after `steps` file system operations."""
     seen: list[str] = []
     over = []
 
@@ -412,7 +409,7 @@ def cut_after(monkeypatch, steps: int) -> list[str]:
     return seen
 
 
-def test_a_kill_at_any_step_leaves_a_directory_that_goes_on(directory, tmp_path, monkeypatch):
+def test_upgrade_resumes_after_a_crash_at_any_step(directory, tmp_path, monkeypatch):
     pristine = tmp_path / "pristine"
     shutil.copytree(directory, pristine)
     old = files(pristine)
@@ -429,7 +426,7 @@ def test_a_kill_at_any_step_leaves_a_directory_that_goes_on(directory, tmp_path,
             else:
                 break
         if pending(directory):
-            with pytest.raises(errors.StorageError):  # it is not mistaken for a new member's
+            with pytest.raises(errors.StorageError):  # must not look like a new directory
                 WriteAheadLog(directory, CLUSTER.bytes, 1)
             assert upgrade(directory, dry_run=True).keys == 3
             outcomes.add("refused")
@@ -452,7 +449,7 @@ def test_a_dry_run_changes_nothing(directory):
     assert files(directory) == before
 
 
-def test_a_full_disk_leaves_the_old_directory_and_its_room(directory, monkeypatch):
+def test_upgrade_on_a_full_disk_leaves_the_directory_unchanged(directory, monkeypatch):
     before = files(directory)
 
     def full(*_):
@@ -464,7 +461,7 @@ def test_a_full_disk_leaves_the_old_directory_and_its_room(directory, monkeypatc
     assert files(directory) == before
 
 
-def test_a_member_that_runs_is_left_alone(directory):
+def test_upgrade_rejects_a_locked_directory(directory):
     before = files(directory)
     with DirectoryLock(directory), pytest.raises(errors.DirectoryLocked):
         upgrade(directory)
@@ -472,7 +469,7 @@ def test_a_member_that_runs_is_left_alone(directory):
 
 
 @pytest.mark.parametrize("what", ["identity", "members", "snap-*", "wal-*"])
-def test_a_damaged_directory_is_refused_by_name_and_left_alone(directory, what):
+def test_upgrade_names_the_corrupt_file_and_changes_nothing(directory, what):
     path = next(directory.glob(what))
     data = bytearray(path.read_bytes())
     at = {"identity": 20, "members": 40, "snap-*": 1200, "wal-*": 128 + 64 + 20}[what]
@@ -484,17 +481,17 @@ def test_a_damaged_directory_is_refused_by_name_and_left_alone(directory, what):
     assert files(directory) == before
 
 
-def test_what_holds_no_member_is_refused(tmp_path):
+def test_upgrade_rejects_an_empty_or_missing_directory(tmp_path):
     for folder in (tmp_path, tmp_path / "absent"):
         with pytest.raises(errors.StorageError, match="does not contain a member's data"):
             upgrade(folder)
     assert not list(tmp_path.iterdir())
 
 
-# ---------------------------------------------------------------------------------------------------------- the command
+# ---- CLI
 
 
-def test_the_command_converts_what_it_can(directory, tmp_path):
+def test_cli_continues_after_an_invalid_directory(directory, tmp_path):
     done = CliRunner().invoke(app, ["upgrade", "--dry-run", str(directory)])
     assert (done.exit_code, done.stdout) == (0, f"{directory}: can be converted: member 1, 3 keys, up to entry 7\n")
     done = CliRunner().invoke(app, ["upgrade", str(tmp_path / "absent"), str(directory)])
@@ -505,12 +502,12 @@ def test_the_command_converts_what_it_can(directory, tmp_path):
     assert (done.exit_code, done.stdout) == (0, f"{directory}: nothing to do\n")
 
 
-def test_a_refused_directory_names_the_command(directory):
+def test_older_format_error_suggests_tenure_upgrade(directory):
     with pytest.raises(errors.OlderFormat, match=f"tenure upgrade {directory}"):
         WriteAheadLog(directory, CLUSTER.bytes, 1)
 
 
-# ----------------------------------------------------------------------------------------------------- opening a member
+# ---- upgrade on open
 
 
 def opened(directory: Path, *, member_id: int = 1) -> NativeEngine:
@@ -521,7 +518,7 @@ def opened(directory: Path, *, member_id: int = 1) -> NativeEngine:
 
 
 def test_opening_a_member_converts_its_directory(tmp_path, monkeypatch):
-    """Also after an interrupted conversion. Another member's directory is never converted."""
+    """Opening also resumes an interrupted upgrade, but never converts another member's directory."""
     directory = old_directory(tmp_path / "member", [b"", put(b"one", b"1"), put(b"two", b"2")], snapshot=2)
     for moves in (0, 1):
         before = files(directory)
@@ -539,11 +536,11 @@ def test_opening_a_member_converts_its_directory(tmp_path, monkeypatch):
     assert (directory / "joined").exists()
 
 
-# -------------------------------------------------------------------------------------------- the command as a process
+# ---- CLI in a subprocess
 
 
 def large_directory(folder: Path) -> Path:
-    """30,000 commands, and a snapshot among them."""
+    """Create a directory with 30,000 commands and a snapshot."""
     entries = [b"", *(put(b"key %d" % (i % 5000), b"%d" % i * 5) for i in range(30_000))]
     return old_directory(folder, entries, snapshot=10_000)
 
@@ -558,7 +555,7 @@ def start_upgrade(folder: Path) -> subprocess.Popen:
 
 
 def finish_upgrade(folder: Path) -> tuple[int, str, str]:
-    """Exit code, standard output, standard error."""
+    """Run the upgrade. Return (exit code, stdout, stderr)."""
     with start_upgrade(folder) as process:
         out, err = process.communicate(timeout=120)
     return process.returncode, out, err
@@ -566,8 +563,8 @@ def finish_upgrade(folder: Path) -> tuple[int, str, str]:
 
 @pytest.mark.system
 @pytest.mark.timeout(600)
-def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
-    """At random moments, and as soon as it writes."""
+def test_killed_upgrade_resumes_when_run_again(tmp_path):
+    """Kills the process at a random time, or as soon as it starts writing."""
     pristine = large_directory(tmp_path / "pristine")
     old = files(pristine)
     directory = Path(shutil.copytree(pristine, tmp_path / "member"))
@@ -596,8 +593,7 @@ def test_a_command_that_is_killed_goes_on_when_it_is_called_again(tmp_path):
 
 
 @pytest.mark.system
-def test_a_disk_that_is_full_is_named_and_the_old_version_can_go_on(tmp_path):
-    """A small disk has the old files, and no room for the new ones."""
+def test_cli_reports_a_full_disk_and_keeps_the_old_files(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("only root can mount a tmpfs")
     disk = tmp_path / "disk"

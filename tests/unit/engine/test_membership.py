@@ -1,4 +1,4 @@
-"""A change of the group, as its caller is told of it."""
+"""Tests how the outcome of a membership change is reported."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NEVER = -1
 
 
 class FakeCore:
-    """A leader of three whose host can be asked for its members once, before the change."""
+    """A fake leader whose `members` succeeds once and then raises `then`."""
 
     def __init__(self, then: Exception) -> None:
         self.then = then
@@ -37,8 +37,8 @@ class FakeCore:
 
 
 @pytest.mark.parametrize("then", [Overloaded("full", limit="submissions"), Timeout("late"), Closed("closed")])
-def test_a_change_that_is_in_the_log_is_not_refused_whatever_comes_behind_it(tmp_path, then):
-    """A refusal would be repeated, or taken for one: the member would go all the same."""
+def test_error_after_a_change_is_appended_raises_outcome_unknown(tmp_path, then):
+    """A definite error would mislead the caller, because the change still takes effect."""
     group = GroupMembership(
         FakeCore(then), tmp_path, Roster(uuid.uuid4(), (1, 2, 3)), sync=False, settle_s=1.0
     )  # fmt: skip

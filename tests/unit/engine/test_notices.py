@@ -1,4 +1,4 @@
-"""What an operator is told about versions and clocks: which member is meant, and what to do."""
+"""Tests for operator notices about versions and clocks."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ def told(refused_here: Handshake) -> str:
     return notice.message
 
 
-def test_the_member_to_upgrade_is_named() -> None:
+def test_version_mismatch_notice_names_the_member_to_upgrade() -> None:
     assert "runs an older version" in told(Handshake.OLDER)
     assert told(Handshake.OLDER).endswith("upgrade member 2")
     assert "runs a newer version" in told(Handshake.NEWER)
     assert told(Handshake.NEWER).endswith("upgrade member 1")
 
 
-def test_the_end_of_any_notice_names_the_problem_without_the_remedy() -> None:
+def test_resolved_notice_repeats_the_problem_without_the_advice() -> None:
     plain = Other(0, 0, 0, 0, False, 1, False, False, 0, True)
     others = [plain._replace(groups=2), plain._replace(other_group=True)]
     others += [plain._replace(refusal=refusal) for refusal in Refusal]
@@ -50,13 +50,13 @@ def test_the_end_of_any_notice_names_the_problem_without_the_remedy() -> None:
         assert not re.search(r"`|\b(add|stop|start|upgrade|compare|keep|see|needs)\b", problem)
 
 
-def test_a_leader_whose_messages_have_waited_names_a_pause_as_a_cause(caplog: pytest.LogCaptureFixture) -> None:
+def test_backlog_warning_mentions_pauses_as_a_possible_cause(caplog: pytest.LogCaptureFixture) -> None:
     Leadership(SimpleNamespace(member_id=MEMBER), None).handle(EVENT_BACKLOG, 0, 1, 0, 0)
     assert "if members were paused or suspended, there is nothing to do; otherwise check" in caplog.text
 
 
 @pytest.mark.parametrize(("ahead_s", "words"), [(0.5, None), (3.0, "3.0 s ahead of"), (-3600.0, "3600.0 s behind")])
-def test_a_wall_clock_that_is_off_is_told(monkeypatch: pytest.MonkeyPatch, ahead_s: float, words: str | None) -> None:
+def test_wall_clock_skew_produces_a_notice(monkeypatch: pytest.MonkeyPatch, ahead_s: float, words: str | None) -> None:
     machine = KeyValueMachine()
     right = time.time_ns
     monkeypatch.setattr(time, "time_ns", lambda: right() + int(ahead_s * 1e9))
@@ -66,7 +66,7 @@ def test_a_wall_clock_that_is_off_is_told(monkeypatch: pytest.MonkeyPatch, ahead
     assert clock_notices(MEMBER, object()) == (), "a machine without a date"
 
 
-def test_a_directory_says_which_version_wrote_to_it_last(tmp_path: Path) -> None:
+def test_version_file_records_the_last_version_to_write(tmp_path: Path) -> None:
     assert version_file.written_by(tmp_path) is None
     (tmp_path / version_file.FILE_NAME).write_text("0.0.1\n")
     assert version_file.written_by(tmp_path) == "0.0.1"

@@ -1,4 +1,4 @@
-"""Codes become errors: each as what it is, and only a write may be unknown."""
+"""Tests the mapping from the core's result codes to exceptions."""
 
 import re
 from pathlib import Path
@@ -18,14 +18,14 @@ def outcomes():
     return Outcomes(ADDRESSES, 1000, lambda: "disk_full")
 
 
-def test_not_leader_names_the_leader_and_where_it_listens(outcomes):
+def test_not_leader_includes_leader_id_and_address(outcomes):
     error = outcomes.error(Call.WRITE, Code.NOT_LEADER, 2)
     assert type(error) is errors.NotLeader
     assert (error.leader, error.address) == (2, "127.0.0.1:7002")
     assert error.retryable
 
 
-def test_a_state_that_differs_is_told_with_both_hashes():
+def test_state_diverged_includes_both_hashes():
     gauges = {"diverged_index": 7, "diverged_hash": 0xAB, "leader_hash": 0xCD}
     failed = Outcomes(ADDRESSES, 1000, lambda: failure_name(Code.DIVERGED), lambda: gauges)
     for code in (Code.FAILED, Code.DIVERGED):
@@ -35,7 +35,7 @@ def test_a_state_that_differs_is_told_with_both_hashes():
         assert "index 7" in str(error)
 
 
-def test_a_machine_that_raised_alone_is_told_without_hashes():
+def test_state_diverged_has_no_hashes_if_only_this_member_raised():
     failed = Outcomes(ADDRESSES, 1000, lambda: failure_name(Code.DIVERGED), lambda: {"diverged_index": 7})
     error = failed.error(Call.WRITE, Code.FAILED)
     assert type(error) is errors.StateDiverged
@@ -43,7 +43,7 @@ def test_a_machine_that_raised_alone_is_told_without_hashes():
     assert "index 7" in str(error)
 
 
-def test_a_machine_that_cannot_go_back_names_the_command_and_what_to_do():
+def test_state_machine_failure_reports_the_index_and_suggests_a_restart():
     failed = Outcomes(ADDRESSES, 1000, lambda: failure_name(Code.RAISED), lambda: {"raised_index": 7})
     for code in (Code.FAILED, Code.RAISED):
         error = failed.error(Call.WRITE, code)
@@ -58,7 +58,7 @@ def test_without_a_leader_the_error_has_no_leader_hint(outcomes):
     assert (error.leader, error.address) == (None, None)
 
 
-def test_a_leader_without_a_known_address(outcomes):
+def test_not_leader_address_is_none_if_unknown(outcomes):
     assert outcomes.error(Call.WRITE, Code.NOT_LEADER, 9).address is None
 
 
@@ -89,32 +89,32 @@ def test_a_leader_without_a_known_address(outcomes):
         (9999, errors.OutcomeUnknown),
     ],
 )
-def test_what_a_write_ends_with(outcomes, code, kind):
+def test_write_result_code_maps_to_the_right_exception(outcomes, code, kind):
     assert type(outcomes.error(Call.WRITE, code, 1, size_bytes=2000)) is kind
 
 
 @pytest.mark.parametrize("code", [*Code, 9999])
 @pytest.mark.parametrize("call", [Call.READ, Call.CONTROL])
-def test_only_a_write_may_be_unknown(outcomes, call, code):
+def test_only_writes_can_have_an_unknown_outcome(outcomes, call, code):
     assert isinstance(outcomes.error(call, code, 1), errors.Refused)
 
 
-def test_too_large_says_how_large(outcomes):
+def test_too_large_includes_size_and_limit(outcomes):
     error = outcomes.error(Call.WRITE, Code.TOO_LARGE, size_bytes=2000)
     assert (error.size_bytes, error.limit_bytes) == (2000, 1000)
 
 
-def test_a_failed_member_says_why(outcomes):
+def test_member_failed_includes_the_cause(outcomes):
     assert outcomes.error(Call.READ, Code.FAILED).cause == "disk_full"
     assert outcomes.error(Call.READ, Code.STORAGE_FULL).cause == "disk_full"
 
 
-def test_overload_names_its_limit(outcomes):
+def test_overloaded_error_says_which_limit_was_hit(outcomes):
     assert outcomes.error(Call.WRITE, Code.OVERLOADED).limit == "uncommitted_bytes"
     assert outcomes.error(Call.READ, Code.OVERLOADED).limit == "pending_reads"
 
 
-def test_a_late_write_is_unknown_and_a_late_read_is_a_timeout():
+def test_timeout_raises_outcome_unknown_for_writes_and_timeout_for_reads():
     assert type(timed_out(Call.WRITE)) is errors.OutcomeUnknown
     assert type(timed_out(Call.READ)) is errors.Timeout
     assert type(timed_out(Call.CONTROL)) is errors.Timeout
@@ -125,7 +125,7 @@ def test_reads_retry_while_there_is_no_leader_but_not_on_overload():
     assert not any(is_transient(code) for code in (Code.OVERLOADED, Code.FAILED, Code.CLOSED, Code.MEMORY))
 
 
-def test_closing_is_no_failure():
+def test_closed_is_not_reported_as_a_failure():
     assert failure_name(0) is None
     assert failure_name(Code.CLOSED) is None
     assert failure_name(Code.STORAGE_IO) == "storage"
@@ -136,17 +136,17 @@ def opened(kind, errno=0, path=""):
     return opening_error(SimpleNamespace(kind=kind, errno=errno, path=path))
 
 
-def test_an_address_in_use_is_not_a_matter_of_storage():
+def test_address_in_use_maps_to_address_unavailable():
     error = opened("network", errno=98, path="127.0.0.1:7001")
     assert type(error) is errors.AddressUnavailable
     assert (error.address, error.errno) == ("127.0.0.1:7001", 98)
 
 
-def test_a_configuration_that_the_core_refuses_is_an_argument():
+def test_invalid_raft_config_maps_to_invalid_argument():
     assert type(opened("raft")) is errors.InvalidArgument
 
 
-def test_a_state_machine_that_is_used_up_is_an_argument():
+def test_reused_state_machine_maps_to_invalid_argument():
     error = opened("machine")
     assert type(error) is errors.InvalidArgument
     assert error.details["field"] == "state_machine"
@@ -156,8 +156,8 @@ def test_a_state_machine_that_is_used_up_is_an_argument():
     ("file", "prefix"),
     [("_raft/types.pxd", "ERR_"), ("_host/state/member_state.pxd", "OUTCOME_"), ("_storage/error.pxd", "STORAGE_")],
 )
-def test_the_numbers_are_those_of_the_core(file, prefix):
-    """Every code of the core but OK and those that never leave it has a row here."""
+def test_python_result_codes_match_the_compiled_core(file, prefix):
+    """`Code` must list all of them, except OK and purely internal codes."""
     source = (ROOT / "cython/tenure" / file).read_text()
     found = {name: int(number) for name, number in re.findall(rf"^    ({prefix}\w+) = (\d+)", source, re.MULTILINE)}
     assert len(found) > 3

@@ -1,4 +1,4 @@
-"""Where Redis clients are told to go, and where a member listens for them."""
+"""Tests for the advertised and listen addresses of the Redis endpoint."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tenure.errors import InvalidArgument
         ("redis.example:16379", "0.0.0.0:6379", ("redis.example", 16379), ("0.0.0.0", 6379)),
     ],
 )
-def test_what_clients_dial_and_where_the_member_listens(redis, redis_listen, reached, listens):
+def test_advertised_and_listen_addresses_are_derived_from_settings(redis, redis_listen, reached, listens):
     assert redis_endpoints(redis, redis_listen, "one.example") == (reached, listens)
 
 
-def test_without_either_there_are_no_redis_clients():
+def test_redis_endpoint_is_disabled_if_no_address_is_set():
     assert redis_endpoints(None, None, "one.example") is None
 
 

@@ -1,4 +1,4 @@
-"""The roster of addresses: what wins, what it looks like as bytes, and what is invalid."""
+"""Tests for the address roster: precedence, encoding and validation."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def roster(known: Facts) -> RosterView:
     return view
 
 
-def test_what_a_later_entry_says_wins() -> None:
+def test_address_with_the_higher_log_index_wins() -> None:
     view = RosterView()
     assert view.set(1, 5, b"127.0.0.1:1")
     assert not view.set(1, 4, b"127.0.0.1:2")
@@ -31,26 +31,26 @@ def test_what_a_later_entry_says_wins() -> None:
     assert view.entries() == [(1, 6, 0, "127.0.0.1:4")]
 
 
-def test_at_the_same_log_index_a_later_start_wins() -> None:
+def test_higher_start_counter_wins_at_the_same_log_index() -> None:
     view = RosterView()
     assert view.set(1, 5, b"127.0.0.1:1")
     assert view.set(1, 5, b"one.example:2", start=3)
-    assert not view.set(1, 5, b"127.0.0.1:3", start=2)  # a copy of its directory, or outdated
+    assert not view.set(1, 5, b"127.0.0.1:3", start=2)  # outdated, or from a copied directory
     assert not view.set(1, 5, b"127.0.0.1:4", start=3)
     assert not view.set(1, 4, b"127.0.0.1:5", start=9)
     assert view.entries() == [(1, 5, 3, "one.example:2")]
     assert view.set(1, 6, b"")
-    assert not view.set(1, 6, b"127.0.0.1:6", start=10)  # removed is removed
+    assert not view.set(1, 6, b"127.0.0.1:6", start=10)  # removal is permanent
     assert not view.set(1, 5, b"127.0.0.1:6", start=10)
 
 
-def test_no_peer_overrides_the_own_address_of_a_host() -> None:
+def test_peers_cannot_override_the_local_address() -> None:
     view = RosterView()
     view.set(1, 0, b"127.0.0.1:1")
     assert view.set_own(1, 7, b"127.0.0.1:2")
     assert not view.set_own(1, 7, b"127.0.0.1:2")
-    assert not view.set(1, 0, b"127.0.0.1:3", start=99)  # a false claim, or a running copy of its directory
-    assert view.set(1, 8, b"127.0.0.1:4")  # the entry that let it in
+    assert not view.set(1, 0, b"127.0.0.1:3", start=99)  # bogus, or from a copied directory
+    assert view.set(1, 8, b"127.0.0.1:4")  # the entry that added this host
     assert view.entries() == [(1, 8, 7, "127.0.0.1:2")]
     assert view.set(1, 9, b"")
     assert not view.set_own(1, 8, b"127.0.0.1:2")
@@ -58,9 +58,9 @@ def test_no_peer_overrides_the_own_address_of_a_host() -> None:
 
 
 @given(facts, facts)
-def test_hosts_that_exchange_rosters_agree(ours: Facts, theirs: Facts) -> None:
+def test_rosters_converge_after_an_exchange(ours: Facts, theirs: Facts) -> None:
     conflict = {(id, index, start) for id, index, _, start in ours}
-    theirs = [(*fact, start) for *fact, start in theirs if (*fact[:2], start) not in conflict]  # each tells one thing
+    theirs = [(*fact, start) for *fact, start in theirs if (*fact[:2], start) not in conflict]  # avoid conflicts
     one, other = roster(ours), roster(theirs)
     sent = one.encode()
     one.merge(other.encode())
@@ -70,7 +70,7 @@ def test_hosts_that_exchange_rosters_agree(ours: Facts, theirs: Facts) -> None:
 
 
 @given(facts, st.data())
-def test_bytes_cut_short_or_changed_are_refused_or_harmless(known: Facts, data: st.DataObject) -> None:
+def test_corrupt_encoding_never_produces_an_invalid_roster(known: Facts, data: st.DataObject) -> None:
     whole = roster(known).encode()
     with pytest.raises(RosterError):
         RosterView().merge(whole[: data.draw(st.integers(0, len(whole) - 1))])
@@ -106,7 +106,7 @@ def test_bytes_cut_short_or_changed_are_refused_or_harmless(known: Facts, data: 
         b"line\n:1",
     ],
 )
-def test_what_is_no_address_is_refused(address: bytes) -> None:
+def test_malformed_address_is_rejected(address: bytes) -> None:
     view = RosterView()
     with pytest.raises(RosterError):
         view.set(1, 0, address)
@@ -116,7 +116,7 @@ def test_what_is_no_address_is_refused(address: bytes) -> None:
 @pytest.mark.parametrize(
     ("address", "split"), [(b"127.0.0.1:80", ("127.0.0.1", 80)), (b"[fe80::2]:7000", ("fe80::2", 7000))]
 )
-def test_an_address_is_split(address: bytes, split: tuple[str, int]) -> None:
+def test_address_is_split_into_host_and_port(address: bytes, split: tuple[str, int]) -> None:
     assert roster([(3, 0, address, 0)]).split(3) == split
 
 

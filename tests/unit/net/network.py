@@ -1,4 +1,4 @@
-"""What the transport's tests share: endpoints that know each other, and peers made of a bare socket."""
+"""Helpers for the transport tests: connected endpoints and raw-socket peers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tenure._net.frame import TYPES, build, parse
 
 CLUSTER = b"one test cluster"
 LARGE = 1 << 30
-PASSES = 1000  # of an endpoint's loop, between two pauses of a wait
+PASSES = 1000  # loop iterations between sleeps while waiting
 
 
 def endpoint(id: int, **options) -> Endpoint:
@@ -48,7 +48,7 @@ def pump_until(condition: Callable[[], object], *endpoints: Endpoint) -> None:
 
 
 def pump_idle(*endpoints: Endpoint) -> None:
-    """Drive the endpoints until they have handled what was sent to them. Loopback delivers while the sender sends."""
+    """Let the endpoints process pending input. Relies on loopback delivery being synchronous."""
     for _ in range(10):
         for one in endpoints:
             one.pump(1)
@@ -62,12 +62,12 @@ def pump_for(seconds: float, *endpoints: Endpoint) -> None:
 
 
 def connected(*endpoints: Endpoint) -> bool:
-    """Whether each is connected to every other."""
+    """Return whether all pairs are connected."""
     return all(one.statistics(other.id)["connected"] for one in endpoints for other in endpoints if one is not other)
 
 
 def mesh(*endpoints: Endpoint) -> None:
-    """Introduce and connect."""
+    """Connect every pair of endpoints."""
     introduce(*endpoints)
     pump_until(lambda: connected(*endpoints), *endpoints)
 
@@ -90,7 +90,7 @@ def hello_frame(type: str = "hello", **changes) -> bytes:
 
 
 class RawPeer:
-    """One connection without a transport behind it."""
+    """A fake peer that uses a plain socket."""
 
     def __init__(self, connection: socket.socket) -> None:
         self.socket = connection
@@ -104,7 +104,7 @@ class RawPeer:
 
     @classmethod
     def shaken(cls, target: Endpoint, **hello) -> RawPeer:
-        """A connection that `target` welcomed."""
+        """Connect to `target` and complete the handshake."""
         peer = cls.dial(target)
         peer.send(hello_frame(**hello))
         pump_until(peer.read_frames, target)
@@ -119,7 +119,7 @@ class RawPeer:
         return fcntl.ioctl(self.socket, termios.TIOCOUTQ, bytes(4)) == bytes(4)
 
     def read(self, most: int = 1 << 20) -> bytes:
-        """What is there now, without waiting."""
+        """Read without blocking."""
         self.socket.setblocking(False)
         try:
             data = self.socket.recv(most)
@@ -133,7 +133,7 @@ class RawPeer:
         return data
 
     def read_frames(self, most: int = 1 << 20) -> list[tuple[str, int, bytes]]:
-        """(type, group, payload) of each frame that is whole by now."""
+        """Return (type, group, payload) for each complete frame."""
         self.unparsed += self.read(most)
         frames = []
         while self.unparsed:
@@ -150,7 +150,7 @@ class RawPeer:
         return self.ended
 
     def refusal(self, target: Endpoint) -> str | None:
-        """The code with which `target` refuses. The connection must close right after it."""
+        """Wait for `target` to reject and close the connection, and return the reason."""
         frames: list[tuple[str, int, bytes]] = []
         pump_until(lambda: frames.extend(self.read_frames()) or self.ended, target)
         ((type, _, payload),) = frames
@@ -165,7 +165,7 @@ class RawPeer:
 
 
 class RawHost:
-    """A listening socket that an endpoint takes for its peer."""
+    """A listening socket that poses as a peer."""
 
     def __init__(self, id: int = 2) -> None:
         self.id = id
@@ -174,7 +174,7 @@ class RawHost:
         self.port = self.socket.getsockname()[1]
 
     def accept(self, dialler: Endpoint) -> RawPeer:
-        """The next connection that `dialler` opens."""
+        """Accept the next connection from `dialler`."""
         accepted: list[RawPeer] = []
 
         def try_accept() -> bool:
@@ -196,7 +196,7 @@ class RawHost:
         return peer, hello
 
     def welcome(self, dialler: Endpoint, **changes) -> RawPeer:
-        """Accept and shake hands."""
+        """Accept and complete the handshake."""
         peer, hello = self.accept_hello(dialler)
         peer.send(hello_frame("welcome", **{"from_": self.id, "to": hello["from_"], **changes}))
         pump_until(lambda: dialler.statistics(self.id)["connected"], dialler)

@@ -1,4 +1,4 @@
-"""The byte buffer against a plain bytearray."""
+"""Tests for `ByteBuffer`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ STEPS = st.lists(st.one_of(st.binary(min_size=1, max_size=3000), st.integers(0, 
 
 
 @given(limit=st.integers(0, 20000), steps=STEPS)
-def test_it_is_a_bounded_queue_of_bytes(limit: int, steps: list[bytes | int]) -> None:
+def test_buffer_behaves_like_a_bounded_bytearray(limit: int, steps: list[bytes | int]) -> None:
     buffer, model = ByteBuffer(limit), bytearray()
     for step in steps:
         if isinstance(step, bytes):
@@ -28,7 +28,7 @@ def test_it_is_a_bounded_queue_of_bytes(limit: int, steps: list[bytes | int]) ->
         assert buffer.capacity <= 2 * limit
 
 
-def test_a_steady_queue_does_not_grow() -> None:
+def test_capacity_stays_bounded_in_steady_state() -> None:
     buffer = ByteBuffer(1 << 20)
     buffer.append(bytes(3000))
     for _ in range(1000):
@@ -37,7 +37,7 @@ def test_a_steady_queue_does_not_grow() -> None:
     assert buffer.capacity <= 16384
 
 
-def test_no_more_is_consumed_than_is_there() -> None:
+def test_consuming_more_than_available_raises() -> None:
     buffer = ByteBuffer(100)
     buffer.append(b"abc")
     with pytest.raises(ValueError, match="only 3"):

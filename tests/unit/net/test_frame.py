@@ -1,4 +1,4 @@
-"""Frames: whole ones come through, everything else is named."""
+"""Tests for building and parsing frames."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ LIMIT = 1000
 @given(
     st.sampled_from(sorted(TYPES.values())), st.integers(0, 2**32 - 1), st.binary(max_size=500), st.binary(max_size=30)
 )
-def test_round_trip(type: int, group: int, payload: bytes, behind: bytes) -> None:
+def test_frame_round_trips(type: int, group: int, payload: bytes, behind: bytes) -> None:
     frame = build(type, group, payload)
     assert parse(frame + behind, LIMIT) == ("whole", len(frame), type, group, payload)
 
 
 @given(st.binary(max_size=100), st.data())
-def test_a_beginning_is_incomplete_and_tells_its_length_with_the_header(payload: bytes, data: st.DataObject) -> None:
+def test_partial_frame_reports_its_length_once_the_header_is_complete(payload: bytes, data: st.DataObject) -> None:
     frame = build(TYPES["message"], 1, payload)
     cut = data.draw(st.integers(0, len(frame) - 1))
     result, size, *_ = parse(frame[:cut], LIMIT)
@@ -30,7 +30,7 @@ def test_a_beginning_is_incomplete_and_tells_its_length_with_the_header(payload:
 
 
 @given(st.binary(max_size=60), st.data())
-def test_no_changed_bit_comes_through(payload: bytes, data: st.DataObject) -> None:
+def test_any_bit_flip_is_detected(payload: bytes, data: st.DataObject) -> None:
     frame = bytearray(build(TYPES["message"], 9, payload))
     at = data.draw(st.integers(0, 8 * len(frame) - 1))
     frame[at // 8] ^= 1 << at % 8
@@ -38,7 +38,7 @@ def test_no_changed_bit_comes_through(payload: bytes, data: st.DataObject) -> No
 
 
 @given(st.binary(max_size=200))
-def test_arbitrary_bytes_are_no_frame(data: bytes) -> None:
+def test_random_bytes_do_not_parse_as_a_frame(data: bytes) -> None:
     assert parse(data, LIMIT)[0] != "whole"
 
 
@@ -64,17 +64,17 @@ def changed(offset: int, value: bytes) -> bytes:
         (changed(16, b"\x00\x00\x00\x00"), "bad_checksum"),
     ],
 )
-def test_what_is_wrong_has_a_name(data: bytes, result: str) -> None:
+def test_parse_reports_why_a_frame_is_invalid(data: bytes, result: str) -> None:
     assert parse(data, LIMIT)[0] == result
 
 
-def test_the_bound_includes_the_header() -> None:
+def test_frame_size_limit_includes_the_header() -> None:
     frame = build(TYPES["message"], 0, bytes(LIMIT - HEADER_BYTES))
     assert parse(frame, LIMIT)[0] == "whole"
     assert parse(frame, LIMIT - 1)[0] == "bad_length"
 
 
-def test_the_layout_is_what_the_documentation_says() -> None:
+def test_frame_layout_matches_the_documentation() -> None:
     frame = build(TYPES["message"], 0x01020304, b"xy")
     assert frame[:16] == b"TNRE" + bytes([1, 4, 0, 0]) + bytes([4, 3, 2, 1]) + bytes([2, 0, 0, 0])
     assert frame[HEADER_BYTES:] == b"xy"

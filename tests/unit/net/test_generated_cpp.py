@@ -1,4 +1,4 @@
-"""What the loop thread runs calls nothing of Python."""
+"""The network loop must not call the Python API."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
         ("peer_authentication", ["on_hello", "on_welcome", "on_introduction", "secure", "insecure_close"]),
     ],
 )
-def test_functions_below_the_edge_make_no_call_into_python(module: str, names: list[str]) -> None:
+def test_network_functions_do_not_call_the_python_api(module: str, names: list[str]) -> None:
     path = generated_file(f"tenure._net.{module}")
     for name in names:
         assert python_calls(function_body(path, name)) == set(), name

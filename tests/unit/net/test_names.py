@@ -1,4 +1,4 @@
-"""Peers that are known by name: looked up at every dial, by a thread that the loop never waits for."""
+"""Peer host names are resolved in a background thread on every connection attempt."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.unit.net.network import connected, endpoint, pump_idle, pump_until
 
 @pytest.mark.system
 @own_names
-def test_a_name_need_not_exist_yet_and_every_address_of_it_is_tried(names: Names) -> None:
+def test_unknown_hostname_is_retried_and_all_its_addresses_are_tried(names: Names) -> None:
     one, two = endpoint(1), endpoint(2, address="127.0.0.7")
     one.add_peer(2, "two.test", two.port)
     two.add_peer(1, "127.0.0.1", one.port)
@@ -23,7 +23,7 @@ def test_a_name_need_not_exist_yet_and_every_address_of_it_is_tried(names: Names
 
 
 @own_names
-def test_a_name_is_looked_up_at_every_dial(names: Names) -> None:
+def test_hostname_is_resolved_again_on_reconnect(names: Names) -> None:
     names.set({"two.test": "127.0.0.5"})
     one, two = endpoint(1), endpoint(2, address="127.0.0.5")
     port = two.port
@@ -39,7 +39,7 @@ def test_a_name_is_looked_up_at_every_dial(names: Names) -> None:
 
 @pytest.mark.system
 @own_names
-def test_a_peer_is_not_lost_with_its_name(names: Names) -> None:
+def test_last_known_address_is_used_if_dns_lookup_fails(names: Names) -> None:
     names.set({"two.test": "127.0.0.5"})
     one, two = endpoint(1), endpoint(2, address="127.0.0.5")
     port = two.port
@@ -54,7 +54,7 @@ def test_a_peer_is_not_lost_with_its_name(names: Names) -> None:
     pump_until(lambda: connected(one, two), one, two)
 
 
-def test_a_peer_is_dialled_at_all_its_addresses() -> None:
+def test_all_configured_addresses_of_a_peer_are_tried() -> None:
     one, two = endpoint(1), endpoint(2)
     nobody = endpoint(3)
     one.add_peer(2, "127.0.0.1", nobody.port)
@@ -65,7 +65,7 @@ def test_a_peer_is_dialled_at_all_its_addresses() -> None:
     assert [why for _, _, why in one.whereabouts(2)["places"]] == ["turned_away", "refused", None]
 
 
-def test_an_open_connection_outlives_a_wrong_address() -> None:
+def test_changing_the_peer_address_keeps_the_open_connection() -> None:
     one, two = endpoint(1), endpoint(2)
     one.add_peer(2, "127.0.0.1", two.port)
     two.add_peer(1, "127.0.0.1", one.port)
@@ -77,7 +77,7 @@ def test_an_open_connection_outlives_a_wrong_address() -> None:
 
 
 @pytest.mark.speed
-def test_the_end_waits_for_no_name() -> None:
+def test_close_does_not_wait_for_dns_lookup() -> None:
     one = endpoint(1)
     one.add_peer(2, "a-name-that-nobody-has.invalid", 1)
     one.pump()

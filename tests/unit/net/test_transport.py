@@ -1,4 +1,4 @@
-"""What hosts do for each other over TCP: exchange, order, bounds, reconnection, and the clock of what arrives."""
+"""Tests for the TCP transport: delivery, ordering, limits, reconnection and receive timestamps."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def test_three_hosts_exchange_messages_in_order() -> None:
     assert all(terms == list(range(500)) for terms in got.values())
 
 
-def test_ipv6() -> None:
+def test_messages_are_delivered_over_ipv6() -> None:
     try:
         one, two = endpoint(1, address="::1"), endpoint(2, address="::1")
     except OSError:
@@ -79,13 +79,13 @@ def test_ipv6() -> None:
 
 
 @pytest.mark.parametrize("address", ["localhost", "example.com", "", "1.2.3.4.5"])
-def test_it_listens_on_numeric_addresses_only(address: str) -> None:
+def test_listen_address_must_be_numeric(address: str) -> None:
     with pytest.raises(OSError, match="Invalid argument"):
         endpoint(1, address=address)
 
 
 @pytest.mark.parametrize("address", [("", 1), ("127.0.0.1", 0)])
-def test_an_address_that_cannot_be_dialled_is_refused(address: tuple[str, int]) -> None:
+def test_peer_address_with_empty_host_or_port_0_is_rejected(address: tuple[str, int]) -> None:
     one = endpoint(1)
     with pytest.raises(OSError, match="Invalid argument"):
         one.add_peer(2, *address)
@@ -101,7 +101,7 @@ def test_a_port_in_use_is_refused() -> None:
         endpoint(2, port=one.port)
 
 
-def test_a_peer_is_added_once_and_is_another_host() -> None:
+def test_add_peer_rejects_zero_own_and_duplicate_ids() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 9)
     for id in (0, 1, 2):
@@ -109,7 +109,7 @@ def test_a_peer_is_added_once_and_is_another_host() -> None:
             one.add_peer(id, "127.0.0.1", 9)
 
 
-# ---- messages that are not sent
+# ---- dropped messages
 
 
 def test_a_message_to_an_unknown_peer_is_dropped() -> None:
@@ -123,14 +123,14 @@ def test_messages_to_an_unconnected_peer_are_dropped_counted_and_reported_once()
     one, two = endpoint(1), endpoint(2)
     one.add_peer(2, "127.0.0.1", two.port)
     assert [one.send(heartbeat(1, 2)) for _ in range(3)] == [False] * 3
-    assert one.unreachable() == []  # never from inside send
+    assert one.unreachable() == []  # not reported from within send()
     one.flush()
     one.flush()
     assert one.unreachable() == [2]
     assert one.statistics(2)["dropped_messages"] == 3
 
 
-def test_a_full_queue_drops_and_reports_once_for_each_overflow() -> None:
+def test_full_queue_drops_messages_and_reports_once_per_overflow() -> None:
     one, host = endpoint(1, max_queued_bytes=1 << 20), RawHost()
     one.add_peer(2, "127.0.0.1", host.port)
     peer = host.welcome(one)
@@ -148,7 +148,7 @@ def test_a_full_queue_drops_and_reports_once_for_each_overflow() -> None:
             assert sent < 1000
         reports = one.unreachable()
         assert set(reports) == {2}
-        assert len(reports) <= overflows  # grown buffers may take the whole queue, which then overflows anew
+        assert len(reports) <= overflows  # the queue can drain and overflow again as kernel buffers grow
         assert one.statistics(2)["dropped_messages"] == dropped
         assert one.statistics(2)["queued_bytes"] <= 1 << 20
         arrived = 0
@@ -180,7 +180,7 @@ def test_a_slow_reader_gets_everything_in_order() -> None:
     assert got == list(enumerate(expected))
 
 
-def test_a_message_may_be_as_large_as_a_frame_and_no_larger() -> None:
+def test_message_size_is_limited_by_max_frame_bytes() -> None:
     limit = 1 << 20
     one, two = endpoint(1, max_frame_bytes=limit), endpoint(2, max_frame_bytes=limit)
     mesh(one, two)
@@ -194,10 +194,10 @@ def test_a_message_may_be_as_large_as_a_frame_and_no_larger() -> None:
     assert got[0][1].entries[0].data == payload
 
 
-# ---- how bytes arrive
+# ---- receiving
 
 
-def test_a_message_may_arrive_byte_by_byte() -> None:
+def test_message_sent_byte_by_byte_is_reassembled() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.dial(one)
@@ -209,7 +209,7 @@ def test_a_message_may_arrive_byte_by_byte() -> None:
     assert [message.type for _, message, _ in got] == ["MsgApp", "MsgHeartbeat"]
 
 
-def test_many_messages_may_arrive_at_once() -> None:
+def test_many_messages_in_one_write_are_delivered_in_order() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.dial(one)
@@ -219,7 +219,7 @@ def test_many_messages_may_arrive_at_once() -> None:
     assert [message.term for _, message, _ in got] == list(range(1000))
 
 
-def test_one_pass_reads_a_bounded_part_of_a_flood() -> None:
+def test_each_loop_iteration_reads_a_bounded_amount() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)
@@ -231,10 +231,10 @@ def test_one_pass_reads_a_bounded_part_of_a_flood() -> None:
     one.pump(100)
     assert 1 < len(one.received()) <= 256 * 1024 // len(frame) + 1
     one.pump(0)
-    assert one.received()  # the rest was not forgotten
+    assert one.received()  # the next iteration reads more
 
 
-def test_h08_the_clock_is_read_after_the_last_byte() -> None:
+def test_h08_message_is_timestamped_after_its_last_byte() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)
@@ -249,7 +249,7 @@ def test_h08_the_clock_is_read_after_the_last_byte() -> None:
     assert before_the_rest < got[0][2] <= clock.now_ns()
 
 
-def test_h08_the_clock_is_read_for_each_receive_not_for_each_pass() -> None:
+def test_h08_each_socket_read_gets_its_own_timestamp() -> None:
     pause_ns = 20_000_000
     one = endpoint(1)
     peers = []
@@ -258,14 +258,14 @@ def test_h08_the_clock_is_read_for_each_receive_not_for_each_pass() -> None:
         peers.append(RawPeer.shaken(one, from_=id))
     for id, peer in zip((2, 3), peers, strict=True):
         peer.send(message_frame(heartbeat(id, 1)))
-    wait_until(lambda: all(peer.is_delivered() for peer in peers))  # so one pass sees both
+    wait_until(lambda: all(peer.is_delivered() for peer in peers))  # so that one iteration reads both
     one.set_deliver_pause(pause_ns)
     assert one.pump(0) == 2
     (_, _, first_ns), (_, _, second_ns) = one.received()
     assert second_ns >= first_ns + pause_ns
 
 
-def test_messages_completed_by_one_receive_share_its_reading() -> None:
+def test_messages_from_one_socket_read_share_a_timestamp() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)
@@ -275,10 +275,10 @@ def test_messages_completed_by_one_receive_share_its_reading() -> None:
     assert len({now_ns for _, _, now_ns in got}) == 1
 
 
-# ---- connections that come and go
+# ---- reconnection
 
 
-def test_a_restarted_peer_is_found_again() -> None:
+def test_transport_reconnects_to_a_restarted_peer() -> None:
     one, two = endpoint(1), endpoint(2, start_counter=1)
     mesh(one, two)
     port = two.port
@@ -287,7 +287,7 @@ def test_a_restarted_peer_is_found_again() -> None:
     assert one.unreachable() == [2]
     assert not one.send(heartbeat(1, 2))
     one.flush()
-    assert one.unreachable() == []  # said already
+    assert one.unreachable() == []  # already reported
     two = endpoint(2, start_counter=2, port=port)
     two.add_peer(1, "127.0.0.1", one.port)
     pump_until(lambda: connected(one, two), one, two)
@@ -307,7 +307,7 @@ def failed_attempts(one) -> int:
     return one.totals()["closed"].get("error", 0)
 
 
-def test_a_peer_that_is_not_there_is_dialled_less_and_less_often() -> None:
+def test_reconnect_attempts_back_off_exponentially() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", dead_port())
     began = time.monotonic()
@@ -316,10 +316,10 @@ def test_a_peer_that_is_not_there_is_dialled_less_and_less_often() -> None:
 
 
 @pytest.mark.speed
-def test_a_connection_from_the_peer_ends_the_waiting() -> None:
+def test_inbound_connection_resets_the_reconnect_backoff() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", dead_port())
-    pump_until(lambda: failed_attempts(one) >= 7, one)  # now it waits for at least 320 ms from attempt to attempt
+    pump_until(lambda: failed_attempts(one) >= 7, one)  # the backoff is now at least 320 ms
     began = time.monotonic()
     RawPeer.shaken(one)
     pump_until(lambda: failed_attempts(one) >= 10, one)
@@ -338,7 +338,7 @@ def test_a_peer_that_moved_is_dialled_at_its_new_address() -> None:
         one.set_peer_destinations(3, ("127.0.0.1", 1))
 
 
-def test_a_removed_peer_is_a_stranger() -> None:
+def test_removed_peer_can_no_longer_connect() -> None:
     one, two = endpoint(1), endpoint(2)
     mesh(one, two)
     one.remove_peer(2)
@@ -377,7 +377,7 @@ def test_a_broken_connection_loses_only_what_was_queued() -> None:
     assert one.unreachable() == [2]
 
 
-# ---- the end
+# ---- closing
 
 
 def test_closing_is_idempotent_and_final() -> None:
@@ -392,7 +392,7 @@ def test_closing_is_idempotent_and_final() -> None:
         one.pump()
 
 
-def test_a_delivery_may_close_the_transport() -> None:
+def test_delivery_callback_can_close_the_transport() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)
@@ -404,16 +404,16 @@ def test_a_delivery_may_close_the_transport() -> None:
 
 
 def descriptors() -> dict[int, bool]:
-    """Every open descriptor, and whether it is closed on exec."""
+    """Map each open descriptor to its close-on-exec flag."""
     found = {}
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208
-        with contextlib.suppress(OSError):  # the one that listed the folder
+        with contextlib.suppress(OSError):  # listdir's own descriptor is gone
             found[int(name)] = bool(fcntl.fcntl(int(name), fcntl.F_GETFD) & fcntl.FD_CLOEXEC)
     return found
 
 
-def test_every_descriptor_is_closed_on_exec_and_at_the_end() -> None:
-    collect_garbage()  # or an earlier test's socket could close meanwhile, and its number be used again
+def test_descriptors_are_close_on_exec_and_do_not_leak() -> None:
+    collect_garbage()  # close earlier tests' sockets now, so their numbers are not reused mid-test
     before = descriptors()
     one, two = endpoint(1), endpoint(2)
     mesh(one, two)

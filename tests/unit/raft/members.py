@@ -1,4 +1,4 @@
-"""Helpers of these tests: one member, whose host is the test."""
+"""Helpers for driving a single Raft node."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ VOTERS = (1, 2, 3)
 
 
 def member(number: int = 1, *, terms: tuple[int, ...] = (), **options: Any) -> RawNode:
-    """A member behind a snapshot at 10 (term 1), with entries of these terms after it. No leases unless asked for.
+    """Create a node with a snapshot at index 10, term 1, followed by entries of `terms`. Leases are off by default.
 
-    `recovered` are entries to recover instead; `node_type` may be the class of the proof build.
+    `recovered` overrides the entries, and `node_type` can select the proof build.
     """
     recovered = options.pop("recovered", entries(11, *terms))
     node_type: type[RawNode] = options.pop("node_type", RawNode)
@@ -63,7 +63,7 @@ def terms_of(node: RawNode) -> list[int]:
 
 
 def flush(node: RawNode, now_ns: int = NOW) -> list[Message]:
-    """Be a host with a perfect disk until nothing is left to do; what would have been sent."""
+    """Process all Readys with instant disk writes, and return the outgoing messages."""
     sent: list[Message] = []
     while node.has_ready():
         ready = node.ready()

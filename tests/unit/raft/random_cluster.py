@@ -1,12 +1,12 @@
-"""A cluster that changes its members all the time, in a world that loses, delays and repeats messages, and crashes.
+"""A seeded simulation of constant membership changes, with crashes and lost, delayed or duplicated messages.
 
-Everything is decided by one seed. Each host keeps the core's contract: what waits for the disk leaves only when it is
-durable, a new commit index alone is not written, changes are applied in order. Disks and state machines have their own
-pace. Watched after every event, over all members and true time:
+Each host follows the core's contract: it holds back messages until their write is durable, never writes just a commit
+index, and applies changes in order. Disks and state machines advance independently. These invariants are checked after
+every event:
 
-    one leader a term; what is applied at an index is the same everywhere, and so is the configuration there
-    never two valid leases; never an entry of a higher term applied anywhere while a lower term's lease is valid
-    a valid lease's holder has applied whatever any member has applied
+    each term has at most one leader, and all members agree on the entry and configuration at each index
+    at most one lease is valid, and no entry of a higher term is applied while it is
+    the lease holder has applied every entry that any member has applied
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Violation(AssertionError):
 
 
 def fields_of(configuration: Configuration) -> tuple[object, ...]:
-    """The proof build has a class of its own."""
+    """Convert to a tuple, since the proof build has its own `Configuration`."""
     c = configuration
     return (c.voters, c.outgoing, c.learners, c.learners_next, c.auto_leave)
 
@@ -62,7 +62,7 @@ class Host:
     disk: Disk
     node: RawNode
     lease: Lease
-    waiting: list[Ready] = field(default_factory=list)  # for the disk
+    waiting: list[Ready] = field(default_factory=list)  # not yet written to disk
     to_apply: list[Entry] = field(default_factory=list)
     applied: int = 0
     restarts: int = 0
@@ -93,7 +93,7 @@ class World:
         self.configurations: dict[int, tuple[object, ...]] = {0: fields_of(FIRST)}
         self.max_applied = 0
         self.max_applied_term = 0
-        self.apart: set[int] = set()  # nothing passes between these and the others
+        self.apart: set[int] = set()  # members partitioned from the rest
         self.counts: Counter[str] = Counter()
         self.hosts: dict[int, Host] = {}
         for number in range(1, hosts + 1):
@@ -138,7 +138,7 @@ class World:
         self.hosts[host.id] = self.start(host.id, host.disk, host.offset_ns, host.restarts + 1)
 
     def pump(self, host: Host) -> None:
-        """Take what the core has ready."""
+        """Process the node's Readys."""
         while host.node.has_ready():
             ready = host.node.ready()
             self.network += ready.messages
@@ -169,7 +169,7 @@ class World:
             if entry.kind:
                 try:
                     host.node.apply_conf_change(entry, self.clock(host))
-                except Refused as impossible:  # a guard is off, or validation
+                except Refused as impossible:  # possible if a guard or validation is off
                     self.counts[str(impossible)] += 1
                 self.same_configuration(entry.index, host.node.configuration)
                 self.counts["changes applied"] += 1
@@ -180,7 +180,7 @@ class World:
         host.node.applied_to(last.index, self.clock(host))
 
     def same_configuration(self, index: int, configuration: Configuration) -> None:
-        """An index has one configuration, on every member and by every way."""
+        """Check that all members agree on the configuration at `index`."""
         if index in self.history and not self.history[index].kind:
             index = max(at for at in self.configurations if at <= index)
         fields = fields_of(configuration)
@@ -196,7 +196,7 @@ class World:
             host.disk.compact(Snapshot(index, terms[index], configuration))
             self.counts["snapshots"] += 1
 
-    # ---- what happens
+    # ---- events
 
     def leader(self) -> Host | None:
         leading = [host for host in self.hosts.values() if host.alive and host.node.role == "StateLeader"]
@@ -221,7 +221,7 @@ class World:
         self.pump(host)
 
     def report_snapshot(self, message: Message, *, delivered: bool) -> None:
-        """As a transport does. That the snapshot arrived does not mean that its acknowledgement will."""
+        """Report delivery as the transport would. The acknowledgement can still be lost."""
         sender = self.hosts[message.from_]
         if sender.alive:
             sender.node.report_snapshot(message.to, delivered, self.clock(sender))
@@ -303,7 +303,7 @@ class World:
             self.step()
         return self.counts
 
-    # ---- what must hold
+    # ---- invariants
 
     def watch(self) -> None:
         holders = []
@@ -326,10 +326,10 @@ class World:
             if host.node.term < self.max_applied_term:
                 raise Violation(f"{host.id} holds a lease of term {host.node.term}, {self.max_applied_term} is applied")
 
-    # ---- afterwards
+    # ---- recovery
 
     def heal(self, ticks: int = 400) -> bool:
-        """With all members back and nothing lost or late, one leads and every voter applies an entry of its term."""
+        """Clear all faults. Return whether a leader emerges and every voter applies an entry of its term."""
         self.calm = True
         self.apart.clear()
         for host in list(self.hosts.values()):
@@ -346,7 +346,7 @@ class World:
             if goal and all(self.hosts[each].applied >= goal for each in voters):
                 return True
             if leader.id not in voters:
-                if self.config["on_removal"] == "stay":  # an operator's work
+                if self.config["on_removal"] == "stay":  # step down as an operator would
                     leader.node.step_down(self.clock(leader))
                     self.pump(leader)
                 continue
@@ -360,7 +360,7 @@ class World:
         return False
 
     def settle(self) -> None:
-        """Everything that is under way arrives, is written and is applied."""
+        """Deliver, persist and apply everything in flight."""
         busy = True
         while busy:
             busy = bool(self.network)

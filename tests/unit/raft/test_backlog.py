@@ -1,4 +1,4 @@
-"""Rule 23: a leader steps down when a quorum has answered only messages that are older than a limit."""
+"""Rule 23: a leader steps down if the newest message acknowledged by a quorum is too old."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def leading(**options):
 
 
 def ticks_as_leader(node, first=1, **sent_at):
-    """Each tick brings an answer from members 2 and 3. `two` and `three` give the tick of its request."""
+    """Count ticks until step-down. `two` and `three` map each tick to the send time that the member acknowledges."""
     for tick in range(first, FOR_EVER):
         now = NOW + tick * TICK
         for id, name in ((2, "two"), (3, "three")):
@@ -42,7 +42,7 @@ def test_a_leader_steps_down_once_the_newest_answered_message_is_too_old():
     assert ticks_as_leader(leading(), two=half, three=half) == 2 * LIMIT + 1
 
 
-def test_the_time_counts_from_the_election():
+def test_backlog_limit_is_measured_from_the_election():
     assert ticks_as_leader(leading(), two=lambda _: -FOR_EVER, three=lambda _: -FOR_EVER) == LIMIT + 1
 
 
@@ -50,16 +50,16 @@ def test_a_constant_delay_within_the_limit_is_tolerated():
     assert ticks_as_leader(leading(), two=lambda tick: tick - LIMIT, three=lambda tick: tick - LIMIT) == FOR_EVER
 
 
-def test_a_slow_minority_does_not_count():
+def test_slow_minority_does_not_cause_step_down():
     assert ticks_as_leader(leading(), two=half, three=lambda tick: tick) == FOR_EVER
 
 
 @pytest.mark.parametrize("options", [{"check_quorum": False}, {"promise_ns": 0}], ids=["no check", "no stamps"])
-def test_the_rule_needs_the_check_of_the_quorum_and_stamps(options):
+def test_backlog_check_requires_check_quorum_and_timestamps(options):
     assert ticks_as_leader(leading(**options), two=half, three=half) == FOR_EVER
 
 
-def test_the_former_leader_lets_the_others_stand_first():
+def test_former_leader_delays_its_next_campaign():
     node = leading()
     now = NOW + ticks_as_leader(node, two=half, three=half) * TICK
     ticks = 0
@@ -70,7 +70,7 @@ def test_the_former_leader_lets_the_others_stand_first():
 
 
 @pytest.mark.parametrize("meanwhile", ["nothing", "another leader", "a commit"])
-def test_a_leader_that_nobody_has_replaced_stays_until_it_has_committed_its_log(meanwhile):
+def test_reelected_leader_ignores_the_backlog_until_its_log_is_committed(meanwhile):
     node, never = leading(), {"two": lambda _: -FOR_EVER, "three": lambda _: -FOR_EVER}
     tick = ticks_as_leader(node, **never)
     now = NOW + tick * TICK

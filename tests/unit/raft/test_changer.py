@@ -1,4 +1,4 @@
-"""The arithmetic of membership changes, against a model made of Python sets; and changes as bytes."""
+"""Tests membership changes against a set-based model, and tests their encoding."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class Model:
 
 
 def run(changer: Changer, operation: str, wanted: list[Change]) -> str | None:
-    """Why it was refused, or None."""
+    """Apply a change. Return its error, or None."""
     try:
         match operation:
             case "simple":
@@ -104,7 +104,7 @@ def run(changer: Changer, operation: str, wanted: list[Change]) -> str | None:
 
 @given(OPERATIONS)
 @example([("simple", changes("v1")), ("enter", changes("v2 l1 r1 l1 v3")), ("leave", [])])
-def test_every_sequence_of_changes_does_what_the_model_does(operations: list[tuple[str, list[Change]]]) -> None:
+def test_random_changes_match_the_model(operations: list[tuple[str, list[Change]]]) -> None:
     changer, model = Changer(), Model()
     for operation, wanted in operations:
         expected: str | None = None
@@ -120,8 +120,8 @@ def test_every_sequence_of_changes_does_what_the_model_does(operations: list[tup
 
 
 @given(OPERATIONS)
-def test_majorities_of_neighbouring_configurations_meet(operations: list[tuple[str, list[Change]]]) -> None:
-    """Two configurations one change apart have no two disjoint quorums: what elections and leases rest on."""
+def test_quorums_of_consecutive_configurations_overlap(operations: list[tuple[str, list[Change]]]) -> None:
+    """Elections and leases rely on this property."""
     changer, model = Changer(), Model()
     for operation, wanted in operations:
         before = model.copy()
@@ -144,7 +144,7 @@ def is_quorum(chosen: set[int], model: Model) -> bool:
     return all(2 * len(chosen & half) > len(half) for half in (model.voters, model.outgoing) if half)
 
 
-def test_a_member_dropped_and_taken_back_in_one_change_starts_anew() -> None:
+def test_removing_and_readding_a_member_resets_its_progress() -> None:
     changer = Changer()
     changer.simple(changes("v1"), 3)
     changer.simple(changes("v2"), 5)
@@ -155,7 +155,7 @@ def test_a_member_dropped_and_taken_back_in_one_change_starts_anew() -> None:
     ]
 
 
-def test_there_is_a_limit_to_the_number_of_members_and_joint_configurations_can_always_be_left() -> None:
+def test_member_limit_is_enforced_but_never_blocks_leaving_joint_config() -> None:
     changer = Changer()
     changer.simple([Change("v", 1)])
     for member in range(2, 33):
@@ -177,7 +177,7 @@ ANY_CHANGE = st.builds(Change, st.sampled_from("vlru"), st.integers(1, 2**64 - 1
     st.lists(ANY_CHANGE, max_size=64),
     st.sampled_from(["auto", "implicit", "explicit"]),
 )
-def test_changes_survive_being_bytes(wanted: list[Change], transition: str) -> None:
+def test_change_encoding_round_trips(wanted: list[Change], transition: str) -> None:
     if not wanted and transition != "auto":
         with pytest.raises(errors.InvalidArgument, match="BadChange"):
             encode_change(wanted, transition=transition)
@@ -185,7 +185,7 @@ def test_changes_survive_being_bytes(wanted: list[Change], transition: str) -> N
     assert decode_change(encode_change(wanted, transition=transition)) == (wanted, transition)
 
 
-def test_an_empty_change_is_no_bytes_at_all() -> None:
+def test_empty_change_encodes_to_empty_bytes() -> None:
     assert encode_change([]) == b""
     assert decode_change(b"") == ([], "auto")
 
@@ -229,7 +229,7 @@ def test_malformed_bytes_are_refused(payload: bytes) -> None:
 
 @given(st.binary(max_size=80))
 @example(PAYLOAD)
-def test_decoding_either_refuses_or_understands_everything(payload: bytes) -> None:
+def test_random_payload_is_rejected_or_round_trips(payload: bytes) -> None:
     try:
         wanted, transition = decode_change(payload)
     except errors.InvalidArgument:
@@ -250,6 +250,6 @@ def test_decoding_either_refuses_or_understands_everything(payload: bytes) -> No
         (changes("v1") * 65, {}),
     ],
 )
-def test_what_is_no_change_is_refused(wanted: list[Change], options: dict[str, Any]) -> None:
+def test_invalid_change_cannot_be_encoded(wanted: list[Change], options: dict[str, Any]) -> None:
     with pytest.raises(errors.InvalidArgument):
         encode_change(wanted, **options)

@@ -1,4 +1,4 @@
-"""Rule 22: the progress of a frame postpones two timeouts, for a limited time, and does nothing else."""
+"""Rule 22: a partly received frame only postpones elections and step-down, and for a limited time."""
 
 from __future__ import annotations
 
@@ -37,30 +37,30 @@ def ticks_in_role(node, progress_of, limit=50 * TIMEOUT):
 
 
 @pytest.mark.parametrize("make", [following, leading])
-def test_progress_counts_for_ten_election_timeouts(make):
+def test_partial_frame_postpones_role_change_by_ten_election_timeouts(make):
     assert 10 * TIMEOUT <= ticks_in_role(make(), 2) <= 12 * TIMEOUT
 
 
 @pytest.mark.parametrize(("make", "other"), [(following, 3), (leading, 4)])
-def test_progress_of_another_member_does_not_count(make, other):
+def test_partial_frame_from_an_unrelated_member_is_ignored(make, other):
     assert ticks_in_role(make(), other) <= 2 * TIMEOUT
 
 
-def test_a_whole_message_starts_the_ten_timeouts_anew():
+def test_complete_message_resets_the_partial_frame_limit():
     node = following()
     assert ticks_in_role(node, 2, 9 * TIMEOUT) == 9 * TIMEOUT
     node.step(append(2, 10, 1), NOW)
     assert ticks_in_role(node, 2) >= 10 * TIMEOUT
 
 
-def test_frames_of_a_former_leader_that_asks_for_votes_do_not_count():
+def test_partial_frame_from_a_campaigning_former_leader_is_ignored():
     node = following()
     node.step(Message("MsgPreVote", from_=2, to=1, term=3, index=10, log_term=1), NOW)
     assert ticks_in_role(node, 2) <= 2 * TIMEOUT
 
 
 @pytest.mark.parametrize("make", [following, leading])
-def test_progress_confirms_no_read_and_sends_nothing(make):
+def test_partial_frame_confirms_no_read_and_sends_nothing(make):
     node = make()
     node.read_index(7, NOW)
     flush(node)

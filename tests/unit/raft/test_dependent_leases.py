@@ -1,7 +1,4 @@
-"""Leases of others that depend on a member's leadership: withdrawn with it, in the step that withdraws it.
-
-Each test fails when `lease_withdraw` leaves the dependents alone, or touches them where nothing was lost.
-"""
+"""`lease_withdraw` must revoke dependent leases in the same step in which the member loses leadership."""
 
 from __future__ import annotations
 
@@ -28,15 +25,15 @@ def leader(**options: Any) -> tuple[RawNode, Lease]:
     return node, lease
 
 
-def test_a_higher_term_withdraws_it_before_the_answer_leaves() -> None:
+def test_higher_term_revokes_dependent_lease_before_replying() -> None:
     node, lease = leader()
     generation = lease.generation
     node.step(Message("MsgApp", from_=2, to=1, term=node.term + 1, index=10, log_term=1), NOW)
     assert not lease.valid_at(NOW)
-    assert not lease.extend(FAR, generation)  # what was proved before the loss proves nothing after it (H20)
+    assert not lease.extend(FAR, generation)  # the old generation is now stale (H20)
 
 
-def test_a_transfer_withdraws_it_in_the_step_that_queues_timeout_now() -> None:
+def test_transfer_revokes_dependent_lease_before_sending_timeout_now() -> None:
     node, lease = leader(promise_ns=900 * MS)
     reply = {"from_": 2, "to": 1, "term": node.term, "index": node.last_index}
     node.step(Message("MsgAppResp", **reply), NOW)
@@ -45,7 +42,7 @@ def test_a_transfer_withdraws_it_in_the_step_that_queues_timeout_now() -> None:
     assert not lease.valid_at(NOW)
 
 
-def test_it_is_withdrawn_at_once_on_a_member_that_does_not_lead() -> None:
+def test_dependent_lease_added_to_a_follower_is_revoked_immediately() -> None:
     node = member(lease=Lease())
     lease = Lease()
     lease.extend(FAR, lease.generation)
@@ -53,26 +50,26 @@ def test_it_is_withdrawn_at_once_on_a_member_that_does_not_lead() -> None:
     assert not lease.valid_at(NOW)
 
 
-def test_once_dropped_it_no_longer_depends_on_the_member() -> None:
+def test_unregistered_lease_is_no_longer_revoked() -> None:
     node, lease = leader()
     node.add_dependent(lease)
-    node.drop_dependent(lease)  # once of twice
+    node.drop_dependent(lease)  # one of two registrations
     node.step_down(NOW)
     assert not lease.valid_at(NOW)
     node.drop_dependent(lease)
-    node.drop_dependent(lease)  # there is nothing left to drop
+    node.drop_dependent(lease)  # no-op
     lease.extend(FAR, lease.generation)
     del node
     assert lease.valid_at(NOW)
 
 
-def test_a_member_that_is_gone_closes_what_depends_on_it() -> None:
+def test_destroying_the_node_closes_dependent_leases() -> None:
     node, lease = leader()
     del node
     assert lease.generation == 0
 
 
-def test_the_lease_word_outlives_the_object_that_was_registered() -> None:
+def test_step_down_is_safe_after_a_dependent_lease_is_deleted() -> None:
     node, lease = leader()
     del lease
     node.step_down(NOW)
@@ -80,7 +77,7 @@ def test_the_lease_word_outlives_the_object_that_was_registered() -> None:
 
 
 @pytest.mark.parametrize("others", [0, 1, 5])
-def test_all_of_them_are_withdrawn(others: int) -> None:
+def test_step_down_revokes_all_dependent_leases(others: int) -> None:
     node, lease = leader(voters=VOTERS)
     more = [Lease() for _ in range(others)]
     for one in more:

@@ -1,4 +1,4 @@
-"""Rule 12: a member knows by its own clock how far behind the group its state can be."""
+"""Rule 12: a member uses its own clock to bound how stale its state is."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SECOND = 1000 * MS
 PROMISE = 900 * MS
 GROUP = 99
 PROCESS, EARLIER_PROCESS = 71, 70
-READING = 7 * SECOND  # of a follower's clock, which has nothing to do with the leader's
+READING = 7 * SECOND  # a follower's timestamp, unrelated to the leader's clock
 OWN_ENTRY = 11
 
 
@@ -28,7 +28,7 @@ def heartbeat(**fields: Any) -> Message:
 
 
 def leader(*, leases: bool, committed: bool = True, **options: Any) -> RawNode:
-    """Member 1, elected at NOW. With leases, member 2 has promised at that instant."""
+    """Elect member 1 at NOW. With leases, member 2's promise also starts at NOW."""
     node = started(lease=Lease(), promise_ns=PROMISE if leases else 0, **options)
     elect(node)
     flush(node)
@@ -44,7 +44,7 @@ def reply(node: RawNode, sender: int, now_ns: int, kind: str = "MsgHeartbeatResp
 
 
 def next_heartbeat(node: RawNode, now_ns: int) -> Message:
-    """What the leader tells member 3."""
+    """Return the next heartbeat to member 3."""
     node.tick(now_ns)
     (message,) = (one for one in flush(node, now_ns) if one.to == 3 and one.type == "MsgHeartbeat")
     return message
@@ -53,7 +53,7 @@ def next_heartbeat(node: RawNode, now_ns: int) -> Message:
 # ---- the follower
 
 
-def test_a_reply_names_the_clock_reading_and_the_process() -> None:
+def test_heartbeat_reply_includes_timestamp_and_process_nonce() -> None:
     node = started()
     node.step(heartbeat(), NOW)
     (answer,) = flush(node)
@@ -61,7 +61,7 @@ def test_a_reply_names_the_clock_reading_and_the_process() -> None:
     assert node.fresh_ns() == 0, "hearing a leader proves nothing"
 
 
-def test_a_delayed_message_counts_from_the_reading_that_it_returns() -> None:
+def test_freshness_uses_the_echoed_timestamp_not_the_arrival_time() -> None:
     node = started()
     node.step(heartbeat(fresh_ns=NOW, fresh_index=10), NOW + 60 * SECOND)
     assert node.fresh_ns() == NOW
@@ -69,7 +69,7 @@ def test_a_delayed_message_counts_from_the_reading_that_it_returns() -> None:
     assert node.fresh_ns() == NOW
 
 
-def test_a_reading_counts_only_when_its_index_is_applied() -> None:
+def test_freshness_advances_only_after_the_index_is_applied() -> None:
     node = started()
     node.step(append(1, 10, 1, 1, commit=11, nonce=GROUP, instance=PROCESS, fresh_ns=NOW, fresh_index=11), NOW)
     ready = node.ready()
@@ -78,7 +78,7 @@ def test_a_reading_counts_only_when_its_index_is_applied() -> None:
     assert node.fresh_ns() == NOW
 
 
-def test_a_follower_that_is_always_a_little_behind_still_advances() -> None:
+def test_freshness_advances_on_a_constantly_lagging_follower() -> None:
     node = started()
     for index in range(10, 40):
         now_ns = NOW + index * MS
@@ -89,7 +89,7 @@ def test_a_follower_that_is_always_a_little_behind_still_advances() -> None:
 
 
 @pytest.mark.parametrize(("instance", "reading"), [(EARLIER_PROCESS, NOW), (PROCESS, NOW + 1)])
-def test_a_reading_that_this_process_did_not_take_is_ignored(instance: int, reading: int) -> None:
+def test_timestamp_from_another_process_or_the_future_is_ignored(instance: int, reading: int) -> None:
     node = started()
     node.step(heartbeat(instance=instance, fresh_ns=reading, fresh_index=10), NOW)
     assert node.fresh_ns() == 0
@@ -98,7 +98,7 @@ def test_a_reading_that_this_process_did_not_take_is_ignored(instance: int, read
 # ---- the leader
 
 
-def test_a_leader_with_a_lease_returns_a_reading_with_its_next_message() -> None:
+def test_leader_with_a_lease_echoes_the_timestamp_in_its_next_message() -> None:
     node = leader(leases=True)
     reply(node, 3, NOW + MS, peer_clock_ns=READING)
     told = next_heartbeat(node, NOW + 2 * MS)
@@ -107,11 +107,11 @@ def test_a_leader_with_a_lease_returns_a_reading_with_its_next_message() -> None
 
 
 @pytest.mark.parametrize("leases", [True, False])
-def test_a_leader_that_may_be_deposed_needs_answers_to_a_later_message(leases: bool) -> None:
+def test_leader_without_a_lease_echoes_only_after_a_later_quorum_ack(leases: bool) -> None:
     node = leader(leases=leases)
     arrived = NOW + 2 * SECOND  # the lease has ended
     reply(node, 3, arrived, peer_clock_ns=READING)
-    reply(node, 2, arrived + MS, stamp_ns=arrived)  # possibly sent before the reading arrived
+    reply(node, 2, arrived + MS, stamp_ns=arrived)  # may predate the arrival of READING
     assert next_heartbeat(node, arrived + 2 * MS).fresh_ns == 0
     assert node.fresh_ns() < arrived
     reply(node, 2, arrived + 3 * MS, stamp_ns=arrived + 2 * MS)
@@ -121,7 +121,7 @@ def test_a_leader_that_may_be_deposed_needs_answers_to_a_later_message(leases: b
 @pytest.mark.parametrize(
     "group", [{"voters": (1, 2), "learners": (3,)}, {"outgoing": (1, 2)}], ids=["learner", "joint"]
 )
-def test_answers_of_less_than_a_quorum_confirm_nothing(group: dict[str, Any]) -> None:
+def test_timestamp_is_not_echoed_without_a_quorum(group: dict[str, Any]) -> None:
     node = leader(leases=False, **group)
     reply(node, 3, NOW + MS, peer_clock_ns=READING)
     reply(node, 3, NOW + 3 * MS, stamp_ns=NOW + 2 * MS)
@@ -130,14 +130,14 @@ def test_answers_of_less_than_a_quorum_confirm_nothing(group: dict[str, Any]) ->
     assert next_heartbeat(node, NOW + 6 * MS).fresh_ns == READING
 
 
-def test_a_new_leader_confirms_nothing_before_it_has_committed_an_entry() -> None:
+def test_new_leader_echoes_no_timestamp_before_its_first_commit() -> None:
     node = leader(leases=False, committed=False)
     reply(node, 3, NOW + MS, peer_clock_ns=READING)
     reply(node, 2, NOW + 3 * MS, stamp_ns=NOW + 2 * MS)
     assert (next_heartbeat(node, NOW + 4 * MS).fresh_ns, node.fresh_ns()) == (0, 0)
 
 
-def test_readings_of_a_rebooted_follower_replace_the_higher_ones_from_before() -> None:
+def test_rebooted_followers_lower_timestamp_replaces_the_old_one() -> None:
     node = leader(leases=True)
     reply(node, 3, NOW + MS, instance=EARLIER_PROCESS, peer_clock_ns=100 * READING)
     reply(node, 3, NOW + 2 * MS, peer_clock_ns=READING)

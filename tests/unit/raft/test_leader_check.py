@@ -1,4 +1,4 @@
-"""A follower stops if its leader lacks a committed entry, and for nothing that a sound leader may send."""
+"""A follower must stop if its leader lacks a committed entry, but never on a valid message."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ALL = (1, 2, 3)
 
 
 def follower(*, compacted: bool = False) -> RawNode:
-    """Entries 1 to 6 of the terms 1, 1, 2, 2, 2, 2, of which five are committed. The first three may be compacted."""
+    """Return a follower with terms 1, 1, 2, 2, 2, 2 and commit index 5, optionally compacted to index 3."""
     entries = [Entry(term=1 if index < 3 else 2, index=index) for index in range(1, 7)]
     more = {"snapshot": Snapshot(3, 2, Configuration(ALL))} if compacted else {}
     hard = HardState(term=2, commit=5)
@@ -63,13 +63,13 @@ def test_a_leader_that_contradicts_a_committed_entry_stops_the_follower(message,
         pytest.param(snapshot(9, 3), False, id="a newer snapshot"),
     ],
 )
-def test_what_a_sound_group_may_send_stops_nobody(message, compacted):
+def test_valid_messages_never_stop_the_follower(message, compacted):
     node = follower(compacted=compacted)
     node.step(message, NOW)
     assert node.failed is None
 
 
-def test_a_newer_leaders_read_index_must_cover_what_was_committed_at_the_request():
+def test_new_leaders_read_index_below_the_known_commit_stops_the_follower():
     node = follower()
     assert node.check_read(5, 4), "the leader of term 2 wrote that entry"
     node.step(Message("MsgHeartbeat", from_=1, to=2, term=3), NOW)

@@ -1,4 +1,4 @@
-"""A leader that does not know yet what a member has sends it one append at a time, and none twice without need."""
+"""While probing a follower, the leader sends one append at a time and avoids needless resends."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ BEAT = 10 * MS
 
 
 def probing(**options: object) -> tuple[RawNode, Message]:
-    """A new leader, and the append with which it asks member 2 what it has."""
+    """Return a new leader and its probe to member 2."""
     leader = member(promise_ns=50 * MS, **options)
     elect(leader)
     (asked,) = [one for one in flush(leader) if one.type == "MsgApp" and one.to == 2]
@@ -19,7 +19,7 @@ def probing(**options: object) -> tuple[RawNode, Message]:
 
 
 def beat(leader: RawNode, now_ns: int) -> list[Message]:
-    """A heartbeat to member 2, which is answered; the appends that follow."""
+    """Exchange a heartbeat with member 2, and return the resulting appends."""
     leader.tick(now_ns)
     (heartbeat,) = [one for one in flush(leader, now_ns) if one.type == "MsgHeartbeat" and one.to == 2]
     answer = Message("MsgHeartbeatResp", from_=2, to=1, term=leader.term, stamp_ns=heartbeat.stamp_ns)
@@ -27,8 +27,8 @@ def beat(leader: RawNode, now_ns: int) -> list[Message]:
     return [one for one in flush(leader, now_ns + 1) if one.type == "MsgApp" and one.to == 2]
 
 
-def test_an_append_that_a_disk_has_not_finished_is_not_sent_again() -> None:
-    """Heartbeats are answered at once: the answer to a later one says that the append has come, not that it is lost."""
+def test_probe_is_not_resent_while_the_follower_may_be_syncing() -> None:
+    """Heartbeat replies do not wait for the disk, so one such reply does not mean that the probe was lost."""
     leader, asked = probing()
     assert beat(leader, NOW + BEAT) == []
     stored = Message("MsgAppResp", from_=2, to=1, term=leader.term, index=leader.last_index, stamp_ns=asked.stamp_ns)
@@ -37,14 +37,14 @@ def test_an_append_that_a_disk_has_not_finished_is_not_sent_again() -> None:
     assert not [one for one in flush(leader) if one.entries]
 
 
-def test_an_append_that_is_lost_is_sent_again() -> None:
+def test_lost_probe_is_resent_after_two_heartbeats() -> None:
     leader, asked = probing()
     assert beat(leader, NOW + BEAT) == []
     (again,) = beat(leader, NOW + 2 * BEAT)
     assert (again.index, again.entries) == (asked.index, asked.entries)
 
 
-def test_an_append_to_a_member_that_cannot_be_reached_is_sent_again_with_its_next_answer() -> None:
+def test_probe_is_resent_as_soon_as_an_unreachable_follower_replies() -> None:
     leader, asked = probing()
     leader.report_unreachable(2)
     (again,) = beat(leader, NOW + BEAT)

@@ -1,4 +1,4 @@
-"""Promises, rule by rule: what is made, what it forbids, what passes it, and what the leader may conclude."""
+"""Tests for followers' promises not to vote, and for the lease that the leader derives from them."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tenure._dev.raft.node import HardState, Message, RawNode
 from .members import MS, NOW, append, elect, flush, member
 
 D = 900 * MS
-STAMP = 7_000 * MS  # a reading of another machine's clock
+STAMP = 7_000 * MS  # a timestamp from another machine's clock
 DURABLE = HardState(term=2, promise_bound_ns=D)
-LATER = NOW + D  # when a member that recovered DURABLE is free
+LATER = NOW + D  # end of the post-restart wait
 
 
 def follower(**options: Any) -> RawNode:
-    """A member whose bound of D is durable and whose wait after the restart is over."""
+    """Return a follower with a persisted promise bound of D. Its restart wait ends at LATER."""
     return member(hard_state=DURABLE, promise_ns=D, **options)
 
 
@@ -46,19 +46,19 @@ def granted(node: RawNode, now_ns: int, **fields: int) -> bool:
 @pytest.mark.parametrize(
     ("asked", "promised"), [(D, D), (D // 2, D // 2), (1, 1), (0, 0), (10_000 * MS, D), (10_000 * MS + 1, 0), (-5, 0)]
 )
-def test_the_promise_is_what_was_asked_within_what_is_durable(asked: int, promised: int) -> None:
+def test_promise_is_capped_at_the_persisted_bound(asked: int, promised: int) -> None:
     node = follower()
     assert reply_to(node, heartbeat(promise_ns=asked), LATER).promised_ns == promised
     assert node.promise_until_ns == LATER + promised
 
 
 @pytest.mark.parametrize("message", [heartbeat(), append(2, 10, 1, stamp_ns=STAMP, promise_ns=D)])
-def test_a_reply_carries_stamp_promise_and_clock(message: Message) -> None:
+def test_reply_includes_echoed_timestamp_promise_and_local_clock(message: Message) -> None:
     reply = reply_to(follower(), message, LATER)
     assert (reply.stamp_ns, reply.promised_ns, reply.peer_clock_ns) == (STAMP, D, LATER)
 
 
-def test_a_rejection_promises_as_well() -> None:
+def test_rejected_append_still_makes_a_promise() -> None:
     reply = reply_to(follower(), append(2, 50, 2, stamp_ns=STAMP, promise_ns=D), LATER)
     assert reply.reject
     assert (reply.stamp_ns, reply.promised_ns) == (STAMP, D)
@@ -71,7 +71,7 @@ def test_a_reply_to_a_lower_term_carries_no_stamp_and_makes_no_promise() -> None
     assert node.promise_until_ns == LATER
 
 
-def test_without_a_clock_there_is_neither_promise_nor_vote() -> None:
+def test_follower_with_an_unreadable_clock_neither_promises_nor_votes() -> None:
     node = follower()
     reply = reply_to(node, heartbeat(), 0)
     assert (reply.promised_ns, reply.peer_clock_ns) == (0, 0)
@@ -93,7 +93,7 @@ def test_the_first_promise_waits_until_its_bound_is_durable() -> None:
     assert node.promise_until_ns == NOW + D
 
 
-def test_the_bound_shrinks_only_when_the_longer_promise_has_passed() -> None:
+def test_promise_bound_shrinks_only_after_longer_promises_expire() -> None:
     node = follower()
     reply_to(node, heartbeat(), LATER)
     reply_to(node, heartbeat(promise_ns=D // 9), LATER + 1)
@@ -104,14 +104,14 @@ def test_the_bound_shrinks_only_when_the_longer_promise_has_passed() -> None:
     assert node.promise_bound_ns == D // 9
 
 
-def test_h04_a_write_in_flight_may_shrink_the_bound_so_no_longer_promise_rests_on_the_old_one() -> None:
+def test_h04_promise_is_capped_by_a_smaller_bound_still_being_written() -> None:
     node = follower()
     reply_to(node, heartbeat(promise_ns=D // 9), LATER)
     node.step(heartbeat(promise_ns=D // 9), LATER + D)
     shrinking = node.ready()
     assert shrinking.hard_state is not None
     assert shrinking.hard_state.promise_bound_ns == D // 9
-    # From here on a crash may find either bound on the disk, until a longer one is known to be durable again.
+    # After a crash, either bound could be on disk until the longer one is synced again.
     node.step(heartbeat(), LATER + D)
     growing = node.ready()
     assert [each.promised_ns for each in growing.messages] == [D // 9]
@@ -137,20 +137,22 @@ def test_a_promise_never_gets_shorter() -> None:
         ({}, D - 1, False),
         ({}, D, True),
         ({"term": 99}, 0, False),
-        ({"from_": 2}, 0, True),  # the holder itself
+        ({"from_": 2}, 0, True),  # the promised leader itself
         ({"release_term": 2}, 0, True),
-        ({"term": 4, "release_term": 2}, 0, False),  # a release is valid for one term
-        ({"term": 3, "release_term": 1}, 0, False),  # of an earlier leader
-        ({"term": 4, "release_term": 3}, 0, True),  # a later leader was elected: no earlier lease was left
+        ({"term": 4, "release_term": 2}, 0, False),  # a release covers only the next term
+        ({"term": 3, "release_term": 1}, 0, False),  # release from an earlier leader
+        ({"term": 4, "release_term": 3}, 0, True),  # a later election implies that the lease has ended
     ],
 )
-def test_what_passes_a_promise(fields: dict[str, int], after_ns: int, passes: bool) -> None:
+def test_promise_blocks_votes_until_it_expires_or_is_released(
+    fields: dict[str, int], after_ns: int, passes: bool
+) -> None:
     node = follower()
     reply_to(node, heartbeat(), LATER)
     assert granted(node, LATER + after_ns, **fields) is passes
 
 
-def test_a_promise_outlives_the_leader_and_the_role() -> None:
+def test_promise_survives_term_and_leader_changes() -> None:
     node = follower()
     reply_to(node, heartbeat(), LATER)
     node.forget_leader()
@@ -162,7 +164,7 @@ def test_a_promise_outlives_the_leader_and_the_role() -> None:
 
 
 @pytest.mark.parametrize("pre_vote", [False, True])
-def test_a_member_under_promise_does_not_campaign_from_any_cause(pre_vote: bool) -> None:
+def test_member_never_campaigns_while_its_promise_is_active(pre_vote: bool) -> None:
     node = follower(pre_vote=pre_vote)
     reply_to(node, heartbeat(), LATER)
     node.campaign(LATER + 1)
@@ -174,7 +176,7 @@ def test_a_member_under_promise_does_not_campaign_from_any_cause(pre_vote: bool)
     assert node.role == ("StatePreCandidate" if pre_vote else "StateCandidate")
 
 
-def test_a_refused_pre_vote_is_told_how_long() -> None:
+def test_pre_vote_rejection_includes_the_remaining_promise_time() -> None:
     node = follower(pre_vote=True)
     reply_to(node, heartbeat(), LATER)
     node.step(Message("MsgPreVote", from_=3, to=1, term=3, index=99, log_term=2), LATER + 100 * MS)
@@ -182,23 +184,23 @@ def test_a_refused_pre_vote_is_told_how_long() -> None:
     assert (reply.type, reply.reject, reply.remaining_ns) == ("MsgPreVoteResp", True, D - 100 * MS)
 
 
-def test_a_learner_keeps_its_promise() -> None:
+def test_learner_does_not_vote_while_its_promise_is_active() -> None:
     node = follower(voters=(2, 3), learners=(1,))
     assert reply_to(node, heartbeat(), LATER).promised_ns == D
     assert not granted(node, LATER + D - 1)
 
 
 @pytest.mark.parametrize("promise_ns", [0, D])
-def test_a_restarted_member_waits_out_the_longest_promise_of_its_past(promise_ns: int) -> None:
+def test_restarted_member_waits_out_its_persisted_promise_bound(promise_ns: int) -> None:
     node = member(hard_state=DURABLE, promise_ns=promise_ns)
     node.campaign(LATER - 1)
     assert node.role == "StateFollower"
     assert not granted(node, LATER - 1)
-    assert not granted(node, LATER - 1, from_=2)  # the holder is unknown
+    assert not granted(node, LATER - 1, from_=2)  # the promised leader is not persisted
     assert granted(node, LATER)
 
 
-def test_the_wait_starts_with_the_first_reading_of_the_clock() -> None:
+def test_restart_wait_starts_at_the_first_clock_reading() -> None:
     node = member(hard_state=DURABLE, now_ns=0)
     assert not granted(node, 0)
     node.tick(NOW)
@@ -235,7 +237,7 @@ def leader(**options: Any) -> tuple[RawNode, Lease]:
 
 
 def acknowledge(node: RawNode, sender: int, now_ns: int = NOW, **fields: Any) -> None:
-    """A reply that stores everything and promises D, unless told otherwise."""
+    """Send a reply that, by default, acknowledges the whole log and promises D."""
     answer = {"index": node.last_index, "stamp_ns": NOW, "promised_ns": D, **fields}
     node.step(Message("MsgAppResp", from_=sender, to=1, **{"term": node.term, **answer}), now_ns)
 
@@ -243,7 +245,7 @@ def acknowledge(node: RawNode, sender: int, now_ns: int = NOW, **fields: Any) ->
 UNIT = 1 << 20
 
 
-def test_the_lease_starts_only_when_the_own_term_entry_is_applied() -> None:
+def test_lease_starts_only_after_a_current_term_entry_is_applied() -> None:
     node, lease = leader()
     acknowledge(node, 2)
     assert node.commit == node.own_term_index
@@ -260,13 +262,15 @@ def test_the_lease_starts_only_when_the_own_term_entry_is_applied() -> None:
         ({"stamp_ns": NOW - 100 * MS}, NOW - 100 * MS + D * 7 // 9),
         ({"promised_ns": 0}, None),
         ({"stamp_ns": 0}, None),
-        ({"stamp_ns": NOW + 1}, None),  # a stamp from the future is not ours
+        ({"stamp_ns": NOW + 1}, None),  # timestamp from the future
         ({"promised_ns": 10_000 * MS + 1}, None),
         ({"term": 1}, None),
         ({"index": 5, "reject": True, "reject_hint": 5}, NOW + D * 7 // 9),
     ],
 )
-def test_what_a_reply_is_worth(fields: dict[str, Any], until: int | None) -> None:
+def test_lease_expiry_is_computed_from_the_replys_timestamp_and_promise(
+    fields: dict[str, Any], until: int | None
+) -> None:
     node, lease = leader()
     acknowledge(node, 2, promised_ns=0, stamp_ns=0)
     flush(node)
@@ -275,7 +279,7 @@ def test_what_a_reply_is_worth(fields: dict[str, Any], until: int | None) -> Non
     assert lease.expiry_ns == (0 if until is None else (until - 1) // UNIT * UNIT)
 
 
-def test_a_majority_is_needed_and_learners_do_not_count() -> None:
+def test_lease_needs_a_majority_of_voters_excluding_learners() -> None:
     lease = Lease()
     node = member(voters=(1, 2, 3, 4, 5), learners=(6,), promise_ns=D, lease=lease)
     node.campaign(NOW)
@@ -293,7 +297,7 @@ def test_a_majority_is_needed_and_learners_do_not_count() -> None:
     assert lease.valid_at(NOW)
 
 
-def test_the_lease_of_a_joint_configuration_is_the_smaller_of_both_halves() -> None:
+def test_joint_configuration_lease_is_the_minimum_of_both_majorities() -> None:
     lease = Lease()
     node = member(voters=(1, 2, 3), outgoing=(1, 4, 5), promise_ns=D, lease=lease)
     node.campaign(NOW)
@@ -327,7 +331,7 @@ def granted_lease() -> tuple[RawNode, Lease]:
     ],
     ids=["transfer", "step down", "higher term", "failure"],
 )
-def test_the_lease_word_is_cleared_in_the_step_that_gives_leadership_away(withdraw: Any) -> None:
+def test_lease_is_revoked_in_the_same_step_as_leadership_loss(withdraw: Any) -> None:
     node, lease = granted_lease()
     generation = lease.generation
     withdraw(node)
@@ -336,7 +340,7 @@ def test_the_lease_word_is_cleared_in_the_step_that_gives_leadership_away(withdr
     assert not lease.extend(NOW + D, generation)
 
 
-def test_replies_after_a_transfer_bring_no_lease_back() -> None:
+def test_replies_after_a_transfer_do_not_restore_the_lease() -> None:
     node, lease = granted_lease()
     node.transfer(2, NOW)
     acknowledge(node, 2)
@@ -346,7 +350,7 @@ def test_replies_after_a_transfer_bring_no_lease_back() -> None:
     assert [each.promise_ns for each in flush(node) if each.type == "MsgHeartbeat"] == [0, 0]
 
 
-def test_leases_off_means_no_stamp_no_promise_and_no_lease() -> None:
+def test_leader_with_leases_disabled_requests_no_promises() -> None:
     lease = Lease()
     node = member(lease=lease)
     elect(node)

@@ -1,4 +1,4 @@
-"""Quorum arithmetic against definitions written out by brute force."""
+"""Compares quorum calculations with brute-force definitions."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ def majorities(members: frozenset[int]) -> list[tuple[int, ...]]:
 
 
 def reached_by_a_majority(members: frozenset[int], acked: dict[int, int], index: int) -> bool:
-    """An empty set of voters agrees to everything."""
+    """Vacuously true if there are no voters."""
     return not members or any(all(acked.get(id, 0) >= index for id in quorum) for quorum in majorities(members))
 
 
 @given(MEMBERS, MEMBERS, st.dictionaries(st.integers(1, 9), st.integers(0, 50)))
-def test_committed_index_is_the_greatest_that_a_majority_of_both_halves_reached(
+def test_committed_index_is_the_highest_acked_by_both_majorities(
     voters: frozenset[int], outgoing: frozenset[int], acked: dict[int, int]
 ) -> None:
     result = committed_index(acked, voters, outgoing)
@@ -45,7 +45,7 @@ def expected_result(members: frozenset[int], votes: dict[int, bool]) -> str:
 
 
 @given(MEMBERS, MEMBERS, st.dictionaries(st.integers(1, 9), st.booleans()))
-def test_a_vote_is_won_lost_or_pending_in_both_halves(
+def test_joint_vote_result_combines_both_majorities(
     voters: frozenset[int], outgoing: frozenset[int], votes: dict[int, bool]
 ) -> None:
     halves = {expected_result(voters, votes), expected_result(outgoing, votes)}

@@ -1,4 +1,4 @@
-"""Random changes of membership in a bad world: nothing that must hold is broken, and the group recovers afterwards."""
+"""Random membership changes under faults must preserve all invariants, and the group must recover."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ STEPS = 6000
 
 @pytest.mark.system(keep=4)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_members_change_and_nothing_breaks(seed: int) -> None:
+def test_invariants_hold_under_random_membership_changes(seed: int) -> None:
     world = World(seed)
     world.run(STEPS)
     assert world.heal(), f"no progress after everybody came back: {world.counts}"
 
 
-def test_these_worlds_exercise_changes_leases_crashes_and_snapshots() -> None:
+def test_simulation_covers_changes_leases_crashes_and_snapshots() -> None:
     total: Counter[str] = Counter()
     for seed in SEEDS[:8]:
         total += World(seed).run(STEPS)
@@ -38,7 +38,7 @@ def run_without(guard: int) -> None:
 
 
 @pytest.mark.parametrize("guard", [12, 13])
-def test_these_worlds_notice_a_missing_guard(guard: int) -> None:
-    """The other guards need worlds of their own, which the scenarios make."""
+def test_simulation_detects_a_disabled_guard(guard: int) -> None:
+    """The other guards have dedicated scenarios."""
     with pytest.raises(Violation, match="holds a lease"):
         run_without(guard)

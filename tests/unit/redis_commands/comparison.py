@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class RealServer(RedisServer):
-    """A redis-server with a client at its socket file."""
+    """A redis-server with a Unix socket client."""
 
     def __init__(self, folder: Path, program: str = "redis-server") -> None:
         super().__init__(folder, "--unixsocket", folder / "redis.sock", program=program)
@@ -29,7 +29,7 @@ class RealServer(RedisServer):
 
 
 class RawClient:
-    """Sends requests and returns replies as the bytes that came."""
+    """A client that returns raw reply bytes."""
 
     def __init__(self, path: Path) -> None:
         self.socket = socket.socket(socket.AF_UNIX)
@@ -64,7 +64,7 @@ class RawClient:
 
 
 class Comparison:
-    """Both stores together. `call` compares their replies; `unordered` names commands whose replies are sets."""
+    """Runs each command on both tenure and Redis, and compares the replies."""
 
     def __init__(self, server: RealServer, protocol: int) -> None:
         self.theirs = server.client
@@ -78,12 +78,12 @@ class Comparison:
     def call(
         self, *words: bytes, sorted_reply: bool = False, rounded: bool = False, apart: re.Pattern[bytes] | None = None
     ) -> bytes:
-        """Our reply, after it was compared with theirs. `rounded`: the reply is a number that depends on the clock.
-        `apart`: a pattern for the parts that may differ."""
+        """Assert that the replies match, and return ours. `rounded` lets integers differ by one, and text matching
+        `apart` is ignored."""
         self.history.append(words)
         now_ms = time.time_ns() // 1_000_000
         theirs = self.theirs.call(*words)
-        as_atomic_write = len(self.history) % 3 == 0  # a read gives the same reply on both paths
+        as_atomic_write = len(self.history) % 3 == 0  # also cover reads on the write path
         ours = self.ours.call(*words, protocol=self.protocol, now_ms=now_ms, as_atomic_write=as_atomic_write)
         if rounded and abs(int(ours[1:]) - int(theirs[1:])) <= 1:
             return ours
@@ -98,7 +98,7 @@ class Comparison:
 
 
 def split(reply: bytes) -> list[bytes]:
-    """The parts of a flat array; anything else as it is."""
+    """Split a flat array reply. Other replies stay whole."""
     if reply[:1] not in b"*~%":
         return [reply]
     parts, rest = [reply.split(b"\r\n", 1)[0]], reply.split(b"\r\n", 1)[1]

@@ -1,4 +1,4 @@
-"""Strings as bits against a real server."""
+"""Compares bitmap commands with Redis."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def request(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+def test_random_commands_match_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     for _ in range(5000):
         both.call(*request(rng))

@@ -1,4 +1,4 @@
-"""Lists, hashes and sets against a real server: random commands on a few keys, small collections and large ones."""
+"""Compares list, hash and set commands with Redis, on small and large collections."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ UNORDERED = {b"HGETALL", b"HKEYS", b"HVALS", b"SMEMBERS", b"SINTER", b"SUNION", 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("request_of", [list_request, hash_request, set_request], ids=["lists", "hashes", "sets"])
 @pytest.mark.parametrize("seed", range(3))
-def test_replies_are_those_of_a_real_server(both: Comparison, request_of, seed: int):
+def test_random_commands_match_redis(both: Comparison, request_of, seed: int):
     rng = random.Random(seed)
     for _ in range(3000):
         words = request_of(rng)
@@ -170,20 +170,18 @@ def test_a_rotated_list_of_one_element_keeps_its_ttl(both: Comparison) -> None:
     assert both.call(b"PERSIST", b"l") == b":1\r\n"
 
 
-def test_a_blocking_move_from_another_type_is_refused_once(both: Comparison) -> None:
+def test_blmove_on_a_wrong_type_returns_a_single_error(both: Comparison) -> None:
     both.call(b"SET", b"k", b"v")
     assert both.call(b"BLMOVE", b"k", b"l", b"LEFT", b"LEFT", b"1").count(b"WRONGTYPE") == 1
 
 
 @pytest.mark.parametrize("sides", [(b"up", b"LEFT"), (b"right", b"")])
-def test_a_blocking_move_from_an_empty_list_checks_its_sides(both: Comparison, sides: tuple[bytes, bytes]) -> None:
+def test_blmove_validates_directions_even_if_the_list_is_empty(both: Comparison, sides: tuple[bytes, bytes]) -> None:
     assert both.call(b"BLMOVE", b"k", b"l", *sides, b"1") == b"-ERR syntax error\r\n"
 
 
 @pytest.mark.parametrize(("command", "end"), [(b"LMPOP", b"left"), (b"ZMPOP", b"MAX")])
-def test_a_pop_from_several_keys_checks_its_arguments_as_redis_does(
-    both: Comparison, command: bytes, end: bytes
-) -> None:
+def test_lmpop_and_zmpop_argument_errors_match_redis(both: Comparison, command: bytes, end: bytes) -> None:
     both.call(b"RPUSH", b"LMPOP", *(b"%d" % i for i in range(20)))
     both.call(b"ZADD", b"ZMPOP", *(b"%d" % (i // 2) for i in range(40)))
     endings = [b"", b"COUNT", b"count 2", b"COUNT 0", b"COUNT x", b"other 2", b"COUNT 2 COUNT 3", b"COUNT 0 more"]
@@ -193,7 +191,7 @@ def test_a_pop_from_several_keys_checks_its_arguments_as_redis_does(
                 both.call(command, keys, b"missing", command, word, *ending.split())
 
 
-def test_the_smallest_count_removes_all_matches_and_the_smallest_rank_finds_none() -> None:
+def test_lrem_and_lpos_handle_int64_min() -> None:
     """Versions of Redis differ here."""
     client, smallest = RedisDriver(), b"%d" % -(1 << 63)
     client.call(b"RPUSH", b"l", b"a", b"b", b"a")

@@ -1,4 +1,4 @@
-"""No argument makes a command run without end, or cost more than the data that it reads and writes."""
+"""A command's running time must be bounded by the data that it reads and writes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def store() -> RedisDriver:
 
 
 def quickly(store: RedisDriver, *words: bytes, limit_s: float = 0.5) -> bytes:
-    """The reply to a command that may take only so much processor time."""
+    """Run a command, and assert that it uses under `limit_s` of CPU time."""
     before = time.thread_time()
     try:
         return store.call(*words)
@@ -47,14 +47,14 @@ def numbers(count: int) -> list[bytes]:
     ],
 )
 @pytest.mark.speed
-def test_more_random_members_than_a_reply_can_hold_are_refused(store, fill, draw):
+def test_random_sample_larger_than_the_reply_limit_is_rejected(store, fill, draw):
     store.call(*fill, b"v")
     assert quickly(store, draw, b"k", b"-%d" % 10**15) == TOO_LARGE
     assert len(split(store.call(draw, b"k", b"-1000"))) == 1001
 
 
 @pytest.mark.speed
-def test_a_sample_of_a_large_set_costs_only_its_own_size(store):
+def test_srandmember_cost_depends_on_sample_size_not_set_size(store):
     store.call(b"SADD", b"k", *numbers(200_000))
     samples = [split(store.call(b"SRANDMEMBER", b"k", b"5000"))[1:] for _ in range(2)]
     assert [len(set(sample)) for sample in samples] == [5000, 5000]
@@ -66,7 +66,7 @@ def test_a_sample_of_a_large_set_costs_only_its_own_size(store):
 
 
 @pytest.mark.speed
-def test_many_small_sets_are_combined_at_the_cost_of_their_members(store):
+def test_combining_many_small_sets_takes_linear_time(store):
     names = numbers(20_000)
     store.call(b"EVAL", b"for i = 0, 19999 do redis.call('sadd', i, i) end", b"0")
     store.call(b"SADD", b"all", b"extra", *names)
@@ -76,7 +76,7 @@ def test_many_small_sets_are_combined_at_the_cost_of_their_members(store):
     assert quickly(store, b"SINTERCARD", b"20000", *[b"all", b"union"] * 10_000) == b":20000\r\n"
 
 
-def test_many_sets_combine_as_in_redis(both: Comparison):
+def test_set_operations_on_many_keys_match_redis(both: Comparison):
     chance = random.Random(1)
     for number in range(30):
         members = chance.sample(numbers(300), chance.choice([1, 5, 40, 290]))
@@ -92,7 +92,7 @@ def test_many_sets_combine_as_in_redis(both: Comparison):
 
 
 @pytest.mark.parametrize("aggregate", [b"SUM", b"MIN", b"MAX"])
-def test_repeated_keys_with_weights_combine_as_in_redis(both: Comparison, aggregate):
+def test_weighted_zunion_and_zinter_with_repeated_keys_match_redis(both: Comparison, aggregate):
     members = [b"", *(bytes(length) for length in range(1, 20)), *(b"%17d" % number for number in range(300))]
     for key, step in ((b"a", 1), (b"b", 2)):
         both.call(b"ZADD", key, *(word for at, one in enumerate(members[::step]) for word in (b"%d" % at, one)))
@@ -117,14 +117,14 @@ def test_a_union_adds_every_score_of_a_repeated_key(store):
 
 
 @pytest.mark.speed
-def test_many_bit_fields_copy_their_string_once(store):
+def test_bitfield_with_many_operations_copies_the_string_once(store):
     store.call(b"SETRANGE", b"k", b"4000000", b"x")
     fields = [word for at in range(2000) for word in (b"INCRBY", b"u8", b"#%d" % (at % 1000), b"1")]
     assert quickly(store, b"BITFIELD", b"k", *fields) == b"*2000\r\n" + b":1\r\n" * 1000 + b":2\r\n" * 1000
     assert store.call(b"GETRANGE", b"k", b"998", b"1001") == b"$4\r\n\2\2\0\0\r\n"
 
 
-def test_many_bit_fields_change_as_in_redis(both: Comparison):
+def test_bitfield_with_many_operations_matches_redis(both: Comparison):
     chance = random.Random(2)
     for _ in range(10):
         fields: list[bytes] = []
@@ -137,7 +137,7 @@ def test_many_bit_fields_change_as_in_redis(both: Comparison):
 
 
 @pytest.mark.speed
-def test_sort_refuses_a_result_that_cannot_fit_before_it_builds_it(store):
+def test_sort_rejects_an_oversized_result_before_building_it(store):
     store.call(b"RPUSH", b"list", *numbers(10_000))
     assert quickly(store, b"SORT", b"list", *[b"GET", b"#"] * 5000) == TOO_LARGE
     store.max_value_bytes = 100_000
@@ -152,14 +152,14 @@ def test_sort_refuses_a_result_that_cannot_fit_before_it_builds_it(store):
     "command",
     [(b"KEYS",), (b"SCAN", b"0", b"MATCH"), (b"SSCAN", b"set", b"0", b"MATCH"), (b"FUNCTION", b"LIST", b"LIBRARYNAME")],
 )
-def test_a_pattern_has_a_limit_after_its_plain_beginning(store, command):
+def test_pattern_length_limit_excludes_the_literal_prefix(store, command):
     store.call(b"SADD", b"set", b"member")
     assert store.call(*command, b"plain" * 2000 + b"*" + b"a" * 4095).startswith(b"*")
     assert store.call(*command, b"*" + b"a" * 4096).startswith(b"-ERR a pattern has at most 4096 bytes")
 
 
 @pytest.mark.speed
-def test_a_library_is_deleted_in_one_pass(store):
+def test_deleting_a_large_function_library_is_fast(store):
     for name in (b"a", b"b", b"c"):
         body = b"for i = 1, 8000 do redis.register_function('%b' .. i, function() return i end) end" % name
         assert store.call(b"FUNCTION", b"LOAD", b"#!lua name=%b\n%b" % (name, body)) == b"$1\r\n%b\r\n" % name
@@ -177,19 +177,19 @@ def test_a_library_is_deleted_in_one_pass(store):
     ],
 )
 @pytest.mark.speed
-def test_a_result_that_takes_too_long_to_convert_ends_its_script(store, script):
+def test_script_time_limit_covers_result_conversion(store, script):
     assert quickly(store, b"EVAL", script, b"0", limit_s=2) == LATE
     assert store.call(b"EVAL", b"return {1, {2}}", b"0") == b"*2\r\n:1\r\n*1\r\n:2\r\n"
 
 
 @pytest.mark.speed
-def test_a_library_cannot_match_a_pattern_without_end_while_it_loads(store):
+def test_function_load_times_out_on_a_slow_pattern_match(store):
     library = b"#!lua name=slow\nlocal found = ('a'):rep(60):find(('a*'):rep(30) .. 'b')"
     assert b"FUNCTION LOAD timeout" in quickly(store, b"FUNCTION", b"LOAD", library, limit_s=2)
 
 
 @pytest.mark.speed
-def test_table_insert_refuses_to_move_billions_of_slots(store):
+def test_lua_table_insert_rejects_a_huge_negative_position(store):
     reply = quickly(store, b"EVAL", b"table.insert({}, -2e9, 1)", b"0")
     assert b"bad argument #2 to 'insert' (position out of bounds)" in reply
     usual = b"local t = {} for i = 1, 1e5 do table.insert(t, i) end table.insert(t, 1, 7) return {#t, t[1], t[2]}"

@@ -1,4 +1,4 @@
-"""DUMP and RESTORE: values of every kind move between a real server and our store, both ways."""
+"""DUMP and RESTORE must be compatible with Redis in both directions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ WORDS += [b"x" * 63, b"x" * 64, b"long " * 30, b"y" * 5000, b"-92233720368547758
 
 
 def fill(both: Comparison, rng: random.Random, count: int) -> dict[bytes, list[bytes]]:
-    """Keys of every type, each with the command that shows all of it."""
+    """Create keys of every type. Return the command that reads each one."""
     some = [rng.choice(WORDS) if rng.random() < 0.3 else b"%d" % rng.randrange(10**6) for _ in range(count)]
     numbers = [b"%d" % rng.randrange(-(10 ** rng.choice([2, 6, 12])), 10**6) for _ in range(count)]
     for word in WORDS:
@@ -72,7 +72,7 @@ def payload(reply: bytes) -> bytes:
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("count", [3, 40, 900])
-def test_values_of_every_type_move_both_ways(both: Comparison, count: int):
+def test_dumps_of_every_type_are_interchangeable_with_redis(both: Comparison, count: int):
     shown = fill(both, random.Random(count), count)
     for key, (command, *rest) in shown.items():
         ours, theirs = (payload(side.call(b"DUMP", key)) for side in (both.ours, both.theirs))
@@ -88,7 +88,7 @@ def test_values_of_every_type_move_both_ways(both: Comparison, count: int):
     both.call(b"XRANGE", b"moved", b"-", b"+")
 
 
-def test_what_restore_is_told_besides(both: Comparison):
+def test_restore_options_and_errors_match_redis(both: Comparison):
     both.call(b"SET", b"k", b"v")
     dump = payload(both.theirs.call(b"DUMP", b"k"))
     for words in (
@@ -103,8 +103,8 @@ def test_what_restore_is_told_besides(both: Comparison):
     both.call(b"DUMP", b"none")
 
 
-def test_a_damaged_value_changes_nothing(both: Comparison):
-    """With a checksum that fits: whatever the bytes are, they are refused or are a value."""
+def test_failed_restore_of_a_corrupt_dump_keeps_the_old_value(both: Comparison):
+    """The checksum is recomputed, so the corrupt bytes reach the parser."""
     rng = random.Random(7)
     call = both.ours.call
     for key in fill(both, rng, 40):

@@ -1,4 +1,4 @@
-"""FUNCTION and FCALL against a real server."""
+"""Compares FUNCTION and FCALL with Redis."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def no_functions(both: Comparison) -> None:
 
 
 @pytest.mark.parametrize("library", REFUSED, ids=lambda library: library.decode()[:60])
-def test_a_library_is_refused_as_on_a_real_server(both: Comparison, library: bytes):
+def test_function_load_errors_match_redis(both: Comparison, library: bytes):
     both.call(b"FUNCTION", b"LOAD", library)
     both.call(b"FUNCTION", b"LIST")
 
@@ -95,7 +95,7 @@ def test_libraries_are_loaded_replaced_and_deleted(both: Comparison):
     both.call(b"FUNCTION", b"KILL")
 
 
-def test_functions_are_called_as_on_a_real_server(both: Comparison):
+def test_fcall_replies_match_redis(both: Comparison):
     for library in (LIBRARY, FLAGGED, READS):
         both.call(b"FUNCTION", b"LOAD", library)
     both.call(b"FUNCTION", b"LIST", b"LIBRARYNAME", b"reads")
@@ -110,7 +110,7 @@ def test_functions_are_called_as_on_a_real_server(both: Comparison):
     both.call(b"FCALL", b"globals", b"0")
 
 
-def test_dumps_are_exchanged_with_a_real_server(both: Comparison):
+def test_function_dumps_are_interchangeable_with_redis(both: Comparison):
     both.call(b"FUNCTION", b"LOAD", LIBRARY)
     ours = both.ours.call(b"FUNCTION", b"DUMP")
     theirs = both.theirs.call(b"FUNCTION", b"DUMP")

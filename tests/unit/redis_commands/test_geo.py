@@ -69,7 +69,7 @@ def request(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+def test_random_commands_match_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     both.call(
         b"GEOADD",
@@ -82,7 +82,7 @@ def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
         both.call(*words, sorted_reply=not in_order)
 
 
-def test_any_returns_as_many_as_it_may(both: Comparison):
+def test_geosearch_count_any_returns_count_results(both: Comparison):
     call = both.ours.call
     call(b"GEOADD", b"g", *(word for i in range(100) for word in (b"1.%03d" % i, b"1", b"%d" % i)))
     reply = call(b"GEOSEARCH", b"g", b"FROMLONLAT", b"1", b"1", b"BYRADIUS", b"99", b"km", b"COUNT", b"7", b"ANY")

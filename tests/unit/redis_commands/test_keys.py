@@ -56,7 +56,7 @@ def request(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+def test_random_commands_match_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     for _ in range(3000):
         words = request(rng)

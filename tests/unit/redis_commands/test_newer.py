@@ -1,4 +1,4 @@
-"""Commands and options that came after Redis 7.0. Generated sequences are compared with a Redis 8."""
+"""Tests for commands and options added after Redis 7.0, compared with Redis 8."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 KEYS = [b"a", b"b", b"c"]
 FAR_S = 4_000_000_000
-SAME_ERRORS_SINCE = (8, 4)  # earlier versions want the options in a fixed order
+SAME_ERRORS_SINCE = (8, 4)  # earlier versions require a fixed option order
 
 
 def version_of(program: str) -> tuple[int, ...]:
@@ -41,7 +41,7 @@ def redis_8(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealServer]:
 
 
 def field_request(rng: random.Random, names: int) -> list[bytes]:
-    """Dates are far away or long past, so that no reply depends on the clock."""
+    """Return a random hash command. Expiry times are far from now, so replies ignore the clock."""
     key, other = rng.choice(KEYS), rng.choice(KEYS)
     chosen = [b"f%d" % rng.randrange(names) for _ in range(rng.choice([1, 2, 3, names // 3]))]
     paired = [word for name in chosen for word in (name, b"%d" % rng.randrange(9))]
@@ -101,7 +101,7 @@ def other_request(rng: random.Random) -> list[bytes]:
 @pytest.mark.other_server
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("names", [6, 700], ids=["small", "large"])
-def test_generated_sequences_get_the_replies_of_redis_8(redis_8, protocol, names):
+def test_random_commands_match_redis_8(redis_8, protocol, names):
     both, rng = Comparison(redis_8, protocol), random.Random(protocol * names)
     for _ in range(6000 if names < 100 else 1500):
         both.call(*(field_request(rng, names) if rng.random() < 0.8 else other_request(rng)))
@@ -110,7 +110,7 @@ def test_generated_sequences_get_the_replies_of_redis_8(redis_8, protocol, names
 @pytest.mark.system
 @pytest.mark.other_server
 @pytest.mark.parametrize("size", [1, 100], ids=["listpack", "hashtable"])
-def test_dumps_with_field_ttls_go_both_ways(redis_8, size):
+def test_dumps_with_field_ttls_are_interchangeable_with_redis_8(redis_8, size):
     both = Comparison(redis_8, 3)
     both.call(b"HSET", b"h", b"a", b"v" * size, b"b", b"2", b"c", b"3")
     both.call(b"HEXPIREAT", b"h", b"%d" % FAR_S, b"FIELDS", b"1", b"c")
@@ -125,14 +125,14 @@ def test_dumps_with_field_ttls_go_both_ways(redis_8, size):
 
 @pytest.mark.system
 @pytest.mark.other_server
-def test_newer_commands_are_declared_as_redis_8_declares_them(redis_8):
+def test_newer_command_metadata_matches_redis_8(redis_8):
     redis_8.client.call(b"HELLO", b"2")
     theirs, ours = rows(parsed(redis_8.client.call(b"COMMAND"))[0]), declared(newer=True)
     assert len(ours) == 14
     assert ours == {name: theirs.get(name) for name in ours}
 
 
-def test_ranks_with_scores_the_last_entry_and_fields_without_values():
+def test_zrank_withscore_xread_plus_and_hscan_novalues_are_supported():
     store = RedisDriver()
 
     def call(line: str) -> object:

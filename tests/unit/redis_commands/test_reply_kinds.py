@@ -1,4 +1,4 @@
-"""The table's flag `short_reply`, compared with what the commands answer in the fuzzer's seeds, which use them all.
+"""Checks each command's `short_reply` flag against its replies to the fuzzer's seed inputs.
 
 A wrong flag would let one client fill a member's memory with replies. A missing one makes pipelines slow.
 """
@@ -17,7 +17,7 @@ from tenure._redis.table import commands
 
 # Integers, statuses, nils, and strings that hold a number or a stream id, alone or in arrays.
 SHORT = re.compile(rb"(?:(?:[:*]-?\d+|\+\w+|\$-1|\$\d+\r\n-?\d[-+.e\d]*)\r\n)+")
-# In the seeds, these writes find only numbers or nothing, or have an option that shortens their reply.
+# Extra cases for writes that can return stored data, but never do so for the seed inputs.
 WITH_ELEMENTS = """SET k v; SET k v GET; GETEX k; HSET h f v; HGETEX h FIELDS 1 f; RPUSH l a; SORT l ALPHA;
     GEOADD w 15 37 a; GEORADIUS w 15 37 9 km;
     XADD x 1-1 f v; XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >; XCLAIM x g d 0 1-1"""
@@ -25,7 +25,7 @@ WITH_ELEMENTS = """SET k v; SET k v GET; GETEX k; HSET h f v; HGETEX h FIELDS 1 
 
 @pytest.fixture(scope="module")
 def flags():
-    """The flags of each command whose reply is estimated from its first key."""
+    """The flags of commands whose reply size is estimated from their first key."""
     return {row["name"]: row["flags"] for row in commands() if row["first_key"] > 0 and "session" not in row["flags"]}
 
 
@@ -46,11 +46,11 @@ def replies(flags):
     return found
 
 
-def test_a_command_with_the_flag_returns_nothing_that_is_stored(flags, replies):
+def test_short_reply_commands_never_return_stored_data(flags, replies):
     flagged = [(name, reply) for name in flags if "short_reply" in flags[name] for reply in replies[name]]
     assert [(name, reply) for name, reply in flagged if not SHORT.fullmatch(reply)] == []
 
 
-def test_every_write_that_returns_nothing_stored_has_the_flag(flags, replies):
+def test_writes_that_return_no_stored_data_are_flagged_short_reply(flags, replies):
     others = [name for name in flags if "write" in flags[name] and "short_reply" not in flags[name]]
     assert [name for name in others if all(map(SHORT.fullmatch, replies[name]))] == []

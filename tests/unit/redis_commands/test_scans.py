@@ -1,4 +1,4 @@
-"""Scans: what they must return whatever else happens, and patterns compared with a real server."""
+"""Tests for SCAN guarantees under concurrent changes, and for glob patterns."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ PATTERNS += [b"k[", b"k[1", b"k[\\1]*", b"k[]1]*", b"[^", b"a-b*", b"a[a-]b*", b
 
 
 def scan(call: Callable[..., bytes], *words: bytes, between: Callable[[], None] = lambda: None) -> list[bytes]:
-    """All that the steps of a whole scan return."""
+    """Run a full scan and return all results."""
     found, cursor = [], b"0"
     for _ in range(100_000):
         parts = call(*words, cursor, b"COUNT", b"7").split(b"\r\n")
@@ -76,7 +76,7 @@ def remove(redis: RedisDriver, kind: str, name: bytes) -> None:
 
 @pytest.mark.parametrize("kind", ["keys", "set", "hash", "scores"])
 @pytest.mark.parametrize("elsewhere", [False, True], ids=["here", "another-member-each-time"])
-def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: RedisDriver, kind: str, elsewhere: bool):
+def test_scan_returns_every_element_present_throughout(redis: RedisDriver, kind: str, elsewhere: bool):
     rng = random.Random(3)
     names = [b"name:%04d" % i for i in range(1200)]
     lasting = set(rng.sample(names, 500))
@@ -87,7 +87,7 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: Red
             if name not in lasting:
                 rng.choice([add, remove])(redis, kind, name)
             elif kind == "scores":
-                add(redis, kind, name)  # another score: it moves, and stays a member
+                add(redis, kind, name)  # change its score
         if elsewhere:
             forget_cursors()
 
@@ -95,14 +95,14 @@ def test_what_is_there_all_the_time_is_returned_whatever_else_changes(redis: Red
 
 
 @pytest.mark.parametrize("kind", ["keys", "set", "hash", "scores"])
-def test_a_scan_whose_cursor_is_unknown_on_another_member_leaves_nothing_out(redis: RedisDriver, kind: str):
+def test_scan_resumed_on_another_member_misses_nothing(redis: RedisDriver, kind: str):
     names = [b"name:%04d" % i for i in range(300)]
     words = fill(redis, kind, names)
     steps = iter(range(1000))
 
     def change() -> None:
         if next(steps) == 9:
-            for name in [*names[:20], *names[65:80]]:  # what was returned, and where the scan was to continue
+            for name in [*names[:20], *names[65:80]]:  # some already returned, some around the cursor
                 remove(redis, kind, name)
             forget_cursors()
 
@@ -110,21 +110,21 @@ def test_a_scan_whose_cursor_is_unknown_on_another_member_leaves_nothing_out(red
 
 
 @pytest.mark.parametrize("kind", ["keys", "set"])
-def test_nothing_is_returned_twice_while_nothing_changes(redis: RedisDriver, kind: str):
+def test_scan_of_unchanged_data_returns_no_duplicates(redis: RedisDriver, kind: str):
     names = [b"x" * (i % 700) + b"%d" % i for i in range(900)]
     words = fill(redis, kind, names)
     assert sorted(scan(redis.call, *words)) == sorted(names)
     assert sorted(scan(redis.call, *words, between=forget_cursors)) == sorted(names)
 
 
-def test_a_pattern_may_come_with_a_later_step(redis: RedisDriver):
+def test_match_pattern_can_be_added_mid_scan(redis: RedisDriver):
     fill(redis, "keys", [b"a%02d" % i for i in range(20)] + [b"m%02d" % i for i in range(20)])
     cursor = redis.call(b"SCAN", b"0").split(b"\r\n")[2]
     reply = redis.call(b"SCAN", cursor, b"MATCH", b"m*", b"COUNT", b"100")
     assert reply.split(b"\r\n")[5::2] == [b"m%02d" % i for i in range(20)]
 
 
-def test_an_expired_key_is_in_no_scan(redis: RedisDriver):
+def test_scan_dbsize_and_randomkey_skip_expired_keys(redis: RedisDriver):
     for i in range(100):
         redis.call(b"SET", b"k%d" % i, b"v", b"PX", b"%d" % (50 if i % 2 else 5000), now_ms=1000)
     alive = {b"k%d" % i for i in range(0, 100, 2)}
@@ -134,7 +134,7 @@ def test_an_expired_key_is_in_no_scan(redis: RedisDriver):
     assert redis.call(b"RANDOMKEY", now_ms=9000) == b"$-1\r\n"
 
 
-def test_patterns_choose_what_a_real_server_chooses(both: Comparison):
+def test_glob_patterns_match_as_in_redis(both: Comparison):
     names = [b"k%d" % i for i in range(120)] + [
         b"a-b",
         b"aab",
@@ -160,7 +160,7 @@ def test_patterns_choose_what_a_real_server_chooses(both: Comparison):
         both.call(b"ZSCAN", b"few", b"0", b"MATCH", pattern)
 
 
-def test_what_is_no_scan_is_refused_as_by_a_real_server(both: Comparison):
+def test_scan_argument_errors_match_redis(both: Comparison):
     both.call(b"SADD", b"s", b"1")
     both.call(b"SET", b"k", b"1")
     for options in (

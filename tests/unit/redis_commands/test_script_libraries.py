@@ -1,4 +1,4 @@
-"""cjson, cmsgpack, struct and bit compared with a real server's: what they write, read and refuse."""
+"""Compares the Lua libraries cjson, cmsgpack and struct with Redis."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 from .test_scripts import SHOW
 
 ADDRESS = re.compile(rb"0x[0-9a-f]+")
-# LuaJIT says more of an argument of the wrong type.
+# LuaJIT's type errors are more detailed.
 WRONG_TYPE = re.compile(rb"\(string expected[^)]*\)|\(number expected[^)]*\)|\(boolean expected[^)]*\)")
 
 WRITTEN = [
@@ -59,7 +59,7 @@ WRITTEN = [
 
 
 @pytest.mark.parametrize("value", WRITTEN)
-def test_json_is_written_the_same_way(both: Comparison, value: str):
+def test_cjson_encode_matches_redis(both: Comparison, value: str):
     both.call(b"EVAL", f"return cjson.encode({value})".encode(), b"0", apart=ADDRESS)
 
 
@@ -124,7 +124,7 @@ READ = [
 
 
 @pytest.mark.parametrize("text", READ, ids=lambda text: text[:20] or "empty")
-def test_json_is_read_the_same_way(both: Comparison, text: str):
+def test_cjson_decode_matches_redis(both: Comparison, text: str):
     shown = SHOW if len(text) < 900 else "local function show(v) return type(v) end "
     both.call(b"EVAL", (shown + "return show(cjson.decode(ARGV[1]))").encode(), b"0", text.encode(), apart=ADDRESS)
 
@@ -161,8 +161,8 @@ cjson.encode_sparse_array(false, 2, 10) cjson.encode_invalid_numbers(false) cjso
 
 
 @pytest.mark.parametrize("script", SETTINGS, ids=lambda script: script[:50])
-def test_json_has_the_same_settings(both: Comparison, script: str):
-    """Here they end with the script; a real server keeps them for all clients."""
+def test_cjson_settings_match_redis(both: Comparison, script: str):
+    """Unlike Redis, tenure resets the settings after each script."""
     try:
         both.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
         assert both.ours.call(b"EVAL", b"return cjson.encode({1/3, 2})", b"0") == b"$20\r\n[0.33333333333333,2]\r\n"
@@ -193,7 +193,7 @@ def time_for_large_tables():
 
 @pytest.mark.usefixtures("time_for_large_tables")
 @pytest.mark.parametrize("values", PACKED, ids=lambda values: values[:40])
-def test_messages_are_packed_and_unpacked_the_same_way(both: Comparison, values: str):
+def test_cmsgpack_pack_and_unpack_match_redis(both: Comparison, values: str):
     both.call(b"EVAL", f"return cmsgpack.pack({values})".encode(), b"0")
     script = SHOW + f"return show({{cmsgpack.unpack(cmsgpack.pack({values}))}})"
     both.call(b"EVAL", script.encode(), b"0", apart=ADDRESS)
@@ -223,7 +223,7 @@ def test_messages_are_packed_and_unpacked_the_same_way(both: Comparison, values:
         "return {cmsgpack.unpack_limit('\\1\\2\\3', -1)}",
     ],
 )
-def test_what_is_no_message_is_refused_the_same_way(both: Comparison, script: str):
+def test_cmsgpack_edge_cases_match_redis(both: Comparison, script: str):
     both.call(b"EVAL", script.encode(), b"0")
 
 
@@ -269,7 +269,7 @@ STRUCTS = [
 
 
 @pytest.mark.parametrize("script", STRUCTS, ids=lambda script: script[:60])
-def test_structs_are_the_same(both: Comparison, script: str):
+def test_struct_library_matches_redis(both: Comparison, script: str):
     both.call(b"EVAL", script.encode(), b"0", apart=WRONG_TYPE)
 
 
@@ -289,7 +289,7 @@ def some_value(rng: random.Random, depth: int = 0) -> object:
     ][kind]
 
 
-def test_values_come_back_from_both_formats(both: Comparison):
+def test_random_values_encode_to_the_same_json_and_msgpack_as_redis(both: Comparison):
     rng = random.Random(5)
     for _ in range(100):
         text = json.dumps(some_value(rng), ensure_ascii=rng.random() < 0.5).encode()
@@ -297,7 +297,7 @@ def test_values_come_back_from_both_formats(both: Comparison):
         both.call(b"EVAL", b"return cmsgpack.pack(cjson.decode(ARGV[1]))", b"0", text)
 
 
-def test_damaged_input_is_refused_the_same_way(both: Comparison):
+def test_cjson_errors_on_corrupt_input_match_redis(both: Comparison):
     rng = random.Random(6)
     for _ in range(200):
         text = bytearray(json.dumps(some_value(rng)).encode())

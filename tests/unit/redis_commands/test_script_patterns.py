@@ -1,4 +1,4 @@
-"""Patterns of Lua compared with a real server's: what they find, capture, replace and refuse."""
+"""Compares Lua string patterns with Redis."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def pattern(rng: random.Random) -> str:
         "(function() local t = {} for a, b in ARGV[1]:gmatch(ARGV[2]) do t[#t + 1] = {a, b} end return t end)()",
     ],
 )
-def test_patterns_mean_the_same(both: Comparison, call: str):
+def test_random_lua_patterns_behave_as_in_redis(both: Comparison, call: str):
     rng = random.Random(call)
     script = (SHOW + f"return show({{{call}}})").encode()
     for _ in range(300):
@@ -52,7 +52,7 @@ def test_patterns_mean_the_same(both: Comparison, call: str):
         both.call(b"EVAL", script, b"0", text.encode(), pattern(rng).encode(), apart=MALFORMED)
 
 
-def test_a_search_without_end_is_ended():
+def test_catastrophic_backtracking_hits_the_script_time_limit():
     redis = RedisDriver()
     reply = redis.call(b"EVAL", b"return (('a'):rep(40):find(('a?'):rep(40) .. ('a'):rep(40)))", b"0")
     assert reply == b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"

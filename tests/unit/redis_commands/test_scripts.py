@@ -1,4 +1,4 @@
-"""Scripts against a real server: what they see, what they get, what they return, how they fail."""
+"""Compares the environment, results and errors of Lua scripts with Redis."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 if TYPE_CHECKING:
     from .comparison import Comparison
 
-# What LuaJIT names otherwise than Lua 5.1 does.
+# Addresses differ between LuaJIT and Lua 5.1.
 ADDRESS = re.compile(rb"0x[0-9a-f]+")
 
 RETURNED = [
@@ -196,8 +196,8 @@ RAISED = [
 
 
 @pytest.mark.parametrize("script", RETURNED + RAISED, ids=lambda script: script[:50])
-def test_a_script_answers_as_on_a_real_server(both: Comparison, script: str):
-    for _ in range(2):  # the second time it is known
+def test_script_reply_matches_redis(both: Comparison, script: str):
+    for _ in range(2):  # the second run is cached
         both.call(b"EVAL", script.encode(), b"2", b"k1", b"k2", b"a1", b"a2", apart=ADDRESS)
 
 
@@ -231,7 +231,7 @@ REPLIES = [
     [b"LPUSH", b"string", b"x"],
     [b"SCAN", b"0", b"MATCH", b"no*", b"COUNT", b"100"],
 ]
-# A value as text, with sorted keys, so that the order of a table says nothing.
+# Formats a Lua value with sorted keys, so that table order does not matter.
 SHOW = """
 local function show(v)
     if v == cjson.null then return 'null' end
@@ -246,7 +246,7 @@ end
 
 @pytest.mark.parametrize("command", REPLIES, ids=lambda command: b" ".join(command).decode())
 @pytest.mark.parametrize("inner", [2, 3])
-def test_a_reply_becomes_the_same_value_and_the_same_reply(both: Comparison, command: list[bytes], inner: int):
+def test_reply_conversion_to_and_from_lua_matches_redis(both: Comparison, command: list[bytes], inner: int):
     both.call(b"SET", b"string", b"some text")
     both.call(b"HSET", b"hash", b"f", b"v")
     both.call(b"RPUSH", b"list", b"a", b"b", b"c")
@@ -262,11 +262,11 @@ NUMBERS = "0 -0 1 -1 1.5 0.1 1/3 1e15 1e16 1e17 1e20 -1e20 1e-7 2^53 2^63 1/0 0/
 
 
 @pytest.mark.parametrize("number", NUMBERS.split())
-def test_a_number_is_encoded_the_same_way(both: Comparison, number: str):
+def test_lua_number_arguments_are_formatted_as_in_redis(both: Comparison, number: str):
     both.call(b"EVAL", f"redis.call('set', 'n', {number}) return redis.call('get', 'n')".encode(), b"0")
 
 
-def test_arguments_are_checked_the_same_way(both: Comparison):
+def test_eval_argument_errors_match_redis(both: Comparison):
     sha = hashlib.sha1(b"return KEYS[1]").hexdigest().encode()
     for count in (b"x", b"-1", b"2", b"1", b"0", b"1.0", b"9223372036854775808"):
         both.call(b"EVAL", b"return {KEYS[1], ARGV[1]}", count, b"a")
@@ -276,7 +276,7 @@ def test_arguments_are_checked_the_same_way(both: Comparison):
     both.call(b"EVALSHA", b"abc", b"0")
 
 
-def test_scripts_are_known_until_they_are_flushed(both: Comparison):
+def test_scripts_are_cached_until_flushed(both: Comparison):
     text = b"return {KEYS[1], 'again'}"
     sha = hashlib.sha1(text).hexdigest().encode()
     both.call(b"EVALSHA", sha, b"1", b"k")
@@ -299,7 +299,7 @@ def test_scripts_are_known_until_they_are_flushed(both: Comparison):
     both.call(b"SCRIPT", b"EXISTS")
 
 
-def test_what_a_script_may_only_read_it_cannot_write(both: Comparison):
+def test_eval_ro_rejects_writes(both: Comparison):
     both.call(b"SET", b"a", b"1")
     both.call(b"EVAL_RO", b"return redis.call('get', 'a')", b"0")
     both.call(b"EVAL_RO", b"return redis.call('set', 'a', 'b')", b"0")

@@ -1,4 +1,4 @@
-"""HyperLogLog against a real server."""
+"""Compares HyperLogLog with Redis."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ def request(rng: random.Random, things: int) -> list[bytes]:
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("things", [50, 3000, 10**9])
-def test_replies_are_those_of_a_real_server(both: Comparison, things: int):
+def test_random_commands_match_redis(both: Comparison, things: int):
     rng = random.Random(things)
     for _ in range(1500):
         both.call(*request(rng, things))
 
 
-def test_values_move_between_both(both: Comparison):
-    """With few elements and with many, to cover the sparse and the dense encoding."""
+def test_hyperloglog_values_are_interchangeable_with_redis(both: Comparison):
+    """Covers both the sparse and the dense encoding."""
     for count in (3, 400, 50_000):
         both.call(b"DEL", b"h")
         for begin in range(0, count, 1000):
@@ -52,7 +52,7 @@ def test_values_move_between_both(both: Comparison):
         both.call(b"PFCOUNT", b"other", b"h")
 
 
-def test_a_damaged_value_is_refused(both: Comparison):
+def test_corrupt_hyperloglog_is_rejected(both: Comparison):
     both.call(b"SET", b"h", b"HYLL\x01" + b"\0" * 10 + b"\x80" + b"\x7f")
     assert both.ours.call(b"PFCOUNT", b"h").startswith(b"-INVALIDOBJ")
     assert both.ours.call(b"PFADD", b"h", b"x").startswith(b"-INVALIDOBJ")

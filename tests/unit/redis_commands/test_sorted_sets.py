@@ -1,4 +1,4 @@
-"""Sorted sets against a real server: random commands on a few keys, small sets and large ones."""
+"""Compares sorted set commands with Redis, on small and large sets."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def some(rng: random.Random, *choices: list[bytes]) -> list[bytes]:
 
 
 def by_member(rng: random.Random) -> list[bytes]:
-    """On a key of its own, where all scores are equal: Redis promises nothing for others."""
+    """Return a random lex command. All scores are equal, or Redis's result is unspecified."""
     low, high = rng.choice(MEMBER_EDGES), rng.choice(MEMBER_EDGES)
     limit = some(rng, [b"LIMIT", b"1", b"3"], [b"limit", b"0", b"-1"], [b"LIMIT", b"2"], [b"WITHSCORES"])
     return rng.choice(
@@ -123,13 +123,13 @@ def one_set(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+def test_random_commands_match_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     for _ in range(5000):
         both.call(*rng.choice([one_set, one_set, one_set, combination, by_member])(rng))
 
 
-def test_scores_order_as_numbers_do_and_there_is_one_zero(both: Comparison):
+def test_scores_sort_numerically_and_negative_zero_is_normalized(both: Comparison):
     scores = [-1e308, -2.5, -1.0, -5e-324, 0.0, 5e-324, 1.0, 1.5, 2.0, 1e17, 1e308]
     shuffled = random.Random(1).sample(scores, len(scores))
     both.call(b"ZADD", b"z", b"inf", b"last", b"-inf", b"first", *(w for s in shuffled for w in (b"%r" % s, b"%r" % s)))
@@ -146,7 +146,7 @@ def test_zrandmember_returns_distinct_members_with_their_scores(both: Comparison
 
 
 @pytest.mark.parametrize("size", [2, 9, 300])
-def test_lexical_ranges_over_different_scores(both: Comparison, size: int) -> None:
+def test_lex_ranges_with_mixed_scores_match_redis(both: Comparison, size: int) -> None:
     """In a large set Redis's result depends on its random skip list, unless the scores rise with the members."""
     rng = random.Random(size)
     for _ in range(5):

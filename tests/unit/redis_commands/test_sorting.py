@@ -1,4 +1,4 @@
-"""SORT, LCS and OBJECT against a real server."""
+"""Compares SORT, LCS and OBJECT with Redis."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def sort(rng: random.Random) -> list[bytes]:
     get = [b"GET", rng.choice([b"#", b"w_*", b"h_*->f", b"h_*->", b"nothing", b"set*", b"->*"])]
     limit = rng.choice([[], [b"LIMIT", b"%d" % rng.randrange(-2, 99), b"%d" % rng.randrange(-2, 99)], [b"LIMIT", b"1"]])
     alpha = [b"ALPHA"] * rng.randrange(2)
-    if alpha and by in ([b"BY", b"w_*"], [b"BY", b"h_*->f"], [b"BY", b"*"]):  # no order is promised for equal texts
+    if alpha and by in ([b"BY", b"w_*"], [b"BY", b"h_*->f"], [b"BY", b"*"]):  # the order of ties is unspecified
         source, by = rng.choice(SOURCES[:3]), [b"BY", b"u_*"]
     options = [
         by,
@@ -43,7 +43,7 @@ def sort(rng: random.Random) -> list[bytes]:
     ]
     stores = rng.random() < 0.3
     if source == b"set" and by == [b"by", b"nosort"] and not stores:
-        options[0] = []  # no order is promised
+        options[0] = []  # unspecified order
     rng.shuffle(options)
     words = [word for option in options for word in option]
     return (
@@ -55,7 +55,7 @@ def sort(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(3))
-def test_sort(both: Comparison, seed: int):
+def test_sort_matches_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     fill(both, rng)
     for _ in range(2500):
@@ -68,7 +68,7 @@ def test_sort(both: Comparison, seed: int):
     both.call(b"LRANGE", b"list", b"0", b"-1")
 
 
-def test_the_longest_common_subsequence(both: Comparison):
+def test_lcs_matches_redis(both: Comparison):
     rng = random.Random(5)
     both.call(b"LPUSH", b"list", b"x")
     for _ in range(400):
@@ -83,7 +83,7 @@ def test_the_longest_common_subsequence(both: Comparison):
         )
 
 
-def test_how_values_are_kept_is_said_as_by_a_real_server(both: Comparison):
+def test_object_encoding_matches_redis(both: Comparison):
     for i, value in enumerate([b"1", b"-9223372036854775808", b"01", b"1.5", b"x" * 44, b"x" * 45, b""]):
         both.call(b"SET", b"s%d" % i, value)
     for i, members in enumerate(

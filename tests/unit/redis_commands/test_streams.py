@@ -1,4 +1,4 @@
-"""Streams and consumer groups against a real server."""
+"""Compares streams and consumer groups with Redis."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ INSTANTS = {
 
 
 class Ids:
-    """Ids that mostly grow."""
+    """Generates mostly increasing stream ids."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng
@@ -180,7 +180,7 @@ def groups(rng: random.Random, ids: Ids) -> list[bytes]:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(6))
-def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+def test_random_commands_match_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     ids = Ids(rng)
     for _ in range(4000):
@@ -190,7 +190,7 @@ def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
             ids.note(reply)
 
 
-def test_an_id_of_the_server_follows_its_clock_and_never_goes_back(both: Comparison):
+def test_auto_generated_ids_follow_the_clock_and_never_decrease(both: Comparison):
     call = both.ours.call
     assert call(b"XADD", b"s", b"*", b"f", b"v", now_ms=5000) == b"$6\r\n5000-0\r\n"
     assert call(b"XADD", b"s", b"*", b"f", b"v", now_ms=5000) == b"$6\r\n5000-1\r\n"
@@ -199,7 +199,7 @@ def test_an_id_of_the_server_follows_its_clock_and_never_goes_back(both: Compari
     assert call(b"XTRIM", b"s", b"MAXLEN", b"~", b"1") == b":3\r\n"
 
 
-def test_a_large_stream_with_thousands_of_pending_entries(both: Comparison):
+def test_stream_with_thousands_of_pending_entries_matches_redis(both: Comparison):
     for i in range(1, 3000):
         both.call(b"XADD", b"s", b"%d-1" % i, b"f", b"%d" % i)
     both.call(b"XGROUP", b"CREATE", b"s", b"g", b"0")
@@ -217,7 +217,7 @@ def test_a_large_stream_with_thousands_of_pending_entries(both: Comparison):
     both.call(b"XINFO", b"STREAM", b"s", apart=INSTANTS[b"XINFO"])
 
 
-def test_only_setid_takes_the_lowest_and_the_highest_id(both: Comparison) -> None:
+def test_xgroup_setid_accepts_plus_and_minus_but_create_does_not(both: Comparison) -> None:
     both.call(b"XADD", b"s", b"1-0", b"f", b"v")
     both.call(b"XGROUP", b"CREATE", b"s", b"g", b"$")
     for id in (b"+", b"-", b"(0"):

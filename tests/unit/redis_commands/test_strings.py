@@ -1,4 +1,4 @@
-"""Strings and numbers against a real server."""
+"""Compares string commands with Redis."""
 
 from __future__ import annotations
 
@@ -100,10 +100,10 @@ def request(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(4))
-def test_replies_are_those_of_a_real_server(both: Comparison, seed: int):
+def test_random_commands_match_redis(both: Comparison, seed: int):
     rng = random.Random(seed)
     for _ in range(3000):
         words = request(rng)
         if words[0] in (b"SETRANGE", b"SUBSTR") and words[2] == b"9223372036854775807":
-            continue  # Redis adds up to a negative size there
+            continue  # this offset overflows in Redis
         both.call(*words)

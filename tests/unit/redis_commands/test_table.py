@@ -1,4 +1,4 @@
-"""What the table says of each command compared with a real server: clients route and retry by it."""
+"""Compares command metadata with Redis. Clients use it for routing and retries."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ if TYPE_CHECKING:
     from .comparison import RealServer
 
 COMPARED = {"write", "readonly", "denyoom", "fast", "movablekeys", "blocking"}
-# Messages go through the log here, and the group's time is read behind a fence.
+# In tenure, published messages go through the log, and TIME is a linearizable read.
 FLAGS_OF_OURS = {"publish": {"write"}, "spublish": {"write"}, "time": {"readonly"}}
 WITH_NEWER_OPTIONS = {"zrank", "zrevrank"}
 
 
 def parsed(reply: bytes, at: int = 0) -> tuple[Any, int]:
-    """A reply in RESP2, and where the next one begins."""
+    """Parse a RESP2 reply. Return it with its end offset."""
     end = reply.index(b"\r\n", at)
     kind, rest, at = reply[at : at + 1], reply[at + 1 : end], end + 2
     if kind == b"*":
@@ -31,7 +31,7 @@ def parsed(reply: bytes, at: int = 0) -> tuple[Any, int]:
 
 
 def rows(commands: list[Any]) -> dict[str, Any]:
-    """Of COMMAND: arity, flags and the key positions, by name; subcommands too."""
+    """Map each command and subcommand in a COMMAND reply to its arity, flags and keys."""
     found = {}
     for name, arity, flags, *keys, _categories, _tips, _specifications, subcommands in commands:
         found[name] = (arity, COMPARED & set(flags), keys)
@@ -40,7 +40,7 @@ def rows(commands: list[Any]) -> dict[str, Any]:
 
 
 def declared(*, newer: bool) -> dict[str, Any]:
-    """The same of our table: the rows that Redis 7.0 has, or those that are `newer`."""
+    """Like `rows`, for our table: either the Redis 7.0 commands or the `newer` ones."""
     return {
         row["name"]: (
             row["arity"],
@@ -48,13 +48,13 @@ def declared(*, newer: bool) -> dict[str, Any]:
             [row["first_key"], row["last_key"], row["key_step"]],
         )
         for row in commands()
-        # those of connections and operators are there when something has loaded them, and mean less here than there
+        # Skip connection and admin commands, which may not be loaded and do less than in Redis.
         if not (row["name"].endswith("|help") or row["name"].startswith("tenure.") or "session" in row["flags"])
         and newer == (row["since"].startswith(("7.2", "7.4", "8.")) or row["name"] in WITH_NEWER_OPTIONS)
     }
 
 
-def test_every_command_is_declared_as_a_real_server_declares_it(real_server: RealServer):
+def test_command_metadata_matches_redis(real_server: RealServer):
     real_server.client.call(b"HELLO", b"2")
     theirs, ours = rows(parsed(real_server.client.call(b"COMMAND"))[0]), declared(newer=False)
     assert ours == {name: theirs.get(name) for name in ours}

@@ -1,4 +1,4 @@
-"""No command makes a string, or an element of a collection, that is longer than the limit."""
+"""No command may create a string or collection element that exceeds the size limit."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def bytes_of(reply: bytes) -> bytes:
     return rest[: int(head[1:])]
 
 
-# By command, what makes a string or an element of `size` bytes. `k` has ten at first.
+# Commands that create a string or element of `size` bytes. `k` starts with 10 bytes.
 GROWS = {
     "SET": lambda size: (b"SET", b"k", b"v" * size),
     "SETNX": lambda size: (b"SETNX", b"new", b"v" * size),
@@ -63,7 +63,7 @@ GROWS = {
 
 
 @pytest.mark.parametrize("command", GROWS.values(), ids=GROWS)
-def test_the_limit_can_be_reached_and_not_passed(store, command):
+def test_value_size_can_reach_but_not_exceed_the_limit(store, command):
     store.call(b"SET", b"k", b"0123456789")
     store.call(b"RPUSH", b"l", b"a", b"b")
     before = store.call(b"DBSIZE"), store.call(b"GET", b"k"), store.call(b"LRANGE", b"l", b"0", b"-1")
@@ -72,18 +72,18 @@ def test_the_limit_can_be_reached_and_not_passed(store, command):
     assert not store.call(*command(LIMIT)).startswith(b"-")
 
 
-def test_a_field_of_a_stream_counts_as_well(store):
+def test_size_limit_applies_to_stream_entries(store):
     assert store.call(b"XADD", b"x", b"1-1", b"f", b"v" * (LIMIT + 1)).startswith(b"-ERR string exceeds maximum")
     assert store.call(b"XADD", b"x", b"1-1", b"f", b"v" * (LIMIT - 100)) == bulk(b"1-1")
 
 
-def test_an_offset_beyond_all_addresses_is_refused_without_asking_for_memory(store):
+def test_huge_offset_is_rejected_without_allocating(store):
     assert store.call(b"SETRANGE", b"k", b"9223372036854775800", b"v") == refusal(9223372036854775801)
     assert store.call(b"SETRANGE", b"k", b"536870911", b"v") == refusal(536870912)
     assert store.call(b"SETBIT", b"k", b"4294967295", b"1") == refusal(536870912)
 
 
-def test_a_value_at_the_limit_goes_through_a_dump(store):
+def test_value_at_the_limit_survives_dump_and_restore(store):
     for value in (b"v" * LIMIT, bytes(range(250)) * 12):
         assert store.call(b"SET", b"k", value) == OK
         dump = bytes_of(store.call(b"DUMP", b"k"))
@@ -96,7 +96,7 @@ def test_a_value_at_the_limit_goes_through_a_dump(store):
         store.call(b"DEL", b"copy")
 
 
-def test_what_an_older_version_stored_can_be_read_changed_shortened_and_deleted(store):
+def test_existing_oversized_value_stays_usable_but_cannot_grow(store):
     long = b"v" * (2 * LIMIT)
     store.max_value_bytes = 1 << 29
     for key in (b"long", b"other"):
@@ -117,7 +117,7 @@ def test_what_an_older_version_stored_can_be_read_changed_shortened_and_deleted(
     assert store.call(b"DEL", b"renamed", b"other") == b":2\r\n"
 
 
-def test_a_script_can_catch_the_refusal(store):
+def test_script_can_catch_the_size_limit_error(store):
     script = b"""
         redis.call('SET', KEYS[1], 'before')
         local refused = redis.pcall('APPEND', KEYS[1], string.rep('v', tonumber(ARGV[1])))
@@ -131,21 +131,21 @@ def test_a_script_can_catch_the_refusal(store):
     assert store.call(b"EVAL", uncaught, b"1", b"k").startswith(refusal(5004)[:-2])
 
 
-def test_a_script_that_is_refused_in_the_middle_of_a_command_leaves_nothing(store):
+def test_size_error_partway_through_a_command_rolls_back_the_script(store):
     script = b"redis.call('SET', 'a', '1') redis.pcall('MSET', 'b', '2', 'c', string.rep('v', 5000)) return 1"
     assert store.call(b"EVAL", script, b"0") == refusal(5000)
     assert store.call(b"DBSIZE") == b":0\r\n"
 
 
-def test_a_script_is_ended_when_it_has_changed_more_than_an_entry_may_have(store):
-    """Else its memory would grow until it ends by itself."""
+def test_script_is_aborted_once_its_writes_exceed_max_unit_bytes(store):
+    """Otherwise its memory use would be unbounded."""
     script = b"for i = 1, 100000 do redis.call('SET', i, string.rep('v', 1000)) end"
     reply = store.call(b"EVAL", script, b"0")
     assert reply == b"-ERR a command, script or transaction changes at most %d bytes (max_unit_bytes)\r\n" % LIMIT
     assert store.call(b"DBSIZE") == b":0\r\n"
 
 
-def test_the_size_of_a_stream_entry_is_not_cut_to_32_bits(store):
+def test_stream_entry_size_does_not_overflow_32_bits(store):
     script = b"""
         local long, fields = string.rep('v', 2^20 - 3), {}
         for i = 1, 4096 do fields[i] = long end

@@ -1,4 +1,4 @@
-"""Which members of a group the map names, for given sightings."""
+"""Tests which members of a group the cluster map lists."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ELECTION_S = 2
 
 
 class Viewer:
-    """Group 0, with the members 1 to 4, as one member sees it."""
+    """One member's view of group 0, which has members 1 to 4."""
 
     def __init__(self, own_id=9, identity=33, replaced=frozenset()):
         self.view = GroupView(0, (1, 2, 3, 4), own_id, ELECTION_S)
@@ -27,7 +27,7 @@ class Viewer:
 
 
 @pytest.mark.parametrize("identity", [OLD, UNNAMED])
-def test_after_a_recovery_an_old_leader_is_shunned_even_if_nothing_else_answers(identity):
+def test_pre_recovery_leader_is_excluded_even_if_no_other_member_responds(identity):
     viewer = Viewer(replaced=RECOVERED)
     assert viewer.sees(1, Seen.LEADING, identity).named == ()
     assert viewer.sees(2, Seen.LEADING, NEW).named == (2,)
@@ -35,11 +35,11 @@ def test_after_a_recovery_an_old_leader_is_shunned_even_if_nothing_else_answers(
     assert (choice.named, choice.usable, choice.shunned, choice.has_failed) == ((2,), (2,), (1,), True)
 
 
-def test_a_recovery_of_another_group_shuns_nobody():
+def test_recovery_of_another_group_excludes_no_members():
     assert Viewer(replaced=frozenset({(1, OLD)})).sees(1, Seen.LEADING, UNNAMED).named == (1,)
 
 
-def test_members_of_an_earlier_release_and_blank_ones_count_as_the_same_cluster():
+def test_members_without_an_identity_count_as_the_same_cluster():
     viewer = Viewer()
     viewer.sees(1, Seen.LEADING, UNNAMED)
     viewer.sees(2, Seen.FOLLOWING, OLD)
@@ -47,7 +47,7 @@ def test_members_of_an_earlier_release_and_blank_ones_count_as_the_same_cluster(
     assert (choice.named, choice.rivals, choice.shunned) == ((1, 2, 3), (), ())
 
 
-def test_the_cluster_in_use_stays_while_any_member_of_it_answers():
+def test_current_cluster_is_kept_while_any_of_its_members_responds():
     viewer = Viewer()
     viewer.sees(3, Seen.LEADING, OLD)
     viewer.sees(4, Seen.FOLLOWING, OLD)
@@ -59,18 +59,18 @@ def test_the_cluster_in_use_stays_while_any_member_of_it_answers():
     assert (choice.named, choice.rivals) == ((1,), (3,))
 
 
-def test_a_cluster_that_never_had_a_leader_is_not_in_use():
+def test_cluster_with_a_leader_is_preferred_to_one_that_never_had_one():
     viewer = Viewer()
     viewer.sees(1, Seen.LEADERLESS, OLD)
     assert viewer.sees(2, Seen.LEADING, NEW).named == (2,)
 
 
 @pytest.mark.parametrize(("replaced", "named"), [(frozenset(), (1,)), (RECOVERED, (2,))])
-def test_a_member_names_its_own_cluster_unless_that_was_replaced(replaced, named):
+def test_member_prefers_its_own_cluster_unless_it_was_replaced(replaced, named):
     assert Viewer(own_id=1, identity=OLD, replaced=replaced).sees(2, Seen.LEADING, NEW).named == named
 
 
-def test_a_member_without_a_leader_is_unlisted_only_if_it_says_so_beside_one():
+def test_leaderless_member_is_unlisted_only_while_the_group_has_a_leader():
     viewer = Viewer()
     for id in (1, 2, 3):
         choice = viewer.sees(id, Seen.LEADERLESS, OLD)
@@ -81,7 +81,7 @@ def test_a_member_without_a_leader_is_unlisted_only_if_it_says_so_beside_one():
     assert viewer.sees(3, Seen.FOLLOWING, OLD).named == (2, 3)
 
 
-def test_a_group_fails_only_after_an_election_would_have_ended():
+def test_group_is_marked_failed_only_after_the_election_period():
     viewer = Viewer()
     viewer.sees(1, Seen.LEADING, OLD)
     viewer.now_s = ELECTION_S
@@ -91,7 +91,7 @@ def test_a_group_fails_only_after_an_election_would_have_ended():
 
 
 @pytest.mark.parametrize("damage", ["", "{", "7", '[[0, "x"]]', "[[0, 1]]"])
-def test_a_damaged_record_of_recoveries_is_logged_and_ignored(tmp_path, caplog, damage):
+def test_corrupt_replaced_file_is_logged_and_ignored(tmp_path, caplog, damage):
     replaced_file.write(tmp_path, RECOVERED)
     assert replaced_file.read(tmp_path) == RECOVERED
     (tmp_path / "replaced").write_text(damage)

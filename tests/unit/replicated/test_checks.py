@@ -1,4 +1,4 @@
-"""Which answers count as different from what a request says that its caller got."""
+"""Tests the checksum that detects when a member's result differs from the caller's."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ def is_reported(callers, own):
 
 @pytest.mark.parametrize("own", [None, True, 2, 300, -1, 1 << 70, 0.5, "hat", "\x93", b"\x93", "x" * 200])
 @pytest.mark.parametrize("callers", [1, [1], "x" * 300])
-def test_a_small_scalar_is_compared(callers, own):
+def test_mismatch_in_a_small_scalar_result_is_reported(callers, own):
     assert is_reported(dumps(callers), dumps(own))
     assert not is_reported(dumps(own), dumps(own))
 
 
-def test_the_kind_is_always_compared():
+def test_mismatch_between_result_refusal_and_exception_is_always_reported():
     kinds = [dumps([0] * 1000), REFUSED, RAISED]
     assert [[is_reported(one, other) for other in kinds] for one in kinds] == [
         [one is not other for other in kinds] for one in kinds
@@ -42,7 +42,7 @@ def test_the_kind_is_always_compared():
     [
         (dumps({0, 8}), dumps({8, 0})),
         (dumps(("hat", "hat")), dumps(("hat", "HAT".lower()))),
-        (pickle.dumps(Decimal(1), 5), dumps(Decimal(1))),  # release 3dd9f532 writes no appendix
+        (pickle.dumps(Decimal(1), 5), dumps(Decimal(1))),  # as written by release 3dd9f532
         (dumps(float("nan")), dumps(struct.unpack(">d", b"\xff\xf8" + bytes(6))[0])),
         (encode_exception(KeyError(object)), RAISED),
         (encode_refusal(Refused("at 0x7f00")), REFUSED),
@@ -52,29 +52,29 @@ def test_the_kind_is_always_compared():
         (b"", dumps(1)),
     ],
 )
-def test_answers_that_may_be_equal_are_not_reported(callers, own):
+def test_possibly_equal_results_with_different_bytes_are_not_reported(callers, own):
     assert callers != own
     assert not is_reported(callers, own)
 
 
-def test_no_class_is_loaded():
+def test_result_check_does_not_unpickle_classes():
     assert not is_reported(dumps(1), b"\x80\x05csys\nexit\n)R.")
 
 
-def test_only_the_next_request_of_this_release_is_compared():
+def test_result_check_skips_non_consecutive_and_legacy_requests():
     after_a_gap = next_number(next_number(FIRST_NUMBER, b""), dumps(1))
     assert not contradicts(after_a_gap, FIRST_NUMBER, dumps(2))
     assert not contradicts((1 << 24) + 1, 5, dumps(2))
 
 
 @given(st.lists(st.binary(max_size=300)))
-def test_numbers_grow_and_fit_into_a_request(answers):
+def test_request_numbers_increase_and_fit_in_64_bits(answers):
     number = FIRST_NUMBER
     for answer in answers:
         assert number < (number := next_number(number, answer)) < 1 << 64
 
 
-def test_the_command_is_named_until_a_restore_and_snapshots_keep_their_form():
+def test_command_name_is_reported_but_not_stored_in_snapshots():
     reports = []
     table = AnswerTable(lambda *report: reports.append(report))
     table.add(7, FIRST_NUMBER, 42, dumps(1), "take")

@@ -1,4 +1,4 @@
-"""Dataclasses, models and classes of attrs that were stored by another version of their class."""
+"""Tests for loading dataclass, pydantic and attrs objects stored by another version of their class."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def define(monkeypatch):
 
 
 @pytest.mark.parametrize(("before", "after"), list(itertools.product(FORMS, FORMS)))
-def test_values_stay_in_their_fields_and_new_ones_get_their_defaults(define, before, after):
+def test_existing_fields_keep_their_values_and_new_fields_get_defaults(define, before, after):
     item = define(before, "name", "cents")(name="hat", cents=30)
     data = dumps([item, item, dataclasses.replace(item)])
     assert pickle.loads(data)[0] == item, "release 3dd9f532 reads the same bytes"
@@ -46,12 +46,12 @@ def test_values_stay_in_their_fields_and_new_ones_get_their_defaults(define, bef
     assert first.tags is not other.tags
 
 
-def test_hashed_objects_are_converted_before_they_enter_a_set(define):
+def test_set_members_are_converted_before_hashing(define):
     data = dumps({define("both", "name")(name="hat")})
     assert define("both", ("size", 1), "name")(name="hat") in loads(data)
 
 
-def test_a_class_without_fields_gets_its_first(define):
+def test_field_can_be_added_to_an_empty_class(define):
     data = dumps(define("slots")())
     define("slots", ("size", 1))
     assert loads(data).size == 1
@@ -72,7 +72,7 @@ def test_the_arguments_of_a_logged_call_are_converted_too(define):
     ],
 )
 @pytest.mark.parametrize("form", ["plain", "both"])
-def test_any_other_new_field_stays_unset_with_a_warning_unless_it_may_be_renamed(define, caplog, form, new, why):
+def test_new_field_without_a_safe_default_warns_or_raises_if_maybe_renamed(define, caplog, form, new, why):
     data = dumps(define(form, "name")(name="hat"))
     define(form, new, "name")
     item = loads(data)
@@ -83,14 +83,14 @@ def test_any_other_new_field_stays_unset_with_a_warning_unless_it_may_be_renamed
         loads(data)
 
 
-def test_a_counter_is_not_advanced_for_a_default(define):
+def test_loading_does_not_call_a_stateful_default_factory(define):
     data = dumps(define("plain", "name")(name="hat"))
     later = define("plain", "name", ("id", field(default_factory=itertools.count(1).__next__)))
     loads(data)
     assert later(name="coat").id == 1
 
 
-def test_an_older_version_keeps_an_unknown_field_where_it_can(define, caplog):
+def test_unknown_field_is_kept_unless_the_class_has_slots(define, caplog):
     data = dumps(define("plain", "size", "name")(size=1, name="hat"))
     define("plain", "name")
     assert vars(loads(data)) == {"size": 1, "name": "hat"}
@@ -101,7 +101,7 @@ def test_an_older_version_keeps_an_unknown_field_where_it_can(define, caplog):
         loads(data)
 
 
-def test_a_class_that_sets_its_own_state_is_left_alone(define):
+def test_class_with_setstate_is_not_converted(define):
     data = dumps(define("plain", "name")(name="hat"))
     define("plain", "title", namespace={"__setstate__": lambda self, state: setattr(self, "title", state["name"])})
     assert loads(data).title == "hat"
@@ -114,7 +114,7 @@ def test_a_field_may_become_a_property(define, form):
     assert loads(data).total == 60
 
 
-# ------------------------------------------------------------------------------------------------- pydantic and attrs
+# ---- pydantic and attrs
 
 LIBRARIES = {
     "model": ("class Item(pydantic.BaseModel):", "[]"),
@@ -124,7 +124,7 @@ LIBRARIES = {
     "attrs without slots": ("@attrs.frozen(slots=False)\nclass Item:", "attrs.Factory(list)"),
     "dataclass": ("@dataclasses.dataclass(slots=True)\nclass Item:", "dataclasses.field(default_factory=list)"),
 }
-# Release 103f9ecf has stored no layout for these classes, and 3dd9f532 none at all.
+# Release 103f9ecf stored no field layout for these classes, and 3dd9f532 for no class.
 WRITERS = pytest.mark.parametrize("write", [dumps, pickle.dumps], ids=["with layouts", "without"])
 
 
@@ -144,7 +144,7 @@ def written(monkeypatch):
 
 @WRITERS
 @pytest.mark.parametrize("library", LIBRARIES)
-def test_an_old_object_equals_a_new_one(written, library, write):
+def test_converted_object_equals_a_newly_constructed_one(written, library, write):
     head, empty = LIBRARIES[library]
     former = written(head, "name: str", "cents: int = 0")
     data = write([former(name="hat", cents=30), former(name="coat")])
@@ -158,7 +158,7 @@ def test_an_old_object_equals_a_new_one(written, library, write):
 
 
 class Usage:
-    """It is mutable, and has a hash."""
+    """A mutable, hashable value."""
 
 
 @WRITERS
@@ -188,7 +188,7 @@ def test_old_objects_share_a_default_only_if_new_ones_do(written, write, library
 @pytest.mark.parametrize(
     "head", ["class Item(pydantic.BaseModel, frozen=True):", "@attrs.frozen(cache_hash=True)\nclass Item:"]
 )
-def test_they_are_converted_before_they_enter_a_set(written, head, write):
+def test_pydantic_and_attrs_set_members_are_converted_before_hashing(written, head, write):
     data = write({written(head, "name: str")(name="hat")})
     assert written(head, "name: str", "size: int = 1")(name="hat") in loads(data)
 
@@ -203,7 +203,7 @@ def test_they_are_converted_before_they_enter_a_set(written, head, write):
         ("attrs", "attrs.Factory(lambda self: [], takes_self=True)"),
     ],
 )
-def test_a_default_that_the_library_would_derive_counts_as_none(written, caplog, library, default, write):
+def test_computed_default_leaves_the_new_field_unset(written, caplog, library, default, write):
     data = write(written(LIBRARIES[library][0], "name: str")(name="hat"))
     written(LIBRARIES[library][0], "name: str", f"size: object = {default}")
     assert not hasattr(loads(data), "size")
@@ -222,7 +222,7 @@ def test_private_and_extra_attributes_of_a_model_are_kept_and_added(written, wri
 
 
 @pytest.mark.parametrize(("before", "after"), list(itertools.permutations(["model", "attrs", "dataclass"], 2)))
-def test_a_class_may_move_to_another_library(written, before, after):
+def test_class_can_switch_between_pydantic_attrs_and_dataclass(written, before, after):
     data = dumps(written(LIBRARIES[before][0], "name: str")(name="hat"))
     assert written(LIBRARIES[after][0], "name: str", "size: int = 1")(name="hat") == loads(data)
 
@@ -235,28 +235,28 @@ def test_objects_without_a_layout_always_load(written, caplog):
     assert "lack the field Item.title" in caplog.text
 
 
-def test_no_default_hides_a_renamed_field_of_attrs_without_a_layout(written, caplog):
+def test_possibly_renamed_attrs_field_gets_no_default_without_a_layout(written, caplog):
     data = pickle.dumps(written("@attrs.define\nclass Item:", "cents: int")(cents=3000))
     written("@attrs.define\nclass Item:", "balance: int = 0")
     assert not hasattr(loads(data), "balance")
     assert "Item.balance, and it may be cents under another name" in caplog.text
 
 
-def test_a_removed_field_of_attrs_without_a_layout_is_named(written, caplog):
+def test_removed_attrs_field_is_logged_without_a_layout(written, caplog):
     data = pickle.dumps(written("@attrs.define\nclass Item:", "name: str", "cents: int")("hat", 30))
     assert written("@attrs.define\nclass Item:", "name: str")("hat") == loads(data)
     assert "has no field cents in the current code" in caplog.text
 
 
 @pytest.mark.parametrize("declared", ["cents", ("cents", 0)], ids=["required", "with a default"])
-def test_a_field_behind_a_descriptor_is_not_missing_without_a_layout(define, caplog, declared):
+def test_descriptor_field_is_not_reported_missing_without_a_layout(define, caplog, declared):
     cls = define("plain", declared)
     cls.cents = property(lambda self: self.kept, lambda self, value: setattr(self, "kept", value))
     assert vars(loads(pickle.dumps(cls(cents=30)))) == {"kept": 30}
     assert not caplog.text
 
 
-def test_the_nameless_state_of_an_old_attrs_is_left_to_it(written):
+def test_tuple_state_from_old_attrs_versions_still_loads(written):
     cls = written("@attrs.define\nclass Item:", "name: str", "cents: int")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(cls, "__getstate__", lambda item: (item.name, item.cents))

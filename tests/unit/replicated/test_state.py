@@ -1,4 +1,4 @@
-"""The machine around a replicated class, without an engine: initial values, snapshots, the table of answers."""
+"""Tests `ReplicatedMachine` without an engine: initial values, snapshots and deduplication."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_the_first_announcement_of_each_attribute_decides_its_initial_value():
     assert len(two.announcement(2)) < len(announcements[1]), "known values do not travel again"
 
 
-def test_a_snapshot_does_not_spread_a_value_that_is_not_announced_yet():
+def test_snapshot_omits_unannounced_initial_values():
     old, one, two = machine(a=1), machine(a=1, b=2), machine(a=1, b=3)
     apply(old.announcement(1), old, one)
     restored(one, two)
@@ -69,7 +69,7 @@ def test_a_snapshot_does_not_spread_a_value_that_is_not_announced_yet():
     assert vars(one.owner) == vars(two.owner) == {"a": 1, "b": 4}
 
 
-def test_an_attribute_that_a_command_has_set_is_not_reset_when_a_later_version_declares_it():
+def test_declaring_an_attribute_later_does_not_reset_its_value():
     old, new = machine(a=1), machine(a=1, note=None)
     apply(old.announcement(1), old, new)
     run("self.note = 'kept'", old, new)
@@ -82,7 +82,7 @@ class Added:
     pass
 
 
-def test_a_new_attribute_of_a_new_class_does_not_stop_an_older_member(monkeypatch):
+def test_older_member_tolerates_a_new_attribute_of_an_unknown_class(monkeypatch):
     old, new = machine(a=1), machine(a=1, b=Added())
     apply(old.announcement(1), old, new)
     announcement = new.announcement(2)
@@ -96,7 +96,7 @@ def test_a_new_attribute_of_a_new_class_does_not_stop_an_older_member(monkeypatc
     assert type(new.owner.b) is Added
 
 
-def test_shared_objects_and_references_to_the_owner_survive_and_no_class_is_named():
+def test_snapshot_preserves_shared_references_and_omits_the_class_name():
     thing = Thing(items=[])
     thing.same, thing.parents = thing.items, [thing]
     first, second = ReplicatedMachine(thing), machine(Renamed)
@@ -107,7 +107,7 @@ def test_shared_objects_and_references_to_the_owner_survive_and_no_class_is_name
     assert b"Thing" not in b"".join(first.snapshot())
 
 
-def test_states_are_compared_by_the_hash_of_the_class_once_the_initial_values_are_agreed():
+def test_custom_state_hash_is_used_once_initial_values_are_agreed():
     class Hashed(Thing):
         def state_hash(self):
             return b"%8d" % self.a
@@ -119,7 +119,7 @@ def test_states_are_compared_by_the_hash_of_the_class_once_the_initial_values_ar
     assert (one.state_hash(), two.state_hash()) == (b"       1", b"       2")
 
 
-def test_a_restore_removes_what_a_failed_command_has_added():
+def test_restore_undoes_added_and_deleted_attributes():
     one = machine(a=1)
     apply(one.announcement(1), one)
     snapshot = one.snapshot()
@@ -162,7 +162,7 @@ def refusal_of(expression):
         ("type('Local', (Declined,), {})('no', left=1)", Refused),
     ],
 )
-def test_a_refusal_loses_only_what_cannot_be_pickled(expression, cls):
+def test_refusal_drops_only_its_unpicklable_parts(expression, cls):
     refusal = refusal_of(expression)
     assert (type(refusal), str(refusal), refusal.details["left"]) == (cls, "no", 1)
 
@@ -172,7 +172,7 @@ def test_a_refusal_may_be_a_frozen_dataclass(cls):
     assert refusal_of(f"{cls.__name__}(left=1)") == cls(1)
 
 
-def test_a_refusal_that_is_returned_is_a_result():
+def test_returned_refusal_is_not_raised():
     class Returning(Thing):
         def run(self, statement):
             return Declined(statement)
@@ -181,7 +181,7 @@ def test_a_refusal_that_is_returned_is_a_result():
     assert type(result_of(answer)) is Declined
 
 
-def test_a_result_that_the_caller_cannot_read_is_no_refusal():
+def test_unloadable_result_raises_outcome_unknown():
     with pytest.raises(OutcomeUnknown, match="took effect"):
         result_of(b"\x80\x05cno_such_module\nName\n.")
 
@@ -218,12 +218,12 @@ def yielding(self):
 
 
 @pytest.mark.parametrize("method", [awaiting, yielding, staticmethod(len), property(len)])
-def test_only_an_ordinary_method_is_a_command(method):
+def test_command_decorator_accepts_only_plain_methods(method):
     with pytest.raises(InvalidArgument, match="not an ordinary method"):
         command(method)
 
 
-def test_an_override_is_a_command_too():
+def test_override_of_a_command_is_also_a_command():
     class Later(Thing):
         def run(self, statement, extra=1):
             pass
@@ -232,7 +232,7 @@ def test_an_override_is_a_command_too():
 
 
 @given(st.lists(st.tuples(st.sampled_from(["new", "copy", "copy", "restore"]), st.integers(0, 99)), max_size=80))
-def test_no_order_of_copies_runs_a_request_twice_or_exceeds_the_bounds(steps):
+def test_answer_table_deduplicates_retries_within_its_size_limits(steps):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(_answers, "MAX_SLOTS", 3)
         patch.setattr(_answers, "MAX_LARGE_BYTES", 700)

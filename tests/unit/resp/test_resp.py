@@ -1,4 +1,4 @@
-"""Requests and replies of the Redis protocol, well-formed, in pieces, and hostile."""
+"""Tests for parsing RESP requests and encoding replies."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ def feed_in_chunks(parser: RequestParser, data: bytes, cuts: list[int]) -> list[
 
 
 @given(requests, st.lists(st.integers(0, 10000), max_size=8))
-def test_what_was_encoded_is_parsed_however_it_is_cut(wanted: list[list[bytes]], cuts: list[int]) -> None:
+def test_requests_round_trip_with_any_chunking(wanted: list[list[bytes]], cuts: list[int]) -> None:
     data = b"".join(map(encode, wanted))
     assert feed_in_chunks(RequestParser(), data, cuts) == wanted
 
 
 @given(requests)
-def test_byte_by_byte(wanted: list[list[bytes]]) -> None:
+def test_requests_can_be_parsed_byte_by_byte(wanted: list[list[bytes]]) -> None:
     parser, found = RequestParser(), []
     for byte in b"".join(map(encode, wanted)):
         found += parser.feed(bytes([byte]))
@@ -43,7 +43,7 @@ words = st.lists(st.text(st.characters(codec="ascii", exclude_characters="\x00")
 
 
 @given(words)
-def test_quoted_lines_of_words(wanted: list[str]) -> None:
+def test_quoted_inline_arguments_round_trip(wanted: list[str]) -> None:
     def quote(word: str) -> str:
         return '"' + "".join(c if c.isalnum() else f"\\x{ord(c):02x}" for c in word) + '"'
 
@@ -64,7 +64,7 @@ def test_quoted_lines_of_words(wanted: list[str]) -> None:
         (b"SET '' x\r\n", [[b"SET", b"", b"x"]]),
     ],
 )
-def test_lines(line: bytes, wanted: list[list[bytes]]) -> None:
+def test_inline_commands_are_split_into_arguments(line: bytes, wanted: list[list[bytes]]) -> None:
     assert RequestParser().feed(line) == wanted
 
 
@@ -88,7 +88,7 @@ def test_lines(line: bytes, wanted: list[list[bytes]]) -> None:
         (b"x" * 70000, "too big inline request"),
     ],
 )
-def test_faults(data: bytes, error: str) -> None:
+def test_malformed_request_raises_protocol_error(data: bytes, error: str) -> None:
     for cuts in ([], [1], [len(data) // 2], list(range(min(len(data), 40)))):
         with pytest.raises(ProtocolError) as caught:
             feed_in_chunks(RequestParser(), data, cuts)
@@ -97,7 +97,7 @@ def test_faults(data: bytes, error: str) -> None:
 
 @pytest.mark.parametrize(("begin", "end"), [(b"*", b"\r\n"), (b"*1\r\n$", b"\r\n"), (b"", b"\r\n"), (b"", b"\n")])
 @pytest.mark.parametrize("size", range(65533, 65539))
-def test_a_line_is_too_long_however_it_is_cut(begin: bytes, end: bytes, size: int) -> None:
+def test_line_length_limit_is_independent_of_chunking(begin: bytes, end: bytes, size: int) -> None:
     data = begin + b"x" * size + end
     answers = set()
     for cut in range(len(data) - 4, len(data) + 1):
@@ -108,13 +108,13 @@ def test_a_line_is_too_long_however_it_is_cut(begin: bytes, end: bytes, size: in
     assert len(answers) == 1
 
 
-def test_requests_before_a_fault_are_kept() -> None:
+def test_requests_before_a_protocol_error_are_kept() -> None:
     with pytest.raises(ProtocolError) as caught:
         RequestParser().feed(b"PING\r\n*1\r\n$2\r\nab\r\n*1\r\n!")
     assert caught.value.requests == [[b"PING"], [b"ab"]]
 
 
-def test_limits() -> None:
+def test_argument_count_and_size_limits_are_enforced() -> None:
     parser = RequestParser(arguments=2, argument_bytes=10, request_bytes=40)
     assert parser.feed(encode([b"a", b"b" * 10])) == [[b"a", b"b" * 10]]
     with pytest.raises(ProtocolError, match="invalid multibulk length: too many arguments"):
@@ -139,7 +139,7 @@ def test_an_unauthenticated_client_has_tighter_limits() -> None:
 @example([b"*1\r\n$3\r\nab"])
 @example([b'"\\x4', b'1"\r\n'])
 @example([b"*1\r", b"\n$1\r", b"\na\r", b"\n"])
-def test_any_bytes_give_the_same_requests_however_they_come(chunks: list[bytes]) -> None:
+def test_parsing_random_bytes_is_independent_of_chunking(chunks: list[bytes]) -> None:
     def run(chunks: list[bytes]) -> tuple[list[list[bytes]], str | None]:
         parser, found = RequestParser(), []
         for chunk in chunks:
@@ -154,7 +154,7 @@ def test_any_bytes_give_the_same_requests_however_they_come(chunks: list[bytes])
 
 
 @given(st.text(st.sampled_from("*$0123456789-\r\n \"'\\xab"), max_size=60))
-def test_near_misses_never_raise_anything_else(text: str) -> None:
+def test_almost_valid_input_raises_only_protocol_error(text: str) -> None:
     try:
         found = RequestParser().feed(text.encode())
     except ProtocolError:
@@ -172,7 +172,7 @@ def test_simple_lines_split_like_a_shell(first: str, second: str) -> None:
 @example(0)
 @example(-(2**63))
 @example(2**63 - 1)
-def test_integers(value: int) -> None:
+def test_int64_formatting_and_parsing_round_trip(value: int) -> None:
     assert format_integer(value) == b"%d" % value
     assert parse_integer(b"%d" % value) == value
 
@@ -181,7 +181,7 @@ def test_integers(value: int) -> None:
     "text",
     [b"", b"-", b"+1", b"01", b"-0", b"-01", b" 1", b"1 ", b"1.0", b"9223372036854775808", b"-9223372036854775809"],
 )
-def test_what_is_no_integer(text: bytes) -> None:
+def test_non_canonical_or_out_of_range_integer_is_rejected(text: bytes) -> None:
     assert parse_integer(text) is None
 
 
@@ -198,6 +198,6 @@ def test_what_is_no_integer(text: bytes) -> None:
         ([b"a", [], None], b"*3\r\n$1\r\na\r\n*0\r\n$-1\r\n", b"*3\r\n$1\r\na\r\n*0\r\n_\r\n"),
     ],
 )
-def test_replies(value: object, resp2: bytes, resp3: bytes) -> None:
+def test_replies_are_encoded_in_resp2_and_resp3(value: object, resp2: bytes, resp3: bytes) -> None:
     assert encode_reply(value, 2) == resp2
     assert encode_reply(value, 3) == resp3

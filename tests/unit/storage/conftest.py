@@ -1,4 +1,4 @@
-"""A log in a temporary directory, and a model of what it must remember."""
+"""Fixtures for a write-ahead log in a temporary directory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The checksum: known values, both ways of computing it, and chaining."""
+"""Tests for CRC-32C."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def bit_by_bit(data):
     return crc ^ 0xFFFFFFFF
 
 
-def test_known_values():
+def test_crc32c_matches_known_test_vectors():
     assert crc32c(b"") == 0
     assert crc32c(b"123456789") == 0xE3069283
     assert crc32c(bytes(32)) == 0x8A9136AA  # RFC 3720, B.4
@@ -25,7 +25,7 @@ def test_known_values():
 
 
 @given(data=st.binary(max_size=300), at=st.integers(0, 300))
-def test_every_way_agrees_and_seeds_chain(data, at):
+def test_all_implementations_agree_and_support_chaining(data, at):
     expected = bit_by_bit(data)
     assert crc32c(data) == crc32c(data, portable=True) == expected
     assert crc32c(data[at:], crc32c(data[:at])) == expected

@@ -1,4 +1,4 @@
-"""Ownership of a directory: each refusal has a typed error and leaves the directory unchanged."""
+"""Tests for the identity, format and locking of a data directory."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def everything(folder):
     return {path.name: path.read_bytes() for path in folder.iterdir()}
 
 
-def test_every_start_is_counted_and_only_the_first_is_fresh(open_log):
+def test_start_counter_increments_on_every_open(open_log):
     seen = []
     for _ in range(3):
         with open_log() as log:
@@ -30,19 +30,19 @@ def test_every_start_is_counted_and_only_the_first_is_fresh(open_log):
     assert seen == [(True, 1), (False, 2), (False, 3)]
 
 
-def test_a_new_log_makes_its_directory_s_name_durable_even_if_it_was_there(open_log, tmp_path):
-    """A process that was killed may have made it and not synced the name."""
+def test_new_log_syncs_the_parent_even_if_the_directory_exists(open_log, tmp_path):
+    """A killed process may have created the directory without syncing its parent."""
     syncs = []
     for name in ("new", "there"):
         if name == "there":
             (tmp_path / name).mkdir()
-        file_faults.configure("short_write=1000000")  # counts, and changes nothing
+        file_faults.configure("short_write=1000000")  # only enables call counting
         open_log(tmp_path / name).close()
         syncs.append(file_faults.calls()["sync"])
     assert syncs == [7, 7]
 
 
-def test_a_counted_start_survives_a_loss_of_power(open_log):
+def test_start_counter_survives_power_loss(open_log):
     file_faults.configure("hold_unsynced")
     for expected in (1, 2, 3):
         with open_log() as log:
@@ -50,7 +50,7 @@ def test_a_counted_start_survives_a_loss_of_power(open_log):
             file_faults.lose_power()
 
 
-def test_a_host_that_its_group_gave_another_id_stays_it_whichever_of_the_two_the_settings_say(open_log, folder):
+def test_reassigned_member_id_persists_when_opened_with_either_id(open_log, folder):
     with open_log() as log:
         assert log.member_id == 7
         log.add(0, entries=[(1, 1, b"kept")])
@@ -66,7 +66,7 @@ def test_a_host_that_its_group_gave_another_id_stays_it_whichever_of_the_two_the
         open_log(host=8)
 
 
-def test_another_clusters_or_hosts_directory_is_refused_and_left_alone(open_log, folder):
+def test_foreign_directory_is_rejected_and_left_unchanged(open_log, folder):
     open_log().close()
     before = everything(folder)
     for stranger in ({"cluster": OTHER}, {"host": 8}):
@@ -77,8 +77,8 @@ def test_another_clusters_or_hosts_directory_is_refused_and_left_alone(open_log,
 
 
 @pytest.mark.parametrize(("version", "kind"), [(9, errors.NewerFormat), (1, errors.OlderFormat)])
-def test_a_directory_of_another_format_is_refused_by_name_and_left_alone(open_log, folder, version, kind):
-    """1: the first store, whose commands were decided by every member; its log and snapshots mean nothing here."""
+def test_other_format_version_is_rejected_and_left_unchanged(open_log, folder, version, kind):
+    """Version 1 is the legacy format, whose log holds commands instead of effects."""
     open_log().close()
     identity = bytearray((folder / "identity").read_bytes())
     identity[8] = version
@@ -91,7 +91,7 @@ def test_a_directory_of_another_format_is_refused_by_name_and_left_alone(open_lo
     assert everything(folder) == before
 
 
-def test_a_damaged_identity_is_refused_at_every_bit(open_log, folder):
+def test_any_bit_flip_in_the_identity_file_is_detected(open_log, folder):
     open_log().close()
     identity = (folder / "identity").read_bytes()
     for position in range(len(identity) * 8):
@@ -113,14 +113,14 @@ def test_a_directory_with_unrelated_files_is_not_touched(open_log, folder):
     assert str(caught.value).endswith("a new or empty directory of its own")
 
 
-def test_the_parent_of_a_data_directory_is_not_taken_for_a_damaged_one(open_log, folder):
+def test_parent_of_a_data_directory_is_not_reported_as_corrupt(open_log, folder):
     (folder / "member-1").mkdir(parents=True)
     (folder / "member-1" / "identity").touch()
     with pytest.raises(errors.StorageError, match=r"already contains 'member-1'.* of its own$"):
         open_log()
 
 
-def test_a_log_without_identity_is_not_a_fresh_directory(open_log, folder):
+def test_log_without_an_identity_file_is_rejected(open_log, folder):
     open_log().close()
     (folder / "identity").unlink()
     with pytest.raises(errors.StorageError) as caught:
@@ -152,6 +152,6 @@ def test_a_second_process_is_refused_while_the_first_has_the_directory_open(open
     assert other_process() == "opened"
 
 
-def test_a_path_too_long_is_refused(tmp_path):
+def test_overlong_path_is_rejected(tmp_path):
     with pytest.raises(errors.StorageError):
         WriteAheadLog("/" + "x" * 600, OTHER, 1)

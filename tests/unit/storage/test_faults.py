@@ -1,4 +1,4 @@
-"""Failing, stalling and short file operations: nothing acknowledged is lost, and a dead log stays dead."""
+"""Injects failed, stalled and short file operations. No acknowledged write may be lost."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def append(log, index, size=100, group=1):
     log.flush()
 
 
-def test_one_write_and_one_sync_for_a_batch_of_many_groups(open_log):
-    file_faults.configure("short_write=1000000")  # counts, and changes nothing
+def test_multi_group_batch_needs_one_write_and_one_sync(open_log):
+    file_faults.configure("short_write=1000000")  # only enables call counting
     log = open_log()
     before, syncs = file_faults.calls(), log.syncs
     for group in range(50):
@@ -40,7 +40,7 @@ def test_one_write_and_one_sync_for_a_batch_of_many_groups(open_log):
 
 @pytest.mark.parametrize("reason", ["EIO", "ENOSPC"])
 @pytest.mark.parametrize("kind", ["sync", "write"])
-def test_after_a_failure_the_log_is_dead_and_nothing_acknowledged_is_lost(open_log, kind, reason):
+def test_io_error_is_permanent_and_loses_no_acknowledged_entry(open_log, kind, reason):
     log = open_log()
     append(log, 1)
     file_faults.configure(f"hold_unsynced,fail_{kind}=2:{reason}")
@@ -55,7 +55,7 @@ def test_after_a_failure_the_log_is_dead_and_nothing_acknowledged_is_lost(open_l
     for call in (log.flush, log.compact, lambda: log.add_snapshot(1, 1, 1)):
         with pytest.raises(expected):
             call()
-    assert file_faults.calls() == calls  # a failed sync is not asked again
+    assert file_faults.calls() == calls  # a failed sync is never retried
     file_faults.lose_power()
     log.close()
     file_faults.clear()
@@ -64,8 +64,8 @@ def test_after_a_failure_the_log_is_dead_and_nothing_acknowledged_is_lost(open_l
 
 @pytest.mark.parametrize("kind", ["sync", "write", "rename", "preallocate", "open"])
 @pytest.mark.parametrize("lost", [True, False])
-def test_turning_over_may_fail_at_every_step(open_log, folder, kind, lost):
-    """Each step in turn: what was acknowledged is there after a restart, with or without a loss of power."""
+def test_failed_segment_rotation_loses_no_acknowledged_entry(open_log, folder, kind, lost):
+    """Fails each step of the rotation, with and without a power loss."""
     folder.mkdir()
     for nth in range(1, 6):
         path = folder / f"{kind}{nth}"
@@ -90,8 +90,8 @@ def test_turning_over_may_fail_at_every_step(open_log, folder, kind, lost):
             append(log, len(indexes(log)) + 1)
 
 
-def test_a_closing_batch_whose_sync_failed_is_written_again(open_log):
-    """Its page may only look clean. Without the batch on the disk, a later loss of power would leave a damaged log."""
+def test_segment_closing_batch_is_rewritten_after_a_failed_sync(open_log):
+    """A failed sync can mark the page clean without writing it, so a later power loss would corrupt the log."""
     log = open_log()
     index = 0
     while log.tail < 13_000:
@@ -112,11 +112,11 @@ def test_a_closing_batch_whose_sync_failed_is_written_again(open_log):
         append(log, len(indexes(log)) + 1)
     os.utime(first, (0, 0))
     open_log().close()
-    assert first.stat().st_mtime == 0  # a later batch proves that it is durable
+    assert first.stat().st_mtime == 0  # no rewrite once a later batch exists
 
 
-def test_power_may_fail_before_every_sync(open_log, folder):
-    """Each sync of a run with new segments and deletions is in turn the last. Acknowledged writes survive."""
+def test_power_loss_at_any_sync_loses_no_acknowledged_entry(open_log, folder):
+    """The workload includes segment rotation and deletion."""
     folder.mkdir()
     nth, finished = 0, False
     while not finished:
@@ -157,7 +157,7 @@ def test_short_writes_are_continued(open_log):
     assert indexes(open_log()) == list(range(1, 40))
 
 
-def test_a_stalled_sync_is_waited_for(open_log):
+def test_flush_waits_for_a_stalled_sync(open_log):
     with open_log() as log:
         file_faults.configure("stall_sync=50ms")
         begin = time.monotonic()
@@ -165,7 +165,7 @@ def test_a_stalled_sync_is_waited_for(open_log):
         assert time.monotonic() - begin >= 0.05
 
 
-def test_a_sync_may_stall_until_told_without_holding_the_interpreter(open_log):
+def test_stalled_sync_releases_the_gil(open_log):
     with open_log() as log:
         file_faults.configure("stall_sync=until_told")
         done = threading.Event()
@@ -194,7 +194,7 @@ def test_on_a_full_disk_terms_and_votes_still_persist(open_log):
     with open_log() as log:  # still full
         found = log.recovered()[1]
         assert [entry.index for entry in found.entries] == list(range(1, index + 1))
-        # of the batch whose entries found no room; but its commit index is void
+        # The failed batch's hard state is stored, except for its commit index.
         assert found.hard[:4] == (1, 2, index, 3)
         for term in range(2, 12):
             log.add(1, hard=(term, 5, index, 9))
@@ -202,7 +202,7 @@ def test_on_a_full_disk_terms_and_votes_still_persist(open_log):
         with pytest.raises(errors.DiskFull):
             append(log, index + 1, 500)
     file_faults.clear()
-    with open_log() as log:  # room again
+    with open_log() as log:  # no longer full
         found = log.recovered()[1]
         assert len(found.entries) == index
         append(log, index + 1, 500)
@@ -210,8 +210,8 @@ def test_on_a_full_disk_terms_and_votes_still_persist(open_log):
         assert len(indexes(log)) == index + 1
 
 
-def test_a_full_disk_never_commits_what_another_leader_wrote(open_log):
-    """The entries that a batch commits found no room: those at their indexes are from a deposed leader."""
+def test_full_disk_does_not_persist_a_commit_index_without_its_entries(open_log):
+    """Otherwise a deposed leader's entries at the same indexes would appear committed."""
     with open_log() as log:
         index = 0
         while log.tail < 13_000:
@@ -229,7 +229,7 @@ def test_a_full_disk_never_commits_what_another_leader_wrote(open_log):
         assert found.hard[:4] == (2, 5, 3, 6)
 
 
-def test_the_reserve_ends_too_and_says_so(open_log):
+def test_exhausted_reserve_raises_disk_full(open_log):
     log = open_log()
     file_faults.configure(FULL)
     term = 0
@@ -249,6 +249,6 @@ def test_the_reserve_ends_too_and_says_so(open_log):
 @pytest.mark.parametrize(
     "specification", ["", "hold", "fail_sync=1:EWHAT", "stall_sync=5", "fail_nothing=1:EIO", "short_write=x"]
 )
-def test_a_specification_with_a_mistake_is_refused(specification):
+def test_invalid_fault_specification_is_rejected(specification):
     with pytest.raises(ValueError):
         file_faults.configure(specification)

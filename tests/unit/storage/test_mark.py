@@ -1,4 +1,4 @@
-"""The mark tells damage at the end of a log from a torn write, and never takes a torn write for damage."""
+"""The sync mark (the `reached` file) distinguishes corruption at the end of the log from a torn write."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ ENDS = {
 
 
 @pytest.mark.parametrize("how", ENDS)
-def test_a_log_that_ends_before_the_mark_is_refused_every_time_and_kept(written, open_log, folder, how):
+def test_log_ending_before_the_sync_mark_is_rejected_and_left_unchanged(written, open_log, folder, how):
     end = damage.start_of_batch(written, b"entry-5-")
     ENDS[how](written)
     before = damage.fingerprint(folder, but={"lock", "identity"})
@@ -58,7 +58,7 @@ def test_a_log_that_ends_before_the_mark_is_refused_every_time_and_kept(written,
     assert damage.fingerprint(folder, but={"lock", "identity"}) == before
 
 
-def test_a_torn_write_behind_the_mark_is_cut(written, open_log):
+def test_torn_write_after_the_sync_mark_is_truncated(written, open_log):
     end = damage.tear(written)
     with open_log(marked=True) as log:
         assert (last_index(log), log.torn_offset) == (5, end)
@@ -82,7 +82,7 @@ VOID_MARKS = {
 
 
 @pytest.mark.parametrize("why", VOID_MARKS)
-def test_a_mark_that_proves_nothing_is_ignored_and_renewed(written, open_log, folder, why):
+def test_invalid_sync_mark_is_ignored_and_rewritten(written, open_log, folder, why):
     damage.zero_from(folder, b"entry-3-")
     VOID_MARKS[why](folder)
     for _ in range(2):
@@ -96,7 +96,7 @@ def append_for_ever(log):
         append(log, index)
 
 
-def test_a_void_mark_stays_void_if_the_start_fails_before_it_is_renewed(written, open_log, folder):
+def test_stale_sync_mark_stays_invalid_if_startup_fails(written, open_log, folder):
     damage.zero_from(folder, b"entry-3-")
     VOID_MARKS["an earlier release has started"](folder)
     for nth in range(1, 9):
@@ -109,20 +109,20 @@ def test_a_void_mark_stays_void_if_the_start_fails_before_it_is_renewed(written,
     open_log(marked=True).close()
 
 
-def test_a_log_without_syncs_removes_the_mark(written, open_log, folder):
+def test_opening_with_sync_disabled_removes_the_sync_mark(written, open_log, folder):
     with open_log(marked=True, sync=False) as log:
         append(log, 6)
     assert not (folder / "reached").exists()
 
 
-def test_a_new_log_beside_an_old_mark_is_not_damaged(written, open_log, folder):
+def test_new_log_ignores_a_leftover_sync_mark(written, open_log, folder):
     written.unlink()
     (folder / "identity").unlink()
     for _ in range(2):
         open_log(marked=True).close()
 
 
-def test_only_a_term_a_vote_or_a_promise_bound_costs_a_second_sync(written, open_log):
+def test_only_term_vote_or_promise_bound_changes_need_a_second_sync(written, open_log):
     def syncs_of(hard):
         before = file_faults.calls()["sync"]
         log.add(0, hard=hard)
@@ -130,12 +130,12 @@ def test_only_a_term_a_vote_or_a_promise_bound_costs_a_second_sync(written, open
         return file_faults.calls()["sync"] - before
 
     with open_log(marked=True) as log:
-        file_faults.configure("short_write=1000000")  # counts, and changes nothing
+        file_faults.configure("short_write=1000000")  # only enables call counting
         hards = [(1, 2, 5, 3), (2, 2, 5, 3), (2, 1, 5, 3), (2, 1, 5, 4), (2, 1, 4, 4)]
         assert [syncs_of(hard) for hard in hards] == [1, 2, 2, 2, 1]
 
 
-def test_a_power_cut_keeps_the_mark_of_a_vote_and_of_a_close(open_log, folder):
+def test_sync_mark_is_durable_after_a_vote_or_close(open_log, folder):
     file_faults.configure("hold_unsynced")
     log = open_log(marked=True)
     append(log, 1)  # with a vote
@@ -150,8 +150,8 @@ def test_a_power_cut_keeps_the_mark_of_a_vote_and_of_a_close(open_log, folder):
 
 
 @pytest.mark.parametrize("fault", ["hold_unsynced,fail_sync", "fail_sync", "fail_write"])
-def test_the_mark_is_never_ahead_wherever_the_log_stops(open_log, folder, fault):
-    """With new segments and deletions. Without `hold_unsynced`, the mark survives although it was not synced."""
+def test_sync_mark_is_never_ahead_of_the_log_after_a_failure(open_log, folder, fault):
+    """Covers segment rotation and deletion. Without `hold_unsynced`, an unsynced mark survives."""
     folder.mkdir()
     nth, finished = 0, False
     while not finished:
@@ -177,7 +177,7 @@ def test_the_mark_is_never_ahead_wherever_the_log_stops(open_log, folder, fault)
     assert nth > 20
 
 
-def test_a_full_disk_leaves_the_mark_behind_and_stops_nothing(written, open_log, folder):
+def test_enospc_on_the_sync_mark_does_not_fail_the_append(written, open_log, folder):
     with open_log(marked=True) as log:
         append(log, 6)
         file_faults.configure("fail_write=2:ENOSPC")
@@ -187,7 +187,7 @@ def test_a_full_disk_leaves_the_mark_behind_and_stops_nothing(written, open_log,
         assert reached(folder) == 9
 
 
-def test_a_failure_of_the_mark_names_its_file(written, open_log, folder):
+def test_sync_mark_io_error_names_the_file(written, open_log, folder):
     with open_log(marked=True) as log:
         append(log, 6)
         file_faults.configure("fail_write=2:EIO")
@@ -198,7 +198,7 @@ def test_a_failure_of_the_mark_names_its_file(written, open_log, folder):
 
 @pytest.mark.parametrize("which", [0, -2])
 @pytest.mark.parametrize("is_cut", [True, False])
-def test_an_older_segment_that_lost_its_end_is_named_itself(open_log, folder, which, is_cut):
+def test_error_names_the_truncated_older_segment(open_log, folder, which, is_cut):
     with open_log(marked=True) as log:
         for index in range(1, 41):
             append(log, index, 1000)

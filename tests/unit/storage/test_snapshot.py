@@ -1,4 +1,4 @@
-"""Snapshot files: what is written is read; damaged, torn, foreign or unfinished ones are never taken."""
+"""Tests for snapshot files, including corrupt, truncated, foreign and unfinished ones."""
 
 from __future__ import annotations
 
@@ -41,18 +41,18 @@ def read(folder, snapshot=SNAPSHOT):
     return folder.read(GROUP, snapshot.index, snapshot.term)
 
 
-def test_what_was_written_is_read(folder):
+def test_snapshot_round_trips(folder):
     folder.write(GROUP, SNAPSHOT, CHUNKS)
     assert folder.list(GROUP) == [(700, 4)]
     assert read(folder) == (SNAPSHOT, b"".join(CHUNKS))
 
 
-def test_a_snapshot_of_nothing(folder):
+def test_empty_snapshot_round_trips(folder):
     folder.write(GROUP, SNAPSHOT, [])
     assert read(folder) == (SNAPSHOT, b"")
 
 
-def test_groups_and_indexes_are_told_apart_and_sorted(folder):
+def test_snapshots_are_listed_and_removed_per_group_by_index(folder):
     for index in (300, 20, 1000):
         folder.write(GROUP, Snapshot(index, 2), [b"%d" % index])
     folder.write(GROUP + 1, Snapshot(5, 1), [b"other"])
@@ -63,7 +63,7 @@ def test_groups_and_indexes_are_told_apart_and_sorted(folder):
 
 
 @pytest.mark.parametrize("back", [1, 7, 8, 23, 24, 25, 40, 5000])
-def test_a_torn_file_is_damaged(folder, tmp_path, back):
+def test_truncated_snapshot_raises_corrupt_log(folder, tmp_path, back):
     folder.write(GROUP, SNAPSHOT, [bytes(10_000)])
     os.truncate(file_of(tmp_path), file_of(tmp_path).stat().st_size - back)
     with pytest.raises(CorruptLog) as caught:
@@ -71,7 +71,7 @@ def test_a_torn_file_is_damaged(folder, tmp_path, back):
     assert caught.value.path == str(file_of(tmp_path))
 
 
-def test_bytes_behind_the_end_are_damage(folder, tmp_path):
+def test_trailing_bytes_raise_corrupt_log(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"state"])
     with file_of(tmp_path).open("ab") as file:
         file.write(b"\0")
@@ -80,7 +80,7 @@ def test_bytes_behind_the_end_are_damage(folder, tmp_path):
 
 
 @pytest.mark.system
-def test_every_flipped_bit_is_found(folder, tmp_path):
+def test_any_bit_flip_in_a_snapshot_is_detected(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"first", b"second"])
     whole = file_of(tmp_path).read_bytes()
     for bit in range(8 * len(whole)):
@@ -93,7 +93,7 @@ def test_every_flipped_bit_is_found(folder, tmp_path):
     assert read(folder)[1] == b"firstsecond"
 
 
-def test_a_file_of_a_newer_version_says_so(folder, tmp_path):
+def test_newer_snapshot_version_raises_newer_format(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"state"])
     changed = bytearray(file_of(tmp_path).read_bytes())
     changed[8] += 1
@@ -104,7 +104,7 @@ def test_a_file_of_a_newer_version_says_so(folder, tmp_path):
     assert (caught.value.found, caught.value.supported) == (2, 1)
 
 
-def test_no_chunk_can_be_left_out_or_change_places(folder, tmp_path):
+def test_missing_duplicated_or_reordered_chunks_are_detected(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"one.", b"two."])
     whole = file_of(tmp_path).read_bytes()
     head, first, second, tail = whole[:1088], whole[1088:1100], whole[1100:1112], whole[1112:]
@@ -117,27 +117,27 @@ def test_no_chunk_can_be_left_out_or_change_places(folder, tmp_path):
             read(folder)
 
 
-def test_a_file_under_another_name_is_damaged(folder, tmp_path):
+def test_renamed_snapshot_file_raises_corrupt_log(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"state"])
     file_of(tmp_path).rename(file_of(tmp_path, Snapshot(701, 4)))
     with pytest.raises(CorruptLog):
         folder.read(GROUP, 701, 4)
 
 
-def test_another_cluster_is_refused(folder, tmp_path):
+def test_snapshot_from_another_cluster_is_rejected(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"state"])
     with pytest.raises(ForeignCluster):
         read(SnapshotFolder(tmp_path, bytes(16)))
 
 
-def test_a_file_that_is_not_there(folder):
+def test_missing_snapshot_raises_enoent(folder):
     with pytest.raises(StorageError) as caught:
         read(folder)
     assert caught.value.errno == errno.ENOENT
 
 
 @pytest.mark.parametrize("fault", ["fail_write=3:ENOSPC", "fail_open=1:ENOSPC", "fail_sync=1:ENOSPC"])
-def test_a_full_disk_leaves_nothing_behind(folder, tmp_path, fault):
+def test_full_disk_leaves_no_partial_snapshot_file(folder, tmp_path, fault):
     file_faults.configure(fault)
     with pytest.raises(DiskFull):
         folder.write(GROUP, SNAPSHOT, CHUNKS)
@@ -148,7 +148,7 @@ def test_a_full_disk_leaves_nothing_behind(folder, tmp_path, fault):
 
 
 @pytest.mark.parametrize("fault", ["fail_write=2:EIO", "fail_sync=2:EIO", "fail_rename=1:EIO", "short_write=1000"])
-def test_a_failing_disk_never_leaves_a_file_that_looks_whole_and_is_not(folder, fault):
+def test_io_error_never_publishes_an_incomplete_snapshot(folder, fault):
     file_faults.configure(fault)
     if fault.startswith("short"):
         folder.write(GROUP, SNAPSHOT, CHUNKS)
@@ -160,14 +160,14 @@ def test_a_failing_disk_never_leaves_a_file_that_looks_whole_and_is_not(folder, 
         assert folder.read(GROUP, index, term) == (SNAPSHOT, b"".join(CHUNKS))
 
 
-def test_power_lost_after_the_end_loses_nothing(folder):
+def test_completed_snapshot_survives_power_loss(folder):
     file_faults.configure("hold_unsynced")
     folder.write(GROUP, SNAPSHOT, CHUNKS)
     file_faults.lose_power()
     assert read(folder) == (SNAPSHOT, b"".join(CHUNKS))
 
 
-def test_power_lost_on_the_way_leaves_what_the_start_removes(folder, tmp_path):
+def test_sweep_removes_a_snapshot_interrupted_by_power_loss(folder, tmp_path):
     class PowerLost(Exception):
         pass
 
@@ -185,7 +185,7 @@ def test_power_lost_on_the_way_leaves_what_the_start_removes(folder, tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == [file_of(tmp_path, Snapshot(600, 4)).name]
 
 
-def test_the_sweep_takes_only_what_is_unfinished(folder, tmp_path):
+def test_sweep_removes_only_unfinished_snapshots(folder, tmp_path):
     folder.write(GROUP, SNAPSHOT, [b"state"])
     (tmp_path / "snapnew-00000003-0000000000000009-0000000000000001").write_bytes(b"half")
     (tmp_path / "wal-0000000000000001.log").write_bytes(b"log")
@@ -198,7 +198,7 @@ def test_the_sweep_takes_only_what_is_unfinished(folder, tmp_path):
 
 @settings(max_examples=40, deadline=None)
 @given(chunks=st.lists(st.binary(max_size=300), max_size=12), voters=st.lists(st.integers(1, 2**64 - 1), max_size=32))
-def test_any_chunks_and_members_come_back(tmp_path_factory, chunks, voters):
+def test_random_chunks_and_voters_round_trip(tmp_path_factory, chunks, voters):
     folder = SnapshotFolder(tmp_path_factory.mktemp("any"), CLUSTER, sync=False)
     snapshot = Snapshot(2**64 - 1, 2**63, tuple(voters))
     folder.write(GROUP, snapshot, chunks)

@@ -1,4 +1,4 @@
-"""What a directory remembers of the groups' time, and when that says nothing."""
+"""Tests for the `time` file, which saves each group's time offset across restarts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def folder(tmp_path: Path) -> bytes:
     return os.fsencode(tmp_path)
 
 
-def test_the_next_process_of_this_boot_reads_what_was_noted(folder: bytes) -> None:
+def test_time_offset_round_trips_per_group(folder: bytes) -> None:
     assert read_note(folder, 3, TAKEN) == read_note(folder, 3, TAKEN + 1) == AHEAD
     assert [read_note(folder, group, TAKEN + 1) for group in (0, 2, 4, 1000)] == [None] * 4
     write_note(folder, 0, TAKEN + 5, 12)
@@ -26,14 +26,14 @@ def test_the_next_process_of_this_boot_reads_what_was_noted(folder: bytes) -> No
     assert [read_note(folder, group, TAKEN + 5) for group in (0, 3)] == [12, 13]
 
 
-def test_a_clock_that_was_started_anew_makes_it_worthless(folder: bytes) -> None:
+def test_time_offset_is_ignored_if_the_clock_went_backwards(folder: bytes) -> None:
     assert read_note(folder, 3, TAKEN - 1) is None
 
 
-def test_the_note_of_another_boot_is_none_and_is_replaced(folder: bytes) -> None:
+def test_time_file_from_another_boot_is_ignored_and_replaced(folder: bytes) -> None:
     path = Path(os.fsdecode(folder)) / "time"
     note = bytearray(path.read_bytes())
-    note[20] ^= 1  # of the boot's id
+    note[20] ^= 1  # change the boot id
     path.write_bytes(note)
     assert read_note(folder, 3, TAKEN) is None
     write_note(folder, 1, TAKEN, 5)
@@ -41,7 +41,7 @@ def test_the_note_of_another_boot_is_none_and_is_replaced(folder: bytes) -> None
 
 
 @pytest.mark.parametrize("content", [b"", b"tenureTM", b"x" * 1000])
-def test_what_is_no_note_is_replaced(tmp_path: Path, content: bytes) -> None:
+def test_malformed_time_file_is_ignored_and_replaced(tmp_path: Path, content: bytes) -> None:
     folder = os.fsencode(tmp_path)
     (tmp_path / "time").write_bytes(content)
     assert read_note(folder, 0, TAKEN) is None
@@ -49,7 +49,7 @@ def test_what_is_no_note_is_replaced(tmp_path: Path, content: bytes) -> None:
     assert read_note(folder, 0, TAKEN) == AHEAD
 
 
-def test_a_directory_that_cannot_be_written_is_no_problem(tmp_path: Path) -> None:
+def test_failure_to_write_the_time_file_is_ignored(tmp_path: Path) -> None:
     folder = os.fsencode(tmp_path / "gone")
     write_note(folder, 0, TAKEN, AHEAD)
     assert read_note(folder, 0, TAKEN) is None

@@ -1,4 +1,4 @@
-"""The log against a model: random batches of several groups, reopened, closed, or cut off from power at any point."""
+"""Tests the log against a model, with random multi-group batches, reopens and power losses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ U64 = st.integers(0, 2**64 - 1)
 
 
 class Model:
-    """What a group's log holds."""
+    """The expected contents of a group's log."""
 
     def __init__(self):
         self.hard = HardState()
@@ -60,7 +60,7 @@ class Model:
 
 
 class LogMachine(RuleBasedStateMachine):
-    """Every rule does the same to the log and to the model; `durable` is the model as of the last flush."""
+    """Applies each operation to the log and the model. `durable` is the model as of the last flush."""
 
     def __init__(self):
         super().__init__()
@@ -157,7 +157,6 @@ class LogMachine(RuleBasedStateMachine):
             assert self.log.pinned_by is not None or present >= self.log.segments
 
 
-# a group the model has heard of but that never reached the log is not in it
 TestLogMachine = LogMachine.TestCase
 TestLogMachine.settings = settings(
     max_examples=60, stateful_step_count=40, deadline=None, suppress_health_check=list(HealthCheck)

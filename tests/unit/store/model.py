@@ -1,4 +1,4 @@
-"""What a store holds, as plain dicts."""
+"""A dict-based model of the store."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ KEYS = [b"k%d" % i for i in range(12)] + [b"", b"\0", b"long:" * 300]
 
 
 class Model:
-    """What a store holds, changed by the same calls."""
+    """Applies random changes to both a store and a dict."""
 
     def __init__(self, rng: random.Random) -> None:
         self.rng = rng

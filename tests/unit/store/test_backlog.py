@@ -1,4 +1,4 @@
-"""A member with a backlog applies several entries in one step. It ends in the same state, and watchers miss nothing."""
+"""Applying a backlog of entries as one batch must give the same state and the same watch events."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .model import HASH, Model
 
 
 def logged(seed, count):
-    """Entries of random changes, each with the state and the digest that it leads to."""
+    """Return random entries, and the state and digest after each."""
     rng = random.Random(seed)
     leader, model, found = StoreDriver(), Model(rng), []
     leader.lead(1, 0)
@@ -43,7 +43,7 @@ def tidied(store):
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(12))
-def test_entries_applied_together_lead_to_the_leaders_state_and_leak_nothing(seed):
+def test_batched_apply_matches_the_leader_and_leaks_no_memory(seed):
     entries, states, digests = logged(seed, 300)
     rng, together, singly, applied = random.Random(seed), StoreDriver(), StoreDriver(), 0
     while applied < len(entries):
@@ -80,15 +80,15 @@ HALF_UNKNOWN = entry_of(lambda store: store.string(0, b"half", b"")) + b"\x7f"
 WRONG_TYPE = entry_of(lambda store: store.element(0, b"text", HASH, b"field"))
 
 
-def test_an_entry_with_an_unknown_effect_leaves_no_trace():
+def test_entry_with_an_unknown_effect_is_rolled_back():
     store = StoreDriver()
     assert store.apply(1, 1, HALF_UNKNOWN) != 0
     assert store.head() == store.committed() == {}
 
 
 @pytest.mark.parametrize("bad", [HALF_UNKNOWN, WRONG_TYPE])
-def test_an_entry_that_cannot_be_applied_undoes_those_before_it(bad):
-    """The member then applies them one by one, and stops at the right one."""
+def test_failing_entry_rolls_back_the_whole_batch(bad):
+    """The member then applies the entries one by one, and stops at the bad one."""
     entries, states, digests = logged(1, 40)
     text = entry_of(lambda store: store.string(0, b"text", b"value"))
     store = StoreDriver()
@@ -101,14 +101,14 @@ def test_an_entry_that_cannot_be_applied_undoes_those_before_it(bad):
     assert store.digest == digests[-1]
 
 
-def test_a_deadline_that_has_passed_leaves_time_for_one_entry():
+def test_batched_apply_applies_one_entry_even_past_its_deadline():
     entries, states, _ = logged(2, 5)
     store = StoreDriver()
     assert store.apply_together(1, entries, 0) == 1
     assert store.committed() == states[0]
 
 
-def test_a_leader_does_not_apply_what_it_has_evaluated_again():
+def test_leader_does_not_reapply_entries_it_evaluated():
     leader = StoreDriver()
     leader.lead(1, 0)
     leader.begin_atomic_write()
@@ -134,7 +134,7 @@ def test_a_watcher_gets_every_change_with_its_own_version():
     assert together == seen(singly=True)
 
 
-def test_a_watcher_that_waits_is_woken_by_a_run():
+def test_batched_apply_wakes_a_waiting_watcher():
     machine = KeyValueMachine()
     interest = Interest(machine)
     interest.add(b"")

@@ -1,4 +1,4 @@
-"""Expired items neither fail a command that only passes them, nor make an entry that the log would refuse."""
+"""A backlog of expired items must not fail commands or produce oversized log entries."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ UNIT = 65536
 
 @pytest.mark.parametrize("command", ["SORT", "SORT_RO"])
 @pytest.mark.parametrize(("write", "pattern"), [("SET @ 7 PX 1", "@"), ("HSETEX @ PX 1 FIELDS 1 f 7", "@->f")])
-def test_sort_skips_the_expired_keys_of_its_patterns(command, write, pattern):
+def test_sort_by_and_get_patterns_skip_expired_keys(command, write, pattern):
     leader, prefix = Leader(UNIT), "k" * 2000
     for n in range(1000):
         leader(write.replace("@", f"{prefix}{n}"))
@@ -27,7 +27,7 @@ def test_sort_skips_the_expired_keys_of_its_patterns(command, write, pattern):
     assert (leader(line), leader.logged) == ([None, None], ONLY_THE_TIME)
 
 
-def test_the_events_of_a_long_field_do_not_make_its_removal_too_large():
+def test_expiring_a_long_field_with_keyspace_events_fits_in_one_entry():
     leader, key, field = Leader(16 * UNIT), b"k" * (3 * UNIT), b"f" * (12 * UNIT)
     leader("HSET", key, b"stays", b"1", field, b"v")
     leader("HPEXPIRE", key, b"1", b"FIELDS", b"1", field)
@@ -39,7 +39,7 @@ def test_the_events_of_a_long_field_do_not_make_its_removal_too_large():
 
 @pytest.mark.parametrize("is_removed", [False, True])
 @pytest.mark.parametrize(("key", "commits"), [("new", True), ("read", False)])
-def test_a_key_that_came_and_expired_conflicts_with_a_range_only_if_it_replaced_one(key, commits, is_removed):
+def test_expired_write_conflicts_with_a_range_read_only_if_it_overwrote_a_key(key, commits, is_removed):
     leader = Leader()
     leader("SET read v")
     then = leader.machine.hold()
@@ -50,7 +50,7 @@ def test_a_key_that_came_and_expired_conflicts_with_a_range_only_if_it_replaced_
     assert leader.commits(then, ranges=[(b"a", b"s")]) == commits
 
 
-def test_a_refused_entry_takes_its_setting_of_events_along():
+def test_rejected_entry_rolls_back_the_keyspace_events_setting():
     store = StoreDriver()
     host = HostDriver(store.machine())
     host.evaluate(encode([b"TENURE.NOTICES", b"KEA"]))

@@ -1,4 +1,4 @@
-"""A store above its limit returns free pages and moves survivors, which no reader, hold or rollback notices."""
+"""A store over its limit releases free pages and moves live values, without affecting readers or rollbacks."""
 
 from __future__ import annotations
 
@@ -83,17 +83,17 @@ class Group:
         self.commit()
 
     def waste(self) -> int:
-        """By the kernel's count."""
+        """Return the memory allocated by the kernel but not in use."""
         return max(file.stat().st_blocks * 512 for file in self.files) - self.control.bytes_in_use
 
     def check_equal(self) -> None:
-        """Dumps have the version of each key."""
+        """Compare dumps, which include key versions."""
         assert len({b"".join(store.dump()) for store in self.stores}) == 1
         assert self.leader.ends(1) == self.follower.ends(1) == self.control.ends(1)
 
 
 @pytest.mark.parametrize("size", [9000, 135_000, 300_000])
-def test_free_pages_are_returned_without_a_move_and_used_again(size):
+def test_free_pages_are_released_and_reused_without_moving_values(size):
     group = Group()
     group.leave_survivors("strings", size, every=8)
     assert group.waste() < MIB
@@ -106,7 +106,7 @@ def test_free_pages_are_returned_without_a_move_and_used_again(size):
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize(("kind", "size"), [("strings", 200), ("strings", 1104), ("fields", 400), ("members", 200)])
-def test_small_survivors_are_moved_in_steps_and_keep_their_versions(kind, size):
+def test_small_values_are_compacted_incrementally_and_keep_their_versions(kind, size):
     group = Group()
     group.leave_survivors(kind, size)
     assert group.waste() > 4 * MIB
@@ -120,7 +120,7 @@ def test_small_survivors_are_moved_in_steps_and_keep_their_versions(kind, size):
     group.check_equal()
 
 
-def test_an_open_snapshot_keeps_its_state_and_pauses_the_moves():
+def test_open_snapshot_pauses_compaction_and_stays_intact():
     group = Group()
     group.leave_survivors("strings", 400)
     snapshot, expected = group.leader.dump(), b"".join(group.control.dump())
@@ -134,7 +134,7 @@ def test_an_open_snapshot_keeps_its_state_and_pauses_the_moves():
     assert group.waste() < MIB
 
 
-def test_values_that_copies_share_stay_shared_and_cause_no_endless_work():
+def test_compaction_preserves_shared_values_and_terminates():
     group = Group()
     group.leave_survivors("strings", 1104)
     for n in range(0, 8 * MIB // 1104, 4):
@@ -149,7 +149,7 @@ def test_values_that_copies_share_stay_shared_and_cause_no_endless_work():
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(8))
-def test_moves_among_writes_rollbacks_snapshots_and_loads_lose_and_leak_nothing(seed):
+def test_compaction_under_random_operations_loses_no_data_or_memory(seed):
     group, rng, snapshots = Group(), random.Random(seed), []
     group.commit()
     for kind in rng.sample(["strings", "fields", "members"], 3):

@@ -11,11 +11,11 @@ from tenure._store.store_driver import HostDriver, StoreDriver
 NOW_MS = 1_700_000_000_000
 HOUR_MS = 3_600_000
 ALL_KINDS = 15
-DIGEST_BEFORE_THERE_WERE_DATES = 14118199126275201062  # of the state below, by the build before
+DIGEST_BEFORE_THERE_WERE_DATES = 14118199126275201062  # computed by a build without date offsets
 
 
 class Group:
-    """A group of one whose time is given with each call."""
+    """A single-member group whose time is passed to each call."""
 
     def __init__(self, kinds: int = ALL_KINDS) -> None:
         self.machine = KeyValueMachine()
@@ -26,7 +26,7 @@ class Group:
         return decode(self.host.propose(encode(words), at_ms))
 
     def wall_clocks_say(self, ahead_ms: int, *, from_s: int = 0, to_s: int = 61) -> None:
-        """Report the wall clocks once a second for this long, as a leader does."""
+        """Report the wall clock once a second, as a leader does."""
         for second in range(from_s, to_s):
             at_ms = NOW_MS + second * 1000
             self.host.follow_date(at_ms, at_ms + ahead_ms)
@@ -37,7 +37,7 @@ class Group:
 
 
 @pytest.mark.parametrize("ahead_ms", [HOUR_MS, -HOUR_MS, 201])
-def test_the_date_follows_wall_clocks_that_say_another_for_a_minute(ahead_ms: int) -> None:
+def test_date_is_corrected_after_a_minute_of_wall_clock_skew(ahead_ms: int) -> None:
     group = Group()
     group.wall_clocks_say(ahead_ms, to_s=60)
     assert group.date_ms(NOW_MS + 60_000) == NOW_MS + 60_000
@@ -46,14 +46,14 @@ def test_the_date_follows_wall_clocks_that_say_another_for_a_minute(ahead_ms: in
 
 
 @pytest.mark.parametrize("ahead_ms", [0, 200, -200])
-def test_small_differences_move_nothing(ahead_ms: int) -> None:
+def test_skew_up_to_200_ms_does_not_change_the_date(ahead_ms: int) -> None:
     group = Group()
     group.wall_clocks_say(ahead_ms, to_s=200)
     assert group.date_ms(NOW_MS + 200_000) == NOW_MS + 200_000
 
 
-def test_a_clock_that_was_wrong_for_a_moment_moves_nothing() -> None:
-    """Fails when two wrong half-minutes with a right one between them add up to a minute."""
+def test_intermittent_skew_does_not_change_the_date() -> None:
+    """One correct reading restarts the one-minute timer."""
     group = Group()
     group.wall_clocks_say(HOUR_MS, to_s=40)
     group.wall_clocks_say(0, from_s=40, to_s=41)
@@ -61,13 +61,13 @@ def test_a_clock_that_was_wrong_for_a_moment_moves_nothing() -> None:
     assert group.date_ms(NOW_MS + 81_000) == NOW_MS + 81_000
 
 
-def test_s09_no_offset_is_written_before_every_member_knows_it() -> None:
+def test_s09_date_offset_is_not_logged_until_all_members_support_it() -> None:
     group = Group(kinds=ALL_KINDS - 1)
     group.wall_clocks_say(HOUR_MS, to_s=300)
     assert group.date_ms(NOW_MS + 300_000) == NOW_MS + 300_000
 
 
-def test_ttls_do_not_notice_that_the_date_moves() -> None:
+def test_date_correction_does_not_affect_ttls() -> None:
     group = Group()
     group.call(b"SET", b"k", b"v", b"PX", b"100000")
     group.wall_clocks_say(HOUR_MS)
@@ -77,12 +77,11 @@ def test_ttls_do_not_notice_that_the_date_moves() -> None:
 
 
 @pytest.mark.parametrize("ahead_ms", [HOUR_MS, -HOUR_MS])
-def test_clients_give_and_get_dates(ahead_ms: int) -> None:
-    """What was given comes back, and a key expires at its date."""
+def test_absolute_timestamps_in_commands_use_the_corrected_date(ahead_ms: int) -> None:
     group = Group()
     group.wall_clocks_say(ahead_ms)
     at_ms = NOW_MS + 61_000
-    end_ms = at_ms + ahead_ms + 5_000  # a date
+    end_ms = at_ms + ahead_ms + 5_000  # Unix time
     seconds = b"%d" % (end_ms // 1000)
     group.call(b"SET", b"a", b"v", b"PXAT", b"%d" % end_ms, at_ms=at_ms)
     group.call(b"SET", b"b", b"v", b"EXAT", seconds, at_ms=at_ms)
@@ -102,7 +101,7 @@ def test_clients_give_and_get_dates(ahead_ms: int) -> None:
 
 
 @pytest.mark.parametrize("offset_ms", [0, 1, -1, HOUR_MS, -50 * 365 * 24 * HOUR_MS])
-def test_other_members_follow_the_offset_by_entries_and_by_snapshots(offset_ms: int) -> None:
+def test_date_offset_is_replicated_by_entries_and_snapshots(offset_ms: int) -> None:
     leader, follower, newcomer = StoreDriver(), StoreDriver(), StoreDriver()
     leader.lead(1, 0)
     leader.begin_atomic_write(NOW_MS)
@@ -116,12 +115,11 @@ def test_other_members_follow_the_offset_by_entries_and_by_snapshots(offset_ms: 
     newcomer.load(chunks)
     assert follower.offset_ms == newcomer.offset_ms == offset_ms
     assert leader.digest == follower.digest == newcomer.digest
-    # members that know no offset read a snapshot without one
+    # A zero offset uses the old snapshot format, which older builds can read.
     assert chunks[0][8] == (2 if offset_ms else 1)
 
 
-def test_a_member_of_an_older_build_comes_to_the_same_hash() -> None:
-    """Without an offset the state is hashed as it always was."""
+def test_state_hash_without_a_date_offset_matches_older_builds() -> None:
     store = StoreDriver()
     store.lead(1, 0)
     store.begin_atomic_write(NOW_MS)

@@ -1,4 +1,4 @@
-"""Dumps during changes: what is loaded is the state at the cut, whatever happened to it meanwhile."""
+"""A dump holds the state at the time it began, regardless of later writes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .model import Model
 
 
 class Member:
-    """A leader that commits what it evaluates at once."""
+    """A leader that commits immediately."""
 
     def __init__(self, rng: random.Random) -> None:
         self.store = StoreDriver()
@@ -43,12 +43,12 @@ def loaded(chunks) -> StoreDriver:
 
 @pytest.mark.system(keep=4)
 @pytest.mark.parametrize("seed", range(30))
-def test_a_dump_taken_during_changes_has_the_state_at_the_cut(seed):
+def test_dump_is_unaffected_by_later_writes(seed):
     rng = random.Random(seed)
     member = Member(rng)
     member.change(rng.choice([0, 10, 300]))
     cuts = []
-    for _ in range(3):  # several at once, begun at different times
+    for _ in range(3):  # overlapping dumps
         cuts.append((member.store.dump(rng.choice([1, 100, 5000])), [], dict(member.model.keys), member.store.digest))
         for _ in range(rng.randrange(40)):
             member.change(rng.randrange(5))
@@ -90,8 +90,8 @@ def test_a_dump_is_read_by_another_thread_while_entries_are_applied():
     assert copy.committed()[0, b"7"] == (1, 0, b"old7")
 
 
-def test_a_dump_goes_on_although_another_state_is_adopted():
-    """As when a member that sends its snapshot is sent one itself."""
+def test_open_dump_survives_loading_another_state():
+    """This happens if a member receives a snapshot while sending one."""
     member, other = Member(random.Random(3)), Member(random.Random(4))
     member.change(200)
     other.change(200)
@@ -105,7 +105,7 @@ def test_a_dump_goes_on_although_another_state_is_adopted():
     assert loaded([*chunks, *dump]).committed() == wanted
 
 
-def test_chunks_may_be_cut_anywhere_and_a_copy_goes_on_as_the_original():
+def test_dump_loads_from_any_chunking_and_accepts_later_entries():
     member = Member(random.Random(5))
     member.change(100)
     whole = b"".join(member.store.dump())
@@ -123,7 +123,7 @@ def test_chunks_may_be_cut_anywhere_and_a_copy_goes_on_as_the_original():
     assert copy.committed() == member.model.keys
 
 
-def test_what_is_no_whole_and_sound_dump_changes_nothing():
+def test_corrupt_dump_is_rejected_and_leaves_the_store_unchanged():
     source = Member(random.Random(6))
     source.change(60)
     whole, wanted = b"".join(source.store.dump()), source.store.digest
@@ -153,5 +153,5 @@ def test_what_is_no_whole_and_sound_dump_changes_nothing():
         except ValueError:
             refused += 1
         else:
-            assert copy.digest == wanted  # of the numbers that are no part of the state: versions, the index, the time
+            assert copy.digest == wanted  # the flip hit a version, the index or the time, which are not hashed
     assert refused > 500

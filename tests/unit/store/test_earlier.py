@@ -1,4 +1,4 @@
-"""What `KeyValueMachine` offered in the first release."""
+"""Tests for the `KeyValueMachine` API of the first release."""
 
 import time
 
@@ -15,7 +15,7 @@ LED, CONFIRMED, SETTLED = range(3)
 
 
 def filled():
-    """Three keys, one of which expires in a minute, and the time of that expiry."""
+    """Return a machine with three keys, and the expiry time of the one with a TTL."""
     machine = KeyValueMachine(seed=(1, 2))
     machine.apply(commands.set_many({b"a": b"1", b"b": b"2"}))
     before = machine.date_ms()
@@ -23,7 +23,7 @@ def filled():
     return machine, before + 60_000
 
 
-def test_keys_are_checked_at_an_instant_that_the_reader_names():
+def test_reads_check_expiry_against_the_given_time():
     machine, end_ms = filled()
     for now_ms, value in ((0, b"v"), (end_ms - 1000, b"v"), (end_ms + 5000, None)):
         assert machine.get(b"session", now_ms=now_ms) == value
@@ -35,7 +35,7 @@ def test_keys_are_checked_at_an_instant_that_the_reader_names():
     assert (machine.expiry(b"a"), machine.expiry(b"x")) == (0, None)
 
 
-def test_a_basis_says_whether_anything_is_undecided():
+def test_read_basis_controls_whether_expiry_is_undecided():
     machine, _ = filled()
     for basis in (LED, CONFIRMED, SETTLED):
         assert machine.read(b"a", basis) == b"1"
@@ -53,7 +53,7 @@ def test_a_basis_says_whether_anything_is_undecided():
         machine.read(b"a", 3)
 
 
-def test_expired_keys_are_found_in_pages():
+def test_find_expired_is_paginated():
     machine = KeyValueMachine()
     ends = {b"%03d" % number: 1000 * (1 + number // 2) for number in range(40)}
     for key, ttl_ms in ends.items():
@@ -68,7 +68,7 @@ def test_expired_keys_are_found_in_pages():
     assert found == sorted(key for key, ttl_ms in ends.items() if ttl_ms <= 15_000)
 
 
-def test_numbers():
+def test_legacy_counters_and_timestamps_are_available():
     machine, _ = filled()
     assert (machine.size, machine.expiring, machine.failed, machine.ceiling_ts) == (3, 1, False, 0)
     stamps = [machine.last_commit_ts]
@@ -81,7 +81,7 @@ def test_numbers():
     assert machine.pend(1 << 60) == 1 << 60
 
 
-def test_a_store_is_carried_over_by_a_dump():
+def test_dump_and_load_copy_the_store():
     machine, _ = filled()
     copy = KeyValueMachine()
     copy.apply(commands.set(b"gone", b"v", None, None))
@@ -106,7 +106,7 @@ def test_a_store_is_carried_over_by_a_dump():
     assert copy.get(b"a") == b"1"
 
 
-def test_a_command_is_carried_out_until_an_engine_has_the_machine():
+def test_direct_apply_is_rejected_once_an_engine_owns_the_machine():
     machine, _ = filled()
     assert machine.apply(b"") == b""
     with pytest.raises(ValueError, match="evaluating"):

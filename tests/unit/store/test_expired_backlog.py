@@ -1,4 +1,4 @@
-"""Commands and transactions beside many keys or fields that have expired and are not removed yet."""
+"""Tests commands and transactions while many expired keys or fields await removal."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tenure._store.machine import KeyValueMachine
 
 NOW_MS = 2_000_000_000_000
 MANY = 3000
-ONLY_THE_TIME = 9  # bytes of an entry
+ONLY_THE_TIME = 9  # size of an entry with only a timestamp
 OWN_DATABASE = 16
 
 
 class Leader:
-    """It removes expired items only in `collect`, and keeps the entries that it has logged."""
+    """A leader that records its entries, and removes expired items only in `collect`."""
 
     def __init__(self, max_unit_bytes=32 << 20, level=KINDS):
         self.machine = KeyValueMachine()
@@ -43,13 +43,13 @@ class Leader:
         return decode(self.request(encode([*line.encode().split(), *more], database)))
 
     def collect(self):
-        """One step. Returns the size of its entry."""
+        """Run one expiry step, and return its entry's size."""
         self.driver.begin(self.level)
         self.driver.collect(self.now_ms)
         return self.commit()
 
     def commits(self, then, keys=(), ranges=()):
-        """Whether a transaction that has read these in the state `then` is accepted."""
+        """Return whether a transaction that read `keys` and `ranges` in state `then` commits."""
         seen = {key: then.get(key) is not None for key in keys}
         counted = [(first, end, then.count_live(first, end)) for first, end in ranges]
         request = transaction.encode(0, then.version, seen, counted, {b"written": (b"", 0)})
@@ -58,7 +58,7 @@ class Leader:
 
 @pytest.fixture
 def leader():
-    """Only its clock says that the keys and the fields named `old...` have expired."""
+    """A leader whose `old...` keys and fields have expired by its clock, but not yet in the log."""
     made = Leader()
     made.request(transaction.encode(0, 0, {}, [], {b"old%04d" % n: (b"v", 10) for n in range(MANY)}))
     made(f"HSETEX h PX 10 FIELDS {MANY} " + " ".join(f"old{n:04} v" for n in range(MANY)))
@@ -69,7 +69,7 @@ def leader():
     return made
 
 
-# ------------------------------------------------------------------------------------------------------------ commands
+# ---- commands
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_a_read_of_a_live_field_logs_nothing(leader, line, reply):
         ("SCAN 0 COUNT 9999", [b"0", [b"h", b"old1000later"]]),
     ],
 )
-def test_a_read_that_shows_an_expiry_logs_the_time_once_and_no_clock_undoes_that(leader, line, reply):
+def test_read_that_observes_expiry_logs_the_time_so_it_cannot_be_undone(leader, line, reply):
     assert (leader(line), leader.logged) == (reply, ONLY_THE_TIME)
     leader.now_ms -= 10  # the next leader's clock is behind
     assert (leader(line), leader.logged) == (reply, 0)
@@ -100,7 +100,7 @@ def test_a_read_that_shows_an_expiry_logs_the_time_once_and_no_clock_undoes_that
 
 
 @pytest.mark.parametrize("command", ["SCAN", "HSCAN h"])
-def test_skipped_entries_count_against_count(leader, command):
+def test_expired_entries_count_towards_scan_count(leader, command):
     cursor, calls = None, 0
     while cursor != b"0":
         cursor, _ = leader(command, cursor or b"0", b"COUNT", b"100")
@@ -108,7 +108,7 @@ def test_skipped_entries_count_against_count(leader, command):
     assert calls == MANY // 100 + 1
 
 
-def test_random_choices_are_live(leader):
+def test_hrandfield_and_randomkey_skip_expired_items(leader):
     assert {leader("HRANDFIELD h") for _ in range(60)} == set(leader("HRANDFIELD h -60")) == {b"later", b"stays"}
     assert sorted(leader("HRANDFIELD h 5")) == [b"later", b"stays"]
     assert {leader("RANDOMKEY") for _ in range(20)} <= {b"h", b"old1000later"}
@@ -119,13 +119,13 @@ def test_random_choices_are_live(leader):
 
 
 @pytest.mark.parametrize("line", ["HINCRBY h old0007 5", "HSETNX h old0007 5", "HSETEX h KEEPTTL FIELDS 1 old0007 5"])
-def test_a_write_logs_the_removal_of_only_the_field_that_it_names(leader, line):
+def test_write_to_an_expired_field_removes_only_that_field(leader, line):
     leader(line)
     assert leader.entries[-1].count(b"old") == 2
     assert (leader("HGET h old0007"), leader("HTTL h FIELDS 1 old0007")) == (b"5", [-1])
 
 
-def test_a_hash_that_a_command_found_gone_is_gone_for_python(leader):
+def test_hash_with_only_expired_fields_is_missing_for_python_reads(leader):
     assert (leader("HDEL h stays later old0001"), leader("EXISTS h")) == (2, 0)
     assert leader.machine.ttl_ms(b"h") is None
 
@@ -141,7 +141,7 @@ HSETEX h FNX PX 40 FIELDS 2 @ 5 @ 6; HSETEX h FXX FIELDS 1 @ 7; COPY h g REPLACE
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("names", [3, 40, 1000])
-def test_replies_are_those_of_a_store_that_removes_expired_fields_at_once(names):
+def test_lazy_and_eager_field_expiry_give_the_same_replies(names):
     rng, eager, lazy = random.Random(names), Leader(), RedisDriver()
     fill = f"HSETEX h PX 5 FIELDS {names} " + " ".join(f"{n} 0" for n in range(names))
     for number in range(3000):
@@ -153,13 +153,13 @@ def test_replies_are_those_of_a_store_that_removes_expired_fields_at_once(names)
         assert lazy.call(*words, protocol=3, now_ms=eager.now_ms) == eager.request(encode(words)), words[:9]
 
 
-# -------------------------------------------------------------------------------------------------------- transactions
+# ---- transactions
 
-RANGES = [(b"", None), (b"old", b"p"), (b"old0", b"old2")]  # each is counted in another way
+RANGES = [(b"", None), (b"old", b"p"), (b"old0", b"old2")]  # each takes a different counting path
 
 
 @pytest.mark.parametrize("read", RANGES)
-def test_removing_expired_keys_conflicts_with_nothing(leader, read):
+def test_removing_expired_keys_causes_no_transaction_conflict(leader, read):
     leader("DEL h")
     then = leader.machine.hold()
     assert then.count_live(*read) == 1
@@ -169,7 +169,7 @@ def test_removing_expired_keys_conflicts_with_nothing(leader, read):
 
 @pytest.mark.parametrize("read", [{"keys": [b"old1000later"]}, *({"ranges": [one]} for one in RANGES)], ids=str)
 @pytest.mark.parametrize("change", ["expiry", "DEL old1000later", "SET old1000later w"])
-def test_a_key_that_was_read_conflicts_beside_expired_ones(leader, read, change):
+def test_conflict_on_a_live_key_is_detected_among_expired_keys(leader, read, change):
     leader("DEL h")
     then = leader.machine.hold()
     if change == "expiry":
@@ -180,9 +180,9 @@ def test_a_key_that_was_read_conflicts_beside_expired_ones(leader, read, change)
     assert leader.commits(leader.machine.hold(), **read)
 
 
-def test_watch_notices_a_field_that_expires_and_is_not_removed(leader):
+def test_watch_detects_field_expiry_before_removal(leader):
     def is_executed(watched):
-        # _redis/commands/request.pxd has these bytes
+        # See _redis/commands/request.pxd for the encoding.
         return decode(leader.request(b"\x01\x83\x01\x00" + watched)) == []
 
     watched = leader.request(b"\x01\x40\x00\x01\x01h")
@@ -197,10 +197,10 @@ def test_a_transaction_logs_the_expiry_of_a_key_that_it_overwrites(leader):
     assert leader.entries[-1].count(b"old") == 2
 
 
-# ------------------------------------------------------------------------------------------------------------- removal
+# ---- background removal
 
 
-def test_a_backlog_delays_neither_locks_nor_other_databases(leader):
+def test_expiry_backlog_does_not_delay_locks_or_other_databases(leader):
     leader("SET key v PX 1", database=9)
     leader.request(locks.encode(locks.TAKE, b"door", 1, 1))
     assert (leader.machine.count(9), leader.machine.count(OWN_DATABASE)) == (1, 1)
@@ -213,7 +213,7 @@ def test_a_backlog_delays_neither_locks_nor_other_databases(leader):
 @pytest.mark.parametrize("level", [16, KINDS])
 @pytest.mark.parametrize("events", [b"", b"KEA"])
 @pytest.mark.parametrize("size", [900, 12_000, 30_000])
-def test_no_step_logs_more_than_max_unit_bytes(size, events, level):
+def test_expiry_step_logs_at_most_max_unit_bytes(size, events, level):
     leader, long = Leader(65536, level), b"k" * size
     leader("HSET", long, b"stays", b"1")
     for n in range(100):
@@ -225,7 +225,7 @@ def test_no_step_logs_more_than_max_unit_bytes(size, events, level):
     assert leader.driver.due_ms > 2 * NOW_MS, "nothing with a TTL is left"
 
 
-def test_a_key_above_a_lowered_limit_does_not_stop_the_removal_of_others():
+def test_oversized_expired_key_does_not_block_removal_of_others():
     before, leader = Leader(), Leader(65536)
     before("PSETEX", b"k" * 200_000, b"1", b"v")
     leader.driver.apply(before.entries[0])

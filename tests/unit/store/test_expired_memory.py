@@ -1,4 +1,4 @@
-"""The memory of expired keys serves the next write, however many of them wait for their removal."""
+"""Writes can use the memory of expired keys, even if many are still awaiting removal."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tenure._store.usage import evicted_keys_of
 
 from .test_eviction import FIT, LIMIT, PAGE, Cache
 
-SMALL = 14_000  # so many small keys fill most of the limit
+SMALL = 14_000  # enough small keys to fill most of the limit
 TTL_MS = 3_600_000
 
 
@@ -32,24 +32,24 @@ def with_expired(kind, policy="noeviction", limit=LIMIT, count=SMALL):
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru", "volatile-random"])
 @pytest.mark.parametrize("kind", [0, 3, "fields"], ids=["same database", "another database", "fields"])
-def test_no_write_is_refused_and_no_live_key_evicted(kind, policy):
+def test_expired_memory_is_reused_before_rejecting_or_evicting(kind, policy):
     cache, pages = with_expired(kind, policy), FIT * 9 // 10
     assert cache.fill("page", pages, "EX", 3600) == 0
     assert (cache.left("page"), evicted_keys_of(cache.machine)) == (pages, 0)
 
 
-def test_the_limit_holds_once_they_are_gone():
+def test_memory_limit_applies_again_after_expired_keys_are_removed():
     cache = with_expired(0)
     assert cache.fill("page", 2 * FIT) > FIT * 9 // 10
     assert cache.left("old") == 0
 
 
-def test_writes_that_outrun_the_removal_get_only_the_memory_of_the_expired_keys():
+def test_write_burst_is_limited_to_the_memory_of_expired_keys():
     cache = with_expired(0, limit=4 * LIMIT, count=4 * SMALL)
     replies = [cache.call("SETRANGE", f"large{n}", LIMIT // 2, "v") for n in range(20)]
     accepted = [not isinstance(reply, ReplyError) for reply in replies]
     assert all(accepted[:7])
-    assert sum(accepted) <= 10  # eight fit
+    assert sum(accepted) <= 10  # the limit is eight values
 
 
 def with_expired_fields(hashes, fields, value=b"v", staying=b""):
@@ -73,19 +73,19 @@ def accepted_large_writes(cache):
 @pytest.mark.parametrize(
     ("hashes", "fields", "value"), [(1, 36_000, b"v"), (36, 1000, b"v"), (6000, 20, b"v"), (4, 900, b"v" * 900)]
 )
-def test_writes_that_outrun_the_removal_get_only_the_memory_of_the_expired_fields(hashes, fields, value):
+def test_write_burst_is_limited_to_the_memory_of_expired_fields(hashes, fields, value):
     accepted = accepted_large_writes(with_expired_fields(hashes, fields, value))
     assert all(accepted[:7])
-    assert sum(accepted) <= 10  # eight fit
+    assert sum(accepted) <= 10  # the limit is eight values
 
 
-def test_large_fields_that_stay_do_not_count_as_expired():
+def test_large_live_fields_are_not_counted_as_expired_memory():
     accepted = accepted_large_writes(with_expired_fields(16, 1000, staying=b"v" * (2 * LIMIT // 16)))
     assert all(accepted[:3])
-    assert sum(accepted) <= 5  # four fit
+    assert sum(accepted) <= 5  # there is space for four values
 
 
-def test_a_trickle_of_expiries_does_not_lift_the_limit():
+def test_occasional_expiries_do_not_disable_the_memory_limit():
     cache = Cache()
     for n in range(200):
         cache.call("SET", f"brief{n}", "", "PX", TTL_MS + 10 * n)
@@ -94,20 +94,20 @@ def test_a_trickle_of_expiries_does_not_lift_the_limit():
     assert cache.fill("more", 200) > 180
 
 
-def test_one_large_expired_value_serves_the_very_next_write():
+def test_large_expired_value_frees_memory_for_the_next_write():
     cache = Cache()
     cache.call("SET", "large", b"v" * 2 * LIMIT, "PX", 5)
     assert isinstance(cache.call("SET", "key", PAGE), ReplyError)
     assert cache.fill("page", 1) == 0
 
 
-def test_a_transaction_that_reaches_the_limit_on_its_way_is_accepted():
+def test_transaction_reaching_the_limit_midway_can_use_expired_memory():
     cache = with_expired(0)
     request = transaction.encode(0, 0, {}, [], {b"page%d" % n: (PAGE, 0) for n in range(FIT // 2)})
     assert transaction.decode(cache.host.propose(request, cache.now_ms))[0] == transaction.DONE
 
 
-def test_one_request_removes_a_bounded_number():
+def test_one_request_removes_a_bounded_number_of_expired_keys():
     cache = with_expired(0, limit=8 * LIMIT, count=8 * SMALL)
     cache.start_with("noeviction", limit=LIMIT)
     assert cache.host.propose(encode([b"SET", b"key", b"v"]), cache.now_ms) == b"+OK\r\n"

@@ -1,4 +1,4 @@
-"""TTLs of hash fields in the store: when they end, what carries them, and when a group may have them."""
+"""Tests for TTLs on hash fields."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import memory_of
 
 NOW_MS = 2_000_000_000_000
-FIELD_END = 16  # the kind of effect
+FIELD_END = 16  # effect kind for field TTLs
 
 
 class Group:
@@ -35,7 +35,7 @@ def group():
     return made
 
 
-def test_a_field_is_gone_from_its_instant_on_and_the_hash_with_its_last_field(group):
+def test_field_expires_on_time_and_hash_disappears_with_its_last_field(group):
     assert group("HPTTL h FIELDS 3 a b c", after_ms=999) == [1, 1001, -1]
     assert group("HKEYS h", after_ms=1000) == [b"b", b"c"]
     assert group("HDEL h c", after_ms=1000) == 1
@@ -43,7 +43,7 @@ def test_a_field_is_gone_from_its_instant_on_and_the_hash_with_its_last_field(gr
 
 
 @pytest.mark.parametrize(("lasting", "entries"), [("other", 1), ("h", 5)], ids=["all", "all but one"])
-def test_the_leader_removes_fields_that_nobody_asks_for_and_gives_their_memory_back(lasting, entries):
+def test_expired_fields_are_removed_and_freed_in_the_background(lasting, entries):
     group = Group()
     group(f"HSET {lasting} lasting 1")
     before = memory_of(group.machine)[0]
@@ -77,7 +77,7 @@ def test_the_leader_removes_fields_that_nobody_asks_for_and_gives_their_memory_b
         ("HSET g a 1; COPY g h REPLACE", "h", 0, -1),
     ],
 )
-def test_a_ttl_follows_its_field_and_ends_with_it(group, lines, key, database, ttl_ms):
+def test_field_ttl_survives_moves_but_is_cleared_by_overwrite_or_delete(group, lines, key, database, ttl_ms):
     for line in lines.split(";"):
         group(line)
     assert group(f"HPTTL {key} FIELDS 1 a", database=database) == [ttl_ms]
@@ -85,13 +85,13 @@ def test_a_ttl_follows_its_field_and_ends_with_it(group, lines, key, database, t
     assert group(f"HEXISTS {key} a", database=database, after_ms=1000) == (ttl_ms == -1)
 
 
-def test_restore_takes_the_ttls_of_a_dump_and_leaves_out_what_has_expired(group):
+def test_restore_keeps_field_ttls_and_drops_expired_fields(group):
     payload = group("DUMP h")
     assert group("RESTORE copy 0", payload, after_ms=1500) == b"OK"
     assert group("HPTTL copy FIELDS 3 a b c", after_ms=1500) == [-2, 500, -1]
 
 
-def test_a_group_with_an_older_member_refuses_only_new_ttls(group):
+def test_setting_a_field_ttl_is_rejected_while_an_older_member_is_present(group):
     older = Group(FIELD_END - 1)
     older("HSETEX h FIELDS 3 a 1 b 2 c 3")
     version = older.machine.version

@@ -1,4 +1,4 @@
-"""`store.json.get` has shortcuts for scalars and a faster parser. Its results are those of `json.loads`."""
+"""The fast paths of `store.json.get` must match `json.loads`."""
 
 import importlib.util
 import json
@@ -23,7 +23,7 @@ TEXTS = (
 
 
 class Echo:
-    """Each key is its own value."""
+    """A fake store that returns each key as its value."""
 
     def _get_now(self, key, timeout, max_age):
         return key
@@ -43,7 +43,7 @@ class Echo:
 @example(b"\xef\xbb\xbf12")
 @example("[1]".encode("utf-16"))
 @example(b"1\0")
-def test_it_agrees_with_the_standard_library(text):
+def test_json_get_matches_json_loads(text):
     assert (fast_decoder() is None) == (importlib.util.find_spec("msgspec") is None)
     try:
         expected = json.loads(text)

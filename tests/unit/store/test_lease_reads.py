@@ -1,4 +1,4 @@
-"""Lease reads as one compiled call: what they answer, and what they leave to the general path."""
+"""Tests for the compiled lease read path, and for when it falls back to the general path."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Reads(LeaseReads):
         return GENERAL
 
     def every(self, key: object, timeout: object = None) -> tuple[object, ...]:
-        """What each call says of one key."""
+        """Return the result of each read method for `key`."""
         return (
             self.get(key, timeout=timeout),
             self._get_now(key, timeout, None),
@@ -63,7 +63,7 @@ def reads():
     return made
 
 
-def test_under_the_lease_they_answer(reads):
+def test_fast_path_serves_reads_under_a_valid_lease(reads):
     assert reads.every(b"k") == reads.every("k", 5.0) == reads.every("k", 5) == (b"v", b"v", [b"v"], -1)
     assert reads.every("ä") == (b"", b"", [b""], -1)
     assert reads.every(b"") == (None, None, [None], None)
@@ -83,8 +83,8 @@ def test_each_database_has_its_own_keys(reads):
     assert (sharded._left_ms_now("k", None), sharded._left_ms_now("k", None, 3)) == (-1, UNDECIDED)
 
 
-def test_no_reference_to_a_former_view_stays_behind(reads):
-    """Without a GIL, each thread keeps a spare one."""
+def test_switching_stores_leaks_no_reference_to_the_old_view(reads):
+    """On free-threaded Python, each thread caches a reference."""
     view, successor = reads.machine.view, Reads()
     successor.call(b"SET", b"k", b"new")
     reads.call(b"RPUSH", b"list", b"1")
@@ -107,19 +107,19 @@ def test_each_call_checks_the_lease_again(reads):
     assert reads.get(b"k") == b"v"
 
 
-def test_a_lease_that_has_passed_covers_nothing(reads):
+def test_expired_lease_falls_back(reads):
     reads.lease.invalidate()
     reads.lease.extend(clock.now_ns() - 1, reads.lease.generation)
     assert reads.every(b"k") == LEFT_ALONE
 
 
-def test_a_closed_fence_covers_nothing_although_the_lease_holds(reads):
+def test_closed_fence_falls_back_despite_a_valid_lease(reads):
     reads.fence.close()
     assert reads.every(b"k") == LEFT_ALONE
     assert reads.lease.valid()
 
 
-def test_a_key_whose_expiry_is_undecided_is_left_alone(reads):
+def test_key_with_unconfirmed_expiry_falls_back(reads):
     reads.call(b"SET", b"short", b"v", b"PX", b"1")
     while reads.machine.get(b"short", settled=False) is not UNDECIDED:
         pass
@@ -139,23 +139,23 @@ class Colour(enum.StrEnum):
 
 
 @pytest.mark.parametrize("key", [None, 7, bytearray(b"k"), memoryview(b"k"), "\ud800", Name("other"), Colour.RED])
-def test_keys_of_other_types_are_left_alone(reads, key):
+def test_unsupported_key_type_falls_back(reads, key):
     assert reads.every(key) == LEFT_ALONE
 
 
 @pytest.mark.parametrize("timeout", ["1", b"", True, object()])
-def test_time_limits_of_other_types_are_left_alone(reads, timeout):
+def test_unsupported_timeout_type_falls_back(reads, timeout):
     assert reads.every(b"k", timeout) == LEFT_ALONE
 
 
 @pytest.mark.parametrize("keys", [b"k", "k", {"k": 1}, iter([b"k"]), None, [b"k", 7]])
-def test_what_is_no_plain_list_of_keys_is_left_alone_and_unread(reads, keys):
+def test_unsupported_key_list_falls_back_without_being_consumed(reads, keys):
     assert reads._get_many_now(keys, None, None) is UNDECIDED
     if hasattr(keys, "__next__"):
         assert next(keys) == b"k"
 
 
-def test_a_collection_is_refused(reads):
+def test_get_on_a_collection_raises_invalid_argument(reads):
     reads.call(b"RPUSH", b"list", b"1")
     for call in (
         reads.get,
@@ -167,7 +167,7 @@ def test_a_collection_is_refused(reads):
     assert reads._left_ms_now(b"list", None) == -1
 
 
-def test_without_a_fence_everything_is_left_alone():
+def test_all_reads_fall_back_without_a_fence():
     class Bare(Reads):
         def __init__(self) -> None:
             LeaseReads.__init__(self, None, "no machine")
@@ -181,8 +181,8 @@ def test_without_a_fence_everything_is_left_alone():
         LeaseReads(ClosableFence(Fence(Lease(), AppliedIndex())), "no machine")
 
 
-def test_a_forked_child_reads_nothing(reads):
-    """Fails when a child answers from the copy of its parent's store, even if the lease were not cleared there."""
+def test_forked_child_cannot_read_the_parents_store(reads):
+    """This must hold even if the lease were still valid in the child."""
     child = os.fork()
     if child == 0:
         code = 1
@@ -199,8 +199,8 @@ def test_a_forked_child_reads_nothing(reads):
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
 
 
-def test_no_read_is_older_than_what_was_committed_before_it_began(reads):
-    """Fails when a state is kept from one call to the next, or freed under a reader."""
+def test_concurrent_reads_are_never_stale(reads):
+    """Catches a state that is cached between calls, or freed during a read."""
     committed = 0
     done = threading.Event()
     wrong: list[object] = []

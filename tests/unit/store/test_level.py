@@ -1,4 +1,4 @@
-"""The level of a group: which kinds of effects its leader writes, and when that changes."""
+"""Tests for a group's feature level, which limits the kinds of effect that its leader may write."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ class Group:
         self.host.agree(kinds, all_heard=all_heard, trial_ms=DAY_MS, now_ms=self.now_ms)
 
     def moves_the_date(self) -> bool:
-        """Whether it writes the newest kind of effect."""
+        """Return whether the leader writes a date offset, which needs level NEWER."""
         before = self.machine.version
         for second in (0, 61):
             self.host.follow_date(self.now_ms + second * 1000, 2 * self.now_ms)
         return self.machine.version > before
 
 
-def test_a_new_group_has_its_level_without_an_entry_or_a_version_of_its_own():
+def test_new_group_records_its_feature_level_with_the_first_write():
     group = Group(NEWER)
     group.host.lead()
     group.hears(NEWER, all_heard=False)
@@ -44,7 +44,7 @@ def test_a_new_group_has_its_level_without_an_entry_or_a_version_of_its_own():
     assert group.moves_the_date()
 
 
-def test_a_first_write_that_is_lost_with_its_leader_does_not_take_the_level_along():
+def test_initial_feature_level_survives_losing_the_first_write():
     machine = KeyValueMachine()
     host = HostDriver(machine)
     host.agree(NEWER, trial_ms=DAY_MS)
@@ -54,11 +54,11 @@ def test_a_first_write_that_is_lost_with_its_leader_does_not_take_the_level_alon
     host.agree(NEWER, trial_ms=DAY_MS)
     host.propose(encode((b"SET", b"a", b"1")), NOW_MS)
     host.agree(NEWER, trial_ms=DAY_MS, now_ms=NOW_MS)
-    assert machine.version == 1  # no trial was begun
+    assert machine.version == 1  # no upgrade trial was started
 
 
 @pytest.mark.parametrize(("founders", "all_heard"), [(OLDER, True), (NEWER, False)])
-def test_a_founder_that_is_older_or_silent_makes_a_trial_necessary(founders, all_heard):
+def test_older_or_unreachable_founder_forces_an_upgrade_trial(founders, all_heard):
     group = Group(founders, all_heard=all_heard)
     group.hears(NEWER)
     group.hears(NEWER, after_ms=DAY_MS - 1)
@@ -67,7 +67,7 @@ def test_a_founder_that_is_older_or_silent_makes_a_trial_necessary(founders, all
     assert group.moves_the_date()
 
 
-def test_each_leader_continues_the_trial():
+def test_upgrade_trial_continues_across_leader_changes():
     group = Group(OLDER)
     group.hears(NEWER)
     for _ in range(4):
@@ -78,7 +78,7 @@ def test_each_leader_continues_the_trial():
     assert group.moves_the_date()
 
 
-def test_a_trial_neither_begins_nor_ends_while_a_member_is_silent():
+def test_upgrade_trial_cannot_start_or_end_while_a_member_is_unreachable():
     group = Group(OLDER)
     group.hears(NEWER, all_heard=False)
     group.hears(NEWER, after_ms=DAY_MS)
@@ -89,7 +89,7 @@ def test_a_trial_neither_begins_nor_ends_while_a_member_is_silent():
 
 
 @pytest.mark.parametrize("founders", [OLDER, NEWER])
-def test_an_older_member_lowers_the_level_and_ends_a_trial(founders):
+def test_older_member_lowers_the_feature_level_and_cancels_the_trial(founders):
     group = Group(founders)
     group.hears(NEWER)
     group.hears(OLDER, after_ms=DAY_MS // 2, all_heard=False)
@@ -100,7 +100,7 @@ def test_an_older_member_lowers_the_level_and_ends_a_trial(founders):
     assert group.moves_the_date()
 
 
-def test_the_trial_is_recorded_with_the_next_write_or_after_an_idle_minute():
+def test_upgrade_trial_is_logged_with_the_next_write_or_after_a_minute():
     busy, idle = Group(OLDER), Group(OLDER)
     state = (idle.machine.version, idle.machine.state_hash)
     for group in (busy, idle):

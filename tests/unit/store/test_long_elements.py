@@ -29,7 +29,7 @@ def test_long_fields_expire():
     assert group("HKEYS h", after_ms=5) == [b"stays"]
 
 
-def test_removals_stop_growing_an_entry_that_the_log_would_refuse():
+def test_removal_exceeding_max_unit_bytes_is_rolled_back():
     group, key = Group(), b"k" * 100_000
     group.host.set_limit(1 << 20)
     group("RPUSH", key, *[b"v"] * 100)

@@ -1,4 +1,4 @@
-"""What Python reads from a store's machine, while the test plays the host."""
+"""Tests for reading a `KeyValueMachine` from Python."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def group():
     return Group()
 
 
-def test_what_is_committed_is_read_and_nothing_else(group):
+def test_reads_see_only_committed_writes(group):
     machine, host = group.machine, group.host
     assert machine.get(b"k") is None
     assert host.evaluate(encode((b"SET", b"k", b"v"))) == b"+OK\r\n"
@@ -48,13 +48,13 @@ def test_what_is_committed_is_read_and_nothing_else(group):
 
 
 @pytest.mark.parametrize("size", [0, 1, 1024, 1025, 1 << 18, 5 << 20])
-def test_values_of_every_size_come_back_whole(group, size):
+def test_values_of_any_size_round_trip(group, size):
     value = os.urandom(size)
     group.call(b"SET", b"k", value)
     assert group.machine.get(b"k") == value
 
 
-def test_databases_are_apart(group):
+def test_databases_are_isolated(group):
     group.call(b"SET", b"k", b"three", database=3)
     assert group.machine.get(b"k") is None
     assert group.machine.get(b"k", database=3) == b"three"
@@ -63,7 +63,7 @@ def test_databases_are_apart(group):
         group.machine.get(b"k", database=17)
 
 
-def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
+def test_s10_key_expired_only_by_the_local_clock_is_undecided(group):
     machine = group.machine
     now = int(time.time() * 1000)
     group.call(b"SET", b"short", b"v", b"PX", b"20")
@@ -75,15 +75,15 @@ def test_s10_a_key_that_has_expired_by_this_clock_alone_is_undecided(group):
     wait_until(lambda: machine.get(b"short", settled=False) is UNDECIDED)
     assert machine.ttl_ms(b"short", settled=False) is UNDECIDED
     assert machine.get_many([b"long", b"short"], settled=False) is UNDECIDED
-    # by default the state decides, and the answer is a value or None, never anything else
+    # By default, reads use the committed time and never return UNDECIDED.
     assert machine.get(b"short") == b"v"
     assert machine.get_many([b"long", b"short"]) == [b"v", b"v"]
     assert machine.ttl_ms(b"short") >= 0
     assert machine.get(b"long") == b"v"
-    # a leader whose clock is behind: the key has not expired, and that is the answer
+    # The key stays live while the leader's clock is behind.
     assert group.call(b"EXISTS", b"short", wall_ms=now) == 1
     assert machine.get(b"short", True) == b"v"
-    # its clock advances: the key is removed
+    # Once the leader's clock catches up, the key is removed.
     assert group.call(b"EXISTS", b"short") == 0
     assert machine.get(b"short") is None
     assert machine.ttl_ms(b"short", True) is None
@@ -99,7 +99,7 @@ def test_a_key_expires_by_the_group_time_before_it_is_removed(group):
     assert group.machine.count() == 2
 
 
-def test_a_collection_is_no_value(group):
+def test_reading_a_collection_as_a_string_raises(group):
     group.call(b"RPUSH", b"list", b"a")
     for read in (lambda: group.machine.get(b"list"), lambda: group.machine.get_many([b"list"])):
         with pytest.raises(InvalidArgument, match="collection"):
@@ -107,14 +107,14 @@ def test_a_collection_is_no_value(group):
     assert group.machine.ttl_ms(b"list") == -1
 
 
-def test_what_is_no_key_is_refused_and_keeps_no_state_alive(group):
-    for _ in range(300):  # more than there are slots for readers
+def test_invalid_key_type_raises_without_leaking_a_reader_slot(group):
+    for _ in range(300):  # more than the number of reader slots
         with pytest.raises(TypeError):
             group.machine.get_many([b"k", "text"])
     assert group.machine.get(b"k") is None
 
 
-def test_many_threads_read_while_one_writes(group):
+def test_get_many_is_atomic_under_concurrent_writes(group):
     over = threading.Event()
     wrong: list[object] = []
 
@@ -136,7 +136,7 @@ def test_many_threads_read_while_one_writes(group):
     assert group.machine.get(b"one") == b"2999"
 
 
-def test_a_forked_child_does_not_touch_the_store(group):
+def test_read_in_a_forked_child_raises_forked_process(group):
     group.call(b"SET", b"k", b"v")
     child = os.fork()
     if child == 0:
@@ -154,7 +154,7 @@ def test_a_forked_child_does_not_touch_the_store(group):
 
 
 @pytest.mark.figures
-def test_a_read_costs_a_few_clock_readings(group):
+def test_get_is_faster_than_three_clock_gettime_calls(group):
     for i in range(10_000):
         group.call(b"SET", b"key:%d" % i, b"x" * 64)
     get, key = group.machine.get, b"key:5000"
@@ -169,10 +169,10 @@ def _loop_ns(get, key) -> float:
     return (time.perf_counter_ns() - begin) / 5000
 
 
-# ------------------------------------------------------------------------------------------------------------- replies
+# ---- replies
 
 
-def test_a_reply_becomes_what_it_says():
+def test_resp_replies_decode_to_python_values():
     assert decode(b":-5\r\n") == -5
     assert decode(b"$3\r\na\r\n\r\n"[:4] + b"abc\r\n") == b"abc"
     assert decode(b"*3\r\n$-1\r\n_\r\n#t\r\n") == [None, None, True]
@@ -185,7 +185,7 @@ def test_a_reply_becomes_what_it_says():
             decode(bad)
 
 
-def test_set_if_equal(group):
+def test_set_ifeq_writes_only_if_the_value_matches(group):
     group.call(b"SET", b"k", b"1")
     assert group.call(b"SET", b"k", b"2", b"IFEQ", b"0") is None
     assert group.call(b"SET", b"k", b"2", b"IFEQ", b"1") == b"OK"

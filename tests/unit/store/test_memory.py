@@ -1,4 +1,4 @@
-"""Memory use of a store: little for each key, no growth over time, and never more than it has available."""
+"""Tests for the store's memory use: per-key overhead, leaks and limits."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tenure._store.store_driver import HostDriver, StoreDriver
 SRC = Path(__file__).resolve().parents[3] / "src"
 OVERHEAD_BYTES = 60
 LONGEST_STEP_NS = 2_000_000
-ROUNDS = 8  # memory comes in steps of 64 KiB, and the first rounds may each take one
+ROUNDS = 8  # memory grows in 64 KiB steps, possibly in each early round
 ENTRIES = 60_000
 KEYS = 10_000
 ALLOWED_KIB = 64
@@ -44,7 +44,7 @@ def commit(store: StoreDriver, index: int) -> None:
 
 
 def fill(store: StoreDriver, keys: int) -> None:
-    """One atomic write and one entry for a thousand."""
+    """Write `keys` keys, 1,000 per entry."""
     for begin in range(0, keys, 1000):
         store.begin_atomic_write()
         for number in range(begin, begin + 1000):
@@ -53,7 +53,7 @@ def fill(store: StoreDriver, keys: int) -> None:
         store.tidy()
 
 
-def test_a_key_takes_few_bytes_besides_its_own(store):
+def test_per_key_overhead_is_under_60_bytes(store):
     empty = store.bytes_in_use
     fill(store, 100_000)
     each = (store.bytes_in_use - empty) / 100_000 - 16 - 64
@@ -61,7 +61,7 @@ def test_a_key_takes_few_bytes_besides_its_own(store):
     assert each < OVERHEAD_BYTES
 
 
-def test_filling_and_flushing_again_and_again_takes_no_more(store):
+def test_repeated_fill_and_flush_does_not_leak(store):
     found = []
     for turn in range(40):
         store.begin_atomic_write()
@@ -78,7 +78,7 @@ def test_filling_and_flushing_again_and_again_takes_no_more(store):
     assert max(found[5:]) <= max(found[:5])
 
 
-def test_adopting_one_state_after_the_other_takes_no_more_than_one(store):
+def test_repeated_snapshot_loads_do_not_leak(store):
     fill(store, 10_000)
     whole = list(store.dump())
     other = StoreDriver()
@@ -92,9 +92,9 @@ def test_adopting_one_state_after_the_other_takes_no_more_than_one(store):
     assert other.digest == store.digest
 
 
-@pytest.mark.uninstrumented  # a sanitizer touches pages of its own
-def test_a_large_value_that_changes_often_takes_no_new_memory_each_time(store):
-    """The machine has to clear memory that it hands out, which takes longer than everything else that a change does."""
+@pytest.mark.uninstrumented  # sanitizers cause extra page faults
+def test_updating_a_large_value_reuses_memory(store):
+    """The kernel must zero new pages, which would dominate the cost of an update."""
     store.begin_atomic_write()
     store.string(0, b"large", bytes(16 << 20))
     commit(store, 1)
@@ -109,7 +109,7 @@ def test_a_large_value_that_changes_often_takes_no_new_memory_each_time(store):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_large_values_do_not_touch_each_other(store, seed):
+def test_large_values_do_not_corrupt_each_other(store, seed):
     rng, model, empty = random.Random(seed), {}, store.bytes_in_use
     for index in range(1, 150):
         key, size = b"%d" % rng.randrange(8), rng.choice([1000, 100_000, 900_000, 1 << 20, 3 << 20])
@@ -134,7 +134,7 @@ def test_large_values_do_not_touch_each_other(store, seed):
     assert store.bytes_in_use == empty
 
 
-def test_a_full_space_refuses_what_grows_and_keeps_everything():
+def test_full_tree_rejects_inserts_and_keeps_its_contents():
     tree, model = VersionedMap(limit=3 << 20), {}
 
     def fill() -> None:
@@ -161,8 +161,8 @@ def test_a_full_space_refuses_what_grows_and_keeps_everything():
 
 
 @pytest.mark.figures
-def test_no_step_is_long_after_a_million_keys_were_dropped():
-    """A step that is long by itself is long every time; one that another process disturbed is not."""
+def test_freeing_a_million_keys_proceeds_in_short_steps():
+    """Takes the best of three runs, to exclude noise from other processes."""
     longest = []
     while len(longest) < 3 and (not longest or longest[-1] >= LONGEST_STEP_NS):
         tree, steps = VersionedMap(), []
@@ -173,7 +173,7 @@ def test_no_step_is_long_after_a_million_keys_were_dropped():
         more = True
         while more:
             begun = time.thread_time_ns()
-            more = tree.tidy(2000)  # as many as a host has freed in a pass
+            more = tree.tidy(2000)  # a host's budget per loop iteration
             steps.append(time.thread_time_ns() - begun)
         assert len(steps) > 100
         longest.append(max(steps))
@@ -181,7 +181,7 @@ def test_no_step_is_long_after_a_million_keys_were_dropped():
     took_less(min(longest) / 1e9, LONGEST_STEP_NS / 1e9)
 
 
-# ----------------------------------------------------------------------- in a process whose memory nothing else moves
+# ---- resident memory, measured in a subprocess
 
 
 def resident_kib() -> int:
@@ -190,7 +190,7 @@ def resident_kib() -> int:
 
 
 def churn(host: HostDriver, source: random.Random, first: int) -> None:
-    """Values of all sizes, counters, TTLs that expire, deletions, collections that grow and shrink."""
+    """Run a mixed workload of strings, counters, TTLs, deletes and sets."""
     bytes_, draw = bytes(512), source.random
     for number in range(first, first + ENTRIES):
         key, kind, now_ms = b"key:%d" % int(draw() * KEYS), draw(), 1_000_000_000_000 + number
@@ -218,8 +218,8 @@ def main() -> None:
 
 
 @pytest.mark.figures
-def test_the_room_that_churn_takes_settles() -> None:
-    """Fails when one item of a hundred is not used again."""
+def test_resident_memory_levels_off_under_churn() -> None:
+    """Detects a leak of one item in a hundred."""
     done = subprocess.run(
         [sys.executable, __file__],
         env={**os.environ, "PYTHONPATH": f"{SRC}:{Path(__file__).parents[3]}"},

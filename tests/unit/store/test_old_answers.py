@@ -1,4 +1,4 @@
-"""The answers of sessions that have ended take no room, and their late copies are still refused."""
+"""Large replies stored for ended sessions are freed, but late duplicates are still rejected."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Group:
         assert self.ask(session, number) == LARGE
 
     def assert_dropped(self, session: int, number: int = 1) -> None:
-        """A late copy gets no answer, and takes no other job."""
+        """Assert that a late duplicate is rejected without taking another job."""
         self.put_job()
         with pytest.raises(ValueError, match="evaluating"):
             self.ask(session, number)
@@ -45,7 +45,7 @@ def last_word(session: int) -> bytes:
 
 
 @pytest.mark.parametrize("answers", [1, 200])
-def test_the_last_word_of_a_session_drops_its_large_answers_alone(answers):
+def test_closing_a_session_drops_only_its_large_replies(answers):
     group = Group()
     for number in range(1, answers + 1):
         group.take_job(1, number)
@@ -57,7 +57,7 @@ def test_the_last_word_of_a_session_drops_its_large_answers_alone(answers):
     assert (group.ask(1, answers + 1, COUNT), group.ask(2)) == (1, LARGE)
 
 
-def test_a_last_word_that_has_nothing_to_drop_is_not_logged():
+def test_closing_a_session_without_large_replies_logs_nothing():
     group = Group()
     group.ask(1, 1, COUNT)
     for session in (1, 2):
@@ -65,9 +65,9 @@ def test_a_last_word_that_has_nothing_to_drop_is_not_logged():
     assert group.host.index == 1
 
 
-def test_the_sweep_finds_every_session_that_was_idle_for_ten_minutes():
+def test_large_replies_are_dropped_after_ten_idle_minutes():
     group = Group()
-    idle = [0, *range(10, 500), 2**64 - 1]  # more than one step visits
+    idle = [0, *range(10, 500), 2**64 - 1]  # too many for one sweep step
     for session in idle:
         group.take_job(session)
     group.host.collect(NOW_MS)
@@ -83,7 +83,7 @@ def test_the_sweep_finds_every_session_that_was_idle_for_ten_minutes():
 
 
 def test_time_without_a_leader_does_not_count_as_idle():
-    """Clients repeat their requests when the group is back."""
+    """Clients retry once the group recovers."""
     group = Group()
     group.take_job(1)
     group.host.collect(NOW_MS)

@@ -14,7 +14,7 @@ from tenure._store.usage import memory_of
 from .test_expired_backlog import Leader
 
 KEY = "events:" + "0" * 60
-BEFORE_RANGES = 16  # a level
+BEFORE_RANGES = 16  # feature level without range removals
 
 
 def fill(leader, kind, count, rng):
@@ -38,7 +38,7 @@ def fill(leader, kind, count, rng):
     ],
 )
 @pytest.mark.parametrize("level", [BEFORE_RANGES, KINDS])
-def test_a_removal_repeats_its_key_only_for_older_members(line, level):
+def test_bulk_removal_logs_the_key_per_element_only_for_older_members(line, level):
     leader = Leader(level=level)
     fill(leader, line[0], 2000, random.Random(1))
     leader(line.replace("@", KEY))
@@ -49,7 +49,7 @@ def test_a_removal_repeats_its_key_only_for_older_members(line, level):
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("kind", "LZX")
-def test_cutting_ranges_gives_the_state_of_single_removals_and_frees_all_memory(kind):
+def test_range_removal_matches_single_removals_and_frees_all_memory(kind):
     """`Leader` undoes each evaluation and then applies its entry, so this covers rollbacks too."""
     rng, leaders = random.Random(kind), [Leader(), Leader(level=BEFORE_RANGES)]
     empty = memory_of(leaders[0].machine)[0]
@@ -74,11 +74,11 @@ def test_cutting_ranges_gives_the_state_of_single_removals_and_frees_all_memory(
     assert memory_of(leaders[0].machine)[0] == empty
 
 
-# ------------------------------------------------------------------------------------------------------------- LINSERT
+# ---- LINSERT
 
 
 @pytest.mark.parametrize(("side", "pop"), [("BEFORE", "LPOP"), ("AFTER", "RPOP")])
-def test_inserting_beside_one_element_keeps_positions_short(side, pop):
+def test_repeated_linsert_at_one_pivot_keeps_log_entries_small(side, pop):
     leader = Leader()
     leader("RPUSH l marker")
     leader(f"LINSERT l {side} marker 0")
@@ -91,7 +91,7 @@ def test_inserting_beside_one_element_keeps_positions_short(side, pop):
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("kept", [2, 5, 9999])
 @pytest.mark.parametrize("longest_run", [1, 30])
-def test_inserting_ever_deeper_keeps_the_order_and_the_ttl(kept, longest_run):
+def test_repeated_linsert_between_neighbours_preserves_order_and_ttl(kept, longest_run):
     rng, both, model = random.Random(kept), RedisDriver(), [b"a", b"z"]
     both.call(b"RPUSH", b"l", *model)
     both.call(b"PEXPIRE", b"l", b"5000")

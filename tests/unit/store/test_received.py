@@ -1,4 +1,4 @@
-"""Rule 15: under a grant, a read is answered unless an entry that is not applied yet may change its result."""
+"""Rule 15: under a grant, a read is served locally unless an unapplied entry could change its result."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def holder():
     return made
 
 
-def test_a_grant_is_no_lease(holder):
+def test_grant_allows_local_reads_but_not_lease_reads(holder):
     assert (holder.fence.try_local_read(), holder.fence.try_lease_read()) == (2, None)
     assert holder.get("a") == b"1"
     holder.grant.invalidate()
@@ -80,24 +80,24 @@ def test_a_grant_is_no_lease(holder):
         ("SWAPDB 0 1", "a b c list"),
     ],
 )
-def test_h38_only_the_keys_that_an_entry_may_touch_wait_for_it(holder, command, touched):
+def test_h38_unapplied_entry_blocks_reads_only_of_the_keys_it_touches(holder, command, touched):
     holder.receive(command)
     assert (holder.in_doubt(), holder.fence.try_local_read()) == (set(touched.split()), None)
     holder.apply()
     assert (holder.in_doubt(), holder.fence.try_local_read()) == (set(), 3)
 
 
-def test_an_entry_that_was_not_examined_may_touch_any_key(holder):
+def test_unexamined_entry_blocks_reads_of_all_keys(holder):
     holder.receive("SET other 1", examined=False)
     assert holder.in_doubt() == set(KEYS)
 
 
-def test_a_read_with_max_age_never_takes_a_grant_for_a_recent_state(holder):
+def test_max_age_read_does_not_treat_a_grant_as_proof_of_freshness(holder):
     holder.receive("SET a 3")
     assert holder._get_now("a", None, 5.0) is UNDECIDED
 
 
-def test_h47_time_in_a_received_entry_puts_an_expiry_in_doubt(holder):
+def test_h47_unapplied_timestamp_blocks_reads_of_keys_it_would_expire(holder):
     now_ms = clock.wall_ms()
     holder.receive("SET a 1 EX 1000", at_ms=now_ms)
     holder.receive("SET b 1 EX 3000", at_ms=now_ms)

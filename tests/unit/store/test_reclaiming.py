@@ -1,4 +1,4 @@
-"""What no reader can reach any more is freed in steps and completely, whatever kept it so long."""
+"""Memory that no reader can reach is freed incrementally and completely."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 KEYS = 5_000
 STEP = 300
-A_FEW = 200  # blocks: what one change replaces, and what a commit frees besides
+A_FEW = 200  # upper bound on the blocks freed by one write and commit
 LONGEST_STEP_NS = 2_000_000
 
 
@@ -44,12 +44,12 @@ def held_again_and_again(tree: VersionedMap) -> Callable[[], None]:
 
 
 @pytest.mark.parametrize("reader", [pinned, held, held_again_and_again])
-def test_what_a_reader_held_back_is_freed_in_steps(reader):
+def test_memory_pinned_by_a_reader_is_freed_incrementally(reader):
     tree, index = VersionedMap(), 1 << 40
     tree.fill_ns(KEYS, 0, 64)
     before = tree.bytes_in_use
     let_go = reader(tree)
-    tree.fill_ns(2 * KEYS, 0, 64, every=1)  # a commit for each: 5,000 keys are replaced and as many added
+    tree.fill_ns(2 * KEYS, 0, 64, every=1)  # replace 5,000 keys and add 5,000, one commit each
     while tree.tidy(STEP):
         pass
     waiting = tree.bytes_in_use - 2 * before
@@ -58,7 +58,7 @@ def test_what_a_reader_held_back_is_freed_in_steps(reader):
     steps, more = 0, True
     while more:
         freed = tree.blocks_freed
-        tree.put(b"another", b"%d" % index)  # others write meanwhile
+        tree.put(b"another", b"%d" % index)  # concurrent write
         tree.seal(index)
         tree.commit(index)
         assert tree.blocks_freed - freed < A_FEW
@@ -72,7 +72,7 @@ def test_what_a_reader_held_back_is_freed_in_steps(reader):
 
 
 @pytest.mark.parametrize("reader", [pinned, held])
-def test_memory_comes_back_without_further_writes(reader):
+def test_memory_is_reclaimed_without_further_writes(reader):
     tree = VersionedMap()
     tree.fill_ns(KEYS, 0, 64)
     before = tree.bytes_in_use
@@ -84,8 +84,8 @@ def test_memory_comes_back_without_further_writes(reader):
     assert tree.bytes_in_use < before * 1.1
 
 
-def test_writers_alone_free_what_a_reader_held_back():
-    """A commit frees a little more than it has replaced, even when nothing else ever does."""
+def test_commits_reclaim_unpinned_memory_without_tidy():
+    """Each commit frees slightly more than it replaces."""
     tree = VersionedMap()
     tree.fill_ns(KEYS, 0, 64)
     let_go = pinned(tree)
@@ -98,7 +98,7 @@ def test_writers_alone_free_what_a_reader_held_back():
 
 @pytest.mark.system(keep=3)
 @pytest.mark.parametrize("seed", range(12))
-def test_readers_come_and_go_while_memory_is_reclaimed(seed):
+def test_reclamation_with_random_readers_is_safe_and_leak_free(seed):
     rng = random.Random(seed)
     tree = VersionedMap(short=bool(seed % 2))
     empty = tree.bytes_in_use
@@ -135,7 +135,7 @@ def test_readers_come_and_go_while_memory_is_reclaimed(seed):
     for slot in pins:
         tree.unpin(slot)
     tree.clear()
-    for _ in range(2):  # the second lets go of what the first replaced
+    for _ in range(2):  # the second commit frees what the first replaced
         index += 1
         tree.seal(index)
         tree.commit(index)
@@ -145,7 +145,7 @@ def test_readers_come_and_go_while_memory_is_reclaimed(seed):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_queue_in_blocks_is_a_queue(seed):
+def test_block_queue_behaves_like_a_deque(seed):
     rng = random.Random(seed)
     queue, model, first = NumberQueue(), deque(), 0
     for _ in range(60):
@@ -166,8 +166,8 @@ def test_a_queue_in_blocks_is_a_queue(seed):
 
 @pytest.mark.figures
 @pytest.mark.parametrize("reader", [pinned, held])
-def test_no_step_is_long_after_a_reader_let_go(reader):
-    """A step that is long by itself is long every time; one that another process disturbed is not."""
+def test_reclamation_steps_stay_short_after_a_reader_exits(reader):
+    """Takes the best of three runs, to exclude noise from other processes."""
     longest = []
     while len(longest) < 3 and (not longest or longest[-1] >= LONGEST_STEP_NS):
         tree, steps, index, more = VersionedMap(), [], 1 << 40, True
@@ -180,7 +180,7 @@ def test_no_step_is_long_after_a_reader_let_go(reader):
             tree.seal(index)
             begun = time.thread_time_ns()
             tree.commit(index)
-            more = tree.tidy(2000)  # as many as a host has freed in a pass
+            more = tree.tidy(2000)  # a host's budget per loop iteration
             steps.append(time.thread_time_ns() - begun)
             index += 1
         longest.append(max(steps))
@@ -188,7 +188,7 @@ def test_no_step_is_long_after_a_reader_let_go(reader):
     took_less(min(longest) / 1e9, LONGEST_STEP_NS / 1e9)
 
 
-def test_a_pinned_root_outlives_a_commit_that_keeps_the_version():
+def test_pinned_root_survives_an_empty_commit():
     tree = VersionedMap()
     slot, before = tree.pin(), tree.bytes_in_use
     tree.seal(1)

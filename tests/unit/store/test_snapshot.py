@@ -1,4 +1,4 @@
-"""States that are held for Python."""
+"""Tests for snapshots held from Python."""
 
 from types import SimpleNamespace
 
@@ -7,8 +7,8 @@ from tests.harness.waiting import collect_garbage
 from tenure._store.machine import KeyValueMachine
 
 
-def test_a_state_in_a_cycle_is_given_back():
-    knot = SimpleNamespace(state=KeyValueMachine().hold())  # nothing else has the machine
+def test_snapshot_in_a_reference_cycle_can_be_collected():
+    knot = SimpleNamespace(state=KeyValueMachine().hold())  # the only reference to the machine
     knot.itself = knot
     del knot
     collect_garbage()

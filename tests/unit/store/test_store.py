@@ -1,4 +1,4 @@
-"""A leader evaluates, the log takes or refuses, a follower applies: both stores and a model of dicts agree."""
+"""The leader's store, a follower's store and a dict model must agree."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ HASH = 5
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(25))
-def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
+def test_follower_matches_leader_under_random_writes_and_failovers(seed):
     rng = random.Random(seed)
     leader, follower = StoreDriver(), StoreDriver()
     term, index = 1, 0
@@ -54,7 +54,7 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
                 assert leader.apply(at, of_term, entry) == 0
                 assert follower.apply(at, of_term, entry) == 0
                 assert leader.digest == follower.digest
-        if rng.random() < 0.05:  # another leader: what is in the log so far survives up to some point
+        if rng.random() < 0.05:  # leader change: a random prefix of the log survives
             survivors = in_the_log[: rng.randrange(len(in_the_log) + 1)]
             leader.follow()
             for at, of_term, entry, state in survivors:
@@ -83,7 +83,7 @@ def test_a_follower_that_applies_is_what_the_leader_evaluated(seed):
 
 
 @pytest.mark.parametrize("size", [65_000, *range(65_519, 65_529), 3_000_000])
-def test_a_large_entry_takes_the_buffer_with_it_and_the_next_begins_a_new_one(size):
+def test_large_entries_do_not_corrupt_the_next_entrys_buffer(size):
     leader, follower = StoreDriver(), StoreDriver()
     leader.lead(1, 0)
     for index, value in enumerate([b"a" * size, b"small", b"b" * size], 1):
@@ -104,8 +104,7 @@ def test_a_large_entry_takes_the_buffer_with_it_and_the_next_begins_a_new_one(si
         assert leader.committed() == follower.committed() == {(0, b"k"): (STRING, 0, value)}
 
 
-def test_a_kind_of_effect_is_written_once_all_members_know_it():
-    """Fails when a member of an older build would meet one that it does not know, or when it is never written."""
+def test_new_effect_kind_is_used_only_once_all_members_support_it():
     sizes = []
     for known in (0, 13, 14):
         leader, follower = StoreDriver(), StoreDriver()
@@ -128,6 +127,6 @@ def test_a_kind_of_effect_is_written_once_all_members_know_it():
 
 
 @pytest.mark.parametrize("before", [b"", b"\x04\x00\x01k"])
-def test_an_element_that_goes_on_with_nothing_is_no_effect(before):
+def test_element_continuation_without_a_preceding_element_is_invalid(before):
     assert is_entry(b"\x01\x01" + before)
     assert not is_entry(b"\x01\x01" + before + b"\x0e\x01f\x01v")

@@ -24,13 +24,13 @@ def test_a_transaction_conflicts_with_a_swap_of_its_database(leader, read, swap,
     assert leader.commits(leader.machine.hold(), **read)
 
 
-def test_keys_that_neither_database_has_are_unchanged(leader):
+def test_swapdb_does_not_conflict_on_keys_absent_from_both_databases(leader):
     then = leader.machine.hold()
     leader("SWAPDB 0 1")
     assert leader.commits(then, keys=[b"absent"], ranges=[(b"a", b"b")])
 
 
-def test_the_next_leader_knows_of_the_swap(leader):
+def test_swapdb_conflict_is_detected_after_a_leader_change(leader):
     then, successor = leader.machine.hold(), Leader()
     leader("SWAPDB 0 1")
     for entry in leader.entries:

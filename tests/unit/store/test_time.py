@@ -1,4 +1,4 @@
-"""S10: once a client was told that a key has expired, no client sees it again, whatever clocks and leaders do."""
+"""S10: once a client has seen a key expire, it never reappears, despite clock skew and leader changes."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ class Entry:
 
 @dataclass
 class Answer:
-    """It may be told once everything up to `index` is committed."""
+    """A reply that can be sent once `index` is committed."""
 
     index: int
     key: bytes
     value: bytes | None
-    gone: set[bytes] = field(default_factory=set)  # what it says of earlier values
+    gone: set[bytes] = field(default_factory=set)  # earlier values that this reply shows to be gone
 
 
 class Group:
-    """Members over one log. The leader decides as a host lets it; commits, elections and clocks are random.
+    """Members that share one log, with random commits, elections and clocks.
 
-    Each value is written once. `gone`: those that a client was told are gone.
+    Each value is written once. `gone` holds the values that a client has seen disappear.
     """
 
     KEYS = (b"a", b"b")
@@ -59,7 +59,7 @@ class Group:
         self.elect()
 
     def elect(self) -> None:
-        """An uncommitted write may or may not be lost. Its caller learns nothing."""
+        """Elect a leader. Uncommitted writes may be lost, and get no reply."""
         del self.log[self.rng.randrange(self.committed, len(self.log) + 1) :]
         self.committed = len(self.log)
         self.waiting.clear()
@@ -103,13 +103,13 @@ class Group:
         return self.waiting[-1]
 
     def read(self) -> None:
-        """Read outside the loop, on any member, after a fence."""
+        """Read locally on a random member, after a fence."""
         member, key = self.rng.choice([self.leader, *self.members]), self.rng.choice(self.KEYS)
         self.apply(member)
         value = member.machine.get(key, True)
         item = member.store.committed().get((0, key))
         if value is not None and item is not None and item[1] <= member.clock_ms:
-            answer = self.evaluate(key, write=False)  # it has expired by this clock alone, so the leader decides
+            answer = self.evaluate(key, write=False)  # expired only by the local clock, so ask the leader
             self.commit(len(self.log))
             value = answer.value
         assert value not in self.gone, "a read has shown what had ended"
@@ -136,7 +136,7 @@ def store_time(member: Member) -> int:
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
-def test_an_expired_key_stays_expired_in_a_group(seed):
+def test_expired_key_never_reappears_despite_clock_skew_and_failover(seed):
     ended = 0
     for part in range(100):
         group = Group(100 * seed + part)

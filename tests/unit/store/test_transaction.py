@@ -1,4 +1,4 @@
-"""Transactions over a group of one: what the leader takes for a change of what was read, and what it writes."""
+"""Tests for transaction conflict detection and writes in a single-member group."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FIRST_MS = 1_700_000_000_000
 
 
 class Group:
-    """A machine and its host; `write` changes it from elsewhere."""
+    """A machine and its host. `write` acts as another client."""
 
     def __init__(self, machine: KeyValueMachine | None = None) -> None:
         self.machine = machine or KeyValueMachine()
@@ -37,7 +37,7 @@ def group():
     return Group()
 
 
-def test_what_was_read_and_has_not_changed_lets_everything_be_written(group):
+def test_transaction_commits_if_its_reads_are_unchanged(group):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
     then = group.machine.hold()
     said, version = group.try_commit(then, keys=[b"a", b"none"], writes={b"b": None, b"c": (b"3", 0)})
@@ -49,7 +49,7 @@ def test_what_was_read_and_has_not_changed_lets_everything_be_written(group):
 @pytest.mark.parametrize(
     ("change", "conflicts"),
     [
-        ((b"SET", b"b", b"2"), True),  # the same value is another version
+        ((b"SET", b"b", b"2"), True),  # same value, but a new version
         ((b"DEL", b"b"), True),
         ((b"SET", b"none", b"1"), True),
         ((b"PEXPIRE", b"b", b"100000"), True),
@@ -57,7 +57,7 @@ def test_what_was_read_and_has_not_changed_lets_everything_be_written(group):
         ((b"RPUSH", b"list", b"2"), False),
     ],
 )
-def test_a_key_that_was_read_and_has_changed_is_a_conflict(group, change, conflicts):
+def test_transaction_conflicts_only_if_a_key_it_read_changed(group, change, conflicts):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
     then = group.machine.hold()
     group.write(*change)
@@ -69,13 +69,13 @@ def test_a_key_that_was_read_and_has_changed_is_a_conflict(group, change, confli
 
 
 def versions(machine: KeyValueMachine, then: Snapshot) -> dict[bytes, bytes]:
-    """Every write has a value of its own, so equal values are equal versions."""
+    """Return all values. Each write is unique, so values stand in for versions."""
     return dict(then.page(b"", None, False, 100_000)[0])
 
 
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(6))
-def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
+def test_range_read_conflicts_exactly_when_a_key_in_it_changed(group, seed):
     rng = random.Random(seed)
     keys = [b"%05d" % number for number in range(400 if seed % 2 else 4000)]
     for begin in range(0, len(keys), 500):
@@ -100,7 +100,7 @@ def test_a_range_has_changed_if_a_key_of_it_has_and_not_else(group, seed):
     assert outcomes == {DONE, CHANGED}
 
 
-def test_an_expired_key_is_in_no_range(group):
+def test_key_expiry_conflicts_with_an_earlier_range_read(group):
     group.write(b"SET", b"short", b"1", b"PX", b"1000")
     then = group.machine.hold()
     assert group.try_commit(then, ranges=[(b"", None)], wall_ms=FIRST_MS + 999)[0] == DONE
@@ -110,7 +110,7 @@ def test_an_expired_key_is_in_no_range(group):
     assert group.try_commit(group.machine.hold(), ranges=[(b"", None)], wall_ms=FIRST_MS + 1000)[0] == DONE
 
 
-def test_a_ttl_begins_when_it_is_written(group):
+def test_ttl_starts_at_commit_time(group):
     assert group.try_commit(group.machine.hold(), writes={b"k": (b"v", 500)})[0] == DONE
     group.write(b"SET", b"other", b"", wall_ms=FIRST_MS + 499)
     assert group.machine.hold().get(b"k") == b"v"
@@ -118,8 +118,8 @@ def test_a_ttl_begins_when_it_is_written(group):
     assert group.machine.hold().get(b"k") is None
 
 
-def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
-    """The nodes of a loaded tree do not tell when they changed."""
+def test_range_read_older_than_a_loaded_snapshot_always_conflicts(group):
+    """Nodes loaded from a dump do not record when they last changed."""
     source = StoreDriver()
     source.lead(1, 0)
     for number in range(100):
@@ -135,14 +135,14 @@ def test_a_state_from_before_the_one_that_was_loaded_proves_nothing(group):
     assert decode(group.host.propose(encode(0, 100, {}, [(b"", None, 100)], {})))[0] == DONE
 
 
-def test_without_room_nothing_of_it_is_written():
+def test_transaction_on_a_full_store_writes_nothing():
     group = Group(StoreDriver(limit=1).machine())
     said, _ = group.try_commit(group.machine.hold(), writes={b"a": (b"1", 0), b"b": (b"2", 0)})
     assert said == FULL
     assert group.machine.version == 0
 
 
-def test_damaged_requests_change_nothing(group):
+def test_malformed_transaction_requests_are_handled_safely(group):
     group.write(b"MSET", b"a", b"1", b"b", b"2")
     then = group.machine.hold()
     whole = encode(0, then.version, {b"a": True}, [(b"", None, 2)], {b"c": (b"3", 7), b"a": None, b"d": (b"4", 0)})
@@ -163,7 +163,7 @@ def test_damaged_requests_change_nothing(group):
         assert decode(answer)[0] in {DONE, CHANGED, FULL}
 
 
-def test_a_page_goes_both_ways_and_tells_where_it_goes_on(group):
+def test_snapshot_paginates_in_both_directions(group):
     group.write(b"MSET", *(word for number in range(100) for word in (b"k%02d" % number, b"%d" % number)))
     group.write(b"RPUSH", b"k50list", b"x")
     then = group.machine.hold()

@@ -1,4 +1,4 @@
-"""The versioned tree against plain dicts: random changes, states held open, heads that are forgotten."""
+"""Tests the versioned tree against dicts, with random changes, open snapshots and rollbacks."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def look_around(tree: VersionedMap, model: dict[bytes, bytes], key: bytes) -> No
 
 
 @pytest.mark.parametrize("size", range(1, 19))
-def test_a_key_that_leaves_a_common_prefix_at_any_byte_finds_its_position(size):
+def test_key_diverging_from_a_shared_prefix_is_ordered_correctly(size):
     prefix = b"m" * size
     for at in range(size):
         tree = VersionedMap()
@@ -62,7 +62,7 @@ def test_a_key_that_leaves_a_common_prefix_at_any_byte_finds_its_position(size):
 @pytest.mark.system(keep=6)
 @pytest.mark.parametrize("style", STYLES, ids=lambda style: style.__name__)
 @pytest.mark.parametrize("seed", range(6))
-def test_every_state_is_what_the_model_says(style, seed):
+def test_every_tree_version_matches_the_model(style, seed):
     rng = random.Random(seed)
     tree = VersionedMap(short=bool(seed % 2), shared=bool(seed % 3))
     empty = tree.bytes_in_use
@@ -132,7 +132,7 @@ def test_every_state_is_what_the_model_says(style, seed):
     tree.forget(sealed[0][0] - 1 if sealed else index)
     assert tree.items() == sorted(committed.items())
     tree.clear()
-    for _ in range(2):  # the second lets go of what the first replaced
+    for _ in range(2):  # the second commit frees what the first replaced
         index += 1
         tree.seal(index)
         tree.commit(index)
@@ -143,8 +143,8 @@ def test_every_state_is_what_the_model_says(style, seed):
 
 @pytest.mark.system
 @pytest.mark.parametrize("value_size", [64, 1024])
-def test_readers_see_neither_torn_values_nor_half_a_round(value_size):
-    tree, keys, rounds = VersionedMap(), 100, 4000  # more keys than a node has
+def test_concurrent_readers_see_no_torn_values_or_partial_commits(value_size):
+    tree, keys, rounds = VersionedMap(), 100, 4000  # more keys than fit in one node
     seen = []
     readers = [threading.Thread(target=lambda: seen.append(tree.watch_rounds(rounds, keys))) for _ in range(3)]
     for reader in readers:
