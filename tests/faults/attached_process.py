@@ -2,9 +2,9 @@
 
     python attached_process.py DIRECTORY ARGUMENTS_AS_JSON HISTORY_FILE
 
-One thread increments and reads counters. Another reads them with `max_age`, also while the first one waits. Each line
-of the input names the member that should lead (0: any), and is answered with the holder's process id and the member's
-role. The end of the input ends the process.
+One thread increments and reads counters. Another reads them with `max_age`, even while the first is blocked. Each line
+on stdin names the member that should lead (0 for any); the reply is the pid of the process that runs the member, and
+the member's role. The worker exits at EOF.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Worker:
             self.record(op="get", key=key, call_ns=call_ns, ret_ns=time.monotonic_ns(), value=value)
             return
         call = {"op": "incr", "key": key, "call_ns": call_ns}
-        self.record(**call, status="unknown")  # applies unless a later line replaces it
+        self.record(**call, status="unknown")  # overridden by the next record, if the outcome becomes known
         try:
             value = self.store.increment(key, timeout=4 * TIMEOUT_S)
         except OutcomeUnknown:
@@ -88,9 +88,9 @@ def main(directory: str, arguments: str, history: str) -> None:
         for thread in threads:
             thread.start()
         for successor in map(int, sys.stdin):
-            state = store.engine.state  # waits for a holder that runs
+            state = store.engine.state  # blocks until some process is running the member
             if str(state) == "leader" and successor not in (0, member_id):
-                with contextlib.suppress(tenure.TenureError):  # the test asks again
+                with contextlib.suppress(tenure.TenureError):  # the test retries
                     store.engine.transfer_leadership(successor)
             print(json.dumps([store.holder_pid, str(state), all(map(threading.Thread.is_alive, threads))]), flush=True)
         worker.ending.set()

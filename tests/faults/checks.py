@@ -25,7 +25,7 @@ READS_AT_ONCE = 200
 
 
 def read_all(cluster: ProcessCluster, book: Book) -> None:
-    """Read every key of the history through the leader: the first by a quorum, the others under its lease."""
+    """Read every key in the history from the leader: the first with ReadIndex, the rest with lease reads."""
     keys = sorted({operation.key for operation in book.operations})
     for key in keys[:1]:
         book.insist(cluster, "judge", "get", key, mode="read_index")
@@ -40,7 +40,7 @@ def read_all(cluster: ProcessCluster, book: Book) -> None:
 
 
 def check_cluster(cluster: ProcessCluster, book: Book) -> int:
-    """Check that no acknowledged write is lost, the history is linearizable and the members are equal.
+    """Check that no acknowledged write was lost, the history is linearizable and the members converge.
 
     Returns the length of the history.
     """
@@ -58,7 +58,7 @@ def check_cluster(cluster: ProcessCluster, book: Book) -> int:
 def wrong_with(operations: list[Operation]) -> str | None:
     """Explain why the history is not linearizable. Returns None if it is.
 
-    If it would be linearizable had some refused writes happened, these are named: a refused write must never happen.
+    The message lists any rejected writes that appear to have taken effect.
     """
     report = check(operations)
     if report.verdict is Verdict.UNDECIDED:
@@ -76,7 +76,6 @@ def wrong_with(operations: list[Operation]) -> str | None:
 
 
 def check_by_command(path: Path) -> subprocess.CompletedProcess[str]:
-    """`tenure check-history FILE`."""
     return subprocess.run(
         [*TENURE, "check-history", str(path)],
         env={**os.environ, "PYTHONPATH": str(PACKAGES)},

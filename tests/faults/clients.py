@@ -1,12 +1,12 @@
 """Clients of a cluster under test, and the history (`Book`) in which they record requests and answers.
 
-No client repeats an operation. An answered operation is `ok` and a definite refusal is `fail`. Everything else is
-`unknown`, because it may still take effect. A read without an answer is `fail`, because it has no effect. `Load` runs
-several clients in threads. Each has its own random source, so a seed decides the requests but not how they interleave.
+Clients never retry. A successful operation is recorded as `ok` and a definite rejection as `fail`. Everything else is
+`unknown`, because it may still take effect. An unanswered read is `fail`, because it has no effect. `Load` runs
+several clients in threads. Each has its own RNG, so the seed determines the requests but not how they interleave.
 
-Every second client is impatient. It picks any member, stays with it, and uses a timeout shorter than an election. It
-calls both the engine and the store that programs use, and some of its asyncio calls are cancelled. So calls end while
-there is no leader. Their answers must still be true: a refused write never happens.
+Every other client is `impatient`: it sticks to one random member and uses a timeout shorter than an election. It calls
+both the engine and the public store API, and cancels some of its asyncio calls. Its calls therefore return while there
+is no leader, and even then a rejected write must never take effect.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from tenure.sim.history import HistoryWriter, Operation
 if TYPE_CHECKING:
     from tests.harness.process_cluster import ProcessCluster
 
-CALL_S = 5.0  # the timeout of a patient client's calls
+CALL_S = 5.0  # call timeout, unless the client is `impatient`
 IDLE_S = 0.02
 IMPATIENCE_S = (0.05, 0.9)  # an election takes 1 to 2 s
 
@@ -91,7 +91,7 @@ class Book:
         among: tuple[int, ...] | None = None,
         **more: Any,
     ) -> int:
-        """Repeat a request, and record each attempt, until a leader has carried it out. Returns that member."""
+        """Retry a request on the leader until it succeeds, recording each attempt. Returns the leader's id."""
 
         def attempt() -> int | None:
             with cluster.connect(leader := cluster.leader_id(among=among)) as connection:
@@ -103,20 +103,20 @@ class Book:
 
 @dataclass
 class Client:
-    """One client. It asks the member that it believes to be the leader, and another one if that is wrong."""
+    """A client that sends requests to the presumed leader and switches members on an error."""
 
     name: str
     cluster: ProcessCluster
     book: Book
     seed: int
     pause_s: float = 0.005
-    answer_s: float = 1.5  # then it asks another: a paused member must not hold up all clients
+    answer_s: float = 1.5  # switch members after this long, so a paused member cannot block all clients
     shared_keys: int = 4
     counters: int = 2
     value_bytes: int = 0
     targets: tuple[int, ...] = ()
     impatient: bool = False
-    keys_last_s: float = 0.0  # then it moves to new keys, to keep the checker's search short; 0: never
+    keys_last_s: float = 0.0  # key rotation interval, to keep the checker's search short; 0 disables it
     stop: threading.Event = field(default_factory=threading.Event)
     gate: threading.Event = field(default_factory=threading.Event)  # while clear, no new requests are sent
     waiting: threading.Event = field(default_factory=threading.Event)  # set while paused with no request pending
@@ -128,7 +128,7 @@ class Client:
     def run(self) -> None:
         try:
             self.work()
-        except BaseException as error:  # noqa: BLE001 - told by Load.finish
+        except BaseException as error:  # noqa: BLE001 - re-raised by Load.finish
             self.error = error
 
     def work(self) -> None:
@@ -182,11 +182,11 @@ class Client:
             connection.close()
 
     def whom(self) -> tuple[int, ...]:
-        """The members that may be asked, which change over time."""
+        """Return the ids of the members that this client may currently contact."""
         return self.targets or tuple(self.cluster.members)
 
     def how(self, source: random.Random) -> dict[str, Any]:
-        """Choose which of the member's calls to use, and the timeout."""
+        """Choose the API and the timeout for the next call."""
         if not self.impatient:
             return {"timeout": CALL_S}
         timeout = source.uniform(*IMPATIENCE_S)
@@ -231,12 +231,12 @@ class Client:
 
 
 class Load:
-    """Several clients at once; a context manager, so that none outlives its test."""
+    """Runs several clients concurrently for the duration of a `with` block."""
 
     def __init__(
         self, cluster: ProcessCluster, book: Book, *, clients: int, seed: int, impatient: int = 2, **settings: Any
     ) -> None:
-        """`impatient`: 2 makes every second client impatient, 1 all and 0 none; `settings`: of each client."""
+        """Every `impatient`-th client uses short timeouts (0 for none). `settings` go to each `Client`."""
         self.book = book
         self.clients = [
             Client(
@@ -285,11 +285,11 @@ class Load:
             client.gate.set()
 
     def acknowledged(self) -> list[tuple[int, int]]:
-        """(call_ns, ret_ns) of every acknowledged write so far, by the time of its answer."""
+        """Return (call_ns, ret_ns) for every acknowledged write so far, sorted by ret_ns."""
         return sorted((pair for client in self.clients for pair in list(client.acknowledged)), key=lambda pair: pair[1])
 
     def codes(self) -> dict[str, int]:
-        """How often each refusal occurred."""
+        """Return how often each error code occurred."""
         together: dict[str, int] = {}
         for client in self.clients:
             for code, count in client.codes.items():
@@ -297,7 +297,7 @@ class Load:
         return together
 
     def wait_for_writes(self, count: int) -> None:
-        """Wait for that many more acknowledged writes. Only a lack of progress counts as a hang."""
+        """Wait for `count` more acknowledged writes. Times out only if progress stops."""
 
         def written() -> int:
             return sum(len(client.acknowledged) for client in self.clients)

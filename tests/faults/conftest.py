@@ -1,6 +1,6 @@
 """Fixtures for the length, seed and network of the fault tests.
 
-They follow TENURE_FAULTS_LONG=1, which adds rounds, and TENURE_FAULTS_SEED=N (see docs/internals/running-tests.md).
+TENURE_FAULTS_LONG=1 adds rounds, and TENURE_FAULTS_SEED=N sets the seed (see docs/internals/running-tests.md).
 """
 
 from __future__ import annotations
@@ -37,13 +37,12 @@ def network(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def long() -> bool:
-    """Whether this is the long version."""
     return LONG
 
 
 @pytest.fixture
 def seed() -> int:
-    """The seed of the clients' random choices. A failure prints it."""
+    """The clients' random seed, shown if the test fails."""
     number = int(os.environ.get("TENURE_FAULTS_SEED", "1"))
     print(f"TENURE_FAULTS_SEED={number}")
     return number
@@ -51,7 +50,6 @@ def seed() -> int:
 
 @pytest.fixture
 def book(tmp_path: Path) -> Iterator[Book]:
-    """The history of the test, in history.jsonl of its folder."""
     history = Book(tmp_path / "history.jsonl")
     yield history
     history.close()

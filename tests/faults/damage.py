@@ -1,7 +1,4 @@
-"""A member's log as bytes: where its batches are, and how to damage it the way disks and power cuts do.
-
-It knows the layout from the outside, as a person with a hex editor would; see `format.hpp`.
-"""
+"""Helpers that corrupt log files the way disk faults and power cuts do. See `format.hpp` for the layout."""
 
 from __future__ import annotations
 
@@ -29,7 +26,7 @@ def batches(data: bytes) -> list[tuple[int, int]]:
 
 
 def synced_below(data: bytes) -> int:
-    """The last batch records that everything below this offset was synced."""
+    """Return the synced offset recorded in the last batch."""
     return struct.unpack_from("<Q", data, batches(data)[-1][0] + 24)[0]
 
 
@@ -58,7 +55,7 @@ def tear(path: Path) -> int:
 
 
 def fingerprint(directory: Path, *, but: set[str]) -> dict[str, str]:
-    """What every file holds."""
+    """Return the SHA-256 of each file, by relative path."""
     return {
         str(path.relative_to(directory)): hashlib.sha256(path.read_bytes()).hexdigest()
         for path in sorted(directory.rglob("*"))
@@ -77,7 +74,7 @@ def flip(path: Path, offset: int) -> None:
 
 
 def flip_in(directory: Path, text: bytes) -> Path:
-    """Damage the batch that last contains `text`. Returns its segment."""
+    """Corrupt the last batch that contains `text`. Returns the segment's path."""
     path = max(one for one in directory.glob("wal-*.log") if text in one.read_bytes())
     flip(path, path.read_bytes().rindex(text))
     return path
@@ -89,7 +86,7 @@ def start_of_batch(path: Path, text: bytes) -> int:
 
 
 def zero_from(directory: Path, text: bytes) -> None:
-    """Let the log end cleanly before the batch that last contains `text`, as if the rest had never been written."""
+    """Zero the log from the last batch that contains `text`, as if the rest had never been written."""
     path = newest_segment(directory)
     begin = start_of_batch(path, text)
     overwrite(path, begin, bytes(path.stat().st_size - begin))

@@ -1,4 +1,4 @@
-"""A rolling restart as an orchestrator does it: the next member stops as soon as `/health` answers 200."""
+"""An orchestrator-style rolling restart: the next member is stopped as soon as `/health` returns 200."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ VALUE = os.urandom(100_000)
 
 
 class Deployment(ServedCluster):
-    """`packages` has the build that each member runs from its next start on."""
+    """A cluster in which `packages` selects the build that each member starts with."""
 
     def __init__(self, folder: Path, packages: Path) -> None:
         super().__init__(folder, config=CONFIG)
@@ -49,7 +49,7 @@ class Deployment(ServedCluster):
         return False
 
     def change_password(self, former: str, password: str) -> None:
-        """Repeatable: after an unknown outcome, one of the two passwords works."""
+        """Change the password. Tries both passwords, so a retry after an unknown outcome works."""
 
         def is_changed() -> bool:
             with Wire(self.port(self.leader_id(), "redis")) as wire:
@@ -86,7 +86,7 @@ def write(store: tenure.Store, keys: int, instants: list[float], is_over: thread
 
 
 def restart_by_health(folder: Path, megabytes: int, former: Path = PACKAGES) -> None:
-    """Restart three members of the build `former` with this build, under load, beside an intruder."""
+    """Upgrade three members from build `former` under load, while a client tries a revoked password."""
     keys, instants, is_over = megabytes * 10**6 // len(VALUE), [], threading.Event()
     with Deployment(folder, former) as deployment, ThreadPoolExecutor(4) as pool:
         addresses = ",".join(deployment.address(id, "redis") for id in deployment.members)
@@ -95,7 +95,7 @@ def restart_by_health(folder: Path, megabytes: int, former: Path = PACKAGES) -> 
             for number in range(keys):
                 store.set(f"filler/{number}", VALUE)
         deployment.change_password("leaked", "fresh")
-        deployment.converge()  # an earlier release takes its own users for current
+        deployment.converge()  # earlier releases assume that their local ACL is up to date
 
         def await_writes(count: int) -> None:
             goal = len(instants) + count

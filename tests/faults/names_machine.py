@@ -6,7 +6,7 @@ from tenure.errors import Refused
 
 
 class Names:
-    """A set of names. `-NAME` is refused; `!NAME` is added, and then the machine raises."""
+    """A list of names. `-NAME` is rejected; `!NAME` raises after being added."""
 
     def __init__(self) -> None:
         self.names: list[str] = []

@@ -1,12 +1,12 @@
-"""Clients that send several commands at once over the port of the Redis clients, with reads between the writes.
+"""Redis clients that pipeline a mix of reads and writes.
 
-`RPUSH q job`, `LRANGE q 0 -1`, `DEL q`: a program that does this deletes what it has seen, and nothing else. So the
-commands of a connection take effect in its order, under any leader, and a read never shows what a later command
-of its own connection did. `check_pipelines` looks for one order of all commands that gives all the answers and keeps
-the order of each connection.
+A client that sends `RPUSH q job`, `LRANGE q 0 -1`, `DEL q` expects to delete only what it has read. A connection's
+commands must therefore take effect in order, even across leader changes, and a read must never see a later command
+from the same connection. `check_pipelines` searches for a total order that explains all replies and preserves each
+connection's order.
 
-A connection is used until a command stays without an answer. What was sent then is unknown. Refused commands are left
-out of the history: if one takes effect anyway, there is no such order.
+A connection is dropped once a command goes unanswered, and its pending writes are recorded as unknown. Rejected
+commands are left out of the history, so the check fails if one takes effect.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ SHAPES: tuple[tuple[tuple[str, ...], ...], ...] = (
     (("RPUSH", "{job}"), ("LRANGE", "0", "-1"), ("DEL",)),
     (("LLEN",), ("RPUSH", "{job}"), ("LRANGE", "0", "-1"), ("LPOP",), ("LLEN",)),
     (("SET", "{job}"), ("GET",), ("DEL",), ("GET",)),
-    (("RPUSH", "{job}"),),  # alone: the next pipeline shows whether it happened
+    (("RPUSH", "{job}"),),  # the next pipeline shows whether this write took effect
 )
 WRONG_TYPE = "WRONGTYPE"
-KEY_LASTS = 40  # pipelines; then a new key, to keep the checker's search short
+KEY_LASTS = 40  # pipelines per key, to keep the checker's search short
 PAUSE_S = 0.02
 
 State = tuple[str, ...] | str
 
 
 class OneKey:
-    """The model: a command is a list of words as JSON, its second word a key that holds a list, a string or nothing."""
+    """A model of one key that holds a list, a string or nothing. Commands are JSON lists: [name, key, *args]."""
 
     def partition(self, data: bytes) -> str:
         return str(json.loads(data)[1])
@@ -89,12 +89,12 @@ def plain(reply: Any) -> Any:
 
 
 class Pipelines:
-    """Several such clients in threads; a context manager, so that none outlives its test."""
+    """Runs several pipelining clients in threads for the duration of a `with` block."""
 
     def __init__(
         self, ports: Callable[[], Sequence[int]], *, clients: int, seed: int, answer_s: tuple[float, float] = (0.3, 6.0)
     ) -> None:
-        """`ports`: the members' current Redis ports; `answer_s`: the range of the clients' timeouts."""
+        """`ports` returns the current Redis ports. Client timeouts are drawn from the range `answer_s`."""
         self.ports = ports
         self.answer_s = answer_s
         self.history: list[Asked] = []
@@ -126,14 +126,14 @@ class Pipelines:
             raise self.errors[0]
 
     def wait_for_answers(self, count: int) -> None:
-        """Wait until that many more commands were carried out."""
+        """Wait for `count` more commands to complete."""
         goal = self.answered + count
         wait_until(lambda: self.answered >= goal, f"{count} commands are answered")
 
     def run(self, name: str, seed: int) -> None:
         try:
             self.work(name, random.Random(seed))
-        except BaseException as error:  # noqa: BLE001 - told by finish
+        except BaseException as error:  # noqa: BLE001 - re-raised by finish
             self.errors.append(error)
 
     def work(self, name: str, source: random.Random) -> None:
@@ -149,7 +149,7 @@ class Pipelines:
                     self.over.wait(PAUSE_S)
                     continue
                 connection = next(self.connections)
-            # Most keys are a client's own, as those of a worker are; some are shared by two.
+            # Most keys are private to one client; the rest are shared by two.
             own = name if source.random() < 0.8 else f"shared-{int(name[1:]) // 2}"
             key = f"pipeline/{own}/{number // KEY_LASTS}"
             words = [
@@ -173,7 +173,7 @@ class Pipelines:
         try:
             wire.send(b"".join(encode(*one) for one in words))
             for _ in words:
-                replies.append((wire.reply(), time.monotonic_ns()))  # noqa: PERF401 - those before the last one count
+                replies.append((wire.reply(), time.monotonic_ns()))  # noqa: PERF401 - keep earlier replies on error
         except TimeoutError:
             self.too_slow.append(f"connection {connection} turn {turn + len(replies)}: {words[len(replies)]}")
         except (OSError, EOFError):
@@ -193,7 +193,7 @@ class Pipelines:
 
 
 def told(connection: int, turn: int, words: list[str], answer: Any, call_ns: int, ret_ns: int | None) -> Asked:
-    """A command of a connection, its number there, and the answer; `ret_ns` None: there was none."""
+    """Build a history record. `ret_ns` is None if the command got no reply."""
     return Asked(
         client=connection,
         data=json.dumps(words).encode(),

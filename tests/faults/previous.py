@@ -1,7 +1,7 @@
-"""A build of another commit, so that a cluster can have members of both: compiled once for each, below build/previous.
+"""Builds an earlier commit for mixed-version clusters, and caches it in build/previous.
 
-The sources come out of the repository by `git archive`, and only what a member runs is compiled. The commit is the
-newest release of `tests/releases.txt`, or what TENURE_FAULTS_PREVIOUS names.
+The sources are extracted with `git archive`, and only the modules that a member needs are compiled. The commit is
+TENURE_FAULTS_PREVIOUS if set, or else the newest release in `tests/releases.txt`.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 RELEASES = ROOT / "tests" / "releases.txt"
 PREVIOUS = ROOT / "build" / "previous"
-# _kv: of the first release. The faults of files are `_dev.file_faults` up to fb06f1ce, and then in `_dev.compiled`.
+# _kv is for the first release. File fault injection is in `_dev.file_faults` up to fb06f1ce, then in `_dev.compiled`.
 WHAT_A_MEMBER_RUNS = "_core,_host,_kv,_net,_raft,_redis,_storage,_store,_dev.file_faults,_dev.compiled,_dev.raft"
-WHAT_COMMANDS_NEED = "_dynamodb,_dev.proof,_proof"  # _proof: its name in earlier releases
+WHAT_COMMANDS_NEED = "_dynamodb,_dev.proof,_proof"  # earlier releases call it _proof
 
 
 def git(*arguments: str) -> bytes:
@@ -28,7 +28,7 @@ def git(*arguments: str) -> bytes:
 
 
 def releases() -> list[str]:
-    """The commits that the lines name, the oldest first."""
+    """Return the release commits, oldest first."""
     lines = [line for line in RELEASES.read_text().splitlines() if line.strip() and not line.startswith("#")]
     return [line.split()[0] for line in lines]
 
@@ -43,11 +43,11 @@ def previous_commit() -> str:
 
 
 def previous_packages(commit: str, *, commands: bool = False) -> Path:
-    """The folder from which that build is imported; builds it when it is not there.
+    """Return the import path of a commit's build, building it if necessary.
 
     Args:
-        commit: its full name.
-        commands: whether every command of `tenure` is to run there, not members alone.
+        commit: the full hash.
+        commands: whether to also build the modules that the CLI needs.
     """
     PREVIOUS.mkdir(parents=True, exist_ok=True)
     with (PREVIOUS / "lock").open("w") as lock:

@@ -1,4 +1,4 @@
-"""A client that keeps sending one request to one member, whatever happens to it, and records each answer."""
+"""A client that polls one member with lease reads during faults, and records each result."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Read:
-    """One read by the lease alone, and how it ended."""
+    """The result of one lease-only read."""
 
     call_ns: int
     served: bool
     out: str | None
-    term: int | None  # of the member, just after it had served the read
+    term: int | None  # the member's term just after it served the read
 
 
 class LeaseProbe:
-    """Reads of `key` by the lease alone on the member at `port`, a few hundred a second, while the block runs."""
+    """Sends a few hundred lease-only reads per second to one member during a `with` block."""
 
     def __init__(self, book: Book, port: int, key: str, *, name: str = "lease-probe", every_s: float = 0.004) -> None:
         self.book = book
@@ -41,7 +41,7 @@ class LeaseProbe:
     def run(self) -> None:
         try:
             self.work()
-        except BaseException as error:  # noqa: BLE001 - told at the end of the block
+        except BaseException as error:  # noqa: BLE001 - re-raised by __exit__
             self.error = error
 
     def work(self) -> None:
@@ -63,11 +63,10 @@ class LeaseProbe:
             connection.close()
 
     def between(self, begin_ns: int, end_ns: int) -> list[Read]:
-        """The reads that were sent in that interval."""
         return [one for one in list(self.reads) if begin_ns <= one.call_ns < end_ns]
 
     def served_since(self, begin_ns: int = 0) -> int:
-        """How many of the reads that were sent since then were served."""
+        """Count the successful reads sent since `begin_ns`."""
         return sum(one.served for one in self.between(begin_ns, time.monotonic_ns()))
 
     def __enter__(self) -> LeaseProbe:

@@ -1,7 +1,6 @@
-"""What a start would find in a member's directory, as JSON: `python read_log.py DIRECTORY`, over whatever build.
+"""Prints the log recovered from a stopped member's directory as JSON: `python read_log.py DIRECTORY`.
 
-Run as a script by `test_mixed_versions.py`, never by hand. The member must not be running. Only the standard library
-and tenure are imported.
+`test_mixed_versions.py` runs this script against different builds, so it imports only tenure and the standard library.
 """
 
 from __future__ import annotations

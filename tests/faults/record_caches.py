@@ -2,7 +2,7 @@
 
 python -P tests/faults/record_caches.py RELEASE
 
-The directory belongs to a process that was killed. It has everything twice: in a snapshot, and in the log behind it.
+The writer is killed at the end. Its directory has each kind of data twice: in a snapshot, and in the log after it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ import tenure
 
 CONFIG = tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16)
 PARTS = ("snapshot", "log")
-FAR_S = 4_000_000_000  # a date
+FAR_S = 4_000_000_000  # Unix time
 CENTURY_S = 36500 * 86400
 BRIEF_S = 20  # outlasts the recording
 CACHED = {"number": 7, "text": "grüße", "nothing": None, "object": {"day": datetime.date(2030, 1, 2)}}
@@ -42,7 +42,7 @@ def run_tenure(*arguments: object) -> None:
 
 
 def django_store(directory: Path) -> tenure.Store:
-    """Set Django up with a cache in database 1 and sessions in database 2. Once in a process."""
+    """Set up Django with a cache in database 1 and sessions in database 2. Call once per process."""
     backend = {"BACKEND": "tenure.django.cache.TenureCache", "TIMEOUT": None}
     settings.configure(
         INSTALLED_APPS=["tenure.django"],

@@ -1,15 +1,16 @@
-"""A service with a member inside that watches, locks and writes, and records each event as a line of JSON.
+"""A service with an embedded member. It watches, locks and writes, and logs each event as a line of JSON.
 
-Run as a script by `test_observers.py`, never by hand. After a restart it resumes where its record ends. SIGTERM: it
-writes one last key, and says so when it has seen that of every member.
+`test_observers.py` runs this script. After a restart it resumes from the end of its event log. On SIGTERM it writes a
+final key, and prints "done" once it has seen every member's final key.
 
-    {"change": [place, key]}                what the watcher was told
-    {"anew": [version, keys]}               the watcher had been away for too long, and has read everything instead
-    {"wrote": key}                          acknowledged
-    {"tries": number, "reads", "appends", "began"}      a transaction that appends its number to lists, and, if it is
-    {"done": number, "ended"}; {"refused": number}      known, what came of it
-    {"final": lists}                        at the end
-    {"took": token, "wanted_ns", "at_ns"}   the lock; {"gave": token, "at_ns"}: it was held until then
+    {"change": [place, key]}                the watcher received a change
+    {"anew": [version, keys]}               the watcher fell too far behind and reread all keys
+    {"wrote": key}                          a write was acknowledged
+    {"tries": number, "reads", "appends", "began"}      a transaction is appending its number to lists
+    {"done": number, "ended"}; {"refused": number}      the transaction's outcome, if known
+    {"final": lists}                        the lists at shutdown
+    {"took": token, "wanted_ns", "at_ns"}   the lock was acquired
+    {"gave": token, "at_ns"}                the lock was held until at_ns
 """
 
 from __future__ import annotations
@@ -38,8 +39,6 @@ def listed(value: bytes | None) -> list[int]:
 
 
 class Service:
-    """One run of the service."""
-
     def __init__(self, folder: Path, id: int, members: dict[int, str]) -> None:
         self.id, self.members = id, members
         self.diary = (folder / f"diary-{id}.jsonl").open("ab", buffering=0)
@@ -60,7 +59,7 @@ class Service:
             cluster="watched",
             member_id=id,
             members=members,
-            # Without snapshots the log tells a member that comes back everything that its watcher has missed.
+            # Disable snapshots so that a restarted watcher can replay every missed change from the log.
             config=tenure.Config(
                 heartbeat_s=0.05, election_timeout_s=0.5, call_timeout_s=HANG_S, snapshot_every=0, upgrade_trial_s=0.001
             ),
@@ -119,7 +118,7 @@ class Service:
         while not self.over.is_set():
             number += 1
             began = time.monotonic()
-            epoch = int(began) // 5  # the same for all processes: no list grows for long
+            epoch = int(began) // 5  # all processes rotate keys together, to keep the lists short
             keys = rng.sample([f"t/{letter}-{epoch}" for letter in "abcde"], 2)
             appends = keys[: rng.randrange(3)]
 

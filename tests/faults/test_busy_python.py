@@ -1,4 +1,4 @@
-"""Python code in a member's process holds the GIL for seconds, then creates garbage. Consensus does not wait for it."""
+"""Consensus keeps running while Python code holds the GIL for seconds or generates heavy garbage."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class Probe:
 
 @contextlib.contextmanager
 def held_gil(cluster: ProcessCluster, id: int) -> Iterator[None]:
-    """One C call holds the member's GIL from before the block until after it."""
+    """Hold the member's GIL in a single C call for the whole `with` block."""
     path = cluster.folder / "fifo"
     os.mkfifo(path)
     with path.open("r+b", buffering=0) as fifo, cluster.connect(id) as connection:
@@ -122,8 +122,7 @@ def held_gil(cluster: ProcessCluster, id: int) -> Iterator[None]:
 
 @pytest.mark.speed
 @NEEDS_GIL
-def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book) -> None:
-    """Fails when heartbeats, promises, the lease or a GET wait for the GIL: reads end with the lease, or get slow."""
+def test_held_gil_does_not_affect_the_leaders_lease_or_read_latency(tmp_path: Path, book: Book) -> None:
     with ProcessCluster(tmp_path, config=replace(STABLE, promise_s=1.0)) as cluster:
         leader = book.insist(cluster, "writer", "set", "key", "value")
         leaders, before = cluster.leaders(), lapses(cluster, leader)
@@ -146,7 +145,7 @@ def test_a_held_gil_costs_the_leader_nothing(tmp_path: Path, book: Book) -> None
 
 @NEEDS_GIL
 def test_a_held_gil_does_not_delay_a_followers_acknowledgements(tmp_path: Path, book: Book) -> None:
-    """Fails when a follower needs the GIL to append or to acknowledge: with the other one frozen, writes wait."""
+    """The other follower is frozen, so every write needs the busy follower's acknowledgement."""
     with ProcessCluster(tmp_path) as cluster:
         leader, leaders = cluster.leader_id(), cluster.leaders()
         busy, frozen = cluster.others(leader)

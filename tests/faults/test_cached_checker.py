@@ -1,4 +1,4 @@
-"""The campaigns' load and checker find a `cached` that breaks its promise."""
+"""The soak tests' checker detects a deliberately broken `cached`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tenure._api.caching.computation import Computation
 from tenure.testing import Sandbox
 
 
-def test_publishing_without_the_claim_is_found(tmp_path, monkeypatch):
+def test_checker_detects_stale_result_published_after_invalidation(tmp_path, monkeypatch):
     async def publish_anyway(self, calls, value):
         await calls.commit(None, {}, {self._key: (value, self._policy.ttl_ms), self._claim: None})
         return value

@@ -1,4 +1,4 @@
-"""Each kind of file is damaged on one real member. No acknowledged write is lost, and the member says what to do."""
+"""Corruption of each kind of file on one member: no acknowledged write is lost, and errors explain the fix."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from tenure.replicated import command
 
 CONFIG = SHORT_PROMISES
 UNDERSTOOD = "--yes-i-understand-that-writes-may-be-lost"
-# The other groups are elected by their timeouts.
+# The extra groups rely on election timeouts to get a leader.
 QUICK_ELECTIONS = dataclasses.replace(CONFIG, election_timeout_s=1.0)
 
 
@@ -77,7 +77,7 @@ class Load:
         wait_until(is_acknowledged)
 
     def found_on(self, id):
-        """How many of the writes the member reads, in the group that has the fewest."""
+        """Return how many writes the member sees (the minimum over its groups)."""
         if id in self.cluster.replicas:
             return self.cluster.replicas[id].read(lambda notes: len(notes.texts))
         groups = self.cluster.engines[id].groups
@@ -101,7 +101,7 @@ KINDS = {
 
 @contextlib.contextmanager
 def loaded(tmp_path, kind="store", size=3):
-    """A cluster with two snapshots in each group, and writes behind them."""
+    """Yield a cluster with two snapshots in each group, followed by more writes."""
     with LocalCluster(size, directory=tmp_path, **KINDS[kind]) as cluster:
         load = Load(cluster)
         for _ in range(2):
@@ -144,7 +144,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_damaged_member_is_refused_and_returns_with_an_empty_directory(tmp_path, kind):
+def test_damaged_member_fails_to_start_and_rejoins_with_an_empty_directory(tmp_path, kind):
     """Only the damaged member and one other have the last writes. The third lags, and starts first."""
     with loaded(tmp_path, kind) as (cluster, load):
         cluster.stop(3)
@@ -168,7 +168,7 @@ def test_a_damaged_member_is_refused_and_returns_with_an_empty_directory(tmp_pat
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_damage_that_loses_nothing_stops_nobody(tmp_path, kind):
+def test_member_restarts_after_damage_that_loses_no_data(tmp_path, kind):
     with loaded(tmp_path, kind) as (cluster, load):
         directory = tmp_path / "2"
         cluster.stop(2)
@@ -195,7 +195,7 @@ def shrink(cluster, voters):
 
 @pytest.mark.parametrize(("size", "voters"), [(1, 1), (3, 1), (3, 2)])
 @pytest.mark.parametrize("has_snapshots", [False, True])
-def test_with_fewer_than_three_voters_the_member_warns_and_starts(tmp_path, caplog, size, voters, has_snapshots):
+def test_lost_log_tail_only_warns_with_fewer_than_three_voters(tmp_path, caplog, size, voters, has_snapshots):
     with LocalCluster(size, directory=tmp_path, config=CONFIG) as cluster:
         if size > voters:
             shrink(cluster, voters)
@@ -220,13 +220,13 @@ def test_with_fewer_than_three_voters_the_member_warns_and_starts(tmp_path, capl
 
 
 def lose_unnoticed(directory, text):
-    """The log loses its end, and the mark that would show it."""
+    """Erase the log's tail and the `reached` file that would reveal the loss."""
     damage.zero_from(directory, text)
     (directory / "reached").unlink()
 
 
 def recover_alone(cluster, directory):
-    """Recover member 1 by the command, and start it."""
+    """Run `tenure recover` on member 1 and start it."""
     done = CliRunner().invoke(recover_command, [str(directory), UNDERSTOOD, "--json"])
     assert done.exit_code == 0, done.output
     cluster.start(1, cluster_id=json.loads(done.stdout)["cluster"])
@@ -234,7 +234,7 @@ def recover_alone(cluster, directory):
 
 @pytest.mark.parametrize("loses_term", [False, True], ids=["same term", "lost term"])
 @pytest.mark.parametrize(("kind", "snapshot"), [*((kind, "snap-*") for kind in KINDS), ("class", "closed-*")])
-def test_a_sole_voter_keeps_what_its_snapshot_has(tmp_path, kind, snapshot, loses_term):
+def test_sole_voter_with_snapshot_ahead_of_log_recovers_all_writes(tmp_path, kind, snapshot, loses_term):
     with loaded(tmp_path, kind, size=1) as (cluster, load):
         if loses_term:
             cluster.stop(1)
@@ -255,7 +255,7 @@ def test_a_sole_voter_keeps_what_its_snapshot_has(tmp_path, kind, snapshot, lose
         assert load.found_on(1) == load.count
 
 
-def test_a_snapshot_of_any_group_stops_a_sole_voter(tmp_path):
+def test_sole_voter_fails_to_start_if_any_group_has_a_snapshot_ahead_of_the_log(tmp_path):
     with loaded(tmp_path, "groups", size=1) as (cluster, _):
         cluster.engines[1].groups[2].take_snapshot()
         cluster.stop(1)
@@ -264,7 +264,7 @@ def test_a_snapshot_of_any_group_stops_a_sole_voter(tmp_path):
             cluster.start(1)
 
 
-def test_no_token_repeats_after_the_recovery_of_a_sole_voter(tmp_path):
+def test_fencing_tokens_keep_increasing_after_recovery_of_a_sole_voter(tmp_path):
     with loaded(tmp_path, size=1) as (cluster, load):
         with cluster.stores[1].lock("job") as lock:
             token = lock.token
@@ -286,7 +286,7 @@ def test_no_token_repeats_after_the_recovery_of_a_sole_voter(tmp_path):
         ("closed-{far:016x}-{term:016x}-0000000000000000.new", False),
     ],
 )
-def test_the_name_of_a_snapshot_decides_by_term_and_then_index(tmp_path, name, is_refused):
+def test_snapshot_name_is_compared_with_log_by_term_then_index(tmp_path, name, is_refused):
     with loaded(tmp_path, size=1) as (cluster, load):
         cluster.stop(1)
         cluster.start(1)
@@ -303,7 +303,7 @@ def test_the_name_of_a_snapshot_decides_by_term_and_then_index(tmp_path, name, i
             assert load.found_on(1) == 10
 
 
-def test_one_of_two_voters_starts_although_its_snapshot_is_later(tmp_path):
+def test_one_of_two_voters_starts_despite_snapshot_ahead_of_log(tmp_path):
     with loaded(tmp_path, size=2) as (cluster, load):
         load.snapshot()
         cluster.stop_all(graceful=False)
@@ -314,7 +314,7 @@ def test_one_of_two_voters_starts_although_its_snapshot_is_later(tmp_path):
         assert load.found_on(1) == load.count
 
 
-def test_a_sole_voter_leads_in_no_term_that_it_has_lost(tmp_path):
+def test_sole_voter_does_not_reuse_a_term_lost_from_its_log(tmp_path):
     with loaded(tmp_path, size=1) as (cluster, load):
         cluster.stop(1)
         cluster.start(1)
@@ -353,7 +353,7 @@ def test_a_snapshot_of_lost_entries_never_replaces_later_writes(tmp_path, kind):
         assert load.found_on(1) == 12
 
 
-def test_a_garbled_name_of_a_snapshot_raises_no_term(tmp_path):
+def test_garbled_snapshot_name_does_not_inflate_the_term(tmp_path):
     with loaded(tmp_path, size=1) as (cluster, load):
         term = cluster.engines[1].status().term
         cluster.stop(1)
@@ -365,8 +365,8 @@ def test_a_garbled_name_of_a_snapshot_raises_no_term(tmp_path):
 
 
 @pytest.mark.parametrize("losses", [1, 2])
-def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path, losses):
-    """The second loss takes the batch that has raised the term after the first."""
+def test_backup_ignores_snapshot_of_lost_entries(tmp_path, losses):
+    """The second loss erases the batch that raised the term after the first loss."""
     with loaded(tmp_path, size=1) as (cluster, load):
         if losses == 2:
             load.write(50)
@@ -385,7 +385,7 @@ def test_a_backup_takes_no_snapshot_of_lost_entries(tmp_path, losses):
 
 
 @pytest.mark.parametrize("has_same_index", [False, True], ids=["lower index", "same index"])
-def test_a_snapshot_of_lost_entries_does_not_stand_in_for_a_deleted_one(tmp_path, has_same_index):
+def test_backup_does_not_fall_back_to_snapshot_of_lost_entries(tmp_path, has_same_index):
     with loaded(tmp_path, size=1) as (cluster, load):
         load.write(20)
         lost_index = cluster.engines[1].take_snapshot()
@@ -402,7 +402,7 @@ def test_a_snapshot_of_lost_entries_does_not_stand_in_for_a_deleted_one(tmp_path
 
 
 @pytest.mark.parametrize("garbled", ["index", "term"])
-def test_a_backup_passes_over_a_snapshot_with_a_garbled_name(tmp_path, garbled):
+def test_backup_skips_snapshot_with_garbled_name(tmp_path, garbled):
     with loaded(tmp_path, size=1) as (cluster, load):
         name = {"index": cluster.engines[1].take_snapshot(), "term": cluster.engines[1].status().term}
         path = tmp_path / "1" / backup.snapshot_name(0, **name)
@@ -413,7 +413,7 @@ def test_a_backup_passes_over_a_snapshot_with_a_garbled_name(tmp_path, garbled):
 
 
 @pytest.mark.parametrize("kind", ["store", "class"])
-def test_a_group_that_has_shrunk_to_one_leads_after_a_restart(tmp_path, kind):
+def test_last_remaining_member_becomes_leader_after_restart(tmp_path, kind):
     """No snapshot and no later write records that the last removal is committed."""
     with LocalCluster(3, directory=tmp_path, **KINDS[kind]) as cluster:
         shrink(cluster, 1)
@@ -421,8 +421,8 @@ def test_a_group_that_has_shrunk_to_one_leads_after_a_restart(tmp_path, kind):
         assert cluster.start(1).wait_for_leader() == 1
 
 
-def test_a_member_that_has_grown_to_three_is_refused(tmp_path):
-    """Its file `members` still says that it was founded alone."""
+def test_lost_log_tail_prevents_startup_after_group_grows_to_three(tmp_path):
+    """The `members` file still lists this member as the only founder."""
     with LocalCluster(1, directory=tmp_path, config=CONFIG) as cluster:
         cluster.addresses.update(free_addresses([2, 3]))
         for id in (2, 3):
@@ -435,7 +435,7 @@ def test_a_member_that_has_grown_to_three_is_refused(tmp_path):
             cluster.start(1)
 
 
-def test_an_idle_member_syncs_its_mark(tmp_path):
+def test_idle_member_persists_its_log_high_water_mark(tmp_path):
     def mark():
         return struct.unpack_from("<Q", (tmp_path / "1" / "reached").read_bytes(), 40)[0]
 
@@ -455,7 +455,7 @@ def faults(specification):
 
 
 @pytest.mark.parametrize("is_cut_in_zeros", [False, True])
-def test_a_short_segment_is_reported_under_its_name(tmp_path, caplog, is_cut_in_zeros):
+def test_truncated_segment_is_reported_with_its_file_name(tmp_path, caplog, is_cut_in_zeros):
     with loaded(tmp_path, size=1) as (cluster, load):
         cluster.stop(1)
         path = damage.newest_segment(tmp_path / "1")
@@ -471,7 +471,7 @@ def test_a_short_segment_is_reported_under_its_name(tmp_path, caplog, is_cut_in_
 
 
 @pytest.mark.parametrize("tool", ["verify", "dump"])
-def test_the_tools_notice_a_log_that_ends_before_its_mark(tmp_path, tool):
+def test_log_commands_detect_missing_synced_tail(tmp_path, tool):
     with loaded(tmp_path, size=1) as (cluster, _):
         cluster.stop(1)
         damage.zero_from(tmp_path / "1", b"write-8-")
@@ -488,10 +488,10 @@ def test_the_tools_notice_a_log_that_ends_before_its_mark(tmp_path, tool):
         ("groups", 1, 9, "Group 2: Intact"),
         ("groups", 7, 7, "Lost: the entries"),
         ("class", 1, 9, "Lost: no entry"),
-        ("class", 7, 9, "Lost: no entry"),  # the snapshot of its close has all
+        ("class", 7, 9, "Lost: no entry"),  # the snapshot taken at shutdown has every write
     ],
 )
-def test_a_lone_member_is_recovered_from_what_is_intact(tmp_path, kind, harmed, kept, sentence):
+def test_recover_salvages_intact_data_of_a_single_member(tmp_path, kind, harmed, kept, sentence):
     with loaded(tmp_path, kind, size=1) as (cluster, load):
         cluster.stop(1)
         directory = tmp_path / "1"
@@ -529,7 +529,7 @@ def test_a_recovery_still_skips_a_command_that_raised(tmp_path):
         assert load.found_on(1) == load.count
 
 
-def test_the_directory_of_a_replicated_class_is_not_called_damaged(tmp_path):
+def test_opening_replicated_class_directory_as_store_does_not_report_damage(tmp_path):
     with loaded(tmp_path, "class", size=1) as (cluster, load):
         cluster.stop(1)
         with pytest.raises(errors.CorruptLog, match=r"is intact.*Replicated") as caught:
@@ -545,7 +545,7 @@ def test_an_unreadable_newest_snapshot_is_skipped(tmp_path):
         cluster.stop(1)
         newest = max((tmp_path / "1").glob("snap-*"))
         newest.unlink()
-        newest.mkdir()  # it opens, and every read fails
+        newest.mkdir()  # open() succeeds, but every read fails
         assert cluster.start(1).status().counters["snapshots_damaged"] == 1
         assert load.found_on(1) == load.count
 
@@ -576,13 +576,13 @@ def test_a_backup_through_a_shared_store_replaces_a_damaged_snapshot(tmp_path):
         assert store["key"] == b"value"
 
 
-def test_a_follower_with_the_better_copy_stops_and_keeps_it(tmp_path):
-    """The leader's log loses its end and its mark. Then the member that lags elects it."""
+def test_follower_stops_and_keeps_its_data_if_leader_lacks_committed_writes(tmp_path):
+    """The leader silently loses its log tail, and the lagging member then re-elects it."""
     with loaded(tmp_path) as (cluster, load):
         cluster.stop(3)
         for _ in range(6):
             load.write(1, 1)
-            assert load.found_on(2) == load.count  # so each commit index arrives by itself
+            assert load.found_on(2) == load.count  # so that each commit index arrives separately
         cluster.stop_all(graceful=False)
         lose_unnoticed(tmp_path / "1", b"write-10-")
         for id in (1, 3):

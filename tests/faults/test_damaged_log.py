@@ -1,4 +1,4 @@
-"""A member's log is damaged while it is down: what was synced is never given up silently, what was not may go."""
+"""Log corruption while a member is down. Unsynced data may be dropped; losing synced data must be reported."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.faults.timing import SHORT_PROMISE
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.processes import tail
 
-UNLIKE = {"lock", "identity"}  # the last process that tried to start, and the number of attempts (H28)
+UNLIKE = {"lock", "identity"}  # every start attempt updates these files (H28)
 
 
 def lose(cluster: ProcessCluster, load: Load, victim: int) -> Path:
@@ -28,9 +28,9 @@ def lose(cluster: ProcessCluster, load: Load, victim: int) -> Path:
 
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, seed: int, who: str) -> None:
-    """Fails when a damaged record is cut off as if it were a torn tail, for the member would take part without what it
-    acknowledged; when the refusal does not say where the damage is, or changes anything; or when the documented way,
-    remove it and join under a new id, does not make the group whole again.
+    """Treating the record as a torn tail would let the member rejoin without entries that it had acknowledged.
+
+    Startup must fail, report the location and change nothing. Rejoining under a new id must restore the group.
     """
     with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster:
         leader = cluster.leader_id()
@@ -62,8 +62,7 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
         check_cluster(cluster, book)
 
 
-def test_a_torn_tail_is_cut_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when a torn batch after the synced data keeps a member from starting, or is cut off without a warning."""
+def test_torn_tail_is_truncated_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
     with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster:
         victim = cluster.leader_id()
         with Load(cluster, book, clients=5, seed=seed) as load:

@@ -1,6 +1,4 @@
-"""One member's disk goes wrong: full, failing or stalled. Its clients get typed errors, the others continue, nothing is
-lost.
-"""
+"""A full, failing or stalled disk on one member: clients get typed errors, and the group continues without loss."""
 
 from __future__ import annotations
 
@@ -46,7 +44,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def expect_typed_refusal(cluster: ProcessCluster, id: int, cause: str) -> None:
-    """A client of the broken member learns the cause."""
+    """Check that the failed member rejects reads and writes with `cause`."""
     with cluster.connect(id) as connection:
         for request in ({"op": "set", "value": "x"}, {"op": "get", "mode": "read_index"}):
             answer = connection.ask(key="anything", **request)
@@ -54,13 +52,12 @@ def expect_typed_refusal(cluster: ProcessCluster, id: int, cause: str) -> None:
 
 
 def replace_member(cluster: ProcessCluster, id: int) -> None:
-    """The disk is repaired; the member starts again from what it holds."""
+    """Restart the member from its existing directory."""
     cluster.kill(id)
     cluster.start(id)
 
 
-def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, book: Book, seed: int) -> None:
-    """Fails when a full disk loses something acknowledged, stops the others, or its clients are left guessing."""
+def test_full_disk_stops_only_the_affected_member(tmp_path: Path, small_disk: Path, book: Book, seed: int) -> None:
     full = 1 + seed % 3
     cluster = ProcessCluster(tmp_path, config=SMALL)
     cluster.directories[full] = small_disk / "data"
@@ -78,8 +75,8 @@ def test_a_full_disk_stops_its_member_alone(tmp_path: Path, small_disk: Path, bo
         check_cluster(cluster, book)
 
 
-def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when a failed sync counts as a success, is retried, or stops other members too."""
+def test_failed_sync_stops_only_the_leader(tmp_path: Path, book: Book, seed: int) -> None:
+    """A failed sync must not be retried or treated as a success."""
     with ProcessCluster(tmp_path, config=FAILOVER) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)
@@ -95,8 +92,8 @@ def test_a_sync_that_fails_stops_the_leader_alone(tmp_path: Path, book: Book, se
         check_cluster(cluster, book)
 
 
-def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when a leader with a hung disk keeps leading by heartbeats (H26), or acknowledges unsynced writes."""
+def test_leader_steps_down_when_sync_stalls(tmp_path: Path, book: Book, seed: int) -> None:
+    """A leader with a hung disk must not stay leader through heartbeats (H26) or acknowledge unsynced writes."""
     with ProcessCluster(tmp_path, config=replace(FAILOVER, stall_limit_s=1.0)) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)
@@ -118,8 +115,8 @@ def test_a_sync_that_stalls_costs_the_leader_its_leadership(tmp_path: Path, book
         check_cluster(cluster, book)
 
 
-def test_a_leader_whose_disk_alone_is_slow_hands_over(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when every client keeps waiting for one slow disk, which answers too soon to count as stalled."""
+def test_leader_transfers_leadership_if_only_its_disk_is_slow(tmp_path: Path, book: Book, seed: int) -> None:
+    """The disk is slow enough to delay every client, but not slow enough to count as stalled."""
     with ProcessCluster(tmp_path) as cluster:
         with Load(cluster, book, clients=6, seed=seed) as load:
             load.wait_for_writes(100)

@@ -1,4 +1,4 @@
-"""A replicated class behaves as the plain object does; `tests/soak/classes` draws the classes, calls and faults."""
+"""Compares replicated classes with plain objects. `tests/soak/classes` generates the classes, calls and faults."""
 
 import random
 
@@ -9,12 +9,12 @@ pytestmark = pytest.mark.uninstrumented
 
 
 @pytest.mark.parametrize(("offset", "size"), [(0, 1), (1, 3)])
-def test_a_drawn_class_equals_the_plain_object(tmp_path, seed, offset, size):
+def test_random_replicated_class_matches_plain_object(tmp_path, seed, offset, size):
     with Campaign(tmp_path, seed=seed + offset, size=size) as campaign:
         campaign.run()
 
 
-def test_a_planted_difference_is_reported(tmp_path, seed):
+def test_injected_divergence_is_reported(tmp_path, seed):
     with Campaign(tmp_path, seed=seed, size=3) as campaign:
         campaign.start(PLAIN, *campaign.addresses)
         campaign.ask(2, "bias", 1)
@@ -29,7 +29,7 @@ def test_a_planted_difference_is_reported(tmp_path, seed):
 
 @pytest.mark.release
 @pytest.mark.parametrize("size", [1, 3] * 20)
-def test_many_with_fresh_seeds(tmp_path, size):
+def test_random_classes_match_plain_objects_with_fresh_seeds(tmp_path, size):
     print(f"seed {(seed := random.randrange(1 << 32))}")
     with Campaign(tmp_path, seed=seed, size=size) as campaign:
         campaign.run()

@@ -1,4 +1,4 @@
-"""A short run of `benchmarks/failover.py`, and its claims without a bound on time."""
+"""A short run of `benchmarks/failover.py`, plus failover checks that do not depend on speed."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
 
-# Last, since a script there has the name of a package that other tests import.
+# Append, because a script there would shadow a package that other tests import.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import failover
 
-SHORTEST_MS = 750  # the promise that the last heartbeat has left, a heartbeat before the kill at worst
-LONGEST_MS = 4_000  # one lost round of the election more than there should be
-KILLS = 3  # the third leader's successor needs, at worst, the vote of one that was killed after it had made promises
+SHORTEST_MS = 750  # minimum time left on the followers' no-vote promises at the kill
+LONGEST_MS = 4_000  # allows for one extra election round
+KILLS = 3  # enough that an election may need the vote of a member that was killed with promises outstanding
 
 
 @pytest.mark.figures
-def test_a_successor_serves_soon_after_a_kill_and_at_once_after_a_hand_over(tmp_path: Path) -> None:
-    """Fails when a successor serves while promises hold, a kill costs rounds of elections, or a hand-over costs one."""
+def test_failover_time_is_bounded_after_kill_stop_and_transfer(tmp_path: Path) -> None:
+    """After a kill, the new leader must wait for promises to expire. After a transfer, it must serve at once."""
     found = failover.measure({"kill": KILLS, "stop": 1, "transfer": 2}, seed=1, directory=tmp_path)
     for turn in found["kill"]:
         assert turn["new"] != turn["old"]
@@ -38,11 +38,11 @@ def test_a_successor_serves_soon_after_a_kill_and_at_once_after_a_hand_over(tmp_
     assert {row["kind"] for row in failover.check_goals(found)} == {"kill", "stop", "transfer"}
 
 
-def test_no_successor_is_elected_while_promises_hold(tmp_path: Path) -> None:
+def test_no_leader_is_elected_until_lease_promises_expire(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path, config=replace(STABLE, promise_s=1.0)) as cluster:
         for _ in range(KILLS):
             old, began = cluster.leader_id(), time.monotonic()
-            assert cluster.ask(old, op="set", key="k", value="v")["status"] == "ok"  # a follower has promised anew
+            assert cluster.ask(old, op="set", key="k", value="v")["status"] == "ok"  # renews a follower's promise
             cluster.kill(old)
             cluster.elect()
             assert time.monotonic() - began > 1.0
@@ -50,7 +50,7 @@ def test_no_successor_is_elected_while_promises_hold(tmp_path: Path) -> None:
             cluster.converge()
 
 
-def test_a_hand_over_needs_no_election_timeout(tmp_path: Path) -> None:
+def test_leadership_transfer_needs_no_election_timeout(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path, config=NO_TIMEOUTS) as cluster:
         for target in (2, 3):
             assert cluster.ask(cluster.leader_id(), op="transfer", target=target).get("out") == target

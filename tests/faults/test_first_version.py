@@ -1,10 +1,9 @@
-"""Three members of the first version are upgraded one after the other under load, their leader last.
+"""A rolling upgrade of three members from the first release, under load, with the leader last.
 
-Old and converted members do not talk to each other. So the old ones serve while they are a majority, and writes pause
-from the stop of the second member until two converted ones have a leader. Each round says for how long.
+Old and upgraded members cannot communicate. The old ones serve while they are a majority. Writes pause when the second
+member stops, until the two upgraded members elect a leader. Each round prints the length of the pause.
 
-Compiling the first version takes minutes, so this runs in the long version, or where TENURE_FAULTS_ROUNDS says how
-often.
+Compiling the first release takes minutes, so this runs only with TENURE_FAULTS_LONG or TENURE_FAULTS_ROUNDS.
 """
 
 from __future__ import annotations
@@ -39,10 +38,10 @@ pytestmark = [
 
 
 class Upgraded(ProcessCluster):
-    """Members of the first version run that version's script, which knows the API of their store."""
+    """A cluster whose old members run the first release's own member script, to match its API."""
 
     def __init__(self, folder: Path, first: Path) -> None:
-        """`first`: the packages of the first version."""
+        """`first` is the first release's import path."""
         super().__init__(folder, config=CONFIG, packages=first)
         self.first = first
 
@@ -67,12 +66,11 @@ class Upgraded(ProcessCluster):
 
 @pytest.fixture(scope="module")
 def first() -> Path:
-    """The first version."""
     return previous_packages(full_name(releases()[0]))
 
 
 def writes_pause(load: Load, since_ns: int) -> float:
-    """How long it takes from this instant until a write that is asked for later is acknowledged."""
+    """Return the seconds from `since_ns` until a write sent after it is acknowledged."""
 
     def later() -> list[int]:
         return [answered for asked, answered in load.acknowledged() if asked > since_ns]
@@ -84,13 +82,10 @@ def writes_pause(load: Load, since_ns: int) -> float:
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(900)  # the first round waits for the compiler
 @pytest.mark.parametrize("number", range(1, max(ROUNDS, 1) + 1))
-def test_members_of_the_first_version_are_upgraded_one_after_the_other(
+def test_rolling_upgrade_from_first_release_loses_no_write(
     tmp_path: Path, book: Book, seed: int, first: Path, number: int
 ) -> None:
-    """Fails when a write is lost that an old or a converted member acknowledged, or old members stop serving early.
-
-    In every other round members are killed instead of stopped, and in every third one the group has changed before.
-    """
+    """Every second round kills members instead of stopping them. Every third starts with a membership change."""
     with Upgraded(tmp_path, first) as cluster:
         stop = cluster.kill if number % 2 == 0 else cluster.stop
         leader = cluster.leader_id()
@@ -112,7 +107,7 @@ def test_members_of_the_first_version_are_upgraded_one_after_the_other(
             assert status["state"] != "leader", "the converted one waits"
             assert status["failure"] is None
 
-            leader = cluster.leader_id(among=(two, leader))  # the load may have made them change it
+            leader = cluster.leader_id(among=(two, leader))  # the leader may have changed under load
             (two,) = {1, 2, 3} - {one, leader}
             cluster.prepare(two)
             before_ns = time.monotonic_ns()

@@ -1,8 +1,7 @@
-"""How a group begins, and how its members come back: lost disks, old copies, and members that are written into a file.
+"""Bootstrapping a group, and rejoining it with an empty or outdated data directory.
 
-docs/internals/lease-safety.md, rules 9 to 11, with real processes and directories. In each test something that was
-acknowledged would be lost, or a second group would answer in addition to the first, if empty or old directories counted
-like others.
+Tests rules 9 to 11 of docs/internals/lease-safety.md with real processes. If empty or outdated directories were
+trusted, each scenario would lose an acknowledged write or create a second group.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import wait_until
 
-QUIET_S = 3 * FAILOVER.election_timeout_s  # a member that founds or votes wrongly has done it by then
+QUIET_S = 3 * FAILOVER.election_timeout_s  # long enough for an incorrect bootstrap or vote to show up
 
 
 @pytest.fixture
@@ -78,7 +77,7 @@ def group_of(cluster: ProcessCluster, id: int) -> tuple[int, ...]:
 # ------------------------------------------------------------------------------------------------------------- founding
 
 
-def test_founders_that_start_one_by_one_name_the_missing_members(cluster: ProcessCluster) -> None:
+def test_bootstrap_waits_for_all_founders_and_reports_the_missing_ones(cluster: ProcessCluster) -> None:
     cluster.start(2)
     assert "members 1 and 3 " in told(cluster, 2, "founds")
     cluster.start(1)
@@ -95,7 +94,7 @@ def test_founders_that_start_one_by_one_name_the_missing_members(cluster: Proces
 
 
 @pytest.mark.parametrize("restarted", [False, True])
-def test_members_added_to_the_settings_found_no_second_group_while_one_has_data(
+def test_members_added_only_in_settings_do_not_bootstrap_a_second_group(
     cluster: ProcessCluster, restarted: bool
 ) -> None:
     everybody = cluster.addresses[1]
@@ -113,7 +112,7 @@ def test_members_added_to_the_settings_found_no_second_group_while_one_has_data(
     time.sleep(QUIET_S)
     assert list(cluster.leaders()) == [1]
     assert read(cluster, 1, "money") == "100"
-    # and then they are let in, as they were told
+    # Add them as the notice suggests.
     for id in (2, 3):
         cluster.change({"change": "ADD_VOTER", "id": id, "address": everybody[id]})
     assert [read(cluster, id, "money") for id in cluster.members] == ["100"] * 3
@@ -121,7 +120,7 @@ def test_members_added_to_the_settings_found_no_second_group_while_one_has_data(
     assert read(cluster, cluster.leader_id(among=(2, 3)), "money") == "100"
 
 
-def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_founding_another(
+def test_founder_that_lost_its_disk_stops_its_duplicate_group_and_can_rejoin(
     cluster: ProcessCluster,
 ) -> None:
     everybody = cluster.addresses[1]
@@ -133,11 +132,11 @@ def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_foundin
         cluster.change({"change": "ADD_VOTER", "id": id, "address": everybody[id]})
     lose_disk(cluster, 1)
     cluster.leader_id(among=(2, 3))
-    cluster.start(1)  # it knows no other member, so it founds a group at once
+    cluster.start(1)  # it knows no peers, so it bootstraps a new group at once
     wait_until(lambda: (cluster.status(1) or {}).get("failure") == "begun_anew", "it has stopped")
     cluster.stop(1)
     assert "began a new group" in cluster.refused_start(1)
-    # it comes back with an empty directory and all members in its settings
+    # Restart it with an empty directory and the full member list.
     shutil.rmtree(cluster.directories[1])
     cluster.addresses[1] = everybody
     cluster.start(1)
@@ -148,7 +147,7 @@ def test_a_founder_that_lost_its_disk_rejoins_its_grown_group_instead_of_foundin
 # ----------------------------------------------------------------------------------------------------------- lost disks
 
 
-def test_two_of_three_lost_disks_found_no_group_without_the_survivor(cluster: ProcessCluster) -> None:
+def test_no_leader_is_elected_after_two_of_three_disks_are_lost(cluster: ProcessCluster) -> None:
     keeper = start_all(cluster)
     write(cluster, "k", "v")
     cluster.converge()
@@ -169,8 +168,8 @@ def test_two_of_three_lost_disks_found_no_group_without_the_survivor(cluster: Pr
     assert not cluster.leaders()
 
 
-def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: ProcessCluster) -> None:
-    """The write is on the dead leader's disk alone: any other leader would have lost it."""
+def test_voter_that_lost_its_disk_does_not_vote(cluster: ProcessCluster) -> None:
+    """Only the dead leader has the write, so electing another member would lose it."""
     leader = start_all(cluster)
     emptied, behind = cluster.others(leader)
     write(cluster, "k", "old")
@@ -190,8 +189,8 @@ def test_a_voter_that_lost_its_disk_helps_elect_no_leader(cluster: ProcessCluste
     assert [read(cluster, id, "k") for id in cluster.members] == ["new"] * 3
 
 
-def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: ProcessCluster) -> None:
-    """Its settings keep the old id."""
+def test_member_rejoins_under_a_new_id_after_each_disk_loss(cluster: ProcessCluster) -> None:
+    """The member's settings keep the old id."""
     cluster.config = STABLE
     leader = start_all(cluster)
     write(cluster, "k", "v")
@@ -210,7 +209,7 @@ def test_a_lost_disk_comes_back_as_a_new_member_again_and_again(cluster: Process
         wait_until(lambda new=new: (cluster.status(loser) or {}).get("member") == new, "it remembers")
     write(cluster, "k", "w")
     cluster.converge()
-    # It is fine that other members answer at the former members' addresses.
+    # Reusing a removed member's address must not cause a notice.
     wait_until(lambda: not any(notices(cluster, id) for id in cluster.members), "nobody complains")
 
 
@@ -232,9 +231,7 @@ def test_without_automatic_replacement_a_lost_member_waits_for_the_operator(tmp_
 # ----------------------------------------------------------------------------------------------------------- old copies
 
 
-def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(
-    cluster: ProcessCluster, tmp_path: Path
-) -> None:
+def test_member_restored_from_old_copy_catches_up_before_voting(cluster: ProcessCluster, tmp_path: Path) -> None:
     leader = start_all(cluster)
     restored, behind = cluster.others(leader)
     write(cluster, "k", "old")
@@ -253,7 +250,7 @@ def test_a_directory_that_was_put_back_is_brought_up_to_date_before_it_votes(
     assert read(cluster, cluster.leader_id(among=(restored, behind)), "k") == "new"
 
 
-def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledged(
+def test_outdated_directory_copy_cannot_elect_a_leader_missing_acknowledged_writes(
     cluster: ProcessCluster, tmp_path: Path
 ) -> None:
     """Two processes run on copies of one directory. Then all members that have the write stop, and the copy is left."""
@@ -284,7 +281,7 @@ def test_a_copied_directory_elects_no_leader_that_lacks_what_it_once_acknowledge
     wait_until(lambda: "behind_word" not in notices(cluster, twin), "it votes again")
 
 
-def test_a_copy_takes_over_when_the_other_process_has_ended(cluster: ProcessCluster, tmp_path: Path) -> None:
+def test_copied_directory_is_usable_after_the_original_process_exits(cluster: ProcessCluster, tmp_path: Path) -> None:
     leader = start_all(cluster)
     copied = cluster.others(leader)[0]
     copy_directory(cluster, copied, tmp_path / "copy")

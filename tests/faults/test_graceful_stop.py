@@ -1,4 +1,4 @@
-"""A leader that is asked to stop hands over first: its clients hardly notice, and every waiting caller is answered."""
+"""A leader transfers leadership before a graceful stop, and answers every pending call."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from tests.harness.waiting import HANG_S
 
 
 @pytest.mark.speed
-def test_a_graceful_stop_hands_over(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
-    """Fails when the successor has to wait for an election timeout or for the promises, or a caller is left waiting.
+def test_graceful_stop_transfers_leadership(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
+    """The new leader must not have to wait for an election timeout or for promises to expire.
 
-    A stopped member ends with an error, which `stop` asserts, if any of its callers was not answered.
+    `cluster.stop` checks the exit status, which reports an error if any call went unanswered.
     """
     gaps = []
     with ProcessCluster(tmp_path, config=NO_TIMEOUTS) as cluster:

@@ -40,13 +40,13 @@ def shop(tmp_path_factory):
     folder = tmp_path_factory.mktemp("groups")
     with ServedGroups(folder, (3, 3, 3), config=FAILOVER, front_ends=("redis", "dynamodb")) as store:
         for group in GROUPS:
-            with contextlib.suppress(ClientError):  # an election may have hidden that it was created
+            with contextlib.suppress(ClientError):  # a retry after an election may find that the table exists
                 create_table(store.sdk(1, attempts=20), store.name_in(group, "table"))
         yield store
 
 
 def cluster_client(shop):
-    """It must not repeat a write by itself, since it cannot know whether the first has taken effect."""
+    """Return a client with retries disabled, because a retried write could be applied twice."""
     nodes = [redis.cluster.ClusterNode("127.0.0.1", shop.port(id, "redis")) for id in shop.members]
     options = {"socket_timeout": CALL_S, "socket_connect_timeout": CALL_S, "retry": Retry(NoBackoff(), 0)}
     return wait_until(lambda: redis.RedisCluster(startup_nodes=nodes, **options), ignoring=FAILURES)
@@ -87,7 +87,7 @@ def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, roun
     def work(kind, group, seed):
         source = random.Random(seed)
         while not is_over.wait(0.01):
-            # The keys change, since each unknown outcome makes the search of its key longer.
+            # Rotate keys, because each unknown outcome slows the checker's search for that key.
             counters = (group, kind == "boto3")
             key, writes = shop.name_in(group, f"{rounds}/{unknown[counters] // 8}/"), source.random() < 0.5
             name, begun = f"item {key}" if kind == "boto3" else key, time.monotonic_ns()
@@ -129,7 +129,7 @@ def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, roun
     assert report.verdict is Verdict.LINEARIZABLE, report.violation
 
 
-def test_g6_a_group_without_its_majority_stops_only_its_own_keys(shop):
+def test_g6_quorum_loss_in_one_group_affects_only_its_keys(shop):
     keys = [shop.name_in(group, "lost") for group in GROUPS]
     items = [{"TableName": shop.name_in(group, "table"), "Key": {"id": {"S": "lost"}}} for group in GROUPS]
     survivor = shop.leader_of(0)

@@ -1,4 +1,4 @@
-"""Relays keep copies of writes back, and deliver them late and out of order, while the leader is killed."""
+"""Proxies delay duplicates of writes and deliver them out of order, while the leader is killed."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ KEPT_SHARE = 0.4
 
 
 class Client:
-    """One caller with a relay to each member, and a key of its own."""
+    """A client with its own key and a proxy for each member."""
 
     def __init__(self, name: str, ports: list[int], seed: str) -> None:
         self.name, self.ports = name, ports
@@ -44,7 +44,7 @@ class Client:
                 relay.keeps = lambda: self.source.random() < KEPT_SHARE
             while not over.is_set():
                 self.source.shuffle(relays)
-                # A new session each time: a later write of the same one would refuse the late copies.
+                # Use a new session, because a later write in the same one would invalidate the duplicates.
                 with tenure.connect([relay.address for relay in relays], timeout=HANG_S) as store:
                     self.write(store)
                     self.deliver_some(relays)
@@ -80,8 +80,8 @@ class Client:
                 self.delivered += 1
 
 
-def test_late_copies_change_no_answer(tmp_path: Path, seed: int, long: bool) -> None:
-    """Fails when a copy takes effect after its caller was told that nothing changed, or takes effect twice."""
+def test_delayed_duplicate_writes_preserve_linearizability(tmp_path: Path, seed: int, long: bool) -> None:
+    """A write must not take effect twice, or after the caller was told that nothing changed."""
     copies = 1000 if long else 60
     over = threading.Event()
     with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster, ThreadPoolExecutor(CLIENTS) as pool:

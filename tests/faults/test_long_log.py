@@ -14,15 +14,14 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire, encode
 
-# Last, since a script there has the name of a package that other tests import.
+# Append, because a script there would shadow a package that other tests import.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import long_log
 
 
 @pytest.mark.figures
-def test_hundreds_of_snapshots_leave_nothing_behind(tmp_path: Path) -> None:
-    """Fails when segments, snapshot files, entries or descriptors leak."""
+def test_hundreds_of_snapshots_leak_no_files_entries_or_descriptors(tmp_path: Path) -> None:
     plan = long_log.Plan(snapshots=800, snapshot_every=20, segment_bytes=2 << 20, sample_s=0.1, limit_s=60)
     found = long_log.long_log(plan, tmp_path)
     assert not found["problems"], found["problems"]
@@ -49,8 +48,9 @@ def test_files_and_descriptors_do_not_grow_with_the_number_of_snapshots(tmp_path
         wait_until(lambda: all(now <= then + 4 for now, then in zip(counts(), before, strict=True)), f"about {before}")
 
 
-def test_a_member_whose_entries_are_gone_catches_up_while_writes_go_on(tmp_path: Path, book: Book, seed: int) -> None:
-    """Fails when it does not, does so without a snapshot, or when the leader refuses a request meanwhile."""
+def test_lagging_member_catches_up_from_snapshot_without_disrupting_writes(
+    tmp_path: Path, book: Book, seed: int
+) -> None:
     keys, value = 5_000, bytes(200)
     with ProcessCluster(tmp_path, config=replace(STABLE, snapshot_every=200)) as cluster:
         leader, leaders = cluster.leader_id(), cluster.leaders()

@@ -1,4 +1,4 @@
-"""Reads with `max_age` on a follower that is cut off, suspended or restarted: they wait rather than break the bound."""
+"""Reads with `max_age` block rather than exceed the bound on a partitioned, suspended or restarted follower."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class CutOffFollower:
         assert self.cluster.ask(self.leader, op="set", through="store", key="flag", value=value)["status"] == "ok"
 
     def read(self, max_age: float, timeout: float = 0.05) -> str:
-        """The value, or the code of the error."""
+        """Return the value or the error code."""
         answer = self.cluster.ask(self.id, op="recent", key="flag", max_age=max_age, timeout=timeout)
         return answer["out"] if answer["status"] == "ok" else answer["code"]
 
@@ -59,12 +59,12 @@ def follower(tmp_path: Path) -> Iterator[CutOffFollower]:
         yield CutOffFollower(cluster)
 
 
-def test_the_bound_holds_through_a_partition_a_suspend_and_a_restart(follower: CutOffFollower) -> None:
+def test_max_age_is_respected_after_partition_suspend_and_restart(follower: CutOffFollower) -> None:
     cluster, clock = follower.cluster, follower.cluster.clocks[follower.id]
     follower.read_until_too_old()
     assert follower.read(HOUR_S, HANG_S) == "old"
 
-    clock.set_suspended(0.9 * HOUR_S)  # more than an hour, if the clock is an eighth slow
+    clock.set_suspended(0.9 * HOUR_S)  # could be over an hour if the clock runs 12.5% slow
     assert follower.read(HOUR_S) == WAITS
     assert follower.read(2 * HOUR_S, HANG_S) == "old"
 
@@ -76,7 +76,7 @@ def test_the_bound_holds_through_a_partition_a_suspend_and_a_restart(follower: C
     assert wait_until(lambda: {follower.read(math.inf)} - {WAITS}, "it answers") == {"new"}
 
 
-def test_messages_that_were_held_up_do_not_make_a_follower_fresh(follower: CutOffFollower) -> None:
+def test_delayed_messages_do_not_reset_follower_staleness(follower: CutOffFollower) -> None:
     follower.read_until_too_old()
     follower.network.heal((follower.leader, follower.id))  # its replies still do not arrive
     wait_until(lambda: follower.read(HOUR_S) == "new", "the held messages arrive")

@@ -1,4 +1,4 @@
-"""The marks of caches, while leaders of release 01a181e4 and of this build take turns in one directory."""
+"""Eviction settings when release 01a181e4 and this build alternately open one directory."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def flood(database):
 
 
 @pytest.mark.timeout(900)
-def test_an_older_leader_evicts_a_new_cache_and_keeps_the_protection_of_sessions(tmp_path, caplog):
+def test_older_leader_evicts_cache_entries_but_not_sessions(tmp_path, caplog):
     former = previous_packages(full_name("01a181e4"))
     with leader(former, tmp_path, "noeviction") as store:
         store["flag"] = b"on"

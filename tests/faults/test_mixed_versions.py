@@ -1,7 +1,7 @@
-"""Members of this build and of another commit's in one cluster, upgraded and downgraded one after the other under load.
+"""Clusters that mix this build with an older one, including rolling upgrades and downgrades under load.
 
-Compiling the other commit takes minutes, so these run in the long version, or where TENURE_FAULTS_PREVIOUS names the
-commit (`make mixed`). What the former build wrote is read in every run of the tests: see `test_recorded_formats.py`.
+Compiling the older build takes minutes, so these tests need TENURE_FAULTS_LONG or TENURE_FAULTS_PREVIOUS
+(`make mixed`). `test_recorded_formats.py` checks the older formats on every run.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ from tests.soak.resets.campaign import BrokenConnections
 
 CONFIG = replace(
     FAILOVER,
-    reads="everywhere",  # for the members whose build knows grants
+    reads="everywhere",  # for builds that support read grants
     snapshot_every=200,
-    upgrade_trial_s=3600.0,  # a downgrade is possible
+    upgrade_trial_s=3600.0,  # keeps downgrades possible
 )
 HERE = ROOT / "src"
 
@@ -50,7 +50,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def former() -> Path:
-    """The other build."""
+    """The older build's import path."""
     commit = previous_commit()
     print(f"the other build is of {commit}")
     return previous_packages(commit)
@@ -65,23 +65,23 @@ def has_grants(package: Path) -> bool:
 
 
 def has_short_removals(packages: Path) -> bool:
-    """Whether the build knows the effect by which this one deletes several fields. Releases do from 39ca597c on."""
+    """Whether the build supports the log effect that deletes several fields (added in 39ca597c)."""
     declarations = (packages.parent / "cython/tenure/_store").rglob("*.pxd")
     return any("EFFECT_LOSE_MORE" in file.read_text() for file in declarations)
 
 
 def counts_askers(packages: Path) -> bool:
-    """Whether the build knows rule 24, by which a follower's read needs no round. Releases up to ad8c931b do not."""
+    """Whether follower reads can skip the heartbeat round (rule 24, added after ad8c931b)."""
     return "ASKER_COUNTS" in (packages.parent / "cython/tenure/_raft/reads.pyx").read_text()
 
 
 def answers_with_time(packages: Path) -> bool:
-    """Whether the leader's answer to a read carries the group's time. It does from 39ca597c on."""
+    """Whether ReadIndex responses include the group's time (added in 39ca597c)."""
     return "MSG_READ_INDEX_RESP" in (packages.parent / "cython/tenure/_raft/outbox.pyx").read_text()
 
 
 def exercise(cluster: ProcessCluster, book: Book, load: Load) -> None:
-    """Each member leads for a while, and serves reads from its lease."""
+    """Make each member leader in turn, and check that it serves lease reads."""
     for id in cluster.members:
         cluster.catch_up(id)
         cluster.lead_with(id)
@@ -94,7 +94,7 @@ def exercise(cluster: ProcessCluster, book: Book, load: Load) -> None:
 
 
 def check_grants(cluster: ProcessCluster, book: Book, leader: int) -> None:
-    """A follower gets a grant if both builds know them. Otherwise its reads ask the leader."""
+    """Check that a follower gets a read grant exactly when both builds support grants."""
     knows = {id: has_grants(Path(cluster.status(id)["build"])) for id in cluster.members}
     for id in set(cluster.members) - {leader}:
         with cluster.connect(id) as reader:
@@ -108,7 +108,7 @@ def check_grants(cluster: ProcessCluster, book: Book, leader: int) -> None:
 
 
 def behind_by_a_snapshot(cluster: ProcessCluster, load: Load, id: int) -> int:
-    """The member was away for so long that only a snapshot of the leader brings it back; how often it has had one."""
+    """Keep the member down until it needs a snapshot, then restart it. Returns how many it installed."""
     cluster.kill(id)
     gone = cluster.status(cluster.leader_id())["last"]
 
@@ -123,7 +123,7 @@ def behind_by_a_snapshot(cluster: ProcessCluster, load: Load, id: int) -> int:
 
 
 def read_log(packages: Path, directory: Path) -> dict[str, Any]:
-    """What a start over this build would find in the directory of a member that does not run."""
+    """Return a stopped member's log as read by the build in `packages`."""
     told = subprocess.run(
         [sys.executable, "-P", str(Path(__file__).with_name("read_log.py")), str(directory)],
         env={**os.environ, "PYTHONPATH": str(packages)},
@@ -137,7 +137,7 @@ def read_log(packages: Path, directory: Path) -> dict[str, Any]:
 
 
 def start_over(cluster: ProcessCluster, id: int, packages: Path) -> None:
-    """The member stops and starts again over the build of `packages`, which finds what the former one left."""
+    """Restart the member with another build, checking that both builds read its log identically."""
     former = cluster.packages[id]
     cluster.stop(id)
     left, found = (read_log(build, cluster.directories[id]) for build in (former, packages))
@@ -151,7 +151,7 @@ def start_over(cluster: ProcessCluster, id: int, packages: Path) -> None:
 
 
 def change_build(cluster: ProcessCluster, book: Book, load: Load, packages: Path) -> None:
-    """One member after the other starts again over another build; after each, every member leads once."""
+    """Switch the members to another build one at a time, calling `exercise` after each."""
     for id in cluster.members:
         load.wait_for_writes(50)
         start_over(cluster, id, packages)
@@ -159,30 +159,32 @@ def change_build(cluster: ProcessCluster, book: Book, load: Load, packages: Path
 
 
 def hands(cluster: ProcessCluster, load: Load, sender: int, receiver: int) -> None:
-    """A snapshot goes from one build to the other."""
+    """Make `sender` send a snapshot to `receiver`."""
     cluster.lead_with(sender)
     assert behind_by_a_snapshot(cluster, load, receiver) >= 1, "no snapshot was sent"
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(900)  # the first one waits for the compiler
+@pytest.mark.timeout(900)  # the first case includes compile time
 @pytest.mark.parametrize("first", ["former", "this"])
-def test_a_rolling_change_of_build_under_load(tmp_path: Path, book: Book, seed: int, former: Path, first: str) -> None:
-    """Fails when frames, messages, votes, promises, log entries or snapshots of one build mean something else, or
-    nothing, to the other; in both directions, for a downgrade must be possible as well. A vote or a promise's bound
-    that is read wrongly from the log would show in no answer of so short a run, hence both builds read it at a change.
+def test_rolling_upgrade_and_downgrade_preserve_linearizability(
+    tmp_path: Path, book: Book, seed: int, former: Path, first: str
+) -> None:
+    """Each build must understand the other's frames, messages, votes, promises, log entries and snapshots.
+
+    Clients would not notice a misread vote or promise bound in such a short run, so `start_over` compares the logs.
     """
     before, after = (former, HERE) if first == "former" else (HERE, former)
     with ProcessCluster(tmp_path, packages=before, config=CONFIG) as cluster:
         began = time.monotonic()
-        # Not impatient: former builds say of some writes that they were refused, although they happen.
+        # No short timeouts: older builds report some writes as rejected even though they take effect.
         with Load(cluster, book, clients=4, seed=seed, answer_s=3.0, impatient=0) as load:
             load.wait_for_writes(300)
             exercise(cluster, book, load)
             load.wait_for_writes(50)
             start_over(cluster, 1, after)
             exercise(cluster, book, load)
-            hands(cluster, load, 1, 2)  # from the new one to an old one, and back
+            hands(cluster, load, 1, 2)  # send a snapshot in each direction
             hands(cluster, load, 2, 1)
             change_build(cluster, book, load, after)
         builds = {id: cluster.status(id)["build"] for id in cluster.members}
@@ -201,8 +203,8 @@ def repeats_after_lost_answers(packages: Path) -> bool:
 
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(900)
-def test_either_build_forwards_to_the_other_across_resets(tmp_path: Path, seed: int, former: Path) -> None:
-    """Each member leads in turn. Fails when one build misreads the other's repetitions, cancellations or answers."""
+def test_forwarding_between_builds_survives_connection_resets(tmp_path: Path, seed: int, former: Path) -> None:
+    """Each member leads in turn, so each build must understand the other's retries, cancellations and replies."""
     if not repeats_after_lost_answers(former):
         pytest.skip("that build does not repeat a command whose answer was lost with the leader's connection")
     report = BrokenConnections(tmp_path, seed, former={1: former}).run(rounds=2)
@@ -212,8 +214,8 @@ def test_either_build_forwards_to_the_other_across_resets(tmp_path: Path, seed: 
 
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(900)
-def test_both_builds_share_links_that_stay_down_go_silent_or_are_slow(tmp_path: Path, seed: int, former: Path) -> None:
-    """Fails when the former build misreads a report of progress or of silence."""
+def test_mixed_cluster_survives_broken_silent_or_slow_links(tmp_path: Path, seed: int, former: Path) -> None:
+    """The older build must not misread reports of progress or of a silent link."""
     if not any((former.parent / "cython/tenure/_host").rglob("peer_requests.pyx")):
         pytest.skip("that build does not keep the rules of repetition")
     report = FaultyLinks(tmp_path, seed, former={1: former}).run(rounds=1)
@@ -222,8 +224,8 @@ def test_both_builds_share_links_that_stay_down_go_silent_or_are_slow(tmp_path: 
 
 
 @pytest.mark.uninstrumented
-def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: Path, former: Path) -> None:
-    """The follower keeps greeting, so the leader has only the missing replies to go by."""
+def test_leader_cancels_blocking_pop_of_older_follower_on_silent_link(tmp_path: Path, former: Path) -> None:
+    """The follower keeps sending greetings, so the leader must detect the fault from the missing replies."""
     if (former.parent / "cython/tenure/_net/silence.pyx").exists():
         pytest.skip("that build notices silence, and replaces the connection itself")
     cluster = ProcessCluster(tmp_path, config=NO_ELECTIONS, network="proxy")
@@ -237,17 +239,17 @@ def test_a_former_follower_that_does_not_notice_silence_takes_no_job(tmp_path: P
         producer.call("RPUSH", "jobs", "one")
         assert producer.call("LLEN", "jobs") == 1
         cluster.network.drop((1, 2))
-        if not repeats_after_lost_answers(former):  # it repeats only when its own connection breaks
+        if not repeats_after_lost_answers(former):  # that build retries only if its outgoing connection breaks
             cluster.converge()
             cluster.network.drop((2, 1))
         assert worker.reply() == [b"jobs", b"one"]
 
 
 @pytest.mark.uninstrumented
-def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(tmp_path: Path, former: Path) -> None:
-    """Fails when an upgrade stops members that were not upgraded yet, or going back later does more than stop one.
+def test_new_log_effect_is_not_used_until_all_members_are_upgraded(tmp_path: Path, former: Path) -> None:
+    """An upgrade must not stop the remaining old members, and a later downgrade may stop only the downgraded one.
 
-    Only the releases up to 01a181e4 lack the effect. A member that goes back to a later one must keep working.
+    Only releases up to 01a181e4 lack the effect. A member downgraded to a later release must keep working.
     """
     config = replace(CONFIG, upgrade_trial_s=0.001, snapshot_every=0)  # a snapshot would hide the effects
     with ProcessCluster(tmp_path, packages=former, config=config) as cluster:
@@ -264,7 +266,7 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
             start_over(cluster, id, HERE)
             cluster.lead_with(id)
             write(f"upgraded-{id}")
-        time.sleep(3)  # greetings are repeated every two seconds
+        time.sleep(3)  # members resend their greetings every two seconds
         write("after")
         assert not any(cluster.status(id)["failure"] for id in cluster.members)
 
@@ -282,7 +284,7 @@ def test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member(
 
 
 @pytest.mark.timeout(1800)
-def test_workers_of_both_builds_share_a_member_and_the_former_keeper_makes_way(tmp_path: Path, former: Path) -> None:
+def test_older_keeper_process_is_replaced_after_its_last_worker_exits(tmp_path: Path, former: Path) -> None:
     if not has_shared_stores(former):
         pytest.skip("that build has no shared stores")
     with contextlib.ExitStack() as stack:
@@ -329,7 +331,7 @@ def check_reads(cluster: ProcessCluster, leader: int, follower: int) -> None:
             time.sleep(0.03)
             if all(map(answers_with_time, builds)):
                 assert reader.call("GET", "brief") is None
-            else:  # such a release may see an expiry late if messages are delayed
+            else:  # older releases may see an expiry late if messages are delayed
                 wait_until(lambda: reader.call("GET", "brief") is None, "the key has expired")
 
 
@@ -337,7 +339,7 @@ def check_reads(cluster: ProcessCluster, leader: int, follower: int) -> None:
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("leads", ["former", "this"])
 def test_followers_of_both_builds_read_writes_and_expiries(tmp_path: Path, former: Path, leads: str) -> None:
-    """A follower's read goes without a round of heartbeats only if its build and the leader's both know that rule."""
+    """A follower read skips the heartbeat round only if both builds support that optimization."""
     cluster = ProcessCluster(tmp_path, config=replace(STABLE, upgrade_trial_s=3600.0), network="proxy")
     cluster.packages = {1: former if leads == "former" else HERE, 2: former, 3: HERE}
     with cluster:

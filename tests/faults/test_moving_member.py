@@ -1,4 +1,4 @@
-"""A running member's machine gets another address. No connection is closed by either side."""
+"""A running member's IP address changes without either side closing its connections."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class MovableCluster(ProcessCluster):
 
 
 @pytest.mark.parametrize("host", ["member-{}.test", "10.77.0.{}"], ids=["names", "numeric addresses"])
-def test_followers_find_each_other_after_the_address_of_one_has_changed(tmp_path: Path, book: Book, host: str) -> None:
+def test_followers_reconnect_after_ip_address_change(tmp_path: Path, book: Book, host: str) -> None:
     """Followers exchange no heartbeats, so they could miss the change until they need each other for an election."""
     if not netns.available():
         pytest.skip("needs network namespaces")

@@ -1,6 +1,4 @@
-"""Services that watch, lock and transact while members are killed and stopped: all see each change once, in one order,
-no two hold the lock, and the transactions are serializable.
-"""
+"""Watches, locks and transactions stay consistent while members are killed and paused."""
 
 from __future__ import annotations
 
@@ -21,7 +19,7 @@ from tests.harness.waiting import wait_until
 from tests.integration.coordinator.serializability import Transaction, check_serializable
 
 MEMBERS = (1, 2, 3)
-WORK = {"done": 10, "took": 2, "change": 30}  # the events of each service between two faults
+WORK = {"done": 10, "took": 2, "change": 30}  # events required from each service between faults
 
 
 class Services:
@@ -31,7 +29,7 @@ class Services:
         self.folder = folder
         self.addresses = json.dumps(free_addresses(MEMBERS))
         self.processes: dict[int, Process] = {}
-        self.pauses: list[tuple[int, int, int]] = []  # member, from, to
+        self.pauses: list[tuple[int, int, int]] = []  # (member id, start_ns, end_ns)
 
     def start(self, id: int) -> None:
         program = Path(__file__).with_name("service_process.py")
@@ -69,9 +67,9 @@ class Services:
 
 
 def check_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
-    """The fault in what the watchers saw, or None.
+    """Describe the first inconsistency in what the watchers saw, or return None.
 
-    A watcher that was away for too long has read a new snapshot, and continues after it.
+    A watcher that fell too far behind resumes from a new snapshot.
     """
     together: dict[tuple[int, int], str] = {}
     for change in (event["change"] for diary in diaries.values() for event in diary if "change" in event):
@@ -102,7 +100,7 @@ def check_watching(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
 
 
 def check_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int, int, int]]) -> str | None:
-    """The fault in the history of the lock's holders, or None."""
+    """Describe the first violation in the lock's history, or return None."""
     gave = {event["gave"]: event["at_ns"] for diary in diaries.values() for event in diary if "gave" in event}
     held = sorted(
         (event["at_ns"], event["wanted_ns"], event["took"], id)
@@ -114,7 +112,7 @@ def check_locks(diaries: dict[int, list[dict[str, Any]]], pauses: list[tuple[int
         return "a token was given twice"
     highest, by = 0, 0
     for at_ns, wanted_ns, token, _ in held:
-        # A client that asked while another one held it has a higher token.
+        # A client that requested the lock after another acquired it must get a higher token.
         if token < highest and wanted_ns > by:
             return f"token {token} came after {highest}"
         if token > highest:
@@ -132,7 +130,7 @@ def check_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
     refused: set[int] = set()
     final: dict[str, list[int]] = {}
     for event in itertools.chain(*diaries.values()):
-        if "tries" in event:  # the last attempt counts: those before it were conflicts
+        if "tries" in event:  # keep only the last attempt; earlier ones conflicted
             reads = {key: tuple(numbers) for key, numbers in event["reads"].items()}
             history[event["tries"]] = Transaction(
                 event["tries"], event["began"], reads=reads, appends=set(event["appends"])
@@ -147,7 +145,7 @@ def check_transactions(diaries: dict[int, list[dict[str, Any]]]) -> str | None:
 
 
 def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, seed: int, long: bool) -> None:
-    """Fails when a watcher misses or repeats something, a lock has two holders, or transactions are in no order."""
+    """Also checks that the transactions are serializable."""
     rng = random.Random(seed)
     services = Services(tmp_path)
     try:
@@ -179,7 +177,7 @@ def test_every_change_is_seen_once_and_the_lock_has_one_holder(tmp_path: Path, s
     assert check_transactions(diaries) is None
 
 
-def test_the_checkers_find_what_was_planted() -> None:
+def test_watch_and_lock_checkers_detect_injected_violations() -> None:
     def changes(*numbers: int) -> list[dict[str, Any]]:
         return [{"change": [[number, 1], f"n/{number}", ""]} for number in numbers]
 

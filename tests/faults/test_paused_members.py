@@ -1,4 +1,4 @@
-"""A member does not take its own pause for the silence of its peers."""
+"""A member that was paused must not conclude that its peers went silent."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LONGER_THAN_SILENCE_S = 7.0
 
 
 def test_members_that_were_all_paused_keep_their_connections(tmp_path: Path) -> None:
-    """As when their machine is suspended. Nothing waits in the sockets then."""
+    """Simulates a suspended machine, where the sockets are empty when the members resume."""
     with ProcessCluster(tmp_path, 2, config=NO_ELECTIONS) as cluster:
         for id in cluster.members:
             cluster.freeze(id)

@@ -1,4 +1,4 @@
-"""The campaigns' load and checker for semaphores and revocations find faults that are planted in the product."""
+"""The soak tests' checker detects bugs injected into semaphores and revocation."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def revoke_with(monkeypatch, kind):
     ],
     ids=["a holder is not counted", "a revocation ends the TTL", "a revocation is ignored"],
 )
-def test_a_planted_fault_is_found(tmp_path, monkeypatch, plant, revoked_share, complaint):
+def test_checker_detects_injected_semaphore_bug(tmp_path, monkeypatch, plant, revoked_share, complaint):
     plant(monkeypatch)
     store, over = Sandbox().store, threading.Event()
     with ThreadPoolExecutor(6) as pool:

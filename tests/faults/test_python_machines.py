@@ -1,7 +1,7 @@
-"""Members with a state machine in Python are killed at any moment, while some commands make the machine raise.
+"""Members with a Python state machine are killed at random, while some commands raise exceptions.
 
-States would differ if the log did not record skipped commands, or if a machine could not roll back to a snapshot. If
-the decision of a killed leader were lost, a name that was reported as failed would be present.
+States would diverge if the log did not record skipped commands, or if a machine could not roll back to a snapshot. If a
+killed leader's decision to skip a command were lost, a name that was reported as failed would be present.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ BATCH = 20
 
 
 def write(cluster: ProcessCluster, id: int, outcomes: dict[str | None, set[str]], over: threading.Event) -> None:
-    """Propose names at a member while it leads, and sort them by their errors. None stands for success."""
+    """Propose names whenever the member is leader, and group them by error (None for success)."""
     numbers = itertools.count(1)
     while not over.wait(0.02):
         try:
@@ -41,7 +41,7 @@ def write(cluster: ProcessCluster, id: int, outcomes: dict[str | None, set[str]]
             continue
 
 
-def test_after_any_kill_all_hold_what_was_acknowledged_and_nothing_that_failed(tmp_path, seed, long):
+def test_random_kills_keep_acknowledged_commands_and_discard_failed_ones(tmp_path, seed, long):
     source, over = random.Random(seed), threading.Event()
     outcomes: dict[str | None, set[str]] = defaultdict(set)
 

@@ -1,4 +1,4 @@
-"""This build reads what release 01a181e4 was the first to store. `record_caches.py` wrote the sample."""
+"""Compatibility with the formats introduced in release 01a181e4. `record_caches.py` wrote the sample."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def check_services(store: tenure.Store, sample: Sample) -> None:
 
 
 def check_eviction(store: tenure.Store) -> None:
-    """The recorded settings hold, and the policy stays confined to the marked databases."""
+    """Check that the recorded settings apply, and that only evictable databases lose keys."""
     settings = {"maxmemory": "2000000", "maxmemory-policy": "volatile-lru", "evictable-databases": "1,3"}
     with client_of(store, 3) as pages, client_of(store, 2) as sessions:
         assert pages.config_get(*settings) == settings
@@ -80,7 +80,7 @@ def check_eviction(store: tenure.Store) -> None:
 
 
 @pytest.mark.parametrize("name", ["site", "restored"])
-def test_a_directory_and_its_backup(sample: Sample, name: str) -> None:
+def test_reads_recorded_directory_and_backup(sample: Sample, name: str) -> None:
     if name == "restored":
         run_tenure("restore", sample.folder / "backup", sample.folder / name, "--cluster", "site")
     with opened(sample.folder / name) as store:
@@ -89,11 +89,11 @@ def test_a_directory_and_its_backup(sample: Sample, name: str) -> None:
         check_eviction(store)
 
 
-def test_an_export(sample: Sample, tmp_path: Path) -> None:
+def test_imports_recorded_export_with_field_ttls(sample: Sample, tmp_path: Path) -> None:
     with opened(tmp_path / "empty") as store:
         run_tenure("import", sample.folder / "export.rdb.gz", f"redis://{store.engine.redis_address}")
         check_keys(store, sample)
 
 
-def test_djangos_caches(sample: Sample) -> None:
+def test_reads_recorded_django_caches(sample: Sample) -> None:
     subprocess.run([sys.executable, "-c", DJANGO, sample.folder / "site"], cwd=ROOT, check=True, timeout=HANG_S)

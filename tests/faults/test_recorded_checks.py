@@ -1,8 +1,7 @@
-"""This build reads what release fb06f1ce was the first to store, and the same from later releases that added no format.
+"""Compatibility with the formats introduced in release fb06f1ce, as written by that release and later ones.
 
-Each sample has the mark of how far a log was synced, a directory that `tenure recover` has salvaged, calls that carry
-checks of answers, local attributes, and the layouts of pydantic and attrs. Each of its processes was killed. Its
-pickles name classes of `__main__`.
+Each sample has the log's sync high-water mark, a directory salvaged by `tenure recover`, calls with result checksums,
+local attributes, and pydantic and attrs objects. The writers were killed. The pickles refer to classes in `__main__`.
 """
 
 from __future__ import annotations
@@ -63,7 +62,7 @@ def test_every_entry_of_the_sample_has_a_test(sample):
     assert {path.name for path in sample.folder.iterdir()} == {*tested, "CONTENTS.json"}
 
 
-def test_three_members_with_their_marks(sample):
+def test_recorded_cluster_starts_and_detects_damage_to_synced_log(sample):
     folder, arguments = sample.folder / "marked", {"cluster": "shop", "members": free_addresses([1, 2, 3])}
     damaged = shutil.copytree(folder / "2", folder / "damaged")
     damage.flip_in(damaged, b"value-29")
@@ -77,27 +76,27 @@ def test_three_members_with_their_marks(sample):
         assert [texts(store) for store in stores] == sample.contents["marked"]["keys"]
 
 
-def test_a_salvaged_directory(sample):
+def test_reads_recorded_salvaged_directory(sample):
     cluster = sample.contents["noted"]["salvaged"]["cluster"]
     with tenure.open(sample.folder / "salvaged", cluster=cluster, **ALONE) as store:
         assert texts(store) == sample.contents["salvaged"]["keys"]
 
 
-def test_the_same_code_passes_the_checks_of_answers(sample):
+def test_unchanged_code_matches_recorded_result_checksums(sample):
     meant = sample.contents["answers"]
     with Replicated(Counter, sample.folder / "answers", cluster="shop", **ALONE) as counter:
         assert (counter.read(lambda one: one.n), counter.call(Counter.add, 1)) == (meant["n"], meant["next"])
         assert codes(counter) == meant["with the same code"] == []
 
 
-def test_other_code_fails_them(sample):
+def test_changed_code_fails_recorded_result_checksums(sample):
     with Replicated(Doubling, sample.folder / "answers", cluster="shop", **ALONE) as counter:
         assert counter.read(lambda one: one.n) > sample.contents["answers"]["n"]
         assert codes(counter) == sample.contents["answers"]["with other code"] == ["answers_differ"]
 
 
-def test_layouts_of_libraries_and_local_attributes(sample, monkeypatch):
-    """`vip`, `wishes` and `nights` are new, and so is the value of `GREETING`."""
+def test_reads_recorded_pydantic_and_attrs_objects_and_local_attributes(sample, monkeypatch):
+    """`vip`, `wishes` and `nights` were added after the recording, and `GREETING` has changed."""
     attrs, pydantic, containers = map(pytest.importorskip, ("attrs", "pydantic", "sortedcontainers"))
     guest_class = pydantic.create_model("Guest", vip=(bool, False), name=(str, ...), wishes=(list[str], []))
     fields = {"nights": attrs.field(default=1), "guest": attrs.field(), "room": attrs.field()}

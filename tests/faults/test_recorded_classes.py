@@ -1,7 +1,7 @@
-"""This build reads what release 3dd9f532 was the first to store.
+"""Compatibility with the formats introduced in release 3dd9f532.
 
-The sample has replicated classes, a machine's initial state, forced revocations, and groups in processes of their own.
-Each of its processes was killed. Its pickles name classes of `__main__`.
+The sample has replicated classes, a state machine's initial state, forced revocations, and per-process groups. The
+writers were killed. The pickles refer to classes in `__main__`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tenure.errors import CommandUnavailable, Refused
 from tenure.replicated import Replicated, command
 
 ALONE = {"members": {1: "127.0.0.1:0"}, "config": CONFIG}
-LONGEST_TEXT = 600  # of longer attributes the contents have the size and a digest
+LONGEST_TEXT = 600  # CONTENTS.json stores longer attributes as a size and digest
 
 Size = enum.Enum("Size", {"SMALL": "s", "LARGE": "l"}, type=str)
 Order = dataclasses.make_dataclass("Order", ["article", "n", "price", "day", "size"], frozen=True)
@@ -90,7 +90,7 @@ def check_state(member, meant):
 
 
 @pytest.mark.parametrize("name", ["replicated-log", "replicated-snapshot", "backup-of-replicated"])
-def test_a_replicated_class(sample, name):
+def test_reads_recorded_replicated_class(sample, name):
     path = sample.folder / name
     if path.is_file():
         run_tenure("restore", path, path := path.with_name("restored"), "--cluster", "shop")
@@ -99,7 +99,7 @@ def test_a_replicated_class(sample, name):
             check_state(shop, sample.contents[name])
 
 
-def test_the_table_of_answers_and_the_announcements(sample):
+def test_reads_recorded_call_results_and_supported_commands(sample):
     meant = sample.contents["replicated-answers"]
     members = free_addresses([1, 2, 3])
     with contextlib.ExitStack() as stack:
@@ -122,7 +122,7 @@ def test_the_table_of_answers_and_the_announcements(sample):
             one.call(Shop.sell, None)
 
 
-def test_the_initial_state_of_a_machine(sample):
+def test_recorded_initial_state_overrides_the_machines_own(sample):
     class Tally:
         pieces = (b"{}",)
 
@@ -154,18 +154,18 @@ def check_holders(store, meant):
 
 
 @pytest.mark.parametrize("name", ["locks", "backup-of-postgresql"])
-def test_locks_that_were_revoked_by_force(sample, name):
+def test_reads_recorded_forcibly_revoked_locks(sample, name):
     with opened(sample, name) as store:
         check_holders(store, sample.contents[name])
 
 
-def test_the_keys_of_cached_results(sample):
+def test_cache_keys_match_recorded_results(sample):
     with opened(sample, "cached") as store:
         results = store.cached(name="all", ttl=HANG_S, stale=HANG_S, timeout=HANG_S)(lambda n: "computed anew")
         assert [results(1), results(2)] == [sample.contents["cached"]["results"][f"all {n}"] for n in (1, 2)]
 
 
-def test_a_dump_of_postgresql(sample):
+def test_reads_keys_and_locks_from_recorded_postgresql_dump(sample):
     meant = sample.contents["postgresql.sql.gz"]
     with postgresql_server.Server() as server:
         (dump := server.folder / "dump.sql").write_bytes(
@@ -183,7 +183,7 @@ def check_strings(store, meant):
 
 
 @pytest.mark.parametrize("group", [0, 1])
-def test_a_group_in_a_process_of_its_own(sample, group):
+def test_reads_recorded_directory_of_one_group(sample, group):
     share = Share(group, 2)
     directory = sample.folder / "groups" / str(group + 1)
     engine = ShareEngine(
@@ -195,7 +195,7 @@ def test_a_group_in_a_process_of_its_own(sample, group):
 
 
 @pytest.mark.parametrize("group", [0, 1])
-def test_the_backup_of_such_a_group(sample, group):
+def test_restores_recorded_backup_of_one_group(sample, group):
     backup, restored = sample.folder / "backups-of-groups" / f"group-{group}", sample.folder / "restored"
     run_tenure("restore", backup, restored, "--one-group", "--cluster", "part")
     with tenure.open(restored, cluster="part", **ALONE) as store:

@@ -1,8 +1,8 @@
-"""This build reads what release 103f9ecf was the first to store.
+"""Compatibility with the formats introduced in release 103f9ecf.
 
-The sample has what lets a replicated class change between deployments: the names of fields, class attributes, declared
-exceptions, the snapshots of closes, and notes about code. It also has a recovered group and founders from `restore
---empty`. Each of its processes was killed. Its pickles name classes of `__main__`.
+The sample has the data that lets a replicated class change between deployments: field names, class attributes, declared
+exceptions, shutdown snapshots and code fingerprints. It also has a recovered group and directories created by
+`restore --empty`. The writers were killed. The pickles refer to classes in `__main__`.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Declined(Exception):
 
 
 def new_shop():
-    """Commands change the classes, so each test has its own."""
+    """Return new classes for each test, because commands modify class attributes."""
 
     class Numbered:
         next_number = 5000
@@ -102,13 +102,13 @@ def new_points():
             self.notes.append(value)
 
     class Third(First):
-        rate = 1000  # a replay would show in the sums
+        rate = 1000  # replaying old commands would change the totals
 
     return First, Third
 
 
 class Till:
-    """It declares other exceptions than the stored calls do."""
+    """Declares different exceptions from those recorded with the stored calls."""
 
     def __init__(self):
         self.tries, self.cents = [], {"Ada": 100}
@@ -177,7 +177,7 @@ def test_every_entry_of_the_sample_has_a_test(sample):
 
 
 @pytest.mark.parametrize("name", ["fields-and-class", "backup-of-class"])
-def test_names_of_fields_and_class_attributes(sample, in_main, name):
+def test_reads_recorded_field_names_and_class_attributes(sample, in_main, name):
     path, meant = sample.folder / name, sample.contents[name]
     if path.is_file():
         run_tenure("restore", path, path := path.with_name("restored"), "--cluster", "shop")
@@ -190,7 +190,7 @@ def test_names_of_fields_and_class_attributes(sample, in_main, name):
         assert shop.call(cls.sell, "Ada", Order(article="hat", n=1, gift=True)) == meant["sells more"]
 
 
-def test_declared_exceptions_and_their_answers(sample, in_main):
+def test_retried_calls_return_recorded_exceptions(sample, in_main):
     meant = sample.contents["declared"]
     with Replicated(in_main(Till), sample.folder / "declared", cluster="shop", **ALONE) as till:
         for name, request in sample.contents["noted"]["declared"]["requests"].items():
@@ -202,7 +202,7 @@ def test_declared_exceptions_and_their_answers(sample, in_main):
 
 
 @pytest.mark.parametrize("name", ["closed", "closed-and-undone"])
-def test_the_snapshots_of_closes(sample, in_main, name):
+def test_loads_recorded_shutdown_snapshots_without_replay(sample, in_main, name):
     meant, cls = sample.contents[name], in_main(*new_points())
     with Replicated(cls, sample.folder / name, cluster="shop", **ALONE) as member:
         assert texts(member, ("notes", "points", "visits")) == {
@@ -213,7 +213,7 @@ def test_the_snapshots_of_closes(sample, in_main, name):
 
 @pytest.fixture
 def lines_of(sample, monkeypatch):
-    """Opens a copy of a directory. Returns the lines of its ledger, or the name of the error with which it stops."""
+    """A function that opens a copy of a directory and returns its ledger's lines, or "StateDiverged"."""
     names = {"__name__": "__main__"}
     exec(compile(LEDGER, "ledger.py", "exec", dont_inherit=True), names)
 
@@ -236,7 +236,7 @@ def lines_of(sample, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["behind-a-failure", "behind-a-snapshot"])
-def test_the_fingerprint_behind_a_failing_command(sample, lines_of, name):
+def test_recorded_code_fingerprint_decides_whether_failing_command_is_skipped(sample, lines_of, name):
     meant = sample.contents[name]
     assert lines_of(name, is_changed=True, failing="bad") == meant["with other code"]
     assert lines_of(name, is_changed=True, failing="bad", skip_failing_up_to=1000) == meant["with skip_failing_up_to"]
@@ -244,13 +244,13 @@ def test_the_fingerprint_behind_a_failing_command(sample, lines_of, name):
     assert lines_of(name, failing="bad") == meant["with the same code" if is_same_python else "with other code"]
 
 
-def test_marks_and_skipped_commands(sample, lines_of):
+def test_reads_recorded_progress_markers_and_skipped_commands(sample, lines_of):
     assert lines_of("marked", failing="last") == sample.contents["marked"]["if the last command raises"]
     assert lines_of("marked") == sample.contents["marked"]["afterwards"]
     assert lines_of("skipped") == lines_of("skipped", is_changed=True) == sample.contents["skipped"]["lines"]
 
 
-def test_a_recovered_group(sample):
+def test_reads_recorded_recovered_group(sample):
     meant, place = sample.contents["recovered"], sample.folder / "recovered"
     shop = ServedGroups(place, (1, 1), config=CONFIG)
     shop.arguments[2] += ["--cluster", sample.contents["noted"]["recovered"]["cluster"]]
@@ -260,8 +260,8 @@ def test_a_recovered_group(sample):
         assert {key.decode(): value.decode() for key, value in store.items()} == meant["keys"]
 
 
-def test_founders_from_an_empty_restore(sample):
-    """Member 3 has never started, and the group needs it."""
+def test_recorded_empty_restore_directories_form_a_group(sample):
+    """The quorum depends on member 3, which has never started."""
     meant, members = sample.contents["empty"], free_addresses([1, 2, 3])
     with contextlib.ExitStack() as stack:
         arguments = {"cluster": "shop", "members": members, "redis": "127.0.0.1:0", "config": CONFIG}
@@ -275,7 +275,7 @@ def test_founders_from_an_empty_restore(sample):
             assert (time.time() + hat_s, scarf_s) == (pytest.approx(meant["ends"]["0"]["about"], abs=3600), -1)
 
 
-def test_an_empty_restore_has_all_features_at_its_first_start(sample):
+def test_recorded_empty_restore_enables_all_features_on_first_start(sample):
     directory = sample.folder / "empty" / "alone"
     with tenure.open(directory, cluster="alone", redis="127.0.0.1:0", **ALONE) as store, client(store.engine) as keys:
         token = store.lock("checkout").acquire().token

@@ -1,7 +1,7 @@
-"""This build reads what release 39ca597c was the first to store.
+"""Compatibility with the formats introduced in release 39ca597c.
 
-The sample has trims that the log holds as ranges, permits and revocations, cached results, marks of eviction, and the
-second schema in PostgreSQL. Each of its processes was killed, so there is a snapshot and a log behind it.
+The sample has trims logged as ranges, permits, revocations, cached results, eviction settings, and version 2 of the
+PostgreSQL schema. The writers were killed, so each directory has a snapshot followed by log entries.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tenure.engine import NativeEngine
 if TYPE_CHECKING:
     from pathlib import Path
 
-SHORT_BYTES = 500  # of longer values the contents have the size and a digest
+SHORT_BYTES = 500  # CONTENTS.json stores longer values as a size and digest
 STORED = "of the sample"
 DAY = datetime.date(2026, 12, 30)
 ARGUMENTS = [None, True, 1, 1.0, -255, 10**30, "", b"\0\xff'", DAY, decimal.Decimal("9.90"), uuid.UUID(int=1 << 100)]
@@ -49,7 +49,7 @@ def sample(tmp_path: Path) -> Sample:
 
 
 def opened(sample: Sample, name: str) -> tenure.Store:
-    """Open a directory of the sample, or restore a backup of it."""
+    """Open a sample directory, or restore and open a sample backup."""
     path = sample.folder / name
     if path.is_file():
         run_tenure("restore", path, path := path.with_name("restored"), "--cluster", "shop")
@@ -61,7 +61,7 @@ def digest(data: bytes) -> str:
 
 
 def described(value):
-    """As CONTENTS.json has it."""
+    """Convert a value to its form in CONTENTS.json."""
     if isinstance(value, bytes):
         if len(value) > SHORT_BYTES:
             return f"{len(value)} bytes, sha256 {digest(value)}"
@@ -100,7 +100,7 @@ def check_locks(store, meant):
 
 
 def check_cached_results(store):
-    """This build derives the same keys, or its invalidations would miss the stored results."""
+    """This build must derive the same cache keys, or invalidation would miss the stored results."""
 
     def cached(name, function, **options):
         return store.cached(name=name, ttl=HANG_S, timeout=HANG_S, **options)(function)
@@ -117,40 +117,40 @@ def check_cached_results(store):
 
 
 @pytest.mark.parametrize("name", ["trims", "backup"])
-def test_trimmed_collections(sample: Sample, name: str) -> None:
+def test_reads_recorded_trimmed_collections(sample: Sample, name: str) -> None:
     with opened(sample, name) as store:
         check_collections(store, sample.contents[name])
 
 
 @pytest.mark.parametrize("name", ["locks", "backup", "backup-of-postgresql"])
-def test_permits_and_revocations(sample: Sample, name: str) -> None:
+def test_reads_recorded_permits_and_revocations(sample: Sample, name: str) -> None:
     with opened(sample, name) as store:
         check_locks(store, sample.contents[name])
 
 
 @pytest.mark.parametrize("name", ["cached", "backup", "backup-of-postgresql"])
-def test_cached_results(sample: Sample, name: str) -> None:
+def test_reads_recorded_cached_results(sample: Sample, name: str) -> None:
     with opened(sample, name) as store:
         check_cached_results(store)
 
 
-def test_marks_and_protections_of_databases(sample: Sample) -> None:
+def test_reads_recorded_evictable_and_protected_databases(sample: Sample) -> None:
     meant = sample.contents["marks"]
     with opened(sample, "marks") as store, client_of(store) as client:
-        store.get("any")  # CONFIG GET has no fence
+        store.get("any")  # catch up first, because CONFIG GET is not linearizable
         assert client.config_get(*meant["policy"]) == meant["policy"]
         client.config_set("evictable-databases", "2,4,8")
         assert client.config_get("evictable-databases") == meant["protections outlast a new list"]
 
 
-def test_the_keys_of_djangos_cache(sample: Sample) -> None:
+def test_reads_recorded_django_cache_keys_and_ttls(sample: Sample) -> None:
     with opened(sample, "django") as store, client_of(store, 1) as client:
         assert sample.contents["django"]["keys"] == {
             described(key): expiry_of(client, key) for key in client.scan_iter()
         }
 
 
-def test_a_state_machine_in_python(sample: Sample) -> None:
+def test_reads_recorded_python_state_machine(sample: Sample) -> None:
     class Counts(dict):
         def apply(self, batch):
             for name in (command.data.decode() for command in batch):
@@ -169,7 +169,7 @@ def test_a_state_machine_in_python(sample: Sample) -> None:
         assert stock.read(dict, timeout=HANG_S) == sample.contents["machine"]["stock"]
 
 
-def test_a_backup_of_four_groups(sample: Sample) -> None:
+def test_restores_each_group_from_recorded_backup(sample: Sample) -> None:
     run_tenure("restore", sample.folder / "backup-of-groups", sample.folder / "groups", "--cluster", "groups")
     alone = {"member_id": 1, "members": {1: "127.0.0.1:0"}, "config": CONFIG, "groups": 4}
     with NativeEngine(KeyValueMachine(), directory=sample.folder / "groups", cluster_id="groups", **alone) as engine:
@@ -178,7 +178,7 @@ def test_a_backup_of_four_groups(sample: Sample) -> None:
         assert found == sample.contents["backup-of-groups"]["of each group"]
 
 
-def test_a_dump_of_postgresql(sample: Sample) -> None:
+def test_reads_both_stores_from_recorded_postgresql_dump(sample: Sample) -> None:
     meant = sample.contents["postgresql.sql.gz"]
     with postgresql_server.Server() as server:
         dump = server.folder / "dump.sql"

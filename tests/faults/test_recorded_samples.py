@@ -1,8 +1,8 @@
 """This build reads everything that programs stored with earlier releases.
 
-`recorded_samples/RELEASE.tar.gz` has directories that the release wrote, and CONTENTS.json, which says what is in
-them: strings with their expiry, every type of Redis with stream groups, scripts, functions and users, a table of
-DynamoDB with indexes, several groups on a host, and the log of a state machine in Python. A sample is never replaced.
+`recorded_samples/RELEASE.tar.gz` has directories written by that release, and CONTENTS.json, which describes them:
+strings with TTLs, every Redis type, stream groups, scripts, functions, users, a DynamoDB table with indexes, several
+groups on one host, and a Python state machine's log. Never replace a sample.
 Later samples have other contents: see `test_recorded_services.py`, `test_recorded_caches.py`,
 `test_recorded_permits.py`, `test_recorded_classes.py`, `test_recorded_deployments.py` and `test_recorded_checks.py`.
 """
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 
 SAMPLES = Path(__file__).with_name("recorded_samples")
 CONFIG = Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, stall_limit_s=HANG_S, call_timeout_s=HANG_S)
-SHOWN_BYTES = 1000  # of longer values the contents have the size and the beginning
+SHOWN_BYTES = 1000  # CONTENTS.json stores longer values as a size and first byte
 
 
 class Jobs:
-    """The state machine of the samples: a queue, to which `+job` adds, and from which `-` takes."""
+    """The samples' state machine: a queue where `+job` pushes and `-` pops."""
 
     def __init__(self) -> None:
         self.jobs: list[bytes] = []
@@ -63,7 +63,7 @@ class Jobs:
 
 
 class Sample:
-    """The directories of one release, unpacked, and what is in them."""
+    """One release's unpacked directories and their expected contents."""
 
     def __init__(self, release: str, into: Path) -> None:
         with tarfile.open(SAMPLES / f"{release}.tar.gz") as archive:
@@ -97,7 +97,7 @@ def later(tmp_path: Path) -> Sample:
 
 
 def told(value: Any) -> Any:
-    """As CONTENTS.json has it."""
+    """Convert a value to its form in CONTENTS.json."""
     if isinstance(value, bytes):
         if len(value) >= SHOWN_BYTES:
             return f"{len(value)} bytes of {chr(value[0])}"
@@ -121,7 +121,7 @@ def ends(found: redis.Redis, keys: Iterable[bytes]) -> Iterator[tuple[str, int]]
 
 
 @pytest.mark.parametrize("name", ["keyvalue-log-only", "keyvalue-with-snapshot"])
-def test_strings_of_the_first_store(first: Sample, name: str) -> None:
+def test_reads_strings_written_by_the_first_release(first: Sample, name: str) -> None:
     meant = first.contents[name]
     engine = first.open(name, KeyValueMachine(), redis="127.0.0.1:0")
     with Store(engine) as store, client(engine) as clients:
@@ -130,7 +130,7 @@ def test_strings_of_the_first_store(first: Sample, name: str) -> None:
 
 
 @pytest.mark.parametrize("sample", ["first", "later"])
-def test_the_log_of_a_state_machine_in_python(request: pytest.FixtureRequest, sample: str) -> None:
+def test_replays_recorded_python_state_machine_log(request: pytest.FixtureRequest, sample: str) -> None:
     found: Sample = request.getfixturevalue(sample)
     machine = Jobs()
     with Coordinator(found.open("python-machine", machine)) as coordinator:
@@ -138,7 +138,7 @@ def test_the_log_of_a_state_machine_in_python(request: pytest.FixtureRequest, sa
         assert told(machine.jobs) == found.contents["python-machine"]["jobs"]
 
 
-def test_strings(later: Sample) -> None:
+def test_reads_recorded_strings_and_ttls(later: Sample) -> None:
     meant = later.contents["strings"]
     engine = later.open("strings", KeyValueMachine(), redis="127.0.0.1:0")
     with Store(engine) as store, client(engine) as clients:
@@ -146,8 +146,8 @@ def test_strings(later: Sample) -> None:
         assert dict(ends(clients, dict(store.items()))) == meant["ends"]
 
 
-def test_every_type_of_redis(later: Sample) -> None:
-    """And stream groups, scripts, functions and users. The contents have commands, and their replies."""
+def test_reads_every_recorded_redis_type(later: Sample) -> None:
+    """Includes stream groups, scripts, functions and users. CONTENTS.json maps commands to replies."""
     meant = later.contents["redis-types"]
     engine = later.open("redis-types", KeyValueMachine(), redis="127.0.0.1:0")
     with Store(engine), client(engine) as clients:
@@ -159,8 +159,8 @@ def test_every_type_of_redis(later: Sample) -> None:
 
 
 @pytest.mark.parametrize("name", ["strings", "redis-types"])
-def test_the_state_hash_is_the_one_that_the_release_had(later: Sample, name: str, tmp_path: Path) -> None:
-    """The wall clock shows the sample's date. Later, its internal records expire, which changes the hash."""
+def test_state_hash_matches_recorded_value(later: Sample, name: str, tmp_path: Path) -> None:
+    """The clock is set to the sample's date. Otherwise internal records would expire and change the hash."""
     clock = WallClock(tmp_path, 1)
     clock.set(max(file.stat().st_mtime for file in (later.folder / name).iterdir()) - time.time())
     program = f"""
@@ -176,7 +176,7 @@ def test_the_state_hash_is_the_one_that_the_release_had(later: Sample, name: str
     assert int(printed) == later.contents[name]["state_hash"]
 
 
-def test_a_table_of_dynamodb_with_its_indexes(later: Sample) -> None:
+def test_reads_recorded_dynamodb_table_and_indexes(later: Sample) -> None:
     meant = later.contents["dynamodb"]
     with Store(later.open("dynamodb", KeyValueMachine())) as store, dynamodb.serve(store, "127.0.0.1:0") as server:
         tables = boto3.client(
@@ -207,7 +207,7 @@ def test_a_table_of_dynamodb_with_its_indexes(later: Sample) -> None:
         assert tables.list_tags_of_resource(ResourceArn=about["TableArn"])["Tags"] == meant["tags"]
 
 
-def test_four_groups_on_one_host(later: Sample) -> None:
+def test_reads_recorded_host_with_four_groups(later: Sample) -> None:
     meant = later.contents["four-groups"]
     with later.open("four-groups", KeyValueMachine(), groups=4) as engine:
         assert told(sorted(ShardedCoordinator.over(engine).kv.items())) == meant["keys"]

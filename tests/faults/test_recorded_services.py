@@ -1,8 +1,8 @@
-"""This build reads what release 3757888 stored for services: TTLs, JSON, settings, limits, schedules, locks and users.
+"""Compatibility with the TTLs, JSON, settings, limits, schedules, locks and users stored by release 3757888.
 
-`recorded_samples/3757888.tar.gz` has directories of members that were killed, two backups and an export. Its
-CONTENTS.json says what a program finds in each, and under "noted" what the program that wrote them had seen. Each test
-compares the whole of one entry. What was meant to last has a TTL of decades; what was meant to expire had five seconds.
+`recorded_samples/3757888.tar.gz` has directories of killed members, two backups and an export. CONTENTS.json lists the
+expected contents of each, and under "noted" what the writer observed. Each test compares one complete entry. Keys that
+should survive have a TTL of decades; keys that should expire had five seconds.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def sample(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Sample:
 
 
 def date_in(seconds: float) -> dict[str, Any] | None:
-    """Equal to a recorded date, which is only as exact as the moment at which its TTL was read."""
+    """Return an approximate expiry time to compare with a recorded one."""
     return None if math.isinf(seconds) else {"about": pytest.approx(time.time() + seconds, abs=DATES_DIFFER_S)}
 
 
@@ -162,7 +162,7 @@ def test_every_entry_of_the_sample_has_a_test(sample: Sample) -> None:
     assert set(sample.contents) == {*tested, "noted", "written by"}
 
 
-def test_a_shared_store(sample: Sample) -> None:
+def test_reads_recorded_shared_store(sample: Sample) -> None:
     folder, noted = sample.folder / "shared", sample.contents["noted"]["shared"]
     worker = (
         "import sys, tenure\nwith tenure.open(sys.argv[1], shared=True) as store: print(store['by a worker'].decode())"
@@ -173,30 +173,30 @@ def test_a_shared_store(sample: Sample) -> None:
     assert found == sample.contents["shared"]
 
 
-def test_a_log_of_the_first_day_after_an_upgrade(sample: Sample) -> None:
-    """On that day the log keeps to the kinds of change that the former release knows."""
+def test_reads_log_recorded_during_upgrade_trial_period(sample: Sample) -> None:
+    """For a day after an upgrade, the log uses only effects that the previous release supports."""
     noted = sample.contents["noted"]["first-day"]
     with tenure.open(sample.folder / "first-day", config=CONFIG) as store:
         assert feed_in(store, noted) | service_in(store, noted) == sample.contents["first-day"]
 
 
-def test_a_backup(sample: Sample, tmp_path: Path) -> None:
+def test_restores_recorded_backup(sample: Sample, tmp_path: Path) -> None:
     run_tenure("restore", sample.folder / "backup", tmp_path / "restored", "--cluster", "restored")
     with tenure.open(tmp_path / "restored", cluster="restored", config=CONFIG) as store:
         assert service_in(store, sample.contents["noted"]["backup"]) == sample.contents["backup"]
 
 
-def test_four_groups(sample: Sample) -> None:
+def test_reads_recorded_keys_and_locks_of_four_groups(sample: Sample) -> None:
     assert groups_in(sample.folder / "groups") == sample.contents["groups"]
 
 
-def test_a_backup_of_four_groups(sample: Sample, tmp_path: Path) -> None:
+def test_restores_recorded_backup_of_four_groups(sample: Sample, tmp_path: Path) -> None:
     run_tenure("restore", sample.folder / "backup-of-groups", tmp_path / "restored")
     assert groups_in(tmp_path / "restored") == sample.contents["backup-of-groups"]
 
 
-def test_users_and_what_they_may_do(sample: Sample) -> None:
-    """The contents have lines of user, password and command, with the outcome of each."""
+def test_recorded_users_keep_their_permissions(sample: Sample) -> None:
+    """CONTENTS.json maps "user / password / command" to the expected outcome."""
     meant, password = sample.contents["users"], "from the settings"
     with tenure.open(sample.folder / "users", redis="127.0.0.1:0", redis_password=password, config=CONFIG) as store:
         url = f"redis://{store.engine.redis_address}"
@@ -216,7 +216,7 @@ def test_users_and_what_they_may_do(sample: Sample) -> None:
         assert found | {line: outcome(*line.split(" / ")) for line in meant if line != "users"} == meant
 
 
-def test_an_export(sample: Sample, tmp_path: Path) -> None:
+def test_imports_recorded_export(sample: Sample, tmp_path: Path) -> None:
     with tenure.open(tmp_path / "empty", redis="127.0.0.1:0", config=CONFIG) as store, client(store.engine) as keys:
         run_tenure("import", sample.folder / "export.rdb.gz", f"redis://{store.engine.redis_address}")
         found = {
@@ -232,7 +232,7 @@ def test_an_export(sample: Sample, tmp_path: Path) -> None:
         assert told(found) | {"end": date_in(store.ttl("text"))} == sample.contents["export.rdb.gz"]
 
 
-def test_three_members_that_were_killed_under_load(sample: Sample) -> None:
+def test_recorded_cluster_killed_under_load_keeps_acknowledged_writes(sample: Sample) -> None:
     """Member 3 had stopped earlier, and is far behind."""
     counts = sample.contents["noted"]["three"]["acknowledged"]
     acknowledged = [f"{id}/{number:05}" for id, count in enumerate(counts, 1) for number in range(count)]

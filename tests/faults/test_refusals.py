@@ -1,7 +1,7 @@
-"""What clients are told while their leader is lost: a refused write never happens, a connection keeps its order.
+"""When the leader is lost, rejected writes never take effect and each connection's commands stay in order.
 
-The clients are connected to followers, and give up or are refused before an election can end. The hand-written
-histories at the end hold one fault each, which the checkers must find.
+The clients connect to followers, and time out or are rejected before an election can finish. The fixed histories at
+the end each contain one violation that the checkers must detect.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from tenure.sim.sequential import Asked
 
 
-def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
-    """Fails when a follower times out and reports a write as refused although it had sent it to the lost leader."""
+def test_rejected_write_never_takes_effect(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
+    """A follower that times out must not report a write as rejected if it has already forwarded it."""
     with ProcessCluster(tmp_path, config=SLOW_FAILOVER) as cluster:
         for _ in range(10 if long else 2):
             leader = cluster.leader_id()
@@ -42,8 +42,8 @@ def test_a_refused_write_never_happens(tmp_path: Path, book: Book, seed: int, lo
         check_cluster(cluster, book)
 
 
-def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> None:
-    """Fails when a read is answered from a state that later commands of its connection have already changed."""
+def test_pipeline_order_is_preserved_across_failover(tmp_path: Path, seed: int, long: bool) -> None:
+    """A read must not see the effects of later commands on the same connection."""
     with (
         ProcessCluster(tmp_path, config=SLOW_FAILOVER) as cluster,
         Pipelines(lambda: list(cluster.redis_ports.values()), clients=16, seed=seed) as clients,
@@ -61,8 +61,8 @@ def test_a_pipeline_keeps_its_order(tmp_path: Path, seed: int, long: bool) -> No
     assert wrong is None, wrong
 
 
-def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed: int, long: bool) -> None:
-    """Fails when a member that is left alone refuses a command that it had sent to the lost leader, or is silent."""
+def test_rejected_redis_command_never_takes_effect(tmp_path: Path, seed: int, long: bool) -> None:
+    """A member without a quorum must answer every command, but not reject one that it has already forwarded."""
     history = []
     with ProcessCluster(tmp_path, config=SLOW_FAILOVER) as cluster:
         for number in range(5 if long else 1):
@@ -80,7 +80,7 @@ def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed:
                     lambda clients=clients, late_ns=late_ns: min(clients.last_answered_ns.values()) > late_ns,
                     "the member answers every client without a leader",
                 )
-                # If the leader had a command of every client, only their next commands are refused.
+                # Commands that were already forwarded cannot be rejected, so wait for a later one.
                 wait_until(lambda clients=clients: clients.refused, "a refusal")
                 cluster.start(other)
                 clients.wait_for_answers(100)
@@ -92,7 +92,7 @@ def test_a_refused_command_of_a_redis_client_never_happens(tmp_path: Path, seed:
     assert wrong is None, wrong
 
 
-# ---- what the checkers must find
+# ---- checker tests
 
 
 def written(op: str, value: Any, out: Any, at: int, status: Any = "ok") -> Operation:
@@ -106,7 +106,7 @@ def written(op: str, value: Any, out: Any, at: int, status: Any = "ok") -> Opera
         [written("cas", ("old", "new"), None, 1, "fail"), written("get", None, "new", 2)],
         [written("incr", 1, None, 1, "fail"), written("get", None, "1", 2)],
         [written("del", None, None, 1, "fail"), written("get", None, None, 2)],
-        # The same value, seen only later and by another write.
+        # The rejected value is observed only later, by a compare-and-swap.
         [written("set", "new", None, 1, "fail"), written("get", None, "old", 2), written("cas", ("new", "x"), True, 3)],
     ],
 )
@@ -117,7 +117,7 @@ def test_the_checker_finds_a_refused_write_that_took_effect(refused_and_then: li
     assert check([before, *unknown, *refused_and_then[1:]]).verdict is Verdict.LINEARIZABLE
 
 
-def test_the_checker_says_which_write_was_refused() -> None:
+def test_checker_identifies_which_rejected_write_took_effect() -> None:
     refused = written("incr", 2, None, 1, "fail")
     other = written("incr", 5, None, 1, "fail")
     assert wrong_with([refused, other, written("get", None, None, 2)]) is None
@@ -128,17 +128,17 @@ def test_the_checker_says_which_write_was_refused() -> None:
 
 
 def pipeline(connection: int, *pairs: tuple[str, Any], at: int = 0) -> list[Asked]:
-    """Commands that were sent at once, with their answers; "unknown": there was none."""
+    """Build the history of one pipeline. The reply "unknown" marks an unanswered command."""
     return [
         told(connection, turn, command.split(), answer, at * 10, None if answer == "unknown" else at * 10 + 5)
         for turn, (command, answer) in enumerate(pairs, at * 10)
     ]
 
 
-def test_the_checker_finds_a_read_that_shows_a_later_command_of_its_connection() -> None:
+def test_checker_detects_read_reordered_within_a_pipeline() -> None:
     seen = pipeline(1, ("RPUSH q job", 1), ("LRANGE q 0 -1", ["job"]), ("DEL q", 1))
     assert check_pipelines(seen) is None
-    # As one set of requests without an order these answers make sense: the read may come first.
+    # On separate connections these replies would be valid, because the read could come first.
     unseen = pipeline(1, ("RPUSH q job", 1), ("LRANGE q 0 -1", []), ("DEL q", 1))
     assert 'LRANGE", "q"' in str(check_pipelines(unseen))
     assert check_pipelines([told(at, 0, json.loads(one.data), json.loads(one.answer or b""), 0, 5)
@@ -146,13 +146,13 @@ def test_the_checker_finds_a_read_that_shows_a_later_command_of_its_connection()
     assert check_pipelines(pipeline(1, ("GET k", "new"), ("SET k new", "OK"))) is not None
 
 
-def test_the_checker_of_pipelines_knows_other_connections_and_lost_answers() -> None:
+def test_pipeline_checker_allows_interleaving_and_lost_replies() -> None:
     first = pipeline(1, ("RPUSH q a", 1), ("LRANGE q 0 -1", ["a", "b"]), ("DEL q", 1))
     assert check_pipelines([*first, *pipeline(2, ("RPUSH q b", 2))]) is None
-    assert check_pipelines([*first, *pipeline(2, ("RPUSH q b", 2), at=1)]) is not None  # it came after all that
+    assert check_pipelines([*first, *pipeline(2, ("RPUSH q b", 2), at=1)]) is not None  # sent after `first` finished
     # A command without an answer may take effect at any time, or never.
     lost = pipeline(1, ("RPUSH q a", "unknown"), ("LLEN q", 0))
     assert check_pipelines([*lost, *pipeline(2, ("LRANGE q 0 -1", ["a"]), at=1)]) is None
     assert check_pipelines([*lost, *pipeline(2, ("LRANGE q 0 -1", []), at=1)]) is None
-    # ... but not before a read that was sent before it.
+    # It cannot take effect before an earlier read on its connection.
     assert check_pipelines(pipeline(1, ("LLEN q", 1), ("RPUSH q a", "unknown"))) is not None

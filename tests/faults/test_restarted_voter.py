@@ -1,8 +1,8 @@
-"""A voter that was killed inside the lease has forgotten its promise; it must vote as if it had not (H04).
+"""A restarted voter has forgotten its promise not to vote during the lease, but must still honor it (H04).
 
-The schedule makes every vote but the restarted one's: the candidate was cut off from the leader until its own promise
-had passed, the leader is cut off from both when the voter is killed, so its lease rests on the promise that the voter
-made before. The candidate asks for votes without pause from then on.
+The election depends only on that voter. The candidate is cut off from the leader until its own promise expires. The
+leader is then isolated and the voter killed, so the lease relies on the voter's earlier promise. From then on, the
+candidate requests votes continuously.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ def both_ways(one: int, *others: int) -> list[tuple[int, int]]:
 
 
 @pytest.mark.speed
-def test_a_voter_restarted_inside_the_lease_does_not_vote_early(tmp_path: Path, book: Book, long: bool) -> None:
-    """Fails when a restarted member votes before the longest promise it may have made has passed."""
+def test_voter_restarted_during_a_lease_does_not_vote_early(tmp_path: Path, book: Book, long: bool) -> None:
+    """The voter must wait out the longest promise that it could have made."""
     config = replace(STABLE, promise_s=PROMISE_S)
     with ProcessCluster(tmp_path, config=config, network="proxy", environment=POWER_LOSS) as cluster:
         for _ in range(20 if long else 1):
@@ -40,7 +40,7 @@ def test_a_voter_restarted_inside_the_lease_does_not_vote_early(tmp_path: Path, 
 
 
 def restarted_voter_round(cluster: ProcessCluster, book: Book) -> bool:
-    """Whether the candidate asked for votes while the voter was back and the lease still held."""
+    """Run one round. Returns whether the candidate won after campaigning during the old lease."""
     assert cluster.network is not None
     leader = cluster.leader_id()
     voter, candidate = cluster.others(leader)
@@ -65,7 +65,7 @@ def restarted_voter_round(cluster: ProcessCluster, book: Book) -> bool:
 
         def campaign() -> dict[int, int]:
             nonlocal campaigns_in_lease, last_lease_read_ns
-            if cluster.status(candidate)["state"] != "candidate":  # a new campaign would end the running one
+            if cluster.status(candidate)["state"] != "candidate":  # don't abort an election in progress
                 cluster.campaign(candidate)
             if book.run(reader, "reader", "get", key, mode="lease_only")["status"] == "ok":
                 campaigns_in_lease += 1

@@ -52,7 +52,7 @@ asyncio.run(run())
 
 
 def live_and_die(folder: Path, source: random.Random, faults: str):
-    """(held at the start, snapshot it began with, entries applied since, last acknowledged write)."""
+    """Run and kill a writer. Returns its initial key count, snapshot index, replay count and last acked write."""
     with Process(
         [sys.executable, "-c", PROGRAM, folder, free_port(), 0],
         log=folder.with_suffix(".log"),
@@ -72,7 +72,7 @@ def live_and_die(folder: Path, source: random.Random, faults: str):
 
 
 @pytest.mark.parametrize("faults", ["", "hold_unsynced"], ids=["killed", "power_lost"])
-def test_at_whatever_moment_it_ends_nothing_acknowledged_is_lost(tmp_path, faults):
+def test_crash_while_taking_snapshots_loses_no_acknowledged_write(tmp_path, faults):
     source = random.Random(7)
     acked = began_with = 0
     for incarnation in range(8):

@@ -1,9 +1,9 @@
-"""A follower that holds a grant is paused, a write is acknowledged, and only then reads are queued into its sockets.
+"""A follower with a read grant is paused, a write is acknowledged, and then reads are queued on its sockets.
 
-When it resumes, the network still holds back what the leader has sent. Its grant word is set, it has applied all that
-it has received, and only the comparison with the clock stands between the readers and a stale value.
+When it resumes, the leader's messages are still blocked. It still has the grant and has applied everything that it
+received, so only the expiry check prevents a stale read.
 
-The control runs the same rounds over a build without that comparison (see `unguarded.py`) and must find stale reads.
+The control test uses a build without that check (see `unguarded.py`) and must find stale reads.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from tests.harness.waiting import wait_until
 
 SETTINGS = {"config": replace(STABLE, reads="everywhere", promise_s=1.0), "io_threads": 2, "network": "proxy"}
 READERS = 4
-PAUSE_S = 0.4  # the longest for which a stopped holder may delay a write
+PAUSE_S = 0.4  # maximum time that a paused follower may delay a write
 
 
 def stopped_holder_round(cluster, book, number):
-    """Returns what the reads said, by kind of reader, and how long the write took."""
+    """Return the read results by client type, and the write's latency."""
     leader, key = cluster.leader_id(), f"round-{number}"
     holder = cluster.others(leader)[number % 2]
     with contextlib.ExitStack() as stack:
@@ -61,7 +61,7 @@ def stopped_holder_round(cluster, book, number):
 
 
 @pytest.mark.speed
-def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, long):
+def test_paused_follower_with_read_grant_serves_no_stale_read(tmp_path, book, long):
     rounds, said = 6 if long else 2, Counter()
     with ProcessCluster(tmp_path, **SETTINGS) as cluster:
         for number in range(rounds):
@@ -75,7 +75,7 @@ def test_a_holder_that_was_paused_serves_no_stale_read(tmp_path, book, long):
 
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
-def test_without_the_expiry_check_a_holder_serves_stale_reads(tmp_path, book):
+def test_paused_follower_serves_stale_reads_without_the_expiry_check(tmp_path, book):
     said = Counter()
     with ProcessCluster(tmp_path, packages=unguarded_packages(), **SETTINGS) as cluster:
         for number in range(30):

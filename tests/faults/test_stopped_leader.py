@@ -1,17 +1,14 @@
-"""The leader is paused, a successor acknowledges a write, and only then reads are queued into the old leader's
-sockets.
+"""The leader is paused, a new leader acknowledges a write, and then reads are queued on the old leader's sockets.
 
-When it resumes, its request threads run at once, before it has heard of anything: it still takes itself for the leader,
-its lease word is still set, and only the comparison of that lease's end with the clock stands between the readers and
-a stale value. Every round asserts that the schedule was just that: the successor's write was acknowledged before the
-first read was sent, and the reads were answered by the old process after SIGCONT. In even rounds the network delivers
-nothing to the old leader until the reads are answered, so no member tells it about its successor and it answers as a
-leader, which is asserted too. In odd rounds everything is delivered at once and the race is whatever it is.
+On resuming, the old leader handles the reads before it learns of the election. It still believes that it is the leader
+and has a lease, so only the expiry check prevents a stale read. Every round asserts this order: the write was
+acknowledged before the first read was sent, and the old process answered after SIGCONT. In even rounds, peer messages
+to the old leader are blocked until it has answered. In odd rounds, they race with the reads.
 
-The readers are of two kinds: threads of Python that take a fence, and Redis clients, whose reads are answered by native
-I/O threads (`io_threads`); their sockets are what these threads see first when they resume.
+The reads come from Python threads and from Redis clients. The latter are served by native I/O threads (`io_threads`),
+which see those requests first when they resume.
 
-The control runs the same rounds over a build without that comparison (see `unguarded.py`) and must find stale reads.
+The control test uses a build without the expiry check (see `unguarded.py`) and must find stale reads.
 """
 
 from __future__ import annotations
@@ -36,19 +33,19 @@ from tenure.sim.linearizability import Verdict, check
 
 READERS = 12
 REDIS_READERS = 8
-REDIS_READS = 3  # of each: pipelined
+REDIS_READS = 3  # pipelined reads per client
 
 
 @dataclass
 class Tally:
-    """What became of the reads of all rounds."""
+    """Read outcomes, summed over all rounds."""
 
     reads: int = 0
     fresh: int = 0
     refused: int = 0
-    stale_unaware: int = 0  # in rounds in which the old leader had heard nothing
+    stale_unaware: int = 0  # in rounds where messages to the old leader were blocked
     stale_racing: int = 0
-    as_leader: int = 0  # answered while the old process took itself for the leader
+    as_leader: int = 0  # answered while the old process still believed it was leader
     redis_reads: int = 0
     redis_fresh: int = 0
     redis_refused: int = 0
@@ -67,7 +64,7 @@ def stopped_leader_round(cluster: ProcessCluster, book: Book, number: int, tally
         before = book.run(writer, "writer", "set", key, "before")
         assert before is not None
         assert before["status"] == "ok", before
-        for i, reader in enumerate(readers):  # every reader's thread is there and the lease is held
+        for i, reader in enumerate(readers):  # wait until every reader gets lease reads
             answer = wait_until(lambda i=i, reader=reader: read_by_lease(book, reader, i, key), "a read by the lease")
             assert answer["out"] == "before", answer
         clients = [stack.enter_context(contextlib.closing(redis_client(cluster, old))) for _ in range(REDIS_READERS)]
@@ -96,7 +93,7 @@ def stopped_leader_round(cluster: ProcessCluster, book: Book, number: int, tally
         cluster.resume(old)
         for i, reader in enumerate(readers):
             if unaware and i % 4 == 3:
-                continue  # a fallback needs the network
+                continue  # the ReadIndex fallback needs the network
             settle_read(book, tally, reader, i, key, calls[i], process.pid, resumed_ns, unaware)
         if unaware:
             assert cluster.network is not None
@@ -137,7 +134,7 @@ def redis_reads(client: socket.socket, key: str, count: int) -> list[bytes]:
 
 
 def replies(client: socket.socket, count: int) -> list[bytes]:
-    """The values, or errors with their leading `-`."""
+    """Read `count` replies. Errors keep their leading `-`."""
     found = []
     with client.makefile("rb") as stream:
         for _ in range(count):
@@ -148,7 +145,7 @@ def replies(client: socket.socket, count: int) -> list[bytes]:
 
 
 def count_redis_reads(tally: Tally, answers: list[bytes]) -> None:
-    """Count the reads of one connection in order: none may return an older value than an earlier one."""
+    """Count each reply as rejected, fresh or stale."""
     for answer in answers:
         tally.redis_reads += 1
         if answer.startswith(b"-"):
@@ -190,7 +187,6 @@ def settle_read(
 
 
 def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Book, long: bool) -> None:
-    """Fails when a read is served from a lease that has ended; see the control below."""
     rounds = 50 if long else 6
     tally = Tally()
     with ProcessCluster(tmp_path, network="proxy", config=SHORT_PROMISE, io_threads=2) as cluster:
@@ -209,7 +205,7 @@ def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Boo
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
 def test_without_the_expiry_check_stale_reads_are_found(tmp_path: Path, book: Book) -> None:
-    """The control: the same rounds on a build whose leases never end by themselves."""
+    """Control test: the same scenario on a build whose leases never expire."""
     packages = unguarded_packages()
     tally = Tally()
     with ProcessCluster(tmp_path, network="proxy", packages=packages, config=SHORT_PROMISE, io_threads=2) as cluster:

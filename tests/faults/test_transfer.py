@@ -1,9 +1,9 @@
-"""Leadership is handed over under load, before, during and after a partition of its target.
+"""Leadership transfer under load, before, during and after a partition of the target.
 
-The leader must give up its lease (H03). Once it has told the target to campaign, it serves no read
-from its lease until it has been elected again, however late the target hears of it.
+After sending TimeoutNow, the leader must serve no lease reads until it is re-elected, however late the message
+arrives (H03).
 
-A stall may cause an election in the middle of an experiment, which is then repeated. A failed check of safety is final.
+A scenario is retried if a stall causes an unplanned election. Safety violations are never retried.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ TIMEOUT_S = SLOW_FAILOVER.election_timeout_s
 
 
 class UnexpectedCourseError(AssertionError):
-    """An experiment took a course that a stall can explain, unless it does so every time."""
+    """The scenario did not go as planned, possibly because of a stall, and should be retried."""
 
 
 def expect(condition: object, otherwise: object) -> None:
@@ -46,7 +46,7 @@ def repeat_until_as_expected(experiment: Callable[..., None], *arguments: Any) -
 
 @contextlib.contextmanager
 def transfer(cluster: ProcessCluster, leader: int, target: int) -> Iterator[Connection]:
-    """Ask for a hand-over. The connection receives the answer."""
+    """Request a leadership transfer, and yield the connection that will receive the result."""
     with cluster.connect(leader) as connection:
         connection.send(op="transfer", target=target, timeout=2 * TIMEOUT_S)
         yield connection
@@ -63,7 +63,7 @@ def cut(cluster: ProcessCluster, *pairs: tuple[int, int]) -> Iterator[None]:
 
 
 def hand_over(cluster: ProcessCluster, load: Load) -> None:
-    """Nothing is in the way: the target leads, in the next term."""
+    """Without faults, the target becomes leader in the next term."""
     leader = cluster.leader_id()
     target = cluster.others(leader)[0]
     cluster.catch_up(target)
@@ -77,7 +77,7 @@ def hand_over(cluster: ProcessCluster, load: Load) -> None:
 
 
 def target_cut_off(cluster: ProcessCluster, load: Load, book: Book) -> None:
-    """The target is cut off for long. The leader gives up the transfer and keeps leading."""
+    """If the target stays unreachable, the leader aborts the transfer and remains leader."""
     leader = cluster.leader_id()
     target, other = cluster.others(leader)
     with cut(cluster, (leader, target), (target, leader), (other, target), (target, other)):
@@ -92,7 +92,7 @@ def target_cut_off(cluster: ProcessCluster, load: Load, book: Book) -> None:
             return answer["status"] == "ok"
 
         with cluster.connect(leader) as writer, transfer(cluster, leader, target) as asked:
-            time.sleep(0.03)  # the hand-over begins
+            time.sleep(0.03)  # let the transfer start
             wait_until(is_written, "the leader takes writes again")
             took_s = time.monotonic() - began
             answer = asked.receive()
@@ -101,22 +101,22 @@ def target_cut_off(cluster: ProcessCluster, load: Load, book: Book) -> None:
         load.wait_for_writes(50)
         expect(cluster.leader_id() == leader, "the leader has changed")
     print(f"target cut off: answered {answer['code']}; {refused} writes were refused within {took_s:.2f} s, then taken")
-    # a write waits for the end of a hand-over, or is refused because of it
+    # During a transfer, writes are either delayed or rejected.
     expect(refused or took_s > TIMEOUT_S / 2, "there was no hand-over to be in the way")
-    took_less(took_s, 2 * TIMEOUT_S)  # a hand-over that comes to nothing has one election timeout
+    took_less(took_s, 2 * TIMEOUT_S)  # a transfer is aborted after one election timeout
 
 
 def order_lost(cluster: ProcessCluster, load: Load, book: Book) -> None:
-    """The order to stand for election is under way to a target that does not hear it before it is too late.
+    """TimeoutNow reaches the target only after the transfer has been aborted.
 
-    The target is up to date and was heard a moment ago, so the order leaves. It is delivered when the cut is healed.
+    The target is up to date and recently active, so the leader sends the message. It arrives when the link heals.
     """
     leader = cluster.leader_id()
     target = cluster.others(leader)[0]
     with contextlib.ExitStack() as stack:
         probe = stack.enter_context(LeaseProbe(book, cluster.port(leader), "k0"))
         stack.callback(load.go_on)
-        load.hush()  # a write before the request would delay the order to campaign
+        load.hush()  # a pending write would delay TimeoutNow
         cluster.converge()
         wait_until(lambda: probe.served_since() or not cluster.leaders([leader]), "the leader reads from its lease")
         before = cluster.status(leader)
@@ -132,7 +132,7 @@ def order_lost(cluster: ProcessCluster, load: Load, book: Book) -> None:
 
             wait_until(has_given_up_its_lease, "the order has left")
             left_ns = time.monotonic_ns()
-            is_still_leading = cluster.leaders([leader]) == {leader: term}  # the end of a term withdraws a lease too
+            is_still_leading = cluster.leaders([leader]) == {leader: term}  # losing leadership also withdraws the lease
             load.go_on()
             cluster.leader_id(above_term=term)
             elected_ns = time.monotonic_ns()
@@ -144,7 +144,7 @@ def order_lost(cluster: ProcessCluster, load: Load, book: Book) -> None:
             expect((answer := asked.receive())["status"] != "ok", answer)
             load.wait_for_writes(50)
             wait_until(lambda: probe.served_since(elected_ns) or not cluster.leaders([leader]), "it has a lease again")
-        cluster.catch_up(target)  # the order, from an earlier term, has arrived before these entries
+        cluster.catch_up(target)  # the stale TimeoutNow arrives before these entries
         load.wait_for_writes(50)
         expect(cluster.leaders() == {leader: term + 1}, "an order that was out of date has deposed the leader")
     print(
@@ -154,7 +154,7 @@ def order_lost(cluster: ProcessCluster, load: Load, book: Book) -> None:
 
 
 def race(cluster: ProcessCluster, load: Load, source: random.Random) -> None:
-    """The target is cut off, for a moment or for longer, just when it takes over."""
+    """Isolate the target for a random time just as it takes over."""
     leader = cluster.leader_id()
     target, other = cluster.others(leader)
     cluster.catch_up(target)
@@ -169,12 +169,10 @@ def race(cluster: ProcessCluster, load: Load, source: random.Random) -> None:
 
 
 @pytest.mark.speed
-def test_transfers_around_a_partition_of_the_target(
+def test_leadership_transfer_is_safe_when_the_target_is_partitioned(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str
 ) -> None:
-    """Fails when a leader reads from its lease after the order has left, neither follows nor leads after a failed
-    hand-over, or is deposed by an order of a term that has passed.
-    """
+    """A failed transfer must not leave the leader stuck, and a stale TimeoutNow must not depose it."""
     source = random.Random(seed)
     with ProcessCluster(tmp_path, network=network, config=SLOW_FAILOVER) as cluster:
         with Load(cluster, book, clients=5, seed=seed, answer_s=1.0) as load:

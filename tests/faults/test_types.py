@@ -1,7 +1,7 @@
-"""Lists, hashes, sorted sets and scripts under faults: what clients were told is what one copy would have said.
+"""Linearizability of lists, hashes, sorted sets and scripts under faults.
 
-Every part is three keys of different types, and whatever a request touches lies within one part. The model below does
-the same to Python's own values; `explain_history` looks for an order in which it gives all the answers.
+Each request touches one partition of three keys of different types. The model applies the same operations to Python
+values, and `explain_history` searches for an order that produces all the replies.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 PARTS = 4
 CLIENTS = 6
-ANSWER_S = 3.0  # then a client leaves a frozen member
-# Takes the first of the list into the sorted set, and counts; nothing if the list is empty.
+ANSWER_S = 3.0  # clients abandon a frozen member after this long
+# Moves the head of the list, if any, to the sorted set and increments a counter.
 MOVE = """
 local value = redis.call('LPOP', KEYS[1])
 if not value then return {0} end
@@ -40,7 +40,7 @@ State = tuple[tuple[str, ...], tuple[tuple[int, str], ...], tuple[tuple[str, int
 
 
 class ThreeKeys:
-    """The model: a request is [part, operation, argument] as JSON, and so is an answer."""
+    """The sequential model. Requests are [part, operation, argument]; requests and replies are JSON."""
 
     def partition(self, data: bytes) -> int:
         return int(json.loads(data)[0])
@@ -82,7 +82,7 @@ class ThreeKeys:
 
 
 def ask(client: Wire, part: int, operation: str, argument: Any) -> Any:
-    """Run the same operation on a member."""
+    """Run one of the model's operations on a member."""
     items, scored, counts = (f"{kind}:{part}" for kind in ("list", "sorted", "hash"))
     requests: dict[str, list[list[str]]] = {
         "push": [["RPUSH", items, str(argument)]],
@@ -139,7 +139,7 @@ def work(number: int, ports: list[int], over: threading.Event, history: list[Ask
         client.close()
 
 
-def test_collections_and_scripts_are_linearizable_while_leaders_are_gone(tmp_path: Path) -> None:
+def test_collections_and_scripts_are_linearizable_across_failovers(tmp_path: Path) -> None:
     history: list[Asked] = []
     over = threading.Event()
 
@@ -168,7 +168,6 @@ def test_collections_and_scripts_are_linearizable_while_leaders_are_gone(tmp_pat
 
 
 def test_the_model_finds_a_lost_element() -> None:
-    """A model that accepted every history would be useless."""
 
     def asked(at: int, operation: str, argument: Any, answer: Any) -> Asked:
         data = json.dumps([0, operation, argument]).encode()

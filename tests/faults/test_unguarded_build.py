@@ -1,4 +1,4 @@
-"""The build without the expiry check stays in its own folder."""
+"""The build without the lease expiry check must never reach users."""
 
 from __future__ import annotations
 
@@ -24,8 +24,7 @@ from tests.harness.compiled_sources import same_version
     ],
     ids=" ".join,
 )
-def test_nothing_unguarded_is_installed_or_packaged(command: list[str], tmp_path: Path) -> None:
-    """Fails when the switch is accepted by anything that could end up on a user's machine."""
+def test_build_without_expiry_check_cannot_be_installed_or_packaged(command: list[str], tmp_path: Path) -> None:
     command = [str(tmp_path / part) if part in ("wheels", "build/lib-elsewhere") else part for part in command]
     refused = subprocess.run(
         [sys.executable, "setup.py", "--quiet", *command],

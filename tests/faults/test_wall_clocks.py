@@ -13,7 +13,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire
 
 HOUR_S = 3600.0
-LONG_MS = 1_800_000  # longer than any test, and shorter than the error of the clocks
+LONG_MS = 1_800_000  # longer than any test, but shorter than the clock offset
 
 
 @pytest.fixture
@@ -27,13 +27,13 @@ def ask(cluster: ProcessCluster, id: int, *words: str | int) -> object:
         return wire.call(*words)
 
 
-def test_s14_a_clock_that_was_wrong_for_a_moment_stops_nothing(cluster: ProcessCluster) -> None:
-    """Fails when the group's time follows a clock that is ahead, or waits for one that was."""
+def test_s14_temporary_clock_jump_does_not_affect_ttls_or_timeouts(cluster: ProcessCluster) -> None:
+    """The group's time must not jump forward with the wall clock, or stall when the clock is corrected."""
     leader = cluster.leader_id()
     ask(cluster, leader, "SET", "long", "x", "PX", LONG_MS)
     cluster.clocks[leader].set(HOUR_S)
     ask(cluster, leader, "SET", "any", "x")
-    time.sleep(0.2)  # the member reads its clocks several times
+    time.sleep(0.2)  # let the member read its clocks several times
     assert ask(cluster, leader, "GET", "long") == b"x", "an hour ended it that nobody lived through"
     cluster.clocks[leader].set(0.0)
     ask(cluster, leader, "SET", "short", "x", "PX", 300)
@@ -43,12 +43,12 @@ def test_s14_a_clock_that_was_wrong_for_a_moment_stops_nothing(cluster: ProcessC
     assert ask(cluster, leader, "GET", "short") is None
 
 
-def test_s17_all_processes_end_and_start_with_wrong_clocks(cluster: ProcessCluster) -> None:
-    """Fails when the next processes ask wall clocks although the machines were never off."""
+def test_s17_ttls_survive_full_restart_with_wrong_wall_clocks(cluster: ProcessCluster) -> None:
+    """The machines have not rebooted, so the restarted members must not rely on the wall clock."""
     began = time.monotonic()
     ask(cluster, cluster.leader_id(), "SET", "long", "x", "PX", LONG_MS)
     ask(cluster, cluster.leader_id(), "SET", "short", "x", "PX", 3_000)
-    time.sleep(1.2)  # the directory notes the time once a second at most
+    time.sleep(1.2)  # the time is persisted at most once per second
     for id in cluster.members:
         cluster.kill(id)
         cluster.clocks[id].set(HOUR_S if id == 1 else -HOUR_S)

@@ -30,7 +30,7 @@ class Traffic:
             assert instance.ask("/flag") >= release, "the workers of a machine see each other's writes at once"
 
     def drain(self) -> None:
-        """End, as a load balancer does before a restart. Raises the error of a failed request."""
+        """Stop sending requests, like a load balancer before a restart. Raises if any request failed."""
         self.draining.set()
         self.client.result()
 

@@ -1,4 +1,4 @@
-"""Profiles for the tests of faults, beside `STABLE` and `FAILOVER`."""
+"""Timing profiles for the fault tests, in addition to `STABLE` and `FAILOVER`."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from tests.harness.timing import FAILOVER, STABLE
 
-# No stall changes the leader, and `elect` soon finds a successor for one that is gone. Leases may lapse.
+# Stalls never trigger an election, but `elect` can replace a dead leader quickly. Leases may lapse.
 SHORT_PROMISE = replace(STABLE, promise_s=0.5)
 # An election takes one to two seconds, as with the default settings.
 SLOW_FAILOVER = replace(FAILOVER, heartbeat_s=0.1, election_timeout_s=1.0)
-# Only a handover brings a new leader. A leader chooses among the followers that answered within two heartbeats.
+# Leadership changes only by transfer, to a follower that has responded within the last two heartbeats.
 NO_TIMEOUTS = replace(STABLE, heartbeat_s=1.0, election_timeout_s=3600.0, shutdown_timeout_s=3600.0)

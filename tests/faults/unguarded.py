@@ -1,8 +1,7 @@
-"""The build whose leases never expire: compiled once per state of the sources, below build/unguarded.
+"""A build whose leases never expire, cached by source hash in build/unguarded.
 
-`setup.py` refuses to package or to install such a build. It exists so that the test of the stopped leader can be seen
-to fail. Only the modules whose generated code can check a lease's expiry are compiled again; everything else is copied
-from the tree.
+It shows that the paused-leader tests can fail. `setup.py` refuses to package or install it. Only modules that check
+lease expiry are recompiled; the rest are copied from the source tree.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from tests.harness.generated_cpp import generated_file, inline_functions_in_use
 
 ROOT = Path(__file__).resolve().parents[2]
 UNGUARDED = ROOT / "build" / "unguarded"
-CHECK = "_lease_covers"  # the only function that the switch changes
+CHECK = "_lease_covers"  # the only function that the build flag changes
 
 
 def source_hash() -> str:
@@ -35,7 +34,7 @@ def source_hash() -> str:
 
 
 def modules_that_check_expiry() -> list[str]:
-    """Names below `tenure.`, from the C++ that Cython made of them."""
+    """Search the generated C++ for the check. Returns module names without `tenure.`."""
     return [
         name.removeprefix("tenure.")
         for name in compiled_modules()
@@ -45,7 +44,7 @@ def modules_that_check_expiry() -> list[str]:
 
 
 def unguarded_packages() -> Path:
-    """The folder from which the unguarded build is imported; builds it when the sources have changed."""
+    """Return the unguarded build's import path, rebuilding it if the sources have changed."""
     UNGUARDED.mkdir(parents=True, exist_ok=True)
     with (UNGUARDED / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -65,7 +64,7 @@ def unguarded_packages() -> Path:
         modules = modules_that_check_expiry()
         assert "_core.compiled" in modules
         suffix = sysconfig.get_config_var("EXT_SUFFIX")
-        for name in modules:  # a guarded copy must not stand in for one that failed to build
+        for name in modules:  # so that a copied module cannot mask a failed build
             folder.joinpath("tenure", *name.split(".")).with_suffix(suffix).unlink(missing_ok=True)
         subprocess.run(
             [

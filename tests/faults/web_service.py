@@ -72,7 +72,7 @@ class Instance:
 
 @contextlib.contextmanager
 def web_service(folder: Path, *, max_requests: int = 0) -> Iterator[list[Instance]]:
-    """The running instances. gunicorn replaces each worker after about `max_requests` requests; 0: never."""
+    """Yield the running instances. Workers are recycled after about `max_requests` requests, unless it is 0."""
     addresses = list(free_addresses(range(6)).values())
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(wait_until, lambda: not keepers(folder), "the keepers end")

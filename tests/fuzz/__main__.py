@@ -1,9 +1,9 @@
-"""Coverage-guided fuzzing of everything that reads bytes it cannot trust: `python -m tests.fuzz --seconds 600`.
+"""Coverage-guided fuzzing of all code that parses untrusted input: `python -m tests.fuzz --seconds 600`.
 
-See `docs/internals/fuzzing.md`. First the canary: a target that fails for one input in 2^48, which an engine that
-follows coverage finds in seconds. If it is not found, nothing that follows would mean anything.
+See `docs/internals/fuzzing.md`. A canary target runs first to verify the setup. It fails for one input in 2^48, which
+a coverage-guided engine finds in seconds.
 
-Ends with status 1 when something was found, and prints how to see it again.
+On a finding, prints how to reproduce it and exits with status 1.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LOGS = BUILD / "logs"
 
 
 def work(compiler: Compiler, target: str, arguments: list[str]) -> tuple[int, str]:
-    """Run the worker to its end: (status, all that it printed)."""
+    """Run the worker, and return its exit status and output."""
     command = [
         sys.executable, "-m", "tests.fuzz.worker", target,
         f"-rss_limit_mb={MEMORY_MIB}", f"-timeout={SECONDS_OF_ONE_INPUT}", *arguments,
@@ -51,7 +51,7 @@ def work(compiler: Compiler, target: str, arguments: list[str]) -> tuple[int, st
 
 
 def tuning(target: str) -> list[str]:
-    """libFuzzer's arguments for the targets whose inputs differ much in cost."""
+    """Return extra libFuzzer arguments for targets whose inputs vary widely in cost."""
     arguments = ["-entropic_scale_per_exec_time=1"] if target in {"redis", "entry", "dump"} else []
     if target == "redis":
         dictionary = BUILD / "redis.dict"
@@ -111,7 +111,7 @@ def canary_is_found(compiler: Compiler) -> bool:
 
 def keep_what_counts(compiler: Compiler, target: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
-        # libFuzzer's own outer part would start itself again, by a command that it does not know
+        # Run the inner merge step directly, because libFuzzer cannot re-execute our worker.
         control = Path(folder, "control")
         control.write_text(inputs.control_of(target))
         status, output = work(compiler, target, ["-merge_inner=1", f"-merge_control_file={control}"])

@@ -1,11 +1,11 @@
-"""The input of the target `log`: a folder's segments in one run of bytes, without most of the zeros at their ends."""
+"""Packs a directory's log segments into one input for the `log` target, omitting most trailing zeros."""
 
 from __future__ import annotations
 
 import struct
 from pathlib import Path
 
-HEAD = struct.Struct("<BHII")  # kind (0 a segment, 1 the unfinished one), sequence, size, bytes that follow
+HEAD = struct.Struct("<BHII")  # kind (0 = segment, 1 = wal.new), sequence, file size, payload size
 ALIGNMENT = 64
 
 

@@ -1,7 +1,4 @@
-"""The fuzzing build: what the targets use, compiled by clang with coverage and sanitizers, under `build/fuzz`.
-
-Nothing in `src` is touched. What is up to date is not compiled again.
-"""
+"""Incrementally builds the fuzz targets in `build/fuzz` with clang, coverage and sanitizers. Leaves `src` untouched."""
 
 from __future__ import annotations
 
@@ -33,7 +30,7 @@ class Compiler:
 
 
 def find_compiler() -> Compiler:
-    """The first clang++ that has the needed runtime. If there is none, exits and says what to install."""
+    """Return the first clang++ that has the required runtime, or exit with an install hint."""
     named = os.environ.get("CLANGXX")
     for command in [named] if named else ["clang++", *(f"clang++-{version}" for version in VERSIONS)]:
         if shutil.which(command) is None:
@@ -98,7 +95,7 @@ def engine_library() -> Path:
 
 
 def environment(compiler: Compiler) -> dict[str, str]:
-    """The environment of `tests.fuzz.worker`: engine and sanitizer preloaded, instrumented modules before `src`."""
+    """Return the worker's environment, which preloads the engine and sanitizer and selects the fuzzing build."""
     return {
         **os.environ,
         "LD_PRELOAD": f"{engine_library()} {compiler.sanitizer_library}",
@@ -107,7 +104,7 @@ def environment(compiler: Compiler) -> dict[str, str]:
             "verify_asan_link_order=0:detect_leaks=0:allocator_may_return_null=1:detect_stack_use_after_return=0"
         ),
         "UBSAN_OPTIONS": "print_stacktrace=1",
-        "PYTHONCOERCECLOCALE": "0",  # it would copy the environment, and the sanitizer would miss the worker's change
+        "PYTHONCOERCECLOCALE": "0",  # locale coercion copies the environment, hiding the worker's change from ASan
         "PYTHONMALLOC": "malloc",
         "PYTHONPATH": os.pathsep.join([str(BUILD / "lib"), str(ROOT)]),
     }

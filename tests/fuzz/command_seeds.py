@@ -23,7 +23,7 @@ STREAM = "XADD x 1-1 ... f v; ... XADD x * f v; XGROUP CREATE x g 0; XREADGROUP 
 POINTS = "GEOADD w 15 37 b ... 13.3 38.1 a"
 LIBRARY = r'''FUNCTION LOAD REPLACE "#!lua name=lib\nredis.register_function{function_name='fn',
     callback=function(k,a) return a end,flags={'no-writes'},description='text'}"'''
-SHA = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"  # of `return 1`
+SHA = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db"  # SHA-1 of `return 1`
 
 SESSIONS = {
     "strings": f"""{STRING}; GET k; APPEND k a; STRLEN k; GETRANGE k 1 -1; SUBSTR k 0 1; SETRANGE k 9 b; GETSET k c;
@@ -87,7 +87,7 @@ SESSIONS = {
         EVAL "return redis.call(unpack(ARGV))" 0 RPUSH l ... a""",
     "script-replies": """EVAL_RO "redis.setresp(3) local a=ARGV[1] return {{ok=a},{err=a},{double=1.5},{big_number=a},
         {map={a=a}},{set={a=true}},{verbatim_string={format='txt',string=a}},redis.pcall('get',a)}" 0 a""",
-    # LuaJIT allocates for good at its first error, which must come before leaks are counted.
+    # LuaJIT makes a permanent allocation on its first error, so trigger one before leak counting starts.
     "script-errors": """EVAL "return {pcall(error,ARGV[1]),pcall(redis.call,ARGV[1])}" 0 a""",
     "script-json": r"""EVAL "return cjson.encode({ARGV,cjson.decode(ARGV[1])})" 0 '{"a":[1.5,"\u00e9\n",null]}' b""",
     "script-packing": """EVAL "return {cmsgpack.unpack(cmsgpack.pack(ARGV,1.5,-300)),cmsgpack.unpack(KEYS[1]),

@@ -1,6 +1,6 @@
-// What stands between libFuzzer and a target of `tenure._dev.fuzz`: the input goes in, the invariant that did not hold comes out
-// as an abort with its text, and the memory that the target held meanwhile is counted. Loaded before everything else, so
-// that the instrumented modules find libFuzzer's side of the instrumentation here. One target a process.
+// Connects libFuzzer to one `tenure._dev.fuzz` target per process. It passes each input to the target, tracks the target's
+// memory use, and aborts with a message if an invariant is violated. It is preloaded so that the instrumented modules resolve
+// libFuzzer's coverage callbacks here.
 #include <atomic>
 #include <cstdint>
 #include <cstdio>
@@ -27,7 +27,7 @@ Resealer reseal;
 uint64_t bytes_per_byte;
 uint64_t base_bytes;
 
-// Only of the thread that runs the target, and only while it does.
+// Count allocations only on the target's thread, while the target runs.
 thread_local bool counting;
 int64_t held_bytes;
 int64_t max_bytes;
@@ -66,8 +66,8 @@ int run(const uint8_t* data, size_t size) {
 
 extern "C" {
 
-// libFuzzer calls this for every input it makes. Where checksums matter, half of the changes stay inside a small window,
-// so that lengths and places mostly stay what they are, and nearly all inputs are resealed.
+// libFuzzer calls this for every mutation. For checksummed formats, half of the mutations stay inside a small window to
+// preserve lengths and offsets, and nearly all inputs have their checksums recomputed.
 __attribute__((visibility("default"))) size_t LLVMFuzzerCustomMutator(uint8_t* data, size_t size, size_t limit,
                                                                       unsigned int seed) {
     if (reseal == nullptr) return LLVMFuzzerMutate(data, size, limit);
@@ -90,7 +90,7 @@ __attribute__((visibility("default"))) int tenure_fuzz(int argc, char** argv, Ta
     bytes_per_byte = per_byte;
     base_bytes = base;
     uint64_t accepted = 0;
-    run_target("", 0, &accepted);  // what the code under test keeps for good it may take now
+    run_target("", 0, &accepted);  // warm up, so that permanent allocations are not counted
     __sanitizer_install_malloc_and_free_hooks(on_malloc, on_free);
     return LLVMFuzzerRunDriver(&argc, &argv, run);
 }

@@ -1,7 +1,7 @@
-"""Where inputs are kept, and which of those that were found are worth keeping.
+"""Corpus locations and minimization.
 
-`tests/fuzz/corpus/TARGET` is part of the repository: seeds (`seed-...`) and what fuzzing found besides. A run also
-reads and extends `build/fuzz/corpus/TARGET`, which stays on the machine.
+`tests/fuzz/corpus/TARGET` is checked in, and holds seeds (`seed-...`) and inputs found by fuzzing. A run also reads
+and extends the local corpus in `build/fuzz/corpus/TARGET`.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ FOUND_NAME = re.compile("[0-9a-f]{16}")
 
 
 def control_of(target: str) -> str:
-    """What libFuzzer's merge reads: every input of a target, what stays in any case first, then the shorter ones."""
+    """Return libFuzzer's merge control file, which lists permanent inputs first and then the rest by size."""
     paths = [path for folder in (KEPT / target, FOUND / target) if folder.is_dir() for path in folder.iterdir()]
     paths.sort(key=lambda path: (path.parent != KEPT / target or is_by_fuzzing(path), path.stat().st_size, path.name))
     return f"{len(paths)}\n0\n" + "".join(f"{path}\n" for path in paths)
 
 
 def dictionary_of_commands() -> str:
-    """What libFuzzer may insert into an input of `redis`: the seeds' requests and options, and extreme numbers."""
+    """Return libFuzzer's dictionary for `redis`: the seeds' requests and options, and boundary values."""
     text = b"\n".join(path.read_bytes() for path in (KEPT / "redis").glob("seed-*"))
     found = {b"\n%s\n" % request for request in re.findall(rb"(?m)^[A-Z+.]+ [ -~]{1,40}$", text)}
     words = {*re.findall(rb" ([A-Z]+)\b", text), b"...", b'""', b"inf", b"nan", b"1e308"}
@@ -35,15 +35,15 @@ def dictionary_of_commands() -> str:
 
 
 def is_by_fuzzing(path: Path) -> bool:
-    """Whether a kept input may be replaced: seeds have names, and so have inputs that once were findings."""
+    """Whether the input is named by its hash and may be replaced, unlike seeds and regression inputs."""
     return FOUND_NAME.fullmatch(path.name) is not None
 
 
 def cover(control: str) -> list[Path]:
-    """A small set of inputs that reaches every edge that all of them reach, from libFuzzer's merge control file.
+    """Choose a small set of inputs that preserves edge coverage, from libFuzzer's merge control file.
 
-    The file says of each input which edges it reached first. Greedy: the input that adds most comes next; of two that
-    add as much, the shorter one.
+    The file lists the edges that each input reached first. Greedily picks the input that adds the most edges,
+    preferring the shorter one on a tie.
     """
     sizes: dict[int, int] = {}
     edges: dict[int, set[int]] = {}

@@ -1,4 +1,4 @@
-"""Parses libFuzzer's output into figures."""
+"""Parses libFuzzer's output."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WRITTEN = re.compile(r"Test unit written to (?P<path>\S+)")
 
 @dataclass(frozen=True)
 class Report:
-    """Of one target. `edges` and `features`: what the corpus reaches at the end; `edges_before`: at the beginning."""
+    """One target's results. `edges_before` is the initial coverage; `edges` and `features` are the final coverage."""
 
     target: str
     executions: int
@@ -40,7 +40,7 @@ class Report:
 
 
 def read_log(target: str, text: str, status: int) -> Report:
-    """From the whole output of one run and its exit status."""
+    """Parse one run's output and exit status."""
     states = list(STATUS.finditer(text))
     begin = next((state for state in states if state["event"] == "INITED"), None)
     final = {match["name"]: int(match["value"]) for match in FINAL.finditer(text)}
@@ -61,7 +61,7 @@ def read_log(target: str, text: str, status: int) -> Report:
 
 
 def finding_of(text: str, status: int) -> str | None:
-    """What a failed run has found, in one line; None for a successful run."""
+    """Return a one-line summary of the failure, or None if the run succeeded."""
     if status == 0:
         return None
     for pattern in (VIOLATION, RUNTIME, SUMMARY):
@@ -71,7 +71,7 @@ def finding_of(text: str, status: int) -> str | None:
 
 
 def excerpt(text: str, lines: int = 60) -> str:
-    """The output of a failed run from the first sign of trouble on, with its stack traces."""
+    """Return a failed run's output starting at the first error, including stack traces."""
     found = [match.start() for pattern in (VIOLATION, RUNTIME, ERROR) if (match := pattern.search(text))]
     begin = min(found, default=None)
     told = text.splitlines()[-lines:] if begin is None else text[begin:].splitlines()[:lines]
@@ -79,7 +79,7 @@ def excerpt(text: str, lines: int = 60) -> str:
 
 
 def as_command(content: bytes, path: Path) -> str:
-    """A line for a shell that recreates the file on another machine, whose run left nothing but its output."""
+    """Return a shell command that recreates the file, for when only the run's output is available."""
     packed = base64.b64encode(gzip.compress(content, mtime=0)).decode()
     folder, name = shlex.quote(str(path.parent)), shlex.quote(str(path))
     return f"mkdir -p {folder} && echo {packed} | base64 -d | gunzip > {name}"

@@ -1,7 +1,7 @@
-"""Writes the seeds of the corpus by the real encoders: `python -m tests.fuzz.seeds`.
+"""Generates the corpus seeds with the real encoders: `python -m tests.fuzz.seeds`.
 
-A seed is a file `seed-...` in `corpus/TARGET/`. What fuzzing found besides stays as it is. The seeds of the log hold
-random salts, so that those files differ from one run to the next; the others do not.
+Seeds are the `seed-...` files in `corpus/TARGET/`; other inputs are left alone. The output is deterministic, except
+for the `log` seeds, which contain random salts.
 """
 
 from __future__ import annotations
@@ -123,7 +123,7 @@ def rosters() -> dict[str, bytes]:
         "conflict": pair(book((1, 5, b"a:1")), book((1, 5, b"b:1"))),
         "cut": pair(first[:-1], later[:-5]),
         "none": pair(book(), book()),
-        "alone": pair(book((2, 0, b"redis.example:6379")), book()),  # what a member says of its Redis clients
+        "alone": pair(book((2, 0, b"redis.example:6379")), book()),  # a member's advertised Redis address
         "crowd": pair(book(*((id, id, b"h:1") for id in range(1, 257))), first),
     }
 
@@ -131,9 +131,9 @@ def rosters() -> dict[str, bytes]:
 # ---- the core
 
 TICK, APPENDED, APPLIED, READY = (bytes([step]) for step in (7, 10, 11, 12))
-WRITTEN = READY + APPENDED + READY + APPENDED + APPLIED  # completes the pending writes and what follows from them
+WRITTEN = READY + APPENDED + READY + APPENDED + APPLIED  # completes pending writes and any follow-up work
 NEXT_TERM = (1, bytes([9]))  # sets a message's term to one above the member's own
-# What the host asks of the member, and the bytes that say how.
+# Requests from the host to the Raft core, with their encoded arguments.
 REQUESTS_OF_HOST = {
     "propose": b"", "read": b"", "campaign": b"", "transfer": b"\2", "step-down": b"", "forget": b"",
     "unreachable": b"\2", "snapshot": b"\2\1", "compact": b"\0", "wait": b"\x09", "jump": b"\x80",
@@ -141,9 +141,9 @@ REQUESTS_OF_HOST = {
 
 
 def said(type: str, sender: int, odd: tuple[int, bytes] = (0, b""), rest: bytes = b"") -> bytes:
-    """A step of the target `core`: a message of a peer."""
+    """Encode a peer's message as a step for the `core` target."""
     position = MESSAGE_TYPES[type] - 1
-    if position >= 12:  # a message of grants
+    if position >= 12:  # read grant messages
         position, odd = position - 2, (odd[0] | 32768, odd[1])
     kind = next(kind for kind in range(256) if kind % 12 == position and (kind >> 4) % 4 == sender - 2)
     return bytes([0, kind]) + struct.pack("<H", odd[0]) + odd[1] + rest
@@ -184,7 +184,7 @@ def cores() -> dict[str, bytes]:
 # ---- clients
 
 
-FIELD_END = b"\x01\x01\x10\x00\x04hash\x88\x27\x05field"  # an entry: that field of that hash expires at 5000 ms
+FIELD_END = b"\x01\x01\x10\x00\x04hash\x88\x27\x05field"  # a log entry that expires a hash field at 5000 ms
 
 REQUESTS = [
     (b"SET", b"k", b"1"), (b"SET", b"k", b"v", b"PX", b"100", b"NX", b"GET"), (b"DBSIZE",), (b"NOSUCH", b"a\r\nb", b""),
@@ -294,7 +294,7 @@ SERIAL = b"\xfc\xfc"
 
 
 def repeated(part: bytes, count_code: int = 0x20, *, counted: bool = False) -> bytes:
-    """An abbreviation of `_dev/fuzz/sizes.pxd`."""
+    """Encode a repeated part in the shorthand defined in `_dev/fuzz/sizes.pxd`."""
     return bytes([0xFB, 0xFD if counted else 0xFB, count_code, len(part)]) + part
 
 

@@ -16,13 +16,13 @@ from tests.fuzz.inputs import KEPT
 from tenure._dev.fuzz import targets
 from tenure._redis.table import commands
 
-# Nothing in these is meant to be accepted (by the core: to be committed).
+# Seeds for which the target should accept nothing (for `core`, commit nothing).
 REFUSED = {
     ("frame", "half"), ("handshake", "cut"), ("roster", "cut"), ("roster", "none"), ("log", "new"),
     ("core", "follower"), ("core", "holder"), ("core", "snapshot"), ("core", "timeout-now"),
     *{("resp", f"broken-{i}") for i in (0, 1, 2, 5, 6, 7, 8, 9, 10)},
 }  # fmt: skip
-# The log draws a salt for every segment.
+# Each log segment has a random salt.
 REPEATABLE = sorted(set(TARGETS) - {"log"})
 
 
@@ -35,25 +35,25 @@ def kept(target: str) -> list[bytes]:
     return [path.read_bytes() for path in sorted((KEPT / target).iterdir())]
 
 
-def test_every_target_is_known_here_and_there():
+def test_target_list_matches_compiled_targets_and_corpus_folders():
     assert set(targets.NAMES) == {CANARY, *TARGETS}
     assert {path.name for path in KEPT.iterdir()} == set(TARGETS)
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_the_corpus_is_replayed(target):
+def test_corpus_replays_without_violations(target):
     accepted = [targets.run(target, data) for data in kept(target)]
     assert sum(accepted) > 0
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_seeds_pass_the_input_checks_unless_meant_to_be_refused(made, target):
+def test_only_deliberately_invalid_seeds_are_rejected(made, target):
     for name, data in made[target].items():
         assert (targets.run(target, data) > 0) == ((target, name) not in REFUSED), name
 
 
 @pytest.mark.parametrize("target", REPEATABLE)
-def test_kept_seeds_are_what_the_encoders_write_today(made, target):
+def test_checked_in_seeds_match_current_encoders(made, target):
     found = {path.name.removeprefix("seed-"): path.read_bytes() for path in (KEPT / target).glob("seed-*")}
     assert found == made[target]
 
@@ -74,12 +74,12 @@ def test_every_command_in_the_seeds_succeeds():
 def test_every_command_has_a_seed(made):
     text = re.sub(r"\r\n\$\d+\r\n", " ", b"".join(made["redis"].values()).decode("latin-1"))
     names = {row["name"].upper().replace("|", " ") for row in commands() if "session" not in row["flags"]}
-    names -= {row["name"].upper().partition("|")[0] for row in commands() if "|" in row["name"]}  # mere containers
+    names -= {row["name"].upper().partition("|")[0] for row in commands() if "|" in row["name"]}  # parent commands
     missing = {name for name in names if not re.search(rf"\b{name}\s", text)}
     assert missing == {"SCRIPT KILL", "FUNCTION KILL", "TENURE.CHANGES"}  # these need a paused script or a journal
 
 
-def test_the_fuzzer_has_the_commands_without_the_imports_of_other_tests():
+def test_redis_target_has_its_commands_in_a_fresh_process():
     program = r"from tenure._dev.fuzz import targets; assert targets.run('redis', bytes(10) + b'SADD s a\n') == 1"
     subprocess.run([sys.executable, "-c", program], check=True)
     assert "tenure._redis.commands.compiled" in modules_under_test()
@@ -94,24 +94,24 @@ def test_the_fuzzer_has_the_commands_without_the_imports_of_other_tests():
         (b"", "SET k a PX 500; + 500 COLLECT", "redis.call('DBSIZE') == 0"),
     ],
 )
-def test_short_inputs_make_long_arguments_and_many_elements_and_let_time_pass(header, session, check):
+def test_input_shorthand_expands_sizes_and_advances_time(header, session, check):
     data = header.ljust(len(command_seeds.HEADER), b"\0") + b"".join(command_seeds.inline(session))
     assert targets.run("redis", data + f'EVAL "assert({check})" 0\n'.encode()) == targets.run("redis", data) + 1
 
 
 @pytest.mark.parametrize("target", ["entry", "dump"])
-def test_a_stretched_string_leaves_an_input_valid(made, target):
+def test_inputs_can_stay_valid_when_mutator_lengthens_a_string(made, target):
     data = made[target]["many fields"]
     stretched = {targets.reseal(target, data, seed) for seed in range(1, 400)} - {data}
     assert sum(targets.run(target, one) == targets.run(target, data) for one in stretched) > 10
 
 
-def test_the_log_has_its_seeds(made):
+def test_all_log_seeds_are_checked_in(made):
     assert {path.name.removeprefix("seed-") for path in (KEPT / "log").glob("seed-*")} == set(made["log"])
 
 
 @pytest.mark.parametrize("target", TARGETS)
-def test_truncated_and_mutated_inputs_keep_the_promises(target):
+def test_truncated_and_mutated_inputs_violate_no_invariant(target):
     rng = random.Random(target)
     for data in rng.sample(inputs := kept(target), min(8, len(inputs))):
         for _ in range(6):
@@ -123,8 +123,7 @@ def test_truncated_and_mutated_inputs_keep_the_promises(target):
 
 
 @pytest.mark.parametrize("target", ["frame", "log", "snapshot"])
-def test_resealing_lets_a_changed_input_in(made, target):
-    """A seed with one byte changed behind its headers is refused as it stands, and often accepted once resealed."""
+def test_mutated_input_is_accepted_only_after_checksums_are_recomputed(made, target):
     name = {"frame": "MsgApp", "log": "short", "snapshot": "joint"}[target]
     data = made[target][name]
     plain = resealed = 0
@@ -138,12 +137,12 @@ def test_resealing_lets_a_changed_input_in(made, target):
     assert resealed > 10
 
 
-def test_a_promise_that_is_not_kept_is_told():
+def test_canary_input_raises_invariant_violated():
     assert targets.run(CANARY, b"can") == 3
     with pytest.raises(targets.InvariantViolated, match="the canary sings"):
         targets.run(CANARY, b"canary")
 
 
-def test_an_unknown_target_is_named():
+def test_unknown_target_error_lists_valid_targets():
     with pytest.raises(ValueError, match="no target is called nothing; there are canary, frame"):
         targets.run("nothing", b"")

@@ -1,4 +1,4 @@
-"""How libFuzzer's output and merges are handled, and what happens on a machine without it."""
+"""Parsing of libFuzzer's output, corpus merging, and compiler detection."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ artifact_prefix='x/'; Test unit written to /somewhere/resp-crash-0a
 """
 
 
-def test_a_run_without_findings():
+def test_parses_statistics_of_a_clean_run():
     report = read_log("resp", QUIET, 0)
     assert report.ok
     assert report.artifact is None
@@ -40,7 +40,7 @@ def test_a_run_without_findings():
     assert (report.edges_before, report.edges, report.features, report.instrumented_edges) == (16, 124, 165, 30315)
 
 
-def test_a_broken_invariant():
+def test_parses_invariant_violation():
     report = read_log("resp", VIOLATED, 77)
     assert not report.ok
     assert report.finding == "too much memory was held (70000 bytes for an input of 12)"
@@ -57,7 +57,7 @@ def test_a_broken_invariant():
         ("", "ended with status 1: no output"),
     ],
 )  # fmt: skip
-def test_other_findings(text, finding):
+def test_parses_sanitizer_errors_and_abnormal_exits(text, finding):
     assert read_log("log", text, 1).finding == finding
 
 
@@ -68,7 +68,7 @@ def test_the_table_has_a_line_for_each_target():
     assert lines[2].endswith("too much memory was held (70000 bytes for an input of 12)")
 
 
-def test_what_is_kept_reaches_every_edge_with_few_and_short_inputs():
+def test_cover_reaches_every_edge_with_few_short_inputs():
     control = "\n".join(
         [
             "4", "0", "/a", "/b", "/c", "/d",
@@ -87,7 +87,7 @@ def folders(tmp_path, monkeypatch):
     return tmp_path / "KEPT" / "resp", tmp_path / "FOUND" / "resp"
 
 
-def test_keeping_replaces_what_fuzzing_found_and_nothing_else(folders):
+def test_keep_replaces_only_fuzzer_generated_inputs(folders):
     kept, found = folders
     former, stays = kept / "0123456789abcdef", kept / "fedcba9876543210"
     for path in (kept / "seed-a", kept / "once-a-finding", former, stays, found / "new"):
@@ -97,7 +97,7 @@ def test_keeping_replaces_what_fuzzing_found_and_nothing_else(folders):
     assert not former.exists()
 
 
-def test_what_stays_in_any_case_is_merged_first(folders):
+def test_merge_lists_permanent_inputs_first(folders):
     kept, found = folders
     for path, size in ((kept / "seed-long", 9), (kept / "0123456789abcdef", 2), (found / "short", 1)):
         path.write_bytes(bytes(size))
@@ -105,13 +105,13 @@ def test_what_stays_in_any_case_is_merged_first(folders):
     assert lines == ["3", "0", *map(str, (kept / "seed-long", found / "short", kept / "0123456789abcdef"))]
 
 
-def test_without_a_compiler_it_says_what_is_needed(monkeypatch):
+def test_missing_compiler_exits_with_install_hint(monkeypatch):
     monkeypatch.setenv("CLANGXX", "no-such-compiler")
     with pytest.raises(SystemExit, match="libclang-rt"):
         build.find_compiler()
 
 
-def test_a_compiler_without_the_libraries_is_none(tmp_path, monkeypatch):
+def test_compiler_without_runtime_libraries_is_rejected(tmp_path, monkeypatch):
     compiler = tmp_path / "clang++"
     compiler.write_text('#!/bin/sh\necho "${1#-print-file-name=}"\n')
     compiler.chmod(0o755)
@@ -132,15 +132,14 @@ def test_every_module_that_a_target_touches_is_instrumented():
     assert not [name for name in modules if name.startswith(("tenure._dev.proof", "tenure._bench"))]
 
 
-def test_the_arguments_of_the_command():
+def test_parses_command_line_arguments():
     options = parse(["--seconds", "600", "--target", "resp", "--target", "log"])
     assert (options.seconds, options.target, options.jobs) == (600, ["resp", "log"], 1)
     with pytest.raises(SystemExit):
         parse(["--target", "nothing"])
 
 
-def test_the_printed_input_is_made_anew_by_a_shell(tmp_path):
-    """The printed output alone is enough to reproduce a finding."""
+def test_printed_shell_command_recreates_the_input(tmp_path):
     content = bytes(range(256)) * 40
     target = tmp_path / "build" / "it's found"
     subprocess.run(["bash", "-eu", "-o", "pipefail", "-c", as_command(content, target)], check=True)
@@ -157,11 +156,11 @@ def test_the_excerpt_begins_with_the_error(begin):
     assert excerpt(f"{noise}{begin}\n{stack}", lines=5).splitlines() == [begin, *stack.splitlines()[:4]]
 
 
-def test_without_a_known_error_the_excerpt_is_the_end():
+def test_excerpt_falls_back_to_the_last_lines():
     assert excerpt("a\nb\nc\n", lines=2) == "b\nc"
 
 
-def test_what_is_told_of_a_finding_is_enough_to_see_it_again(tmp_path, capsys):
+def test_printed_report_is_enough_to_reproduce_a_finding(tmp_path, capsys):
     artifact = tmp_path / "crash-1"
     artifact.write_bytes(b"\0\1\2 canary")
     text = f"{QUIET}INVARIANT VIOLATED: a term fell\n    #0 0x1 in step\nTest unit written to {artifact}\n"

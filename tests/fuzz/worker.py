@@ -1,6 +1,6 @@
-"""One target under libFuzzer, in the fuzzing build: `python -m tests.fuzz.worker TARGET [libFuzzer's arguments]`.
+"""Runs one target under libFuzzer: `python -m tests.fuzz.worker TARGET [libFuzzer's arguments]`.
 
-Started by `python -m tests.fuzz`, which prepares the environment that this needs. libFuzzer ends the process.
+`python -m tests.fuzz` starts it with the required environment. libFuzzer exits the process when it finishes.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from tests.fuzz.inputs import KEPT
 from tenure._dev.fuzz import targets
 from tenure._redis.scripting.script_runs import limit_scripts
 
-SCRIPT_MS = 20  # mutations make endless loops
+SCRIPT_MS = 20  # mutated scripts can loop forever
 
 
 def main() -> int:
-    os.unsetenv("LD_PRELOAD")  # or the symbolizer inherits it, can deadlock at its exit, and keeps our output open
+    os.unsetenv("LD_PRELOAD")  # if the symbolizer inherits this, it can deadlock on exit and keep our output open
     name = sys.argv[1]
     target = targets.addresses(name)
     limit_scripts(SCRIPT_MS, SCRIPT_MS)

@@ -33,7 +33,7 @@ class Disk:
     def __init__(self, file: Path) -> None:
         subprocess.run(["/sbin/mkfs.ext4", "-q", "-b", "4096", file, f"{SIZE >> 20}M"], check=True)
         self._content = bytearray(file.read_bytes())  # includes the cached writes
-        self._cache: list[tuple[int, bytes, bytes]] = []  # the offset, old bytes and new bytes of each
+        self._cache: list[tuple[int, bytes, bytes]] = []  # (offset, old bytes, new bytes) per write
         self._flushes_left: int | None = None
         self.has_stopped = False
 
@@ -56,7 +56,7 @@ class Disk:
         self._flushes_left = flushes
 
     def lose_cache(self, unit_bytes: int | None) -> None:
-        """Undo the cached writes, except for a random half of their pieces of `unit_bytes`. None undoes them all."""
+        """Discard the cached writes. With `unit_bytes`, each chunk of that size has a 50% chance of surviving."""
         for offset, old, _ in reversed(self._cache):
             self._store(offset, old)
         if unit_bytes is not None:

@@ -1,4 +1,4 @@
-"""A hypervisor pauses the leader's machine, clocks included. The settings in Guarantees must prevent stale reads.
+"""A hypervisor pauses the leader's machine, clocks included. The documented settings must prevent stale reads.
 
 The leader runs in the guest, and the other two members in this process. The leader stays cut off after the pause, which
 is the worst case: it cannot hear of its successor, so only its own clock can end its lease.
@@ -88,7 +88,7 @@ def running_group(image: Path, folder: Path, settings: dict[str, object]) -> Ite
 
 
 @pytest.mark.parametrize("settings", [MANUAL_SETTINGS, {"reads": "read_index"}], ids=["longer_timeout", "read_index"])
-def test_the_manuals_settings_prevent_stale_reads(image, tmp_path, settings):
+def test_documented_settings_prevent_stale_reads_after_vm_pause(image, tmp_path, settings):
     with running_group(image, tmp_path, settings) as group:
         assert list(itertools.islice(group.pauses(), 3)) == ["timeout"] * 3
 

@@ -26,7 +26,7 @@ SETTINGS = {
     "stall_limit_s": GUEST_HANG_S,
     "call_timeout_s": GUEST_HANG_S,
 }
-# What each cut leaves of the disk's cache: nothing, or some of its requests, pages or sectors.
+# What survives in the disk cache after each power cut: nothing, or random requests, pages or sectors.
 CUTS = (None, SIZE, 4096, 512) * 3
 
 

@@ -1,5 +1,5 @@
-// Compares the CRC that the processor computes with that of the tables, for every short length and alignment.
-// Prints which way `crc32c` has chosen. With an argument, the kernel seems to report a processor without the instruction.
+// Compares the hardware CRC with the table-based one for all short lengths and alignments, and prints which one `crc32c` uses.
+// Any argument simulates a processor without the CRC instruction.
 #include <cstdio>
 
 #include "tenure/_core/crc32c.hpp"

@@ -1,4 +1,4 @@
-"""A project that is small enough for the tests of the build."""
+"""A minimal project for testing the build."""
 
 import os
 import shutil
@@ -12,7 +12,7 @@ BUILD = (sys.executable, "setup.py", "--quiet", "build_ext", "--inplace")
 
 
 class Project:
-    """Our `setup.py` over one small folder, whose module has a number from a file and one from a header."""
+    """Our `setup.py` with one small module, which exports one number from a .pyx file and one from a header."""
 
     def __init__(self, root):
         self.root, self.folder = root, root / "cython" / "tenure" / "_core"
@@ -30,7 +30,7 @@ class Project:
         (self.folder / "second.hpp").write_text("#define SECOND 1\n")
 
     def compiler(self, case):
-        """A script that runs g++, after this branch of a `case` over its arguments."""
+        """Write a g++ wrapper that first matches its arguments against the given shell `case` branch."""
         script = self.root / "compiler"
         script.write_text(f'#!/bin/sh\ncase "$*" in {case};; esac\nexec g++ "$@"\n')
         script.chmod(0o755)
@@ -41,7 +41,7 @@ class Project:
         return os.environ | defaults | variables
 
     def build(self, command=BUILD, **variables):
-        """Returns what the build has printed."""
+        """Run the build and return its stderr."""
         options = {"capture_output": True, "text": True, "timeout": 4 * HANG_S}
         return subprocess.run(command, cwd=self.root, env=self.environment(**variables), check=False, **options).stderr
 

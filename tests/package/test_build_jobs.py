@@ -1,4 +1,4 @@
-"""The build starts no more jobs than fit into the memory of the machine, and of each control group that it is in."""
+"""Build parallelism is limited by available memory and by cgroup memory limits."""
 
 import runpy
 
@@ -32,7 +32,7 @@ def jobs(monkeypatch):
         (V1, "/docker/a", "4:memory:/", {"memory.limit_in_bytes": 2 * GIB}, 2),
     ],
 )
-def test_the_lowest_limit_of_the_groups_counts(jobs, tmp_path, filesystem, top, group, files, expected):
+def test_job_count_uses_the_lowest_cgroup_memory_limit(jobs, tmp_path, filesystem, top, group, files, expected):
     files = {f"groups/{name}": limit for name, limit in files.items()} | {
         "self/cgroup": f"5:cpu:/other\n{group}",
         "self/mountinfo": f"40 36 0:36 {top} {tmp_path}/groups rw,relatime shared:9 - {filesystem}",
@@ -44,12 +44,14 @@ def test_the_lowest_limit_of_the_groups_counts(jobs, tmp_path, filesystem, top, 
 
 
 @pytest.mark.parametrize(("available_mib", "expected"), [(300, 1), (4096, 5), (60_000, 16)])
-def test_the_available_memory_counts_unless_the_user_chooses(jobs, tmp_path, monkeypatch, available_mib, expected):
+def test_job_count_uses_available_memory_unless_tenure_jobs_is_set(
+    jobs, tmp_path, monkeypatch, available_mib, expected
+):
     (tmp_path / "meminfo").write_text(f"MemTotal:       67108864 kB\nMemAvailable:   {available_mib << 10} kB\n")
     assert jobs(tmp_path) == expected
     monkeypatch.setenv("TENURE_JOBS", "20")
     assert jobs(tmp_path) == 20
 
 
-def test_without_the_kernels_files_each_core_gets_a_job(jobs, tmp_path):
+def test_job_count_defaults_to_cpu_count_without_proc_files(jobs, tmp_path):
     assert jobs(tmp_path) == 16

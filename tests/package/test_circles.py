@@ -8,7 +8,7 @@ from tests.circles import circles, uses
 
 @pytest.fixture
 def house(tmp_path):
-    """Writes sources, compiled ones below `cython` and Python ones below `src`, and returns their import cycles."""
+    """A function that writes Cython and Python sources, and returns their import cycles."""
 
     def build(**texts):
         for name, text in texts.items():
@@ -21,16 +21,16 @@ def house(tmp_path):
     return build
 
 
-def test_what_only_points_down_is_no_circle(house):
+def test_acyclic_imports_are_not_reported(house):
     assert house(log_pyx="from tenure.disk cimport Disk", disk_pyx="", log_pxd="cimport tenure.disk") == set()
 
 
-def test_a_circle_may_close_in_a_pxd(house):
+def test_detects_cycle_through_a_pxd(house):
     found = house(log_pyx="from tenure.disk cimport Disk", disk_pyx="", disk_pxd="from tenure.log cimport Log")
     assert found == {("tenure.disk", "tenure.log")}
 
 
-def test_a_circle_may_close_within_a_function_or_for_an_annotation(house):
+def test_detects_cycle_through_local_and_type_checking_imports(house):
     found = house(
         a_py="from tenure import b",
         b_py="def later():\n    from tenure.c import C",
@@ -39,7 +39,7 @@ def test_a_circle_may_close_within_a_function_or_for_an_annotation(house):
     assert found == {("tenure.a", "tenure.b", "tenure.c")}
 
 
-def test_compiled_and_python_modules_form_one(house):
+def test_detects_cycle_between_compiled_and_python_modules(house):
     assert house(a_pyx="import tenure.b", b_py="import tenure.a") == {("tenure.a", "tenure.b")}
 
 
@@ -47,7 +47,7 @@ def joined(*names):
     return "\n".join(f'include "{name}.pyx"' for name in names)
 
 
-def test_files_of_one_module_form_a_circle_by_the_names_that_they_use(house):
+def test_detects_cycle_between_included_files_of_one_module(house):
     found = house(
         compiled_pyx=joined("disk", "log"),
         disk_pyx="cdef void disk_sync() noexcept nogil:\n    log_flush()",
@@ -56,14 +56,14 @@ def test_files_of_one_module_form_a_circle_by_the_names_that_they_use(house):
     assert found == {("tenure.compiled:disk", "tenure.compiled:log")}
 
 
-def test_a_local_name_or_a_field_needs_no_other_file(house):
+def test_local_names_and_struct_fields_are_not_dependencies(house):
     disk = "cdef struct Disk:\n    int flush\n\n"
     disk += "cdef int size(Disk* d, int log):\n    cdef int end = d.flush\n    return log + end"
     log = "cdef int flush, end\n\ncdef int log(Disk* d):\n    return size(d, 0)"
     assert house(compiled_pyx=joined("disk", "log"), disk_pyx=disk, log_pyx=log) == set()
 
 
-def test_a_circle_of_modules_may_pass_through_different_files(house):
+def test_detects_module_cycle_through_an_included_file(house):
     found = house(
         compiled_pyx=joined("disk", "log"),
         disk_pyx="from tenure.errors import Full",

@@ -1,4 +1,4 @@
-"""What users install: a source distribution that builds, and a wheel with only the modules and their types."""
+"""The source distribution builds, and the wheel contains only the modules and their stubs."""
 
 import ast
 import os
@@ -19,7 +19,7 @@ DEVELOPMENT = PACKAGES / "tenure" / "_dev"
 
 
 def shipped(pattern):
-    """The package's files, without those of `_dev` that only tests import."""
+    """Return the package's matching files, excluding the test-only parts of `_dev`."""
     for_the_simulator = {
         DEVELOPMENT / "__init__.py",
         DEVELOPMENT / "proof/raft/__init__.py",
@@ -38,7 +38,7 @@ def imported_by_python(path):
 
 
 def modules_of_the_product():
-    """The compiled modules that the Python ones import, and those that they need."""
+    """Return the compiled modules that the Python code imports, directly or indirectly."""
     every = compiled_modules()
     waiting = [name for path in shipped("*.py") for name in imported_by_python(path) if name in every]
     found = set()
@@ -55,7 +55,7 @@ def modules_of_the_product():
     return found
 
 
-def test_the_wheel_has_the_product_with_its_types_and_neither_sources_nor_what_only_tests_import(distributions):
+def test_wheel_contains_modules_and_stubs_but_no_cython_sources_or_test_code(distributions):
     _, wheel = distributions
     with zipfile.ZipFile(wheel) as archive:
         names = set(archive.namelist())
@@ -70,14 +70,14 @@ def test_the_wheel_has_the_product_with_its_types_and_neither_sources_nor_what_o
     assert "tenure/py.typed" in names
     assert names >= {str(path.relative_to(PACKAGES)) for path in (PACKAGES / "tenure/admin/static").iterdir()}
     assert {PurePosixPath(name).suffix for name in names} & {".pyx", ".cpp", ".c"} == set()
-    # of the declarations, only the public interface
+    # Only the public C API's headers are shipped.
     assert {name for name in names if name.endswith((".pxd", ".hpp"))} <= {"tenure/capi.pxd", "tenure/capi.hpp"}
     python_sources = {str(path.relative_to(PACKAGES)) for path in shipped("*.py")}
     assert {name for name in names if name.endswith(".py")} == python_sources
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
 
-def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributions):
+def test_sdist_contains_the_files_needed_to_build_and_test(distributions):
     sdist, _ = distributions
     with tarfile.open(sdist) as archive:
         names = {name.partition("/")[2] for name in archive.getnames()}
@@ -87,7 +87,7 @@ def test_the_source_distribution_has_what_a_build_and_a_test_run_need(distributi
     assert {name for name in names if name.endswith((".so", ".cpp", ".pyc")) or name.startswith("build/")} == drivers
 
 
-def test_the_page_on_pypi_has_the_readme_and_no_relative_link(distributions):
+def test_pypi_description_is_the_readme_without_relative_links(distributions):
     with zipfile.ZipFile(distributions[1]) as archive:
         (name,) = (name for name in archive.namelist() if name.endswith(".dist-info/METADATA"))
         headers, _, page = archive.read(name).decode().partition("\n\n")
@@ -99,7 +99,7 @@ def test_the_page_on_pypi_has_the_readme_and_no_relative_link(distributions):
     assert "that picture, `docs/images/reads.png`" in page
 
 
-def test_the_wheel_works_where_nothing_else_is_installed(installed_python, tmp_path):
+def test_wheel_imports_in_a_clean_environment(installed_python, tmp_path):
     modules = ", ".join(sorted(modules_of_the_product()))
     program = f"import tenure, {modules}; print(tenure.__version__, tenure.__file__)"
     result = subprocess.run(
@@ -112,7 +112,7 @@ def test_the_wheel_works_where_nothing_else_is_installed(installed_python, tmp_p
 
 
 def requirements(*names):
-    """The distributions of these names here, and those that they need."""
+    """Return the named installed distributions and their dependencies."""
     found = {}
     waiting = list(names)
     while waiting:
@@ -120,14 +120,14 @@ def requirements(*names):
         if name in found:
             continue
         found[name] = metadata.distribution(name)
-        # What is for an extra or another system, behind a semicolon, is not followed.
+        # Skip requirements with markers, which are for extras or other platforms.
         waiting += [re.match(r"[\w.-]+", line)[0] for line in found[name].requires or () if ";" not in line]
     return found.values()
 
 
 @pytest.fixture
 def installed_command(distributions, tmp_path):
-    """`tenure` of a fresh environment with the wheel and its extra `cli`, whose requirements are lent by this one."""
+    """The `tenure` command in a new virtual environment, with the `cli` dependencies linked from this one."""
     folder = tmp_path / "venv"
     subprocess.run([sys.executable, "-m", "venv", str(folder)], check=True, capture_output=True)
     (site,) = folder.glob("lib/python*/site-packages")
@@ -144,7 +144,7 @@ def installed_command(distributions, tmp_path):
     return folder / "bin/tenure"
 
 
-@pytest.mark.timeout(1800)  # as above: the first one waits for the wheel
+@pytest.mark.timeout(1800)  # may include building the wheel
 def test_the_installed_wheel_runs_the_demo(installed_command, tmp_path):
     done = subprocess.run(
         [str(installed_command), "demo", "--seconds", "8", "--plain"],
@@ -168,7 +168,7 @@ runpy.run_path("setup.py", run_name="__main__")
 
 
 @pytest.mark.parametrize("platform", ["darwin", "win32"])
-def test_other_systems_are_told_in_one_sentence_what_is_supported(platform, tmp_path):
+def test_build_on_unsupported_platform_fails_with_a_one_line_message(platform, tmp_path):
     done = subprocess.run(
         [sys.executable, "-c", ELSEWHERE, platform, "--quiet", "build_ext", "--build-lib", str(tmp_path)],
         cwd=ROOT, check=False, capture_output=True, text=True, timeout=60,
@@ -178,8 +178,8 @@ def test_other_systems_are_told_in_one_sentence_what_is_supported(platform, tmp_
     assert told.startswith("The compiled core runs on Linux alone. On macOS and Windows")
 
 
-def test_a_build_never_leaves_the_package_without_its_version(tmp_path):
-    """Fails when the file is emptied before it is written: whatever starts from a checkout meanwhile ends there."""
+def test_build_replaces_the_version_file_atomically(tmp_path):
+    """Otherwise a process that starts from the checkout during a build could import an empty file."""
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
     version = tmp_path / "src" / "tenure" / "_version.py"
@@ -198,8 +198,8 @@ def test_a_build_never_leaves_the_package_without_its_version(tmp_path):
     assert version.read_text() == '__version__ = "7.9"\n'
 
 
-def test_it_builds_where_processes_are_not_forked(tmp_path):
-    """As Python does from 3.14 on: its workers import the script that began them."""
+def test_build_works_with_the_forkserver_start_method(tmp_path):
+    """This is the default from Python 3.14 on, and it makes the workers import the main script."""
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
     shutil.copytree(ROOT / "cython", tmp_path / "cython")

@@ -1,4 +1,4 @@
-"""The error tree: stable codes, honest retry advice, and every error survives pickling with what it carries."""
+"""The exception hierarchy: stable codes, `retryable` flags, and pickling."""
 
 import inspect
 import pickle
@@ -11,7 +11,7 @@ from tenure.errors import TenureError
 ALL = [kind for _, kind in inspect.getmembers(errors, inspect.isclass) if issubclass(kind, TenureError)]
 SAMPLES = {"path": "/data/0001.wal", "cause": "disk_full", "limit": "uncommitted_bytes", "reason": "cluster_id"}
 
-# Codes are part of the protocol: a row here changes only together with a major version.
+# Error codes are part of the protocol, so these rows may change only in a major version.
 STABLE = {
     "error": False,
     "refused": False,
@@ -68,13 +68,13 @@ def sample(kind):
     return kind("what happened", **{name: SAMPLES.get(name, 7) for name in keywords}), keywords
 
 
-def test_the_table_of_codes_is_the_published_one():
+def test_error_codes_and_retryable_flags_are_stable():
     assert {kind.code: kind.retryable for kind in ALL} == STABLE
     assert len(ALL) == len(STABLE) + 1, "only `LockHeld` shares a code: programs know a held lock as a timeout"
 
 
 @pytest.mark.parametrize("kind", ALL, ids=lambda kind: kind.__name__)
-def test_an_error_survives_pickling_with_all_it_carries(kind):
+def test_error_attributes_survive_pickling(kind):
     error, keywords = sample(kind)
     copy = pickle.loads(pickle.dumps(error))
     assert type(copy) is kind
@@ -87,10 +87,10 @@ def test_an_unknown_outcome_is_never_caught_as_a_timeout_or_a_refusal():
     assert not issubclass(errors.OutcomeUnknown, TimeoutError | errors.Refused)
 
 
-def test_errors_are_caught_by_the_builtin_they_resemble():
+def test_errors_subclass_the_matching_builtin_exceptions():
     assert issubclass(errors.Timeout, TimeoutError)
     assert issubclass(errors.InvalidArgument, ValueError)
 
 
-def test_a_message_is_never_empty():
+def test_error_without_arguments_has_a_default_message():
     assert str(errors.NotLeader()) == "not leader"

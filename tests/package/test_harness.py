@@ -1,4 +1,4 @@
-"""The harness does what other tests count on: it disturbs, it proxies, and it explains a wait that gives up."""
+"""The test harness itself: fault injection, proxies, scheduling and timeout diagnostics."""
 
 import gc
 import os
@@ -58,7 +58,7 @@ def test_other(): assert False
 
 
 def run_pytest(folder, *options):
-    """The output of a run with one worker."""
+    """Run pytest with one xdist worker, and return its output."""
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "xdist", "-n", "1", *options]
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))}
     ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
@@ -67,7 +67,7 @@ def run_pytest(folder, *options):
 
 @pytest.mark.undisturbed("it disturbs a run of its own")
 @pytest.mark.parametrize(("disturbance", "text"), [("freeze", FROZEN), ("disk", STALLED)], ids=["freeze", "disk"])
-def test_a_disturbance_reaches_the_workers(tmp_path, disturbance, text):
+def test_disturb_option_affects_xdist_workers(tmp_path, disturbance, text):
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = undisturbed\n")
     (tmp_path / "conftest.py").write_text(CONFTEST)
     (tmp_path / "test_some.py").write_text(text + OPTED_OUT)
@@ -86,7 +86,7 @@ def test_later(): pass
 """
 
 
-def test_a_crash_of_the_worker_is_never_tried_again(tmp_path):
+def test_worker_crash_fails_the_test_without_a_retry(tmp_path):
     (tmp_path / "pytest.ini").write_text("[pytest]\n")
     (tmp_path / "test_some.py").write_text(CRASH)
     output = run_pytest(tmp_path, "-p", "tests.harness.scheduling")
@@ -95,7 +95,7 @@ def test_a_crash_of_the_worker_is_never_tried_again(tmp_path):
     assert (tmp_path / "attempts").read_text() == "x"
 
 
-def test_a_wait_that_gives_up_describes_members_and_processes(tmp_path):
+def test_wait_until_timeout_describes_members_and_processes(tmp_path):
     program = [sys.executable, "-c", "print('the last words')"]
     with LocalCluster(1), Process(program, log=tmp_path / "log") as process:
         process.wait()
@@ -105,7 +105,7 @@ def test_a_wait_that_gives_up_describes_members_and_processes(tmp_path):
         assert part in str(failure.value)
 
 
-def test_garbage_is_collected_although_another_thread_was_inside_a_collection(monkeypatch, request):
+def test_collect_garbage_works_during_a_collection_in_another_thread(monkeypatch, request):
     request.addfinalizer(gc.enable)
     gc.disable()  # or this thread might run the slow finaliser itself
     is_inside, may_leave = threading.Event(), threading.Event()
@@ -145,7 +145,7 @@ def proxied():
         yield proxy, client, server
 
 
-def test_a_cut_keeps_one_direction_back_until_it_heals(proxied):
+def test_proxy_buffers_a_cut_direction_until_it_is_healed(proxied):
     proxy, client, server = proxied
     proxy.requests.recorded = bytearray()
     proxy.requests.cut()
@@ -158,8 +158,8 @@ def test_a_cut_keeps_one_direction_back_until_it_heals(proxied):
     assert server.recv(100) == b"request"
 
 
-def test_members_that_start_at_once_make_each_direction_once(monkeypatch):
-    """A second object for the same pair would escape every cut."""
+def test_concurrent_member_starts_create_each_link_direction_once(monkeypatch):
+    """A duplicate `Direction` would be unaffected by `cut`."""
     made = []
 
     def make_slowly():
@@ -173,7 +173,7 @@ def test_members_that_start_at_once_make_each_direction_once(monkeypatch):
         assert len(made) == 6
 
 
-def test_a_slow_direction_delays_bytes_by_their_size(proxied):
+def test_proxy_applies_latency_and_bandwidth_limits(proxied):
     proxy, client, server = proxied
     proxy.replies.delay_s, proxy.replies.bytes_per_s = 0.05, 1000
     began = time.monotonic()
@@ -182,7 +182,7 @@ def test_a_slow_direction_delays_bytes_by_their_size(proxied):
     assert time.monotonic() - began >= 0.15
 
 
-def test_closing_ends_connections_that_wait_and_all_threads(proxied):
+def test_closing_a_proxy_closes_blocked_connections_and_stops_its_threads(proxied):
     proxy, client, server = proxied
     proxy.requests.cut()
     client.sendall(b"lost")
@@ -191,7 +191,7 @@ def test_closing_ends_connections_that_wait_and_all_threads(proxied):
     assert "proxy" not in [thread.name for thread in threading.enumerate()]
 
 
-def test_one_worker_builds_the_wheel_at_once_and_short_files_come_last():
+def test_scheduler_starts_one_wheel_build_first_and_short_files_last():
     def item(path, *fixtures):
         return SimpleNamespace(path=path, nodeid=f"tests/{path}::test", fixturenames=fixtures)
 

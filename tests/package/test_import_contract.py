@@ -1,4 +1,4 @@
-"""Imports point down the layers in the compiled core too, which the import linter cannot see."""
+"""Enforces layering in the compiled core, which import-linter cannot check."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.harness.compiled_sources import (
     original_of,
 )
 
-# Each may use those after it. `_bench` and `_dev` measure and test the others, which do not know of them.
+# Each package may import only those listed after it.
 COMPILED_ORDER = (
     "_bench",
     "_dev",
@@ -29,7 +29,7 @@ COMPILED_ORDER = (
     "_core",
 )
 
-# The same for the folders of a package; "" is its top.
+# The same rule for the folders within a package; "" is the package's top level.
 FOLDER_ORDERS = {
     "_store": ("reads", "", "views", "state", "tree"),
     "_host": ("python", "attached", "", "peers", "requests", "group", "snapshots", "machines", "state", "workers"),
@@ -47,7 +47,7 @@ def package_of(name: str) -> str:
 def upward(user: str, used: str) -> bool:
     """Whether the package `used` is above `user`, or is outside the compiled core."""
     if used not in COMPILED_ORDER:
-        return used not in {"errors", "_process"}  # the edge raises from one, and tells the other of its descriptors
+        return used not in {"errors", "_process"}  # needed to raise errors and to register descriptors
     return COMPILED_ORDER.index(used) < COMPILED_ORDER.index(user)
 
 
@@ -55,13 +55,13 @@ def violations(user: str, names) -> list[str]:
     return [name for name in names if upward(user, package_of(name))]
 
 
-def test_a_compiled_source_uses_only_what_stands_below_it():
+def test_compiled_sources_import_only_lower_layers():
     found = {str(path): violations(package_of(module_name(path)), imported_names(path)) for path in SOURCE_FILES}
     assert {path: names for path, names in found.items() if names} == {}
 
 
 @pytest.mark.parametrize(("package", "order"), FOLDER_ORDERS.items(), ids=FOLDER_ORDERS)
-def test_no_import_points_up_among_the_folders_of_a_package(package, order):
+def test_folders_within_a_package_import_only_lower_layers(package, order):
     top, prefix = SOURCES / "tenure" / package, f"tenure.{package.replace('/', '.')}."
 
     def layer(name: str) -> int:
@@ -85,16 +85,16 @@ def cimported_without_declarations(path) -> list[str]:
     return [name for name in sorted(ours) if not (SOURCES / name.replace(".", "/")).with_suffix(".pxd").exists()]
 
 
-def test_what_is_cimported_is_found_where_no_tenure_is_installed():
-    """`from package cimport module` finds the module by the installed package: no wheel could be built elsewhere."""
+def test_cimports_resolve_without_an_installed_tenure():
+    """`from package cimport module` resolves through the installed package, so it would break clean builds."""
     assert {str(path): names for path in SOURCE_FILES if (names := cimported_without_declarations(path))} == {}
 
 
-def test_every_compiled_package_has_its_place_in_the_order():
+def test_every_compiled_package_is_assigned_a_layer():
     assert {package_of(module_name(path)) for path in SOURCE_FILES} <= set(COMPILED_ORDER)
 
 
-def test_the_source_root_never_shadows_the_compiler():
+def test_cython_directory_does_not_shadow_the_cython_package():
     assert not list(SOURCES.glob("__init__.*"))
 
 
@@ -110,7 +110,7 @@ def test_the_source_root_never_shadows_the_compiler():
         "from tenure import engine",
     ],
 )
-def test_the_contract_sees_an_arrow_that_points_up(tmp_path, line):
+def test_layering_check_detects_every_form_of_upward_import(tmp_path, line):
     source = tmp_path / "clock.pyx"
     source.write_text(f'"""A module."""\n\n{line}\nfrom tenure._core.lease cimport Lease\n')
     assert violations("_core", imported_names(source))

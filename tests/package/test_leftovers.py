@@ -1,4 +1,4 @@
-"""A test file that leaves a process running fails, and the process is ended. A store that it leaves is closed."""
+"""After each test file, leaked processes are killed and reported as errors, and leaked stores are closed."""
 
 import os
 import subprocess
@@ -46,7 +46,7 @@ def test_a_store_that_is_left_open_is_closed_before_the_next_file(tmp_path):
     assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
-def test_a_process_that_is_left_fails_its_file_and_no_other(tmp_path):
+def test_leaked_process_fails_only_its_own_test_file(tmp_path):
     ran = run_files(tmp_path, LEAVES, "def test_two(): pass\n")
     assert "test_a.py left processes running" in ran.stdout, ran.stdout + ran.stderr
     assert "2 passed, 1 error" in ran.stdout

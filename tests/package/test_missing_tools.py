@@ -1,4 +1,4 @@
-"""A missing tool is reported at once, with its package. After it is installed, the same command works."""
+"""The build reports a missing tool early and names its package. It succeeds once the tool is installed."""
 
 import os
 import shutil
@@ -17,9 +17,9 @@ PIP = (sys.executable, "-m", "pip", "install", "--no-build-isolation", "--no-ind
 WITHOUT_INCLUDE_FOLDERS = '*) for word; do shift; case $word in -I*) ;; *) set -- "$@" "$word";; esac; done'
 
 
-def test_a_missing_compiler_and_missing_headers_are_reported_before_translating(tmp_path):
+def test_missing_compiler_or_python_headers_are_reported_before_cython_runs(tmp_path):
     project = Project(tmp_path)
-    shutil.copytree(ROOT / "src/tenure/_compat", tmp_path / "src/tenure/_compat")  # a wheel has stubs made from it
+    shutil.copytree(ROOT / "src/tenure/_compat", tmp_path / "src/tenure/_compat")  # needed for the wheel's stubs
     for compiler, package in (("no-such-compiler", "g++"), (project.compiler(WITHOUT_INCLUDE_FOLDERS), "python3-dev")):
         for command in (BUILD, PIP):
             printed = project.build(command, CXX=compiler)
@@ -31,14 +31,14 @@ def test_a_missing_compiler_and_missing_headers_are_reported_before_translating(
 
 
 @pytest.mark.parametrize("option", ["-nostdinc", "-nostdinc++"])
-def test_missing_standard_headers_are_reported_before_translating(tmp_path, option):
+def test_missing_standard_headers_are_reported_before_cython_runs(tmp_path, option):
     printed = Project(tmp_path).build(CXX=f"g++ {option}")
     assert "apt install g++" in printed
     assert "translating" not in printed
 
 
 def make(folder, target, *, without_ensurepip=False):
-    """What `make` prints. pip has no index here, so it gets no further than its first download."""
+    """Run `make` and return its stderr. pip has no index, so it fails at the first download."""
     for name in ("Makefile", "pyproject.toml", "setup.py"):
         shutil.copy(ROOT / name, folder)
     environment = {"PATH": os.environ["PATH"], "PIP_NO_INDEX": "1", "PIP_CONFIG_FILE": os.devnull}
@@ -51,13 +51,13 @@ def make(folder, target, *, without_ensurepip=False):
 
 
 @pytest.mark.parametrize("target", ["demo", "test", "docs", "dist"])
-def test_a_missing_venv_module_is_reported_before_an_environment_is_begun(tmp_path, target):
+def test_missing_venv_module_is_reported_before_creating_an_environment(tmp_path, target):
     assert "apt install python3-venv" in make(tmp_path, target, without_ensurepip=True)
     assert list(tmp_path.rglob("pyvenv.cfg")) == []
 
 
-def test_an_environment_without_pip_is_completed(tmp_path):
-    """`uv venv` makes such a one, and so does Debian's `venv` before it fails."""
+def test_make_installs_pip_into_an_environment_that_lacks_it(tmp_path):
+    """Both `uv venv` and a failed Debian `venv` leave an environment without pip."""
     venv.create(tmp_path / ".venv", symlinks=True)
     assert "apt install python3-venv" in make(tmp_path, "demo", without_ensurepip=True)
     assert "No matching distribution" in make(tmp_path, "demo")

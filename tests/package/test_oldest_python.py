@@ -1,4 +1,4 @@
-"""Debian 12 has Python 3.11.2, which lacks later corrections of 3.11. It loads the modules of any other 3.11."""
+"""Runs on Debian 12's Python 3.11.2, which lacks later bug fixes but can load modules built for any 3.11."""
 
 from __future__ import annotations
 
@@ -63,10 +63,10 @@ def run():
     return run
 
 
-def test_a_shared_stores_status_and_a_time_limit_in_a_cancelled_task(run, tmp_path):
+def test_shared_status_and_timeout_in_cancelled_task_work_on_oldest_python(run, tmp_path):
     run("-c", PROGRAM, tmp_path / "data")
 
 
 @pytest.mark.timeout(600)
-def test_the_suite_of_store_calls(run, tmp_path):
+def test_store_api_suite_passes_on_oldest_python(run, tmp_path):
     run("-m", "pytest", "-q", "-p", "no:cacheprovider", "--basetemp", tmp_path / "suite", "-k", WAYS, SUITE)

@@ -1,9 +1,9 @@
-"""What the workflow builds for, and this machine does not: the stable ABI, and aarch64.
+"""Compile checks for the release targets that local builds do not cover: the stable ABI and aarch64.
 
-The C++ that Cython generates is the same for all of them. So a compiler can check the in-place build's files against
-other headers, or for another processor, without generating code. `python -m tests.wheels` builds the real wheels.
+Cython generates the same C++ for every target, so these tests syntax-check the in-place build's files with different
+flags or a cross compiler. `python -m tests.wheels` builds the real wheels.
 
-CI checks the exposed modules, which cover our C++ and our calls of Python's C API. The release check has the others.
+CI checks the "exposed" modules, which cover our C++ and our use of Python's C API. The release check covers the rest.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.harness.skips import lacking
 pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
 CROSS_COMPILER, EMULATOR = "aarch64-linux-gnu-g++", "qemu-aarch64"
-# The headers of 3.11 offer less than those of 3.12, so what passes with them passes with the wheel's.
+# The limited API of 3.11 is a subset of 3.12's, which the wheel uses.
 STABLE_ABI = "-DPy_LIMITED_API=0x{:02X}{:02X}0000".format(*min(sys.version_info[:2], (3, 12)))
 needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="it has no stable ABI")
 in_two_parts = pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def require(*programs):
 
 
 def complaints(compiler, flags, sources):
-    """What the compiler reports for these files, with the flags of the build."""
+    """Syntax-check the files with the build's flags, and return any errors."""
     build = runpy.run_path(str(ROOT / "setup.py"))
     includes = [SOURCES, ROOT / build["PROOF_SOURCES"], sysconfig.get_path("include")]
     command = [compiler, *build["COMPILE"], "-O0", *flags, *(f"-I{one}" for one in includes)]
@@ -66,7 +66,7 @@ def sources_that_cover_our_cpp():
 
 
 def generated_files(is_chosen):
-    """The generated file of each module whose source is chosen."""
+    """Return the generated C++ file of each module selected by `is_chosen`."""
     found = [generated_file(name) for name, source in compiled_modules().items() if is_chosen(source)]
     assert found
     return found
@@ -80,7 +80,7 @@ def test_every_module_compiles_for_the_stable_abi(is_exposed):
 
 
 @needs_the_gil
-def test_a_macro_outside_the_stable_abi_is_found(tmp_path):
+def test_check_detects_a_macro_outside_the_stable_abi(tmp_path):
     source = tmp_path / "planted.cpp"
     source.write_text("#include <Python.h>\nPy_ssize_t size_of(PyObject* bytes) { return PyBytes_GET_SIZE(bytes); }\n")
     assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source])
@@ -88,7 +88,7 @@ def test_a_macro_outside_the_stable_abi_is_found(tmp_path):
 
 @in_two_parts
 def test_every_module_compiles_for_aarch64(tmp_path, is_exposed):
-    """With this machine's pyconfig.h: both processors have 64 bits and the same byte order."""
+    """Uses the host's pyconfig.h, since both architectures are 64-bit with the same byte order."""
     require(CROSS_COMPILER)
     flags = ["-fsigned-char"]
     version = f"python{sysconfig.get_config_var('LDVERSION')}"

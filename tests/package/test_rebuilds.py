@@ -1,4 +1,4 @@
-"""`setup.py` builds a module again exactly when something that it is made from has changed."""
+"""`setup.py` rebuilds a module exactly when one of its inputs has changed."""
 
 import pytest
 from tests.package.small_project import Project
@@ -11,14 +11,14 @@ def project(tmp_path):
     return Project(tmp_path)
 
 
-def test_an_edit_during_a_build_is_in_the_next_one(project):
+def test_edit_during_a_build_is_picked_up_by_the_next_build(project):
     project.build(CXX=project.compiler(f'*compiled.cpp*) echo "first = 2" > {project.folder}/first.pyx'))
     assert project.numbers() == ["1", "1"]
     project.build()
     assert project.numbers() == ["2", "1"]
 
 
-def test_a_header_and_a_directive_count_as_inputs(project):
+def test_changing_a_header_or_directive_triggers_a_rebuild(project):
     assert "compiling tenure._core.compiled" in project.build()
     assert "compiling" not in project.build()
     (project.folder / "second.hpp").write_text("#define SECOND 2\n")
@@ -29,7 +29,7 @@ def test_a_header_and_a_directive_count_as_inputs(project):
     assert "translating 1 modules" in project.build()
 
 
-def test_an_error_of_cython_is_named_and_the_build_goes_on_after_its_mend(project):
+def test_cython_error_is_reported_and_the_build_succeeds_once_fixed(project):
     (project.folder / "first.pyx").write_text("first = unknown\n")
     printed = project.build()
     assert "first.pyx:1:8: undeclared name not builtin: unknown" in printed

@@ -1,4 +1,4 @@
-"""What `make tsan` and `make asan` see of the processes below them: every kind of report, modules of another build."""
+"""`make tsan` and `make asan` detect sanitizer reports and uninstrumented modules in child processes."""
 
 from __future__ import annotations
 
@@ -43,10 +43,9 @@ FLAGS = {"thread": "-fsanitize=thread", "address": "-fsanitize=address,undefined
         ("address", "undefined", "shift exponent 40 is too large"),
     ],
 )
-def test_a_report_is_found_although_the_parent_process_ignores_it(
+def test_sanitizer_report_is_found_even_if_child_stderr_is_discarded(
     tmp_path, monkeypatch, capsys, sanitizer, mistake, said
 ):
-    """Fails when a sanitizer writes where only the process's own parent could see it."""
     monkeypatch.setattr(sanitized, "ROOT", tmp_path)
     reports = tmp_path / "reports"
     reports.mkdir()
@@ -79,8 +78,8 @@ long offset_in_page(void) {
 
 
 @pytest.mark.uninstrumented
-def test_thread_local_variables_near_the_start_of_a_page_are_no_report(tmp_path):
-    """Fails when the sanitizer reads the neighbouring allocation as their size and address."""
+def test_thread_locals_near_a_page_start_cause_no_false_report(tmp_path):
+    """The sanitizer can misread the preceding allocation as the size and address of the thread-local block."""
     reports = tmp_path / "reports"
     reports.mkdir()
     library = tmp_path / "thread_local.so"
@@ -95,15 +94,15 @@ def test_thread_local_variables_near_the_start_of_a_page_are_no_report(tmp_path)
     assert ended.stdout == "16\n"
 
 
-def test_silence_is_no_report(tmp_path, capsys):
+def test_blank_report_file_is_ignored(tmp_path, capsys):
     (tmp_path / "report.1").write_text("\n")
     assert sanitized.show(tmp_path) == 0
     assert capsys.readouterr().out == ""
 
 
 @pytest.mark.parametrize("ours", [True, False])
-def test_a_process_below_with_modules_of_another_build_is_noticed(tmp_path, ours):
-    """Fails when a run over other modules than the instrumented ones passes for a proof."""
+def test_child_process_with_uninstrumented_modules_is_detected(tmp_path, ours):
+    """A sanitizer run that loads the wrong build would pass without checking anything."""
     packages = Path(tenure.__file__).parents[1]
     watch = sanitized.Watch(packages if ours else tmp_path)
     program = "import sys, tenure._core.clock; sys.stdin.read()"

@@ -39,7 +39,7 @@ def run(folder, *options, strict=""):
 
 
 @pytest.mark.parametrize("options", [(), ("-p", "xdist.plugin", "-n", "2")], ids=["alone", "workers"])
-def test_each_reason_has_one_line_that_the_release_check_can_read(tmp_path, options):
+def test_skips_are_summarized_by_reason_for_the_release_check(tmp_path, options):
     printed = run(tmp_path, *options)
     lines = [line for line in printed.splitlines() if line.startswith("SKIPPED")]
     assert lines == [f"SKIPPED [3] {NO_SERVER}", "SKIPPED [2] browser: none was found"]

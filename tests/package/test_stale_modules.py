@@ -1,4 +1,4 @@
-"""The guard in `conftest.py` stops a run over stale modules and names the command that rebuilds them."""
+"""`conftest.py` aborts the test run if compiled modules are stale, and prints the rebuild command."""
 
 import importlib.machinery
 import os
@@ -44,7 +44,7 @@ def problem(root: Path):
     return problem_with("tenure._core.compiled", root / "cython/tenure/_core/compiled.pyx", root / "src/tenure")
 
 
-def test_a_module_younger_than_its_sources_is_no_problem(tree):
+def test_module_newer_than_its_sources_is_up_to_date(tree):
     assert problem(tree) is None
 
 
@@ -56,17 +56,17 @@ def test_a_touched_source_makes_its_module_stale(tree, name):
     assert problem(tree) == f"tenure._core.compiled is older than cython/tenure/_core/{name}"
 
 
-def test_a_source_the_module_does_not_use_does_not_matter(tree):
+def test_unrelated_source_does_not_make_a_module_stale(tree):
     os.utime(tree / "cython/tenure/_core/other.pxd", (3000, 3000))
     assert problem(tree) is None
 
 
-def test_a_missing_module_is_named(tree):
+def test_missing_module_is_reported(tree):
     built_module_path(tree).unlink()
     assert problem(tree) == "tenure._core.compiled is not built for this interpreter"
 
 
-def test_a_run_over_a_missing_module_stops_and_names_the_command(tmp_path):
+def test_pytest_aborts_with_a_build_hint_if_a_module_is_missing(tmp_path):
     package = tmp_path / "tenure"
     package.mkdir()
     (package / "__init__.py").write_text("")
@@ -84,12 +84,12 @@ def test_a_run_over_a_missing_module_stops_and_names_the_command(tmp_path):
     assert "make build" in result.stdout + result.stderr
 
 
-def test_the_real_core_depends_on_its_parts_and_their_headers():
+def test_core_dependencies_cover_included_files_and_headers():
     source = compiled_modules()["tenure._core.compiled"]
     assert {path.name for path in dependencies(source)} >= {"lease.pyx", "lease.pxd", "lease.hpp", "clock.pxd"}
 
 
-def test_this_run_uses_modules_that_exist():
+def test_built_module_path_matches_the_imported_module():
     import tenure._core.compiled as core
 
     folder = Path(core.__file__).parent.parent

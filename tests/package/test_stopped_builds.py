@@ -13,7 +13,7 @@ from tests.package.small_project import BUILD, Project
 pytestmark = pytest.mark.uninstrumented
 
 MODULES = "abcdef"
-# Runs setup.py with stand-ins for the work on a module. Each notes its start, and then does what a file tells it.
+# Runs setup.py with fake Cython and compiler steps. Each records its start, then waits or fails if a flag file exists.
 WITH_STAND_INS = """
 import runpy, time
 from pathlib import Path
@@ -85,7 +85,7 @@ def begun_by_the_next_build(project, stage):
 
 
 @each_stage
-def test_no_module_is_begun_after_a_failure(project, stage):
+def test_no_module_is_started_after_a_failure(project, stage):
     order(project, stage, "bc", "wait")
     order(project, stage, "bc", "fail")
     with building(project) as build:
@@ -104,7 +104,7 @@ def test_one_ctrl_c_stops_the_build(project, stage, jobs, expected):
     with building(project, jobs) as build:
         wait_until(lambda: begun(project, stage) == expected, "all workers are busy")
         os.killpg(build.pid, signal.SIGINT)
-        if stage == "compile":  # the signal would end real compilers
+        if stage == "compile":  # simulate the compilers dying from the signal
             order(project, stage, expected, "fail")
             withdraw(project, "wait")
         _, printed = build.communicate(timeout=HANG_S)

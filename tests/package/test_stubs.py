@@ -1,4 +1,4 @@
-"""What compiled code offers to Python has a stub, and Python imports it through that stub's module."""
+"""Every compiled function and class has a type stub, and is imported through the stubbed module."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.circles import python_imports
 from tests.harness.compiled_sources import PACKAGES, compiled_modules, stubbed_modules
 
 
-def test_every_function_and_class_for_python_belongs_to_a_module_with_a_stub():
+def test_every_public_compiled_callable_is_exported_by_a_stubbed_module():
     typed = {id(value) for name in stubbed_modules() for value in vars(importlib.import_module(name)).values()}
     offered = {
         f"{name}.{key}": value
@@ -20,7 +20,7 @@ def test_every_function_and_class_for_python_belongs_to_a_module_with_a_stub():
     assert [name for name, value in offered.items() if id(value) not in typed] == []
 
 
-def test_only_a_module_with_a_stub_imports_a_folders_module():
+def test_only_stubbed_modules_import_compiled_modules():
     users = [path for path in PACKAGES.rglob("*.py") if any(".compiled" in name for name in python_imports(path))]
     assert users
     assert [path for path in users if not path.with_suffix(".pyi").exists()] == []

@@ -79,13 +79,13 @@ def test_the_quick_tier_imports_no_other_folder(project):
     assert "plain" in run(project, "--tier", "quick")
 
 
-def test_a_bound_without_its_mark_fails(project):
+def test_timing_assertion_without_speed_marker_fails(project):
     (project / "tests" / "unit" / "test_unit.py").write_text(UNIT.replace("@pytest.mark.speed", ""))
     assert run(project, "--tier", "quick")["slow"] == "FAILED"
 
 
 def timed_tests(text):
-    """The tests and fixtures of a file that sleep or state a bound, also through its other functions."""
+    """Return the tests that sleep or assert on timing, directly or through helpers and fixtures."""
     functions = [node for node in ast.parse(text).body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
     names = {
         one.name: {getattr(node, "id", None) or getattr(node, "attr", None) for node in ast.walk(one)}
@@ -98,7 +98,7 @@ def timed_tests(text):
     return [one for one in functions if one.name in timed and one.name.startswith("test_")]
 
 
-def test_no_quick_test_sleeps_or_bounds_time():
+def test_no_quick_test_sleeps_or_asserts_on_timing():
     offenders = [
         f"{path.relative_to(ROOT)}::{test.name}"
         for folder in QUICK

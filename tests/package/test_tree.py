@@ -1,11 +1,11 @@
-"""The name of the sources' state, by which the release check tells its results apart."""
+"""The source tree id under which the release check stores its results."""
 
 import subprocess
 
 from tests.harness.tree import committed_tree, working_tree
 
 
-def test_without_git_the_sources_name_the_tree(tmp_path):
+def test_tree_id_depends_on_file_contents_without_git(tmp_path):
     (tmp_path / "tests").mkdir()
     names = set()
     for text in ("one", "other", "one"):
@@ -14,7 +14,7 @@ def test_without_git_the_sources_name_the_tree(tmp_path):
     assert len(names) == 2
 
 
-def test_in_a_checkout_git_names_the_tree_and_changes_are_marked(tmp_path):
+def test_tree_id_comes_from_git_and_reflects_uncommitted_changes(tmp_path):
     project = tmp_path
     (project / "pytest.ini").write_text("[pytest]")
 

@@ -1,4 +1,4 @@
-"""What a release depends on: the version of an archive, the tag of a wheel, and the tests that cibuildwheel runs."""
+"""The release workflow: archive versions, wheel tags, and the tests that cibuildwheel runs."""
 
 import importlib.metadata
 import io
@@ -28,7 +28,7 @@ def jobs_of(workflow):
     return yaml.safe_load(workflow.read_text())["jobs"]
 
 
-def test_the_top_level_name_is_a_relative_link_to_the_real_file():
+def test_top_level_wheels_yml_is_a_relative_symlink_to_the_workflow():
     assert not WORKFLOW.is_symlink()
     assert LINK.is_symlink()
     assert str(LINK.readlink()) == ".github/workflows/wheels.yml"
@@ -40,17 +40,17 @@ def test_every_job_of_every_workflow_has_a_time_limit():
     assert [name for name, job in jobs.items() if "timeout-minutes" not in job] == []
 
 
-def test_github_gets_the_wheels_that_have_passed_and_pypi_only_a_whole_set():
+def test_github_release_allows_failed_builds_but_pypi_requires_all():
     jobs = jobs_of(WORKFLOW)
     builders = {name for name, job in jobs.items() if "upload-artifact" in str(job["steps"])}
     assert set(jobs["release"]["needs"]) == set(jobs["publish"]["needs"]) == builders
-    # Without a function of the status in its condition, a job runs only if all that it needs have succeeded.
+    # Unless its condition has a status check function, a job runs only if all its dependencies succeeded.
     assert "!cancelled()" in jobs["release"]["if"]
     assert not re.search(r"(always|cancelled|failure)\(", jobs["publish"]["if"])
 
 
 @pytest.mark.parametrize(("name", "variable"), [("manual.yml", "PUBLISH_PAGES"), ("wheels.yml", "PUBLISH_PYPI")])
-def test_only_publishing_waits_for_its_variable(name, variable):
+def test_only_the_publish_job_is_gated_by_a_repository_variable(name, variable):
     jobs = jobs_of(WORKFLOW.with_name(name))
     assert f"vars.{variable} == 'true'" in jobs.pop("publish")["if"].split(" && ")
     assert "vars." not in str(jobs)
@@ -62,7 +62,7 @@ def test_no_wheel_is_built_for_free_threaded_python_on_musl():
     assert matrix["exclude"] == [{"build": one, "libc": "musllinux"} for one in matrix["build"] if one.endswith("t")]
 
 
-def test_one_job_follows_the_readme_with_the_systems_python():
+def test_stock_job_runs_the_readme_commands_with_the_system_python():
     assert tuple(re.findall(r"^ {4}(make \w+)", (ROOT / "README.md").read_text(), re.MULTILINE)) == COMMANDS
     steps = jobs_of(WORKFLOW.with_name("tests.yml"))["stock"]["steps"]
     install, *commands = (step["run"] for step in steps if "run" in step)
@@ -70,7 +70,7 @@ def test_one_job_follows_the_readme_with_the_systems_python():
     assert commands == [f"env PATH=/usr/bin:/bin {command}" for command in COMMANDS]
 
 
-def test_an_archive_of_a_tag_knows_its_version(tmp_path):
+def test_git_archive_of_a_tag_has_the_tagged_version(tmp_path):
     """GitHub offers such an archive for each release. It has no `.git`."""
     checkout, unpacked = tmp_path / "checkout", tmp_path / "unpacked"
     checkout.mkdir()
@@ -97,7 +97,7 @@ def test_an_archive_of_a_tag_knows_its_version(tmp_path):
 
 
 @pytest.mark.parametrize("minor", [12, 15])
-def test_a_wheel_for_the_stable_abi_claims_no_older_python_than_built_it(minor, monkeypatch):
+def test_abi3_tag_matches_the_python_version_used_for_the_build(minor, monkeypatch):
     runpy.run_path(str(ROOT / "setup.py"))  # imports setuptools, which needs the real version
     monkeypatch.setattr(sys, "version_info", (3, minor, 0, "final", 0))
     assert runpy.run_path(str(ROOT / "setup.py"))["ABI3_TAG"] == f"cp3{minor}"
@@ -118,7 +118,7 @@ sys.meta_path[sys.meta_path.index(importlib.machinery.PathFinder)] = Others()
 
 
 def brought_by(names):
-    """These distributions, and those that they need."""
+    """Return the named distributions and their transitive dependencies."""
     found = {"tenure"}
     waiting = list(names)
     while waiting:
@@ -130,7 +130,7 @@ def brought_by(names):
     return found | {name.replace("-", "_") for name in found}
 
 
-def test_cibuildwheel_can_collect_its_tests_and_gets_none_that_needs_a_build_in_place(tmp_path):
+def test_cibuildwheel_tests_can_be_collected_without_an_in_place_build(tmp_path):
     """Otherwise no wheel would be published."""
     said = settings()
     extras = [Requirement(line) for line in importlib.metadata.requires("tenure")]
@@ -139,7 +139,7 @@ def test_cibuildwheel_can_collect_its_tests_and_gets_none_that_needs_a_build_in_
     (tmp_path / "sitecustomize.py").write_text(ONLY % sorted(there))
     command = shlex.split(shell_command(said["test-command"][-1:], ROOT))
     assert command[0] == "python"
-    # Those of other distributions cannot be loaded.
+    # Plugins from the hidden distributions would fail to load.
     plugins = {
         "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
         "PYTEST_PLUGINS": "pytest_timeout,xdist.plugin,tenure.testing.fixtures",

@@ -1,4 +1,4 @@
-"""Hosts in processes of their own: killed, stopped, restarted."""
+"""Peer connections when the remote process is killed, paused or restarted."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.unit.net.network import CLUSTER, append, endpoint, heartbeat, pump_un
 
 from tenure._dev.endpoint import Endpoint
 
-# Answers every message with its term, as the member `id`; dials member 1.
+# Connects to member 1 as member `id`, and echoes the term of every message.
 ECHO = """
 import sys
 from tenure._dev.endpoint import Endpoint
@@ -32,7 +32,7 @@ while True:
 
 
 class EchoProcess:
-    """A host that can be killed; `restart` is the same directory's next start."""
+    """An echo peer in a subprocess. `restart` simulates a restart from the same directory."""
 
     def __init__(self, one: Endpoint, id: int) -> None:
         self.one, self.id = one, id
@@ -67,7 +67,7 @@ def echoes(one: Endpoint) -> Iterator[list[EchoProcess]]:
 
 
 def answered(one: Endpoint, id: int, term: int) -> None:
-    """Send until the echo of `term` comes back: messages may be lost, not garbled."""
+    """Send heartbeats until `term` is echoed, because messages may be lost."""
     got: list = []
 
     def asked_and_answered() -> bool:
@@ -78,13 +78,15 @@ def answered(one: Endpoint, id: int, term: int) -> None:
     pump_until(asked_and_answered, one)
 
 
-def test_three_processes_talk(one: Endpoint, echoes: list[EchoProcess]) -> None:
+def test_three_processes_exchange_messages(one: Endpoint, echoes: list[EchoProcess]) -> None:
     for term in range(1, 20):
         for echo in echoes:
             answered(one, echo.id, term)
 
 
-def test_a_killed_process_is_reported_and_its_next_start_is_found(one: Endpoint, echoes: list[EchoProcess]) -> None:
+def test_killed_peer_is_reported_unreachable_and_reconnects_after_restart(
+    one: Endpoint, echoes: list[EchoProcess]
+) -> None:
     victim = echoes[0]
     for echo in echoes:
         answered(one, echo.id, 1)
@@ -93,14 +95,14 @@ def test_a_killed_process_is_reported_and_its_next_start_is_found(one: Endpoint,
         victim.process.end()
         pump_until(lambda: not one.statistics(2)["connected"], one)
         assert one.unreachable() == [2]
-        answered(one, 3, 10 + restart)  # the other peers do not notice
+        answered(one, 3, 10 + restart)  # the other peer is unaffected
         victim.restart()
         answered(one, 2, 10 + restart)
         assert one.statistics(2)["reconnects"] == restart
     assert one.statistics(3)["reconnects"] == 0
 
 
-def test_a_stopped_process_fills_its_queue_only_and_goes_on_where_it_was(
+def test_paused_peer_fills_only_its_own_queue_and_resumes_without_reconnecting(
     one: Endpoint, echoes: list[EchoProcess]
 ) -> None:
     stopped, _ = echoes

@@ -1,4 +1,4 @@
-"""Real processes that lose power, in effect, at any moment; and a disk that is really full."""
+"""The write-ahead log under simulated power loss in a subprocess, and on a full file system."""
 
 from __future__ import annotations
 
@@ -54,21 +54,21 @@ def recovered(folder, *, may_be_torn=False):
 
 
 def test_acknowledged_batches_survive_and_unsynced_ones_do_not(tmp_path):
-    """The last sync but one is stalled for ever: its batch was written, and is lost with the process."""
+    """One sync stalls forever, so its batch is written but lost when the process is killed."""
     folder = tmp_path / "host"
     acknowledged = kill_in_the_stalled_sync(folder, "hold_unsynced,stall_sync=100:until_told")
     assert 80 <= acknowledged < 100
     assert recovered(folder) == acknowledged
 
 
-def test_without_the_seam_the_kernel_keeps_what_a_killed_process_wrote(tmp_path):
+def test_unsynced_batch_survives_sigkill_without_simulated_power_loss(tmp_path):
     """The control for the test above: the fault injection loses the batch, not the signal."""
     folder = tmp_path / "host"
     seen = kill_in_the_stalled_sync(folder, "stall_sync=100:until_told")
     assert recovered(folder) == seen + 1
 
 
-def test_killed_at_random_moments_again_and_again(tmp_path):
+def test_repeated_kills_lose_no_acknowledged_entry(tmp_path):
     folder = tmp_path / "host"
     acknowledged = 0
     for delay in (0.0, 0.003, 0.01, 0.02, 0.04, 0.08):
@@ -77,7 +77,7 @@ def test_killed_at_random_moments_again_and_again(tmp_path):
         assert first == list(range(acknowledged + 1, acknowledged + 5))
         time.sleep(delay)
         acknowledged = max([*first, *kill(child)])
-        last = recovered(folder, may_be_torn=True)  # SIGKILL can end a write between two pages
+        last = recovered(folder, may_be_torn=True)  # SIGKILL can interrupt a write at a page boundary
         assert acknowledged <= last <= acknowledged + 1
         acknowledged = last
 
@@ -97,7 +97,7 @@ def small_disk(tmp_path):
     subprocess.run(["umount", "-l", str(folder)], check=True)
 
 
-def test_a_disk_that_is_really_full(small_disk):
+def test_full_file_system_raises_disk_full_and_log_stays_recoverable(small_disk):
     folder = small_disk / "host"
     log = WriteAheadLog(folder, CLUSTER, 7, segment_bytes=1 << 17)
     index, reason = 0, None
@@ -121,7 +121,7 @@ def test_a_disk_that_is_really_full(small_disk):
                 ballast.flush()
     except OSError:
         pass
-    # a start replaces the identity, which needs a page: a disk without even that is refused, typed, and unharmed
+    # Opening rewrites the identity file, which needs a free page. Without one it fails and damages nothing.
     with pytest.raises(errors.DiskFull):
         WriteAheadLog(folder, CLUSTER, 7, segment_bytes=1 << 17)
     os.truncate(small_disk / "ballast", (small_disk / "ballast").stat().st_size - 8192)

@@ -1,6 +1,6 @@
-"""A child process: appends entries for ever and prints each index once it is durable, then one batch that never is.
+"""A subprocess that appends entries and prints each index once it is durable. The last batch is never flushed.
 
-It prints "stalled" when the sync that the faults stall has begun.
+It prints "stalled" when an injected sync stall begins.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A view of a `LocalCluster` for the tests of the Redis front end: its members' ports, counters and raw limits."""
+"""Wraps `LocalCluster` for the Redis tests, exposing each member's port, counters and internal limits."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ if TYPE_CHECKING:
     from tenure.config import Config
     from tenure.engine._network.front_ends import HostFacts
 
-ENDLESS_S = 3600  # what waits for such a limit fails the test
+ENDLESS_S = 3600  # long enough that a test fails before this timeout fires
 CAMPAIGN_AGAIN_S = 0.1
 TURNS = 100
 
 
 def client_at(port: int, **options: Any) -> redis.Redis:
-    """By default, redis-py sends a command again after five seconds."""
+    """Return a client with long timeouts. By default, redis-py retries a command after five seconds."""
     return redis.Redis("127.0.0.1", port, socket_timeout=HANG_S, socket_connect_timeout=HANG_S, **options)
 
 
 class Member:
-    """One run of a member, from its start to its end."""
+    """A member from startup to shutdown. A restart creates a new object."""
 
     def __init__(self, cluster: LocalCluster, id: int, front: RedisFrontEnd) -> None:
         self.id, self.front, self.port = id, front, front.port
@@ -58,13 +58,13 @@ class Member:
         return self.front.gauges()
 
     def miss_leader(self) -> None:
-        """Do what an election timeout does to a follower that no longer hears its leader."""
+        """Simulate an election timeout on a follower that has lost contact with its leader."""
         wait_until(lambda: self._cluster.campaign(self.id) or self.core.gauges()["leader"] == 0)
 
     def commands_at_rest(self) -> int:
-        """Wait until the other clients have had many turns without a command, and return the count of commands.
+        """Wait until the member stops processing other clients' commands, and return its command count.
 
-        A round trip gives a turn to all clients of the same thread. The commands of this call are not counted.
+        Each PING round trip lets every client on the same thread run. The PINGs are not counted.
         """
         own = 0
 
@@ -83,7 +83,7 @@ class Member:
 
 
 class Members:
-    """`local` is the cluster itself, and `members` has the latest run of each id."""
+    """A running cluster. `members` maps each id to its most recently started `Member`."""
 
     def __init__(self, local: LocalCluster, fronts: dict[int, RedisFrontEnd]) -> None:
         self.local, self.network, self._fronts = local, local.network, fronts
@@ -95,7 +95,7 @@ class Members:
         return self.members[id]
 
     def links_of(self, member: Member) -> list[tuple[int, int]]:
-        """Both ways between a member and the others."""
+        """Return the links to and from `member`."""
         assert self.network is not None
         return self.network.links_of(member.id)
 
@@ -106,9 +106,9 @@ class Members:
         return self.members[self.local.follower_ids()[0]]
 
     def elect(self, *besides: Member) -> Member:
-        """Get a new leader. `besides` are cut off, and may believe that they lead.
+        """Elect a new leader, ignoring the partitioned members in `besides`.
 
-        Among equal logs the highest id stands, so that the former `follower()` usually stays one.
+        If the logs are equal, the highest id campaigns, so the previous `follower()` usually remains a follower.
         """
         voters = [member for member in reversed(self.members.values()) if member.open and member not in besides]
 
@@ -118,7 +118,7 @@ class Members:
                 return True
             best = max(gauges, key=lambda id: gauges[id]["last_index"])
             for id, one in gauges.items():
-                if id != best and one["leader"]:  # it would ignore candidates until its own election timeout
+                if id != best and one["leader"]:  # it would otherwise ignore candidates until its election timeout
                     self.local.campaign(id)
             self.local.campaign(best)
             time.sleep(CAMPAIGN_AGAIN_S)
@@ -146,9 +146,9 @@ def cluster(
     is_elected: bool = True,
     **options: Any,
 ) -> Iterator[Members]:
-    """Members without syncs, whose states must be equal at the end.
+    """Start a cluster without fsync, and check on exit that its members converge.
 
-    Options that begin with `redis_` are arguments of `RedisFrontEnd`, and the others replace settings of `profile`.
+    Options prefixed with `redis_` go to `RedisFrontEnd`. The others override settings in `profile`.
     """
     served = {name.removeprefix("redis_"): options.pop(name) for name in list(options) if name.startswith("redis_")}
     fronts: dict[int, RedisFrontEnd] = {}

@@ -23,34 +23,34 @@ def _long_time_limits() -> Iterator[None]:
 
 @pytest.fixture
 def soon_busy() -> Iterator[None]:
-    """No test waits a second to be told that a script is running."""
+    """Make running scripts cause BUSY errors after 50 ms instead of a second."""
     with long_time_limits(busy_after_ms=50):
         yield
 
 
 @pytest.fixture(params=[0, 2], ids=["loop", "threads"], scope="module")
 def io_threads(request: pytest.FixtureRequest) -> int:
-    """The number of I/O threads of a member. With 0, its loop serves the clients."""
+    """I/O threads per member. With 0, the main loop serves the clients."""
     return int(request.param)
 
 
 @pytest.fixture
 def one(tmp_path: Path, io_threads: int) -> Iterator[Member]:
-    """The leader of a group of one."""
+    """The leader of a single-member cluster."""
     with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         yield made.leader()
 
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterator[Members]:
-    """Three members for tests that break nothing."""
+    """A three-member cluster shared by tests that inject no faults."""
     with cluster(tmp_path_factory.mktemp("shared"), 3, redis_io_threads=io_threads) as made:
         yield made
 
 
 @pytest.fixture
 def trio(tmp_path: Path, io_threads: int) -> Iterator[Members]:
-    """Three members that soon elect another leader when they are asked to."""
+    """A three-member cluster that can elect a new leader quickly."""
     with cluster(tmp_path, 3, SHORT_PROMISES, redis_io_threads=io_threads) as made:
         yield made
 
@@ -63,7 +63,7 @@ def network() -> Iterator[Network]:
 
 @pytest.fixture
 def held_apart(tmp_path: Path, network: Network, io_threads: int) -> Iterator[Members]:
-    """As `trio`, with links that can be held up."""
+    """Like `trio`, but with links that can be blocked."""
     with cluster(tmp_path, 3, SHORT_PROMISES, network=network, redis_io_threads=io_threads) as made:
         yield made
 

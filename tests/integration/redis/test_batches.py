@@ -1,4 +1,4 @@
-"""Requests that share an entry of the log neither fail each other nor are cut in two."""
+"""Batching requests into log entries never splits a request or makes another one fail."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def replies_to(wire, *commands):
     return [wire.reply() for _ in commands]
 
 
-def test_small_writes_are_not_joined_beyond_a_small_limit(tmp_path):
+def test_batches_of_small_writes_respect_max_unit_bytes(tmp_path):
     with clusters.cluster(tmp_path, max_unit_bytes=4096) as made, Wire(made.leader().port) as wire:
         assert replies_to(wire, *(("SET", n, bytes(1500)) for n in range(200))) == [OK] * 200
 
 
-def test_a_short_request_that_changes_much_gets_its_own_entry_and_counts_once(wire):
+def test_request_that_overflows_a_batch_succeeds_and_is_applied_once(wire):
     wire.run(f"SETRANGE small {UNIT // 8} x; SETRANGE large {UNIT - 2000} x")
     transaction = [("MULTI",), ("INCR", "n"), ("BITOP", "NOT", "b", "large"), ("EXEC",)]
     for n in range(1, 11):
@@ -44,14 +44,14 @@ def test_a_short_request_that_changes_much_gets_its_own_entry_and_counts_once(wi
         assert replies == [UNIT // 8 + 1, UNIT - 1999]
 
 
-def test_a_request_that_changes_too_much_fails_alone(wire):
+def test_oversized_write_does_not_fail_neighboring_requests(wire):
     for n in range(3):
         wire.call("SADD", "set", b"%d" % n * (UNIT // 2))
     before, refused, after = replies_to(wire, ("INCR", "n"), ("SUNIONSTORE", "copy", "set"), ("INCR", "n"))
     assert (before, type(refused), after, wire.call("EXISTS", "copy")) == (1, Error, 2, 0)
 
 
-def test_a_script_that_pauses_after_a_large_change_is_one_entry(group):
+def test_script_that_yields_after_a_large_write_uses_one_log_entry(group):
     pytest.importorskip("lupa")
     leader = group.leader()
     script = "redis.call('SET', 'first', ARGV[1]) for i = 1, 5e6 do end return redis.call('SET', 'second', 1)"

@@ -1,7 +1,4 @@
-"""Commands that wait for a key: in order of arrival, on any member, through a change of leader.
-
-Nothing is lost with a client that has gone.
-"""
+"""Blocking commands are served in order on any member, and survive leader changes. Disconnects lose no element."""
 
 from __future__ import annotations
 
@@ -52,7 +49,7 @@ def is_waiting(cluster: Members, count: int = 1) -> None:
 @pytest.mark.parametrize(
     ("command", "event", "reply"), WAITING, ids=lambda one: one[0] if isinstance(one, tuple) else ""
 )
-def test_a_blocked_client_is_served(
+def test_blocked_client_is_woken_by_a_write_on_another_member(
     shared: Members, command: tuple[object, ...], event: tuple[object, ...], reply: object
 ) -> None:
     for waits, acts in ((shared.leader(), shared.follower()), (shared.follower(), shared.leader())):
@@ -67,7 +64,7 @@ def test_a_blocked_client_is_served(
     is_waiting(shared, 0)
 
 
-def test_in_order_of_arrival(shared: Members) -> None:
+def test_blocked_clients_are_served_in_arrival_order(shared: Members) -> None:
     wires = [Wire(member.port) for member in (shared.leader(), shared.follower()) for _ in range(3)]
     with Wire(shared.leader().port) as pusher:
         pusher.call("DEL", "queue")
@@ -81,7 +78,7 @@ def test_in_order_of_arrival(shared: Members) -> None:
         wire.close()
 
 
-def test_time_limits(shared: Members, redis_server: int) -> None:
+def test_blocking_commands_time_out_and_reject_invalid_timeouts(shared: Members, redis_server: int) -> None:
     for port in (shared.leader().port, shared.follower().port, redis_server):
         with Wire(port) as wire:
             for command, nothing in (
@@ -100,7 +97,7 @@ def test_time_limits(shared: Members, redis_server: int) -> None:
                 assert isinstance(wire.call(*wrong), Error)
 
 
-def test_nothing_is_taken_for_a_client_that_has_gone(shared: Members) -> None:
+def test_no_element_is_popped_for_a_disconnected_client(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as stays, Wire(shared.leader().port) as pusher:
             pusher.call("DEL", "queue")
@@ -112,8 +109,7 @@ def test_nothing_is_taken_for_a_client_that_has_gone(shared: Members) -> None:
             assert stays.call("BLPOP", "queue", 1) == [b"queue", b"kept"]
 
 
-def test_the_leader_hears_at_once_that_a_client_of_another_member_has_gone(shared: Members) -> None:
-    """The next element is not taken for it."""
+def test_leader_cancels_blocking_pop_when_a_followers_client_disconnects(shared: Members) -> None:
     with Wire(shared.leader().port) as pusher:
         pusher.call("DEL", "queue")
         for _ in range(20):
@@ -124,7 +120,7 @@ def test_the_leader_hears_at_once_that_a_client_of_another_member_has_gone(share
             assert pusher.run("RPUSH queue kept; DEL queue") == [1, 1]
 
 
-def test_a_change_of_leader_is_not_noticed(trio: Members, closing: ExitStack) -> None:
+def test_blocked_clients_survive_leadership_transfer_and_failover(trio: Members, closing: ExitStack) -> None:
     old = trio.leader()
     new, third = (m for m in trio.members.values() if m is not old)
     wires = {member.id: closing.enter_context(Wire(member.port)) for member in (old, new, third)}
@@ -136,7 +132,7 @@ def test_a_change_of_leader_is_not_noticed(trio: Members, closing: ExitStack) ->
     with Wire(third.port) as pusher:
         pusher.call("RPUSH", "queue", 1, 2, 3)
     assert sorted(wire.reply()[1] for wire in wires.values()) == [b"1", b"2", b"3"]  # type: ignore[index]
-    # ... nor is its death
+    # Repeat with a leader crash.
     for member in (old, third):
         wires[member.id].send(encode("BLPOP", "queue", 0))
     is_waiting(trio, 2)
@@ -148,8 +144,7 @@ def test_a_change_of_leader_is_not_noticed(trio: Members, closing: ExitStack) ->
     assert sorted(wires[member.id].reply()[1] for member in (old, third)) == [b"4", b"5"]  # type: ignore[index]
 
 
-def test_every_element_is_delivered_once_while_leaders_move(trio: Members) -> None:
-    """Workers on all members, and leadership that goes round: what was acknowledged reaches one of them."""
+def test_every_element_is_delivered_once_during_leadership_transfers(trio: Members) -> None:
     jobs, workers = 600, 6
     ports = [member.port for member in trio.members.values()]
     taken: list[bytes] = []
@@ -165,15 +160,15 @@ def test_every_element_is_delivered_once_while_leaders_move(trio: Members) -> No
             client.rpush("jobs", number)
             if number % 150 == 100:
                 target = trio.follower()
-                trio.leader().core.call(TRANSFER, None, target.id, -1)  # the next writes meet the transfer
+                trio.leader().core.call(TRANSFER, None, target.id, -1)  # the next writes race with the transfer
         client.rpush("jobs", *["end"] * workers)
         for one in done:
             one.result(HANG_S)
     assert sorted(map(int, taken)) == list(range(jobs))
 
 
-def test_a_blocked_client_does_not_keep_the_answers_of_others_in_memory(shared: Members) -> None:
-    """Answers are kept until no client can ask for them again. A client that blocks for hours holds only its own."""
+def test_blocked_client_does_not_keep_other_clients_replies_in_memory(shared: Members) -> None:
+    """Replies are stored for retries. A long-blocked command must not prevent later ones from being freed."""
     port = shared.follower().port
     with Wire(port) as idle, Wire(port) as worker, client_at(shared.leader().port) as leader:
         idle.send(encode("BLPOP", "idle", "0"))
@@ -209,7 +204,7 @@ GROUP_READ = "XGROUP CREATE k g $ MKSTREAM", "XREADGROUP GROUP g c BLOCK 0 STREA
         (*GROUP_READ, "SELECT 1; FLUSHDB; SELECT 0; XADD k 1-0 f v"),
     ],
 )
-def test_a_blocked_command_whose_key_is_replaced_ends_as_in_redis(
+def test_replacing_the_key_of_a_blocked_command_behaves_like_redis(
     shared: Members, redis_server: int, before: str, blocking: str, meanwhile: str
 ) -> None:
     def outcome(port: int) -> object:

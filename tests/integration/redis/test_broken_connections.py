@@ -1,6 +1,6 @@
-"""A follower repeats its clients' commands after a broken connection: in order, once, and with their first meaning.
+"""After a connection reset, a follower retries its clients' commands in order, exactly once, with unchanged meaning.
 
-`tests/simulation/test_repetition.py` searches for violations. These tests check that a real host keeps the rules.
+`tests/simulation/test_repetition.py` checks these rules in simulation. These tests check them on real hosts.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def send_and_await_forwarding(follower: Member, wire: Wire, *arguments) -> None:
 
 
 @pytest.mark.parametrize("broken", ["commands", "answers"])
-def test_a_worker_that_has_left_after_a_reset_takes_no_job(held_apart: Members, broken: str) -> None:
+def test_no_job_is_popped_for_a_worker_that_disconnects_after_a_reset(held_apart: Members, broken: str) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(follower.port) as wire:
         with Wire(follower.port) as worker:
@@ -57,20 +57,20 @@ def test_a_worker_that_has_left_after_a_reset_takes_no_job(held_apart: Members, 
         assert wire.run("RPUSH jobs one; LLEN jobs") == [1, 1]
 
 
-def test_no_command_is_sent_before_the_lost_ones_are_repeated(held_apart: Members) -> None:
+def test_lost_commands_are_retried_before_new_ones_are_forwarded(held_apart: Members) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(follower.port).confirmed() as wire:
         for turn in range(3):
             held_apart.network.cut((follower.id, leader.id))
             send_and_await_forwarding(follower, wire, "SET", "colour", turn)
             reset(held_apart, follower, leader)
-            for _ in range(30):  # one of them finds the new connection just open
+            for _ in range(30):  # one of these arrives just as the connection reopens
                 time.sleep(0.003)
                 wire.send(encode("GET", "colour"))
             assert [wire.reply() for _ in range(31)] == [Status(b"OK")] + [b"%d" % turn] * 30
 
 
-def test_a_group_may_be_named_like_an_option_of_xreadgroup(held_apart: Members) -> None:
+def test_xreadgroup_accepts_group_and_consumer_names_that_are_keywords(held_apart: Members) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(follower.port) as wire:
         wire.run("XGROUP CREATE events streams $ MKSTREAM")
@@ -84,8 +84,8 @@ def test_a_group_may_be_named_like_an_option_of_xreadgroup(held_apart: Members) 
         assert wire.call("EVAL", script, 1, "events") == [[b"events", [[b"1-0", [b"n", b"1"]]]]]
 
 
-def test_a_long_pipeline_is_repeated_in_its_order(held_apart: Members) -> None:
-    """The second pipeline reuses the slots of the first, so its commands are taken back last to first."""
+def test_long_pipeline_is_retried_in_order(held_apart: Members) -> None:
+    """The second pipeline reuses the first one's slots, so its commands are requeued in reverse order."""
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(follower.port).confirmed() as wire:
         for turn in range(2):
@@ -98,7 +98,7 @@ def test_a_long_pipeline_is_repeated_in_its_order(held_apart: Members) -> None:
 
 
 @pytest.mark.parametrize("id", ["$", "+"])
-def test_a_repeated_xread_skips_no_entry(held_apart: Members, id: str) -> None:
+def test_retried_xread_skips_no_entry(held_apart: Members, id: str) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(leader.port) as writer, Wire(follower.port) as reader:
         writer.run("XADD events 1-0 n 1; XDEL events 1-0")
@@ -110,7 +110,7 @@ def test_a_repeated_xread_skips_no_entry(held_apart: Members, id: str) -> None:
         assert reader.reply() == [[b"events", [[b"2-0", [b"n", b"2"]]]]]
 
 
-def test_a_blocking_command_ends_although_it_is_repeated_more_often_than_it_would_time_out(held_apart: Members) -> None:
+def test_retries_do_not_restart_a_blocking_commands_timeout(held_apart: Members) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(follower.port) as worker:
         began = time.monotonic()
@@ -128,8 +128,8 @@ def test_a_blocking_command_ends_although_it_is_repeated_more_often_than_it_woul
         assert time.monotonic() - began >= 2.5
 
 
-def test_the_real_answer_decides_what_a_repetition_gets(held_apart: Members) -> None:
-    """A large key and a large command are no obstacle. A large answer is not kept, and its command never runs again."""
+def test_retry_returns_stored_reply_unless_it_was_too_large_to_store(held_apart: Members) -> None:
+    """Only the reply's size matters, not the key's or the command's. The command never runs twice."""
     leader, follower = held_apart.leader(), held_apart.follower()
     with Wire(leader.port) as direct, Wire(follower.port) as wire:
         direct.call("EVAL", "for i = 1, 40000 do redis.call('HSET', KEYS[1], i, 0) end", 1, "wide")

@@ -1,4 +1,4 @@
-"""The short form of `python -m tests.soak.cache`."""
+"""A short run of `python -m tests.soak.cache`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.harness.skips import installed
 from tests.harness.waiting import HANG_S
 
 
-def test_djangos_cache_and_sessions_work_with_twice_as_many_entries_as_fit():
+def test_django_cache_and_sessions_work_when_data_is_twice_the_memory_limit():
     pytest.importorskip("django")
     installed("redis-server")
     command = [sys.executable, "-m", "tests.soak.cache", "--minutes", "0.2", "--mib", "4", "--rate", "500"]

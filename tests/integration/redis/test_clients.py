@@ -1,4 +1,4 @@
-"""What real clients do: endless pipelines, transactions and databases that are not there, questions about a server."""
+"""Common client behavior: very long pipelines, unread replies, and server introspection."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from .cluster import Member, Members
 
 
-def test_a_pipeline_of_any_size_ends(shared: Members) -> None:
-    """The client sends all of it before it reads anything."""
+def test_large_pipeline_completes_without_deadlock(shared: Members) -> None:
+    """The client sends the whole pipeline before reading any reply."""
     value = b"x" * 100_000
     for member in (shared.leader(), shared.follower()):
         with client_at(member.port) as client, client.pipeline(transaction=False) as pipeline:
@@ -29,15 +29,15 @@ def test_a_pipeline_of_any_size_ends(shared: Members) -> None:
             assert pipeline.execute() == [True, value] * 150
 
 
-def test_small_requests_with_large_replies_take_no_room_for_the_replies(one: Member) -> None:
+def test_large_pipelined_replies_are_generated_lazily(one: Member) -> None:
     with Wire(one.port) as wire:
         assert wire.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
-        wire.send(encode("GET", "v") * 20_000)  # 20 GB, were they made at once
+        wire.send(encode("GET", "v") * 20_000)  # 20 GB if all replies were buffered at once
         for _ in range(50):
             assert len(bytes(wire.reply())) == 1_000_000  # type: ignore[arg-type]
 
 
-def test_what_was_sent_before_the_end_is_carried_out_although_nothing_was_read(one: Member) -> None:
+def test_pipeline_with_unread_replies_completes_after_half_close(one: Member) -> None:
     with Wire(one.port) as wire, Wire(one.port) as other:
         assert other.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
         wire.send((encode("GET", "v") + encode("INCR", "n")) * 40 + encode("SET", "last", "word"))
@@ -51,7 +51,7 @@ def test_what_was_sent_before_the_end_is_carried_out_although_nothing_was_read(o
         assert other.call("GET", "last") == b"word"
 
 
-def test_a_client_that_sends_too_much_and_reads_nothing_is_closed(tmp_path: Path, io_threads: int) -> None:
+def test_client_that_exceeds_the_backlog_without_reading_is_disconnected(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_max_backlog_bytes=1_000_000, redis_io_threads=io_threads) as made:
         member = made.leader()
         with Wire(member.port) as other, Wire(member.port) as stuck, Wire(member.port) as slow:
@@ -65,7 +65,7 @@ def test_a_client_that_sends_too_much_and_reads_nothing_is_closed(tmp_path: Path
             senders = [threading.Thread(target=send, args=(wire,)) for wire in (stuck, slow)]
             for sender in senders:
                 sender.start()
-            for _ in range(100):  # a client that reads now and then outlasts the five seconds that the other gets
+            for _ in range(100):  # reading slowly keeps this client connected beyond the five-second limit
                 assert len(bytes(slow.reply())) == 500_000  # type: ignore[arg-type]
                 time.sleep(0.07)
             for _ in range(30_000):
@@ -77,7 +77,7 @@ def test_a_client_that_sends_too_much_and_reads_nothing_is_closed(tmp_path: Path
             assert member.counts()["overfull"] == 1
 
 
-def test_info_has_what_clients_read(shared: Members) -> None:
+def test_info_has_the_fields_that_clients_rely_on(shared: Members) -> None:
     leader, follower = shared.leader(), shared.follower()
     with client_at(leader.port) as client, client_at(follower.port) as other, Wire(leader.port) as wire:
         found = client.info()
@@ -93,7 +93,7 @@ def test_info_has_what_clients_read(shared: Members) -> None:
             assert bytes(wire.call("INFO", section)).lower().startswith(b"# " + section.encode())  # type: ignore[arg-type]
 
 
-def test_resetstat_begins_the_counts_anew(one: Member) -> None:
+def test_config_resetstat_resets_info_counters(one: Member) -> None:
     with client_at(one.port) as client:
         client.set("a", 1)
         for _ in range(10):
@@ -107,10 +107,10 @@ def test_resetstat_begins_the_counts_anew(one: Member) -> None:
         assert found["total_commands_processed"] <= 2
         client.get("a")
         assert client.info("stats")["keyspace_hits"] == 1
-        assert one.counts()["commands"] > before  # what is watched from outside continues
+        assert one.counts()["commands"] > before  # the monitoring counters are not reset
 
 
-def test_the_list_of_clients_is_filtered(one: Member) -> None:
+def test_client_list_filters_by_id_and_type(one: Member) -> None:
     wires = [Wire(one.port) for _ in range(5)]
     try:
         ids = [wire.call("CLIENT", "ID") for wire in wires]

@@ -1,4 +1,4 @@
-"""A member stays available whatever counts, patterns and numbers of keys its clients send."""
+"""A member stays responsive when clients send huge counts, patterns or key lists."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_command_stops_once_its_reply_is_too_large(one: Member, command: tuple
 
 
 @pytest.mark.speed
-def test_a_client_waits_for_very_many_keys(one: Member):
+def test_blpop_on_100000_keys_is_fast(one: Member):
     keys = [f"queue:{number}" for number in range(100_000)]
     with Wire(one.port) as many, Wire(one.port) as few, Wire(one.port) as wire:
         request = encode("BLPOP", *keys, 0)

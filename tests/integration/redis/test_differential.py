@@ -1,4 +1,4 @@
-"""The same commands against redis-server and against a member: every reply is equal."""
+"""Differential tests: a member must give the same replies as redis-server."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ numbers = st.sampled_from(
     ]
 )
 values = st.one_of(numbers, st.binary(max_size=20), st.sampled_from([b"x" * 1000]))
-# TTLs that cannot expire during a test, instants long past, and values that are no valid TTL.
+# TTLs too long to expire during a test, timestamps in the past, and invalid TTLs.
 ttls = st.sampled_from(
     [
         b"1000000",
@@ -114,7 +114,7 @@ commands = st.one_of(
     listed("PING", values),
     command("SELECT", st.just(b"0")),
     command("SETRANGEX", keys),
-    # An unknown command. Hypothesis also draws the constants of our sources, among them real ones such as TIME.
+    # An unknown command. Filtered because Hypothesis also draws constants from our source, such as TIME.
     st.lists(values, min_size=1, max_size=5).filter(lambda request: not request[0].replace(b".", b"").isalpha()),
     st.tuples(
         st.sampled_from([b"get", b"set", b"incr", b"mget", b"append", b"ttl", b"strlen"]), st.lists(values, max_size=4)
@@ -123,7 +123,7 @@ commands = st.one_of(
 
 
 def without_ties(requests: list[list[bytes]]) -> list[list[bytes]]:
-    """With equal TTLs, GT and LT would ask whether a millisecond has passed. These differ by 200 seconds or more."""
+    """Space TTLs at least 200 seconds apart. With equal TTLs, GT and LT would depend on timing."""
     changed = [list(request) for request in requests]
     for position, request in enumerate(changed, 1):
         is_compared = request[0] in (b"EXPIRE", b"PEXPIRE") and {b"GT", b"Lt"} & set(request[3:])
@@ -133,7 +133,7 @@ def without_ties(requests: list[list[bytes]]) -> list[list[bytes]]:
 
 
 def with_lookups(requests: list[list[bytes]]) -> list[list[bytes]]:
-    """Redis's DBSIZE counts a key that was set with a date in the past, until a lookup or its timer removes it."""
+    """Look up all keys before each DBSIZE, because Redis counts expired keys until it removes them."""
     lookup = [b"EXISTS", *KEYS]
     return [one for request in requests for one in ([lookup, request] if request == [b"DBSIZE"] else [request])]
 
@@ -148,10 +148,10 @@ def run(port: int, requests: list[list[bytes]], pipelined: bool) -> list[object]
 
 
 def compare(port: int, redis_port: int, requests: list[list[bytes]], pipelined: bool) -> None:
-    """The two servers get a request at different times, so TTLs and dates of expiry may differ by that much."""
+    """Compare the replies. TTLs may differ by the time between the two runs."""
     requests, began = with_lookups(without_ties(requests)), time.monotonic()
     ours, theirs = run(port, requests, pipelined), run(redis_port, requests, pipelined)
-    apart_s = time.monotonic() - began + 1  # both are rounded
+    apart_s = time.monotonic() - began + 1  # allow for rounding
     for request, mine, his in zip(requests, ours, theirs, strict=True):
         if request[0].upper() in (b"TTL", b"EXPIRETIME") and all(type(one) is int and one > 0 for one in (mine, his)):
             assert abs(mine - his) <= apart_s, request
@@ -163,7 +163,7 @@ def compare(port: int, redis_port: int, requests: list[list[bytes]], pipelined: 
     max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 @given(requests=st.lists(commands, min_size=1, max_size=25), pipelined=st.booleans())
-def test_replies_are_those_of_redis(
+def test_leader_replies_match_redis(
     shared: Members, redis_server: int, requests: list[list[bytes]], pipelined: bool
 ) -> None:
     compare(shared.leader().port, redis_server, requests, pipelined)
@@ -173,7 +173,7 @@ def test_replies_are_those_of_redis(
     max_examples=30, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
 @given(requests=st.lists(commands, min_size=1, max_size=12), pipelined=st.booleans())
-def test_a_follower_replies_the_same(
+def test_follower_replies_match_redis(
     shared: Members, redis_server: int, requests: list[list[bytes]], pipelined: bool
 ) -> None:
     compare(shared.follower().port, redis_server, requests, pipelined)
@@ -226,13 +226,13 @@ CONNECTION = [
 ]
 
 
-def test_connection_commands(shared: Members, redis_server: int) -> None:
+def test_connection_command_replies_match_redis(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         for request in CONNECTION:
             assert ours.call(*request) == theirs.call(*request), request
 
 
-def test_resp3(shared: Members, redis_server: int) -> None:
+def test_resp3_replies_match_redis(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         mine, his = ours.call("HELLO", 3), theirs.call("HELLO", 3)
         assert isinstance(mine, dict)
@@ -250,11 +250,11 @@ def test_resp3(shared: Members, redis_server: int) -> None:
             assert ours.reply() == theirs.reply()
 
 
-# What Redis tests itself with.
+# Redis's internal and debugging commands.
 NOT_FOR_USERS = {b"debug", b"pfdebug", b"pfselftest", b"restore-asking"}
 
 
-def test_no_command_of_redis_is_missing(shared: Members, redis_server: int) -> None:
+def test_command_list_includes_every_redis_command(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         mine, his = (set(wire.call("COMMAND", "LIST")) for wire in (ours, theirs))  # type: ignore[call-overload]
     assert {name for name in his if b"|" not in name} - mine <= NOT_FOR_USERS
@@ -272,7 +272,9 @@ BROKEN = [
 
 
 @pytest.mark.parametrize("data", BROKEN)
-def test_broken_requests_are_told_so_and_cut_off(shared: Members, redis_server: int, data: bytes) -> None:
+def test_malformed_request_gets_an_error_and_closes_the_connection(
+    shared: Members, redis_server: int, data: bytes
+) -> None:
     replies = []
     for port in (shared.leader().port, redis_server):
         with Wire(port) as wire:
@@ -284,7 +286,7 @@ def test_broken_requests_are_told_so_and_cut_off(shared: Members, redis_server: 
     assert type(replies[0][1]) is Error
 
 
-def test_the_keys_of_migrate_are_named(shared: Members, redis_server: int) -> None:
+def test_command_getkeys_for_migrate_matches_redis(shared: Members, redis_server: int) -> None:
     commands = "COMMAND GETKEYS MIGRATE h 1 a 0 9 COPY; COMMAND GETKEYS MIGRATE h 1 '' 0 9 AUTH keys KEYS a b"
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         assert ours.run(commands) == theirs.run(commands)

@@ -1,4 +1,4 @@
-"""Links between members that stay down, go silent or are slow. `tests.soak.links` draws the same faults under load."""
+"""Broken, silent and slow links between members. `tests.soak.links` injects the same faults under load."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_no_job_is_popped_for_a_follower_whose_link_stays_down(members, network,
         assert worker.reply() == [b"jobs", b"one"]
 
 
-def test_nor_if_the_link_goes_down_while_its_queue_is_full(tmp_path, network):
+def test_no_job_is_popped_if_the_link_fails_while_its_send_queue_is_full(tmp_path, network):
     small = {"max_message_bytes": 64 << 10, "max_frame_bytes": MIB, "max_queued_bytes": MIB}
     with cluster(tmp_path, 3, NO_ELECTIONS, network=network, **small) as members:
         leader, follower = members.leader(), members.follower()
@@ -87,8 +87,8 @@ def test_a_silent_connection_is_replaced(members, network, direction, caplog):
     wait_until(lambda: SILENCE in caplog.text)
 
 
-def test_a_slow_link_is_not_silent(members, network, caplog):
-    """The greetings wait behind the value for eight seconds, and so do the follower's replies to heartbeats."""
+def test_slow_link_is_not_mistaken_for_a_silent_one(members, network, caplog):
+    """The large value delays keepalives and heartbeat round trips by eight seconds."""
     leader, follower = members.leader(), members.follower()
     with blocked_worker(leader, follower) as worker, Wire(leader.port) as wire:
         network.directions[leader.id, follower.id].bytes_per_s = SLOW_BYTES_PER_S
@@ -101,11 +101,11 @@ def test_a_slow_link_is_not_silent(members, network, caplog):
 
 @pytest.mark.parametrize("direction", ["commands", "answers"])
 def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
-    """The value takes five election timeouts. With two members, the leader depends on the follower's replies."""
+    """Sending the value takes five election timeouts, and the leader needs its only follower's replies."""
     with cluster(tmp_path, 2, replace(FAILOVER, heartbeat_s=0.05), network=network) as members:
 
         def is_written_in_one_term():
-            """A stall of the machine may cause an election, too. Without the rule, every attempt does."""
+            """Retried because a stall can also cause an election. A real bug would fail every attempt."""
             leader, follower = members.leader(), members.follower()
             (pair,) = pairs_of(direction, leader, follower)
             term = gauge(leader, "term")
@@ -118,7 +118,7 @@ def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
         wait_until(is_written_in_one_term)
 
 
-def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
+def test_leader_steps_down_when_its_send_backlog_keeps_growing(tmp_path, network, caplog):
     """Each message arrives within a second, but all of them would take half a minute."""
     with cluster(tmp_path, 3, replace(FAILOVER, election_timeout_s=1.0), network=network) as members:
 
@@ -134,7 +134,7 @@ def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
                 wait_until(lambda: f"member {leader.id} is no longer the leader" in caplog.text, "it steps down")
             if f"member {leader.id}: its messages took too long" in caplog.text:
                 return leader
-            network.hurry(leader.id)  # a stall of the machine has caused an election
+            network.hurry(leader.id)  # a stall caused the election, so retry
             return None
 
         former = wait_until(throttled_leader)
@@ -144,8 +144,8 @@ def test_a_leader_behind_a_growing_backlog_gives_way(tmp_path, network, caplog):
         network.hurry(former.id)
 
 
-def test_a_value_that_takes_longer_than_the_backlogs_limit_does_not_stop_a_group_of_two(tmp_path, network):
-    """Only the member that has the value can be elected, so it must get the value through in the end."""
+def test_two_member_group_eventually_replicates_a_value_that_exceeds_the_backlog_timeout(tmp_path, network):
+    """Only the member that has the value can be elected, so stepping down cannot help."""
     with cluster(tmp_path, 2, replace(FAILOVER, election_timeout_s=1.0), network=network) as members:
         leader, follower = members.leader(), members.follower()
         network.directions[leader.id, follower.id].bytes_per_s = SLOW_BYTES_PER_S

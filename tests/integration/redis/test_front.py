@@ -1,4 +1,4 @@
-"""Redis clients, unmodified, against members: pipelines, sizes, slow and hostile clients, followers, lost leaders."""
+"""The Redis front end: stock clients, pipelines, size limits, slow and misbehaving clients, and failover."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ CAPTURED: dict[str, Any] = {"capture_output": True, "text": True, "timeout": HAN
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_redis_py(shared: Members, protocol: int) -> None:
+def test_redis_py_works_with_leader_and_follower(shared: Members, protocol: int) -> None:
     for member in (shared.leader(), shared.follower()):
         with client_at(member.port, protocol=protocol, client_name="me") as client:
             client.flushall()
@@ -63,7 +63,7 @@ def test_redis_py(shared: Members, protocol: int) -> None:
             assert answers == [part for i in range(1000) for part in (True, str(i).encode())]
 
 
-def test_redis_cli_and_benchmark(shared: Members) -> None:
+def test_redis_cli_and_redis_benchmark_run_without_errors(shared: Members) -> None:
     cli, bench = installed("redis-cli"), installed("redis-benchmark")
     for member in (shared.leader(), shared.follower()):
         port = str(member.port)
@@ -112,7 +112,7 @@ def leased(tmp_path: Path, io_threads: int) -> Iterator[Members]:
         yield made
 
 
-def test_reads_are_lease_hits_on_the_leader_and_confirmed_by_a_quorum_elsewhere(leased: Members) -> None:
+def test_reads_use_the_lease_on_the_leader_and_read_index_on_followers(leased: Members) -> None:
     leader, follower = leased.leader(), leased.follower()
     with Wire(leader.port) as first, Wire(follower.port) as second:
         for i in range(20):
@@ -128,7 +128,7 @@ def test_reads_are_lease_hits_on_the_leader_and_confirmed_by_a_quorum_elsewhere(
     assert leader.counts()["forwarded"] == 0
 
 
-def test_info_tells_what_followers_pass_on_and_what_expiry_writes(trio: Members) -> None:
+def test_info_counts_forwarded_writes_and_expiry_marks(trio: Members) -> None:
     leader, follower = trio.leader(), trio.follower()
     with Wire(leader.port) as first, Wire(follower.port) as second:
         for _ in range(3):
@@ -137,7 +137,7 @@ def test_info_tells_what_followers_pass_on_and_what_expiry_writes(trio: Members)
         assert b"forwarded_writes:0\r\n" in bytes(first.call("INFO", "stats"))
         assert b"expiry_marks:0\r\n" in bytes(first.call("INFO", "stats"))
 
-        def met_one_that_has_ended() -> int:  # unless the leader has removed it by itself
+        def met_one_that_has_ended() -> int:  # retried, because background expiry may remove the key first
             first.call("SET", "ends", "v", "PX", 1)
             time.sleep(0.002)
             first.call("GET", "ends")
@@ -146,7 +146,7 @@ def test_info_tells_what_followers_pass_on_and_what_expiry_writes(trio: Members)
         assert b"expiry_marks:%d\r\n" % wait_until(met_one_that_has_ended) in bytes(first.call("INFO", "stats"))
 
 
-def test_one_pass_of_reads_needs_one_quorum_round(trio: Members) -> None:
+def test_pipelined_follower_reads_share_read_index_rounds(trio: Members) -> None:
     follower = trio.follower()
     before = follower.core.gauges()["reads"]
     with Wire(follower.port) as wire:
@@ -155,7 +155,7 @@ def test_one_pass_of_reads_needs_one_quorum_round(trio: Members) -> None:
     assert follower.core.gauges()["reads"] - before < 10
 
 
-def test_without_leases_every_read_asks_a_quorum(tmp_path: Path, io_threads: int) -> None:
+def test_leader_uses_read_index_when_leases_are_disabled(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 3, reads="read_index", redis_io_threads=io_threads) as made:
         leader = made.leader()
         with Wire(leader.port) as wire:
@@ -166,7 +166,7 @@ def test_without_leases_every_read_asks_a_quorum(tmp_path: Path, io_threads: int
 
 
 @pytest.mark.parametrize("size", [0, 1, 16383, 16384, 16385, 65536, 1_000_000])
-def test_values_of_any_size(shared: Members, size: int) -> None:
+def test_values_of_various_sizes_round_trip(shared: Members, size: int) -> None:
     value = bytes(i * 7 % 256 for i in range(size))
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as wire:
@@ -175,7 +175,7 @@ def test_values_of_any_size(shared: Members, size: int) -> None:
             assert wire.call("STRLEN", "big") == size
 
 
-def test_a_command_that_fits_no_entry_is_refused(shared: Members) -> None:
+def test_command_larger_than_a_log_entry_is_rejected(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         reply = wire.call("MSET", "big", b"x" * 20_000_000, "bigger", b"x" * 20_000_000)
         assert isinstance(reply, Error)
@@ -183,7 +183,7 @@ def test_a_command_that_fits_no_entry_is_refused(shared: Members) -> None:
         assert wire.call("PING") == Status(b"PONG")
 
 
-def test_byte_by_byte(shared: Members) -> None:
+def test_requests_sent_byte_by_byte_are_parsed(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         for byte in encode("SET", "drip", "v") + b"GET drip\r\n":
             wire.send(bytes([byte]))
@@ -217,7 +217,7 @@ def test_a_pipeline_is_answered_in_order(shared: Members) -> None:
                 assert type(wire.reply()) is Error
 
 
-def test_five_hundred_clients(shared: Members) -> None:
+def test_serves_500_concurrent_clients(shared: Members) -> None:
     member = shared.leader()
     wires = [Wire(member.port) for _ in range(500)]
     try:
@@ -233,7 +233,7 @@ def test_five_hundred_clients(shared: Members) -> None:
     wait_until(lambda: member.counts()["clients"] < 400)
 
 
-def test_more_clients_than_allowed_are_told_so(tmp_path: Path, io_threads: int) -> None:
+def test_connections_beyond_max_clients_get_an_error(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_max_clients=3, redis_io_threads=io_threads) as made:
         port = made.leader().port
         wires = [Wire(port) for _ in range(3)]
@@ -249,7 +249,7 @@ def test_more_clients_than_allowed_are_told_so(tmp_path: Path, io_threads: int) 
             wire.close()
 
 
-def test_a_client_that_does_not_read_is_not_read(tmp_path: Path, io_threads: int) -> None:
+def test_backpressure_limits_output_for_a_client_that_does_not_read(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_max_output_bytes=100_000, redis_io_threads=io_threads) as made:
         member = made.leader()
         with Wire(member.port) as slow, Wire(member.port) as other:
@@ -258,7 +258,7 @@ def test_a_client_that_does_not_read_is_not_read(tmp_path: Path, io_threads: int
             sender = threading.Thread(target=slow.send, args=(encode("GET", "v") * count,))
             sender.start()
             wait_until(lambda: member.counts()["lease_hits"])
-            # It was not executed completely, and no other client waits.
+            # The slow client's pipeline is paused, while other clients are still served.
             assert member.commands_at_rest() < count
             assert other.call("GET", "v") == b"x" * 50_000
             line = bytes(other.call("CLIENT", "LIST"))
@@ -279,8 +279,8 @@ def resident_bytes() -> int:
 
 
 @pytest.mark.uninstrumented  # a sanitizer keeps freed memory
-def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_apart: Members) -> None:
-    """Confirmed reads wait as requests, not as replies."""
+def test_pending_reads_of_a_slow_client_use_little_memory(held_apart: Members) -> None:
+    """A confirmed read's reply is not built until the client can receive it."""
     network = held_apart.network
     assert network is not None
     follower = held_apart.follower()
@@ -288,7 +288,7 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
         assert wire.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
         assert len(wire.call("GET", "v")) == 1_000_000
         before, commands = resident_bytes(), follower.counts()["commands"]
-        network.cut(*held_apart.links_of(follower))  # none is confirmed before all have been taken
+        network.cut(*held_apart.links_of(follower))  # hold back confirmation until all reads are queued
         wire.send(encode("GET", "v") * 400)
         wait_until(lambda: follower.counts()["commands"] == commands + 400)
         network.heal()
@@ -300,8 +300,7 @@ def test_what_a_slow_client_has_asked_for_takes_no_memory_before_it_reads(held_a
             assert len(wire.reply()) == 1_000_000
 
 
-def test_what_a_client_has_under_way_may_hold_so_many_bytes(held_apart: Members, network: Network) -> None:
-    """Large requests are not read before there is room for them, however few they are."""
+def test_in_flight_request_bytes_are_limited_per_client(held_apart: Members, network: Network) -> None:
     leader, follower = held_apart.leader(), held_apart.follower()
     size, count = 600_000, 150
     with Wire(follower.port) as slow, Wire(follower.port) as other:
@@ -316,14 +315,13 @@ def test_what_a_client_has_under_way_may_hold_so_many_bytes(held_apart: Members,
         network.heal()
         replies = [slow.reply() for _ in range(count)]
         sender.join()
-        # ThreadSanitizer remembers accesses, in memory
+        # ThreadSanitizer needs extra memory to track accesses.
         assert held < 60_000_000 * (8 if "libtsan" in os.environ.get("LD_PRELOAD", "") else 1)
         assert taken < count // 5
         assert replies == [b"." * size] + [b"x" * size] * (count - 1)
 
 
-def test_values_that_a_client_will_be_sent_count_before_they_are(one: Member) -> None:
-    """Small requests with large replies."""
+def test_expected_reply_sizes_count_toward_the_in_flight_limit(one: Member) -> None:
     size, count = 900_000, 40
     with Wire(one.port) as slow, Wire(one.port) as other:
         for i in range(count):
@@ -336,14 +334,14 @@ def test_values_that_a_client_will_be_sent_count_before_they_are(one: Member) ->
         assert other.call("DBSIZE") == 0
 
 
-def test_one_reply_has_a_limit(one: Member) -> None:
+def test_oversized_reply_is_replaced_by_an_error(one: Member) -> None:
     with Wire(one.port) as wire:
         assert wire.call("SET", "v", b"x" * 1_000_000) == Status(b"OK")
         assert wire.call("MGET", *["v"] * 1000) == Error(b"ERR the reply would be too large: ask for less at once")
         assert [len(value) for value in wire.call("MGET", *["v"] * 30)] == [1_000_000] * 30
 
 
-def test_a_client_with_too_much_under_way_is_not_read(tmp_path: Path, io_threads: int) -> None:
+def test_pipeline_longer_than_max_pending_completes_in_order(tmp_path: Path, io_threads: int) -> None:
     with (
         cluster(tmp_path, 1, redis_max_pending=10, redis_io_threads=io_threads) as made,
         Wire(made.leader().port) as wire,
@@ -352,7 +350,7 @@ def test_a_client_with_too_much_under_way_is_not_read(tmp_path: Path, io_threads
         assert [wire.reply() for _ in range(5000)] == list(range(1, 5001))
 
 
-def test_garbage_does_no_harm(shared: Members) -> None:
+def test_member_survives_random_input(shared: Members) -> None:
     port = shared.leader().port
     rng = random.Random(7)
     for _ in range(200):
@@ -366,7 +364,7 @@ def test_garbage_does_no_harm(shared: Members) -> None:
         assert wire.call("PING") == Status(b"PONG")
 
 
-def test_clients_that_vanish_with_commands_under_way(shared: Members) -> None:
+def test_member_survives_clients_that_disconnect_with_pending_commands(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         for _ in range(50):
             wire = Wire(member.port)
@@ -377,7 +375,7 @@ def test_clients_that_vanish_with_commands_under_way(shared: Members) -> None:
             assert wire.call("PING") == Status(b"PONG")
 
 
-def test_everything_sent_before_the_end_is_answered(shared: Members) -> None:
+def test_all_commands_sent_before_half_close_are_answered(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         wire.send(encode("SET", "half", 1) * 300 + encode("GET", "half"))
         wire.socket.shutdown(socket.SHUT_WR)
@@ -387,7 +385,7 @@ def test_everything_sent_before_the_end_is_answered(shared: Members) -> None:
             wire.reply()
 
 
-def test_a_password(tmp_path: Path, io_threads: int) -> None:
+def test_commands_require_auth_when_a_password_is_set(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_password=b"secret", redis_io_threads=io_threads) as made:
         port = made.leader().port
         with Wire(port) as wire:
@@ -428,11 +426,11 @@ def test_keys_expire_on_time_and_stay_expired_on_every_member(trio: Members, whe
             assert left <= 150
             wait_until(lambda i=i: first.call("GET", f"e{i}") is None)
             assert time.monotonic() - began > 0.14
-            # Once a client has seen it gone, no client sees it again.
+            # Once any client has seen a key expire, no client may see it again.
             assert second.call("GET", f"e{i}") is None
             assert second.call("EXISTS", f"e{i}") == 0
             assert first.call("TTL", f"e{i}") == -2
-        # No client reads these any more, but they are removed anyway.
+        # Background expiry removes the keys without further reads.
         wait_until(lambda: stores_no_key(first))
 
 
@@ -448,8 +446,8 @@ def test_expired_keys_are_removed_quickly_without_being_read(one: Member) -> Non
         took_less(time.monotonic() - began, 4)
 
 
-def test_commands_that_take_long_do_not_take_the_loop_for_long(one: Member) -> None:
-    """Each reads all of a large value. Between two of them all other clients have a turn."""
+def test_slow_pipelined_commands_yield_to_the_event_loop(one: Member) -> None:
+    """Each command scans a large value, so other clients must get to run in between."""
     script = "redis.call('SET', 'bits', redis.call('BITCOUNT', 'large')) return 1"
     with Wire(one.port) as wire:
         for _ in range(4):
@@ -462,7 +460,7 @@ def test_commands_that_take_long_do_not_take_the_loop_for_long(one: Member) -> N
 
 
 def test_removing_expired_keys_with_long_names_fails_no_other_command(one: Member) -> None:
-    """Together they fit no entry of the log."""
+    """The keys are too long to delete in a single log entry."""
     with Wire(one.port) as wire:
         end_ms = time.time_ns() // 1_000_000 + 2000
         for i in range(300):
@@ -486,7 +484,7 @@ def test_info_counts_the_keys_with_a_ttl(one: Member) -> None:
         assert b"db0:keys=3,expires=1,avg_ttl=0" in bytes(wire.call("INFO", "keyspace"))
 
 
-# -------------------------------------------------------------------------------------------------- lost leaders
+# -------------------------------------------------------------------------------------------------- failover
 
 
 def outcome_kind(reply: object) -> str:
@@ -498,8 +496,8 @@ def outcome_kind(reply: object) -> str:
 
 
 @pytest.mark.parametrize("through", ["follower", "leader"])
-def test_a_lost_leader_leaves_every_outcome_explicit(trio: Members, through: str) -> None:
-    """Counters: what was acknowledged is there, what was refused is not, what is unknown may be."""
+def test_write_outcomes_are_reported_accurately_during_failover(trio: Members, through: str) -> None:
+    """Acknowledged increments must be applied and rejected ones must not. UNKNOWN may be either."""
     leader = trio.leader()
     survivor = next(m for m in trio.members.values() if m is not leader)
     target: Member = leader if through == "leader" else trio.follower()
@@ -549,11 +547,11 @@ def test_a_lost_leader_leaves_every_outcome_explicit(trio: Members, through: str
                 assert tally["closed"] == 0
 
 
-def test_without_a_quorum_everything_is_answered(tmp_path: Path, io_threads: int) -> None:
+def test_data_commands_fail_instead_of_hanging_without_a_quorum(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 3, SHORT_PROMISES, redis_io_threads=io_threads, redis_time_limit_ns=300_000_000) as made:
         leader, last, other = made.members.values()
         with Wire(last.port) as wire:
-            wait_until(lambda: wire.run("SET a 1; GET a") == [Status(b"OK"), b"1"])  # a stall may reach the limit
+            wait_until(lambda: wire.run("SET a 1; GET a") == [Status(b"OK"), b"1"])  # a stall may cause a timeout
             other.close()
             leader.close()
             replies = wire.run("GET a; SET a 2; GET a")
@@ -561,11 +559,10 @@ def test_without_a_quorum_everything_is_answered(tmp_path: Path, io_threads: int
             replies += wire.run("GET a; SET a 2; GET a")
             assert "ok" not in map(outcome_kind, replies)
             assert wire.call("PING") == Status(b"PONG")
-        last.close()  # its log may end with an entry that it cannot apply
+        last.close()  # skip the convergence check: its last entry may be uncommitted
 
 
-def test_an_overtaken_leader_serves_nothing_stale(trio: Members) -> None:
-    """Leadership moves; a client that stays where it was keeps reading what is true."""
+def test_former_leader_serves_no_stale_reads(trio: Members) -> None:
     old = trio.leader()
     with Wire(old.port) as wire:
         assert wire.call("SET", "t", "old") == Status(b"OK")
@@ -578,7 +575,7 @@ def test_an_overtaken_leader_serves_nothing_stale(trio: Members) -> None:
     assert old.counts()["read_index_reads"] >= 200
 
 
-def test_an_empty_password_is_no_password_by_mistake(tmp_path: Path) -> None:
+def test_empty_password_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(InvalidArgument, match="redis_password"):
         NativeEngine(
             KeyValueMachine(), directory=str(tmp_path / "member"), cluster_id=CLUSTER_ID, member_id=1,

@@ -1,4 +1,4 @@
-"""Each command has the keyspace events that it has in redis-server, in the same order."""
+"""Each command emits the same keyspace events as in redis-server, in the same order."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ FAMILIES = {
 
 @pytest.fixture(scope="module")
 def io_threads() -> int:
-    """The leader names the events, whichever threads serve the clients."""
+    """The leader generates the events, so the number of I/O threads is irrelevant."""
     return 0
 
 
@@ -78,7 +78,7 @@ def listening(port: int, letters: str) -> Iterator[tuple[Wire, Wire]]:
 
 
 def events_of(port: int, letters: str, commands: str) -> list[object]:
-    """Each event, and a message that names the command after its events."""
+    """Return each command's events, followed by a marker that names the command."""
     with listening(port, letters) as (client, subscriber):
         for words in parse(commands):
             client.call(*words)
@@ -89,12 +89,12 @@ def events_of(port: int, letters: str, commands: str) -> list[object]:
 
 @pytest.mark.parametrize("family", FAMILIES)
 @pytest.mark.parametrize("letters", ["EAnm", "Kg", "E$lz"])
-def test_events_are_those_of_redis(shared: Members, redis_server: int, family: str, letters: str) -> None:
+def test_keyspace_events_match_redis(shared: Members, redis_server: int, family: str, letters: str) -> None:
     commands = FAMILIES[family]
     assert events_of(shared.follower().port, letters, commands) == events_of(redis_server, letters, commands)
 
 
-def test_restore_has_the_events_of_redis(shared: Members, redis_server: int) -> None:
+def test_restore_events_match_redis(shared: Members, redis_server: int) -> None:
     events = []
     for port in (shared.leader().port, redis_server):
         with listening(port, "EAnm") as (client, subscriber):
@@ -108,7 +108,7 @@ def test_restore_has_the_events_of_redis(shared: Members, redis_server: int) -> 
     assert events[0] == events[1]
 
 
-def test_a_transaction_in_python_has_events_of_its_own(tmp_path: Path) -> None:
+def test_python_transaction_emits_keyspace_events(tmp_path: Path) -> None:
     port = free_port()
     with (
         tenure.open(tmp_path, redis=f"127.0.0.1:{port}", config=STABLE) as store,

@@ -1,4 +1,4 @@
-"""What clients are told while leadership moves and links are slow: their own outcome, and no key that comes back."""
+"""During leader changes and on slow links, clients get the right replies and expired keys stay expired."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ if TYPE_CHECKING:
 
     from .cluster import Member, Members
 
-ADD_LEARNER = 3  # of `_raft/types.pxd`
+ADD_LEARNER = 3  # from `_raft/types.pxd`
 
 
 def send_one_by_one(leader: Member, wire: Wire, committed: int, count: int) -> None:
-    """Commands that arrive together share one log entry. These get one each."""
+    """Send commands so that each gets its own log entry instead of being batched."""
     for number in range(1, count + 1):
         wire.send(encode("INCR", "lost"))
         wait_until(lambda last=committed + number: leader.core.gauges()["last_index"] >= last)
 
 
-def test_a_leader_that_comes_back_answers_what_it_is_asked_now(held_apart: Members) -> None:
-    """Clients of its former term still wait at the same indexes of the log."""
+def test_reelected_leader_does_not_mix_up_replies_from_different_terms(held_apart: Members) -> None:
+    """Requests from its earlier term are still waiting on the same log indexes."""
     network = held_apart.network
     assert network is not None
     old = held_apart.leader()
@@ -50,11 +50,11 @@ def test_a_leader_that_comes_back_answers_what_it_is_asked_now(held_apart: Membe
         network.heal()
         wait_until(lambda: old.core.gauges()["applied_index"] == new.core.gauges()["applied_index"])
         held_apart.hand_over(old)
-        for i in range(50):  # past the indexes where the others wait
+        for i in range(50):  # go past the old requests' indexes
             assert wire.call("INCR", "n") == i + 1
         wire.send(encode("INCR", "n") * 50)
         assert [wire.reply() for _ in range(50)] == list(range(51, 101))
-        # They never took effect there, so they were handed to the next leader, once, in their order.
+        # The old requests were never committed, so they were retried on the next leader, once and in order.
         assert [waiting.reply() for _ in range(20)] == list(range(1, 21))
         assert wire.call("GET", "lost") == b"20"
 
@@ -67,10 +67,8 @@ def silent_address() -> Iterator[str]:
         yield f"127.0.0.1:{bound.getsockname()[1]}"
 
 
-def test_a_change_of_the_group_is_told_its_own_outcome_by_a_leader_that_came_back(
-    held_apart: Members, silent_address: str
-) -> None:
-    """Clients of its former term still wait at the index of the change and behind it; it is made all the same."""
+def test_membership_change_on_reelected_leader_returns_its_own_result(held_apart: Members, silent_address: str) -> None:
+    """Requests from its earlier term are still waiting at and after the change's log index."""
     network = held_apart.network
     assert network is not None
     old = held_apart.leader()
@@ -90,7 +88,7 @@ def test_a_change_of_the_group_is_told_its_own_outcome_by_a_leader_that_came_bac
         with ThreadPoolExecutor(1) as beside:
             made = beside.submit(old.core.call, CHANGE, change, found["index"] << 1 | 1, limit_ns)
             wait_until(lambda: 9 in (old.core.members(-1) or {})["learners"])
-            for i in range(50):  # past the indexes where the others wait
+            for i in range(50):  # go past the old requests' indexes
                 assert wire.call("INCR", "n") == i + 1
             outcome = made.result()
         assert outcome is not None
@@ -98,10 +96,9 @@ def test_a_change_of_the_group_is_told_its_own_outcome_by_a_leader_that_came_bac
         assert [waiting.reply() for _ in range(20)] == list(range(1, 21))
 
 
-def test_a_queue_that_is_full_for_a_moment_leaves_what_was_sent_its_outcome(
+def test_forwarded_writes_succeed_after_the_send_queue_fills_temporarily(
     tmp_path: Path, network: Network, io_threads: int
 ) -> None:
-    """What does not fit waits until there is room."""
     limits = {"max_queued_bytes": 1 << 20, "max_frame_bytes": 1 << 20, "max_message_bytes": 1 << 19}
     with cluster(tmp_path, 3, network=network, redis_io_threads=io_threads, **limits) as made:
         leader, follower = made.leader(), made.follower()
@@ -117,7 +114,7 @@ def test_a_queue_that_is_full_for_a_moment_leaves_what_was_sent_its_outcome(
 
 
 def test_a_key_given_a_ttl_after_leadership_moved_does_not_expire_at_once(trio: Members) -> None:
-    """A new leader's time is neither behind its predecessor's nor ahead of the clocks."""
+    """A new leader's time must not be behind the old leader's or ahead of real time."""
     for _ in range(3):
         old = trio.leader()
         new, third = (m for m in trio.members.values() if m is not old)
@@ -143,7 +140,7 @@ def test_a_read_reports_a_key_as_expired_only_if_no_pending_command_can_find_it(
         leader = made.leader()
         assert writer.call("SET", "k", "old", "PX", 300) == Status(b"OK")
         until = time.monotonic() + 0.3
-        # A key in doubt has the ceiling raised, beyond the end of the other.
+        # Reading a just-expired key raises the committed time bound beyond the expiry of `k`.
         assert writer.call("SET", "short", "", "PX", 1) == Status(b"OK")
         wait_until(lambda: reader.call("GET", "short") is None)
         network.cut(*made.links_of(leader))
@@ -154,5 +151,5 @@ def test_a_read_reports_a_key_as_expired_only_if_no_pending_command_can_find_it(
         wait_until(lambda: leader.counts()["commands"] > commands)
         network.heal()
         before, seen = writer.reply(), reader.reply()
-        # The key is found and then it has a new value, or it was not there.
+        # If GETSET found the old value, GET must not report the key as expired.
         assert (before, seen) in ((b"old", b"new"), (None, None), (None, b"new"))

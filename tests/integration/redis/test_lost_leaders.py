@@ -1,4 +1,4 @@
-"""What clients are told when the leader that had their requests is lost: nothing false, nothing out of order."""
+"""Replies stay accurate and in order when the leader fails with requests in flight."""
 
 from __future__ import annotations
 
@@ -27,27 +27,27 @@ if TYPE_CHECKING:
     from .cluster import Member, Members
 
 SESSION = 7
-LIMIT_NS = 6_000_000_000  # the leader is lost within this time, even after a stall
+LIMIT_NS = 6_000_000_000  # long enough to stop the leader first, even on a slow machine
 DAY_NS = 86_400_000_000_000
 
 
 @pytest.fixture(scope="module")
 def io_threads() -> int:
-    """Threads serve the clients: what they hand over goes the same way as what the loop does, and further."""
+    """Test only with I/O threads, whose code path includes the main loop's."""
     return 2
 
 
 def take_sides(cluster: Members) -> tuple[Member, Member, Member]:
-    """The leader, a follower that knows it, and the third member."""
+    """Return the leader and both followers."""
     leader, follower = cluster.leader(), cluster.follower()
     (third,) = (m for m in cluster.members.values() if m not in (leader, follower))
     return leader, follower, third
 
 
-def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
+def test_forwarded_write_that_times_out_without_a_leader_has_unknown_outcome(
     tmp_path: Path, network: Network, io_threads: int
 ) -> None:
-    """S15: the answers are lost with the leader, and time is up before there is another one."""
+    """S15: the leader dies before its replies arrive, and the requests time out before the next election."""
     limits = {"redis_time_limit_ns": LIMIT_NS, "redis_io_threads": io_threads}
     with cluster(tmp_path, 3, SHORT_PROMISES, network=network, **limits) as made, ThreadPoolExecutor(1) as beside:
         leader, follower, third = take_sides(made)
@@ -66,7 +66,7 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             told = wire.reply()
             assert isinstance(told, Error)
             assert told.startswith(b"UNKNOWN")
-            assert waits.result() is None  # else it says that nothing was carried out
+            assert waits.result() is None  # a result here would report the write as not executed
             inbox.drain(finished)
             assert not finished
             assert not handle.give_up()
@@ -75,8 +75,8 @@ def test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one(
             assert [wire.call("GET", "by-client"), wire.call("GET", "by-caller")] == [b"1", b"2"]
 
 
-def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apart: Members) -> None:
-    """S11: a machine is suspended while a write is under way, and wakes up a day later."""
+def test_write_is_not_retried_after_its_deduplication_record_may_have_expired(held_apart: Members) -> None:
+    """S11: a machine is suspended with a write in flight, and wakes up a day later."""
     network = held_apart.network
     assert network is not None
     leader, follower, third = take_sides(held_apart)
@@ -98,8 +98,8 @@ def test_nothing_is_sent_again_after_its_answer_may_have_been_forgotten(held_apa
         assert wire.call("GET", "n") == b"1"
 
 
-def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_nothing(held_apart: Members) -> None:
-    """It has found nothing done by the last one, from which no answer came: so the end is certain again."""
+def test_client_unblock_returns_nil_after_failover(held_apart: Members) -> None:
+    """The new leader has found that the old one popped nothing, so the outcome is no longer unknown."""
     network = held_apart.network
     assert network is not None
     leader, follower, _ = take_sides(held_apart)
@@ -116,8 +116,8 @@ def test_a_client_blocked_at_the_next_leader_can_be_unblocked_and_has_taken_noth
         assert waits.reply() is None
 
 
-def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was_lost(held_apart: Members) -> None:
-    """S16: the writes took effect, the answers are lost, and all of it is sent to the next leader."""
+def test_retried_read_does_not_see_later_writes_of_its_pipeline(held_apart: Members) -> None:
+    """S16: the writes take effect but the replies are lost, so the pipeline is retried on the new leader."""
     network = held_apart.network
     assert network is not None
     leader, follower, third = take_sides(held_apart)
@@ -126,7 +126,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
         network.cut((leader.id, follower.id))
         wire.send(encode("RPUSH", "q", "job") + encode("LRANGE", "q", 0, -1) + encode("DEL", "q") + encode("INCR", "n"))
         wait_until(lambda: third.machine.get(b"n") == b"1")
-        other.send(encode("SETNX", "n", 5))  # of another connection, which has an order of its own
+        other.send(encode("SETNX", "n", 5))  # ordering applies only within a connection
         leader.close()
         held_apart.elect()
         pushed, seen, *rest = (wire.reply() for _ in range(4))
@@ -137,7 +137,7 @@ def test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was
         assert wire.call("LRANGE", "q", 0, -1) == []
 
 
-def test_a_read_at_a_leader_has_the_outcome_of_the_write_behind_it(held_apart: Members) -> None:
+def test_read_on_deposed_leader_succeeds_if_the_following_write_commits(held_apart: Members) -> None:
     """The next leader commits both writes, so the read between them saw a real state."""
     network = held_apart.network
     assert network is not None
@@ -160,15 +160,15 @@ def test_a_read_at_a_leader_has_the_outcome_of_the_write_behind_it(held_apart: M
         assert [wire.reply() for _ in range(3)] == [1, [b"job"], 1]
 
 
-def test_a_read_that_a_leader_gives_back_at_its_end_may_be_asked_again(tmp_path: Path, network: Network) -> None:
-    """It says that nothing was done, and for a read between two writes whose outcome is open that does not suffice."""
+def test_read_between_pending_writes_fails_when_the_leader_shuts_down(tmp_path: Path, network: Network) -> None:
+    """The leader reports the read as not executed, but a retry could see the write that follows it."""
     with cluster(tmp_path, 4, SHORT_PROMISES, network=network) as made:
         leader, follower = made.leader(), made.follower()
         others = [m for m in made.members.values() if m not in (leader, follower)]
         with Wire(follower.port) as wire:
             assert wire.call("SET", "a", 1) == Status(b"OK")
             last = leader.core.gauges()["last_index"]
-            network.cut(*((m.id, leader.id) for m in others))  # two of four are no majority
+            network.cut(*((m.id, leader.id) for m in others))  # leaves the leader without a quorum
             wire.send(encode("RPUSH", "q", "job"))
             wait_until(lambda: all(m.core.gauges()["last_index"] > last for m in others))
             sent = follower.core.gauges()["forwarded"]
@@ -184,19 +184,19 @@ def test_a_read_that_a_leader_gives_back_at_its_end_may_be_asked_again(tmp_path:
             assert seen.startswith((b"TRYAGAIN", b"UNKNOWN"))
 
 
-def test_what_the_last_leader_carried_out_is_known_to_its_successor_that_had_sent_it(held_apart: Members) -> None:
-    """The member that passed a write on becomes the leader itself, where its clients' writes have no numbers."""
+def test_forwarded_write_is_applied_once_if_the_forwarder_becomes_leader(held_apart: Members) -> None:
+    """The retry must be deduplicated, although a leader's local writes normally have no sequence numbers."""
     network = held_apart.network
     assert network is not None
     leader, follower, third = take_sides(held_apart)
     with Wire(follower.port) as wire:
         assert wire.call("SET", "a", 1) == Status(b"OK")
-        network.cut((leader.id, third.id))  # which can win no election then
+        network.cut((leader.id, third.id))  # so that `third` cannot win the election
         network.slow(leader.id, delay_s=0.1, bytes_per_s=1 << 20)
         last = follower.core.gauges()["last_index"]
         wire.send(encode("INCR", "n"))
         wait_until(lambda: follower.core.gauges()["last_index"] > last)
-        network.cut((leader.id, follower.id))  # before the answer, which comes after two more delays
+        network.cut((leader.id, follower.id))  # the reply is still two link delays away
         wait_until(lambda: leader.machine.get(b"n") == b"1")
         leader.close()
         network.hurry(leader.id)
@@ -205,8 +205,8 @@ def test_what_the_last_leader_carried_out_is_known_to_its_successor_that_had_sen
         assert wire.call("GET", "n") == b"1"
 
 
-def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Members) -> None:
-    """It was evaluated there, without a number, and lost; then the next leader has it, and is lost as well."""
+def test_write_forwarded_by_a_deposed_leader_is_applied_once(held_apart: Members) -> None:
+    """The first leader runs the write without a sequence number but cannot commit. The second commits it and dies."""
     network = held_apart.network
     assert network is not None
     first = held_apart.leader()
@@ -230,7 +230,7 @@ def test_what_a_former_leader_passes_on_is_carried_out_once(held_apart: Members)
         assert wire.call("GET", "n") == b"1"
 
 
-def test_a_blocking_command_waits_for_what_its_client_sent_before(trio: Members) -> None:
+def test_blocking_command_runs_after_earlier_pipelined_commands(trio: Members) -> None:
     with Wire(trio.follower().port) as wire:
         wire.send(encode("RPUSH", "q", "a", "b") + encode("LRANGE", "q", 0, -1) + encode("BLPOP", "q", 0))
         assert [wire.reply() for _ in range(3)] == [2, [b"a", b"b"], [b"q", b"a"]]

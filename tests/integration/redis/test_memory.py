@@ -1,10 +1,9 @@
-"""What the members hold on to does not grow with what was done: the allocator tells in seconds what hours would.
+"""Detects memory leaks in members from allocator statistics.
 
-`mallinfo2` says how much is in use. It swings with the entries in memory and with whatever is under way, so the least
-value of a window counts: that is what was never freed in all that time. Tables and buffers that reach their size make
-a step in one window or another. A leak grows in every window, so it never gives a few equal ones in a row. The
-allocator's caches for threads, which count as in use while they fill, are switched off: so this runs in a process of
-its own.
+The usage that `mallinfo2` reports fluctuates with cached entries and in-flight requests, so we take the minimum of
+each time window. Growing tables and buffers cause occasional steps, whereas a leak grows in every window. The test
+passes once several consecutive windows are level. It runs in a subprocess with glibc's thread caches disabled, because
+cached blocks count as in use.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ from tests.harness.wire import Wire, encode
 from . import cluster as clusters
 
 BATCH = 500
-BATCHES = 40  # in a window, at least
-SNAPSHOTS = 26  # of the leader in a window with writes, at least
-WINDOWS = 30  # at most
+BATCHES = 40  # minimum per window
+SNAPSHOTS = 26  # minimum leader snapshots per window, for loads that write
+WINDOWS = 30  # give up after this many
 IN_A_ROW = 3
-ALLOWED_BYTES = 8_000  # in so many
+ALLOWED_BYTES = 8_000  # allowed growth over IN_A_ROW windows
 ROOT = Path(__file__).resolve().parents[3]
 
 
@@ -41,7 +40,7 @@ def ask(wire: Wire, *commands: bytes) -> None:
 
 
 def writes(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
-    """Values of equal size under a few keys, sent by the leader's clients and by a follower's."""
+    """Overwrite a fixed set of keys with equal-sized values, through the leader and a follower."""
     for turn in count():
         for i, wire in enumerate(wires):
             ask(wire, *(encode("SET", f"key:{i}:{n % 200}", f"{turn:0100}") for n in range(BATCH // len(wires))))
@@ -49,7 +48,7 @@ def writes(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
 
 
 def ends(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
-    """Keys that expire soon, and keys that are deleted."""
+    """Create keys that soon expire or are deleted."""
     while True:
         ask(wires[0], *(encode("SET", f"short:{n}", "value", "PX", 1 + n % 20) for n in range(BATCH // 4)))
         ask(wires[1], *(encode("SET", f"long:{n}", "value") for n in range(BATCH // 4)))
@@ -59,7 +58,7 @@ def ends(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
 
 
 def connections(cluster: clusters.Members, wires: list[Wire]) -> Iterator[None]:
-    """Clients that connect and disconnect: after a request, without one, or in the middle of one."""
+    """Connect, and disconnect after a complete request, a partial request, or none."""
     ports = [member.port for member in cluster.members.values()]
     words = (encode("PING") + encode("GET", "key"), b"", encode("SET", "key", "value")[:-9], encode("NOSUCH", "x"))
     while True:
@@ -75,21 +74,21 @@ LOADS: dict[str, Callable[..., Iterator[None]]] = {"writes": writes, "ends": end
 
 
 def smallest_growth(windows: list[int]) -> int:
-    """Over this many consecutive windows."""
+    """Return the smallest growth over any IN_A_ROW consecutive windows."""
     return min(
         (later - earlier for earlier, later in zip(windows, windows[IN_A_ROW:], strict=False)), default=ALLOWED_BYTES
     )
 
 
 def measure(kind: str, directory: Path) -> dict[str, object]:
-    """The least that was in use in each window."""
+    """Run the load, and return the minimum memory use in each window."""
     with clusters.cluster(directory, 3, snapshot_every=8, segment_bytes=2 << 20) as cluster:
         leader, follower = cluster.leader(), cluster.follower()
         with Wire(leader.port) as near, Wire(follower.port) as far:
             load = LOADS[kind](cluster, [near, far])
 
             def least() -> int:
-                # A fast machine makes fewer entries of the same writes, and so fewer snapshots.
+                # A fast machine batches the writes into fewer entries, and so takes fewer snapshots.
                 enough = leader.core.gauges()["snapshots"] + (0 if kind == "connections" else SNAPSHOTS)
                 found = []
                 while len(found) < BATCHES or leader.core.gauges()["snapshots"] < enough:
@@ -107,8 +106,8 @@ def measure(kind: str, directory: Path) -> dict[str, object]:
 @pytest.mark.figures
 @pytest.mark.skipif(not HAS_MALLINFO, reason="needs glibc")
 @pytest.mark.parametrize("kind", LOADS)
-def test_what_is_in_use_does_not_grow(tmp_path: Path, kind: str) -> None:
-    """Fails when 60 000 writes, 200 snapshots or 6000 connections always leave 8 kB behind in the three members."""
+def test_memory_use_stabilizes_under_sustained_load(tmp_path: Path, kind: str) -> None:
+    """Detects a cluster-wide leak of 8 kB per 60,000 writes, 200 snapshots or 6,000 connections."""
     done = subprocess.run(
         [sys.executable, "-m", "tests.integration.redis.test_memory", kind, str(tmp_path)],
         env={**os.environ, "GLIBC_TUNABLES": "glibc.malloc.tcache_count=0", "PYTHONPATH": str(ROOT / "src")},

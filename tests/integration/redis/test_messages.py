@@ -31,13 +31,13 @@ def heard(subscriber: redis.client.PubSub, count: int) -> list[tuple[str, bytes 
     return found
 
 
-def test_every_member_tells_its_clients_in_one_order(shared: Members) -> None:
+def test_subscribers_on_all_members_receive_messages_in_the_same_order(shared: Members) -> None:
     ports = [member.port for member in shared.members.values()]
     clients = [client_at(port) for port in ports]
     subscribers = [client.pubsub() for client in clients]
     for subscriber in subscribers:
         subscriber.psubscribe("ne[vw]s*")
-        subscriber.subscribe("news")  # known elsewhere after the pattern is
+        subscriber.subscribe("news")  # once other members see this, they have also seen the pattern
     wait_until(lambda: all(client.pubsub_numsub("news") == [(b"news", len(ports))] for client in clients))
     assert clients[1].pubsub_numpat() == 1
     for number in range(30):
@@ -67,7 +67,7 @@ def test_a_subscriber_reads_the_write_that_preceded_a_message(shared: Members) -
             assert reader.get("value") == b"%d" % number
 
 
-def test_what_a_subscriber_may_say(shared: Members) -> None:
+def test_subscribed_client_is_restricted_to_pubsub_commands(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.call("SUBSCRIBE", "a") == [b"subscribe", b"a", 1]
         assert isinstance(wire.call("GET", "a"), Error)
@@ -90,7 +90,6 @@ def telling(shared: Members) -> Iterator[Members]:
 
 
 def test_every_member_publishes_keyspace_events(telling: Members, redis_server: int) -> None:
-    """The events are those of Redis."""
     told = []
     with client_at(redis_server) as there:
         there.flushall()
@@ -111,7 +110,7 @@ def test_every_member_publishes_keyspace_events(telling: Members, redis_server: 
             client.sadd("set", 1)
             client.zadd("sorted", {"m": 1})
             client.set("short", 1, px=30)
-            time.sleep(0.05)  # the TTL runs out
+            time.sleep(0.05)  # let the key expire
             client.get("short")
             told.append([(channel, text) for _, _, channel, text in heard(subscriber, 32)])
     assert told[0] == told[1]
@@ -131,7 +130,9 @@ def test_keyspace_events_are_off_by_default(shared: Members) -> None:
 
 
 @pytest.mark.parametrize("mode", ["OFF", "SKIP"])
-def test_a_client_without_replies_still_gets_confirmations(shared: Members, redis_server: int, mode: str) -> None:
+def test_subscription_confirmations_are_sent_despite_client_reply_off(
+    shared: Members, redis_server: int, mode: str
+) -> None:
     received = []
     for port in (shared.leader().port, redis_server):
         with Wire(port) as wire:

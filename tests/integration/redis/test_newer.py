@@ -1,4 +1,4 @@
-"""What clients of Redis 7.2 and 7.4 send, over sockets."""
+"""Commands and options added in Redis 7.2 and 7.4, tested over sockets."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def wire(group):
         yield connected
 
 
-def test_redis_py_caches_on_the_client(group, wire):
+def test_redis_py_client_side_cache_is_invalidated(group, wire):
     with client_at(group.follower().port, protocol=3, cache_config=CacheConfig()) as client:
         client.set("k", "old")
         assert (client.get("k"), client.get_cache().size) == (b"old", 1)
@@ -41,12 +41,12 @@ def test_clients_and_scripts_see_version_7_4(wire):
     assert wire.call("EVAL", "return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}", 0) == [b"7.4.0", 0x070400]
 
 
-def test_waitaof_counts_the_disks_of_a_majority(wire):
+def test_waitaof_reports_a_synced_majority(wire):
     assert wire.call("WAITAOF", 1, 1, 100) == [1, 1]
     assert all(isinstance(reply, Error) for reply in wire.run("WAITAOF 2 0 0; WAITAOF 0 -1 0; WAITAOF 0 0 -1"))
 
 
-def test_a_client_shows_its_library_and_whether_it_touches(wire):
+def test_client_info_shows_library_and_no_touch_flag(wire):
     assert wire.run("CLIENT SETINFO LIB-NAME mine; CLIENT SETINFO lib-ver 1.2; CLIENT NO-TOUCH on") == [OK] * 3
     assert wire.run("CLIENT SETINFO lib-name 'a b'; CLIENT SETINFO colour red") == [
         Error(b"ERR lib-name cannot contain spaces, newlines or special characters."),
@@ -64,7 +64,7 @@ def test_client_kill_by_age_spares_younger_clients(group, wire):
         assert young.run(f"CLIENT KILL ID {old} MAXAGE 1000; CLIENT KILL ID {old} MAXAGE 1") == [0, 1]
 
 
-def test_command_list_filters(wire):
+def test_command_list_supports_filterby(wire):
     assert wire.call("COMMAND", "LIST", "FILTERBY", "PATTERN", "HP*TIME") == [b"hpexpiretime"]
     assert b"object|freq" in wire.call("COMMAND", "LIST", "FILTERBY", "PATTERN", "object*")
     assert sorted(wire.call("COMMAND", "LIST", "FILTERBY", "ACLCAT", "hash")) == sorted(wire.call("ACL", "CAT", "hash"))
@@ -72,7 +72,7 @@ def test_command_list_filters(wire):
     assert wire.call("COMMAND", "LIST", "FILTERBY", "colour", "red") == Error(b"ERR syntax error")
 
 
-def test_xread_of_the_last_entry_waits_while_there_is_none(group, wire):
+def test_xread_of_last_entry_blocks_on_an_empty_stream(group, wire):
     wire.pipeline("XREAD BLOCK 0 STREAMS x +")
     with Wire(group.leader().port) as other:
         wait_until(lambda: group.leader().core.gauges()["waiting"])
@@ -80,11 +80,11 @@ def test_xread_of_the_last_entry_waits_while_there_is_none(group, wire):
     assert wire.reply() == [[b"x", [[b"5-0", [b"f", b"v"]]]]]
 
 
-def test_a_new_ttl_of_a_field_cancels_a_watch(wire):
+def test_hexpire_on_a_watched_key_aborts_the_transaction(wire):
     assert wire.run("HSET h f v; WATCH h; HEXPIRE h 100 FIELDS 1 f; MULTI; PING; EXEC")[-1] is None
 
 
-def test_field_ttls_have_the_events_of_redis(group, wire):
+def test_field_ttl_commands_emit_the_same_events_as_redis(group, wire):
     expected = "new hset hexpire hpersist hexpire hdel hset hdel hexpire hexpired del"
     with Wire(group.leader().port) as listener:
         listener.call("SUBSCRIBE", "__keyspace@0__:h")

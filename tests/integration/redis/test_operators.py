@@ -1,4 +1,4 @@
-"""What operators do with a member's clients: monitor them, pause them, and switch replies off."""
+"""Administrative commands such as MONITOR, CLIENT PAUSE and CLIENT REPLY."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def test_a_monitor_sees_the_commands_of_other_clients(tmp_path: Path, redis_serv
     with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         port = made.leader().port
         assert watched(port) == watched(redis_server)
-        with Wire(port) as client:  # no client monitors any more, and none is kept
+        with Wire(port) as client:  # commands still work after the monitor disconnects
             assert client.call("PING") == Status(b"PONG")
 
 
-def test_passwords_are_not_shown(one: Member) -> None:
+def test_monitor_hides_passwords(one: Member) -> None:
     with Wire(one.port) as watcher, Wire(one.port) as other:
         assert watcher.call("MONITOR") == Status(b"OK")
         other.call("AUTH", "default", "secret")
@@ -59,7 +59,7 @@ def test_passwords_are_not_shown(one: Member) -> None:
         assert b"secret" not in bytes(watcher.reply())
 
 
-def test_a_monitor_that_reads_nothing_is_closed(one: Member) -> None:
+def test_monitor_that_does_not_read_is_disconnected(one: Member) -> None:
     with Wire(one.port) as watcher, Wire(one.port) as other:
         assert watcher.call("MONITOR") == Status(b"OK")
         for _ in range(30):
@@ -71,7 +71,7 @@ def test_a_monitor_that_reads_nothing_is_closed(one: Member) -> None:
 
 
 def await_held_back(port: int, client: Wire) -> None:
-    """Wait until the member has read a request of this client, and has left it in its buffer."""
+    """Wait until the member has buffered a request from this client without running it."""
     address = " addr={}:{} ".format(*client.socket.getsockname())
     with Wire(port) as wire:
         wait_until(
@@ -81,7 +81,7 @@ def await_held_back(port: int, client: Wire) -> None:
         )
 
 
-def test_clients_wait_for_the_end_of_a_pause(tmp_path: Path, io_threads: int) -> None:
+def test_client_pause_delays_commands_until_it_ends(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 1, redis_io_threads=io_threads) as made:
         port = made.leader().port
         with client_at(port) as operator, Wire(port) as writer, Wire(port) as reader:
@@ -102,7 +102,7 @@ def test_clients_wait_for_the_end_of_a_pause(tmp_path: Path, io_threads: int) ->
             assert reader.reply() == b"2"
 
 
-def test_replies_may_be_left_out(one: Member, redis_server: int) -> None:
+def test_client_reply_modes_match_redis(one: Member, redis_server: int) -> None:
     requests = [
         ("SET", "a", "1"),
         ("CLIENT", "REPLY", "SKIP"),
@@ -133,13 +133,13 @@ def test_replies_may_be_left_out(one: Member, redis_server: int) -> None:
     assert type(found[0][-2]) is Error
 
 
-def test_what_a_server_says_of_its_latency_when_nothing_was_slow(one: Member, redis_server: int) -> None:
+def test_latency_commands_match_redis_when_nothing_was_slow(one: Member, redis_server: int) -> None:
     for request in (("LATEST",), ("HISTORY", "command"), ("RESET",)):
         with Wire(redis_server) as theirs, Wire(one.port) as ours:
             assert ours.call("LATENCY", *request) == theirs.call("LATENCY", *request)
 
 
-def test_programs_that_make_sure_of_a_setting_are_content(one: Member) -> None:
+def test_config_set_accepts_current_values_but_rejects_changes_to_startup_settings(one: Member) -> None:
     with client_at(one.port) as client:
         assert client.config_set("save", "")
         assert client.config_set("appendonly", "yes", "maxmemory-policy", "noeviction", "notify-keyspace-events", "")
@@ -149,7 +149,7 @@ def test_programs_that_make_sure_of_a_setting_are_content(one: Member) -> None:
             client.config_rewrite()
 
 
-def test_questions_about_memory_and_for_help_have_answers(one: Member) -> None:
+def test_memory_and_help_subcommands_are_supported(one: Member) -> None:
     with client_at(one.port) as client:
         stats = client.memory_stats()
         assert stats["total.allocated"] > stats["dataset.bytes"]
@@ -158,7 +158,7 @@ def test_questions_about_memory_and_for_help_have_answers(one: Member) -> None:
             assert client.execute_command(name, "HELP")
 
 
-def test_what_a_client_wanted_that_has_gone_during_a_pause_is_not_done(one: Member) -> None:
+def test_paused_command_is_dropped_if_its_client_disconnects(one: Member) -> None:
     with Wire(one.port) as operator, Wire(one.port) as late:
         assert operator.call("CLIENT", "PAUSE", ENDLESS_S * 1000, "WRITE") == Status(b"OK")
         for _ in range(5):

@@ -1,4 +1,4 @@
-"""Three members in three processes, one of them killed under its clients."""
+"""Failover of a three-process cluster under load from Redis clients."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from tests.harness.wire import Error, Status, Wire
 if TYPE_CHECKING:
     from pathlib import Path
 
-TIME_LIMIT_S = 5  # of a command
+TIME_LIMIT_S = 5  # the members' command timeout
 CLIENTS = 8
 
 
 def count(port: int, is_over: threading.Event, replies: list[object]) -> None:
-    """Add what INCR answers until `is_over` is set, and 100 times more. Only a stall brings an error."""
+    """Collect INCR replies until `is_over` is set, then 100 more. Only timeouts may cause errors."""
 
     def increment(times: int) -> None:
         for _ in range(times):
@@ -41,7 +41,9 @@ def read(port: int, key: str) -> object:
 
 
 @pytest.mark.parametrize("how", ["kill", "freeze"], ids=["killed", "silent"])
-def test_a_leader_that_is_gone(tmp_path: Path, io_threads: int, how: str) -> None:
+def test_increments_are_applied_once_when_the_leader_is_killed_or_frozen(
+    tmp_path: Path, io_threads: int, how: str
+) -> None:
     replies: list[object] = []
     is_over = threading.Event()
     with ProcessCluster(tmp_path, config=FAILOVER, io_threads=io_threads) as cluster:
@@ -61,7 +63,7 @@ def test_a_leader_that_is_gone(tmp_path: Path, io_threads: int, how: str) -> Non
                 is_over.set()
             for one in counting:
                 one.result()
-        # Each was carried out, and once, whether or not its answer was lost with the leader.
+        # Each increment was applied once, even if the old leader's reply was lost.
         counts = [reply for reply in replies if isinstance(reply, int)]
         unknown = sum(isinstance(reply, Error) and reply.startswith(b"UNKNOWN") for reply in replies)
         total = int(read(ports[new], "n"))

@@ -1,4 +1,4 @@
-"""An entry that the log refuses for its size fails only the request that made it so large."""
+"""When a log entry is too large, only the request that caused it fails."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def group(tmp_path_factory):
 
 
 @pytest.mark.parametrize("role", ["leader", "follower"])
-def test_neighbours_that_change_nothing_get_their_answers(group, role):
+def test_no_op_writes_batched_with_an_oversized_write_succeed(group, role):
     with Wire(getattr(group, role)().port) as wire:
         for n in range(3):
             wire.call("SADD", "set", b"%d" % n * (UNIT // 2))

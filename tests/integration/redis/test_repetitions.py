@@ -1,4 +1,4 @@
-"""S19: a follower loses its connection to the leader and sends a request again. One answer holds for both copies."""
+"""S19: when a follower retries a request after a reset, the original and the retry have a single outcome."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Pair:
 
     @contextlib.contextmanager
     def first_copy_lost(self, count: int = 1) -> Iterator[None]:
-        """The `count` requests that the follower forwards in this block reach the leader only as repetitions."""
+        """Drop the `count` requests forwarded in this block, so that only their retries reach the leader."""
         before = self.sent()
         self.network.cut(self.requests)
         yield
@@ -62,7 +62,7 @@ def pair(tmp_path: Path, network: Network) -> Iterator[Pair]:
             yield Pair(network, leader, follower, direct, forwarded)
 
 
-def test_a_blocked_copy_takes_nothing_after_its_repetition_has_failed(pair: Pair) -> None:
+def test_original_blpop_pops_nothing_after_its_retry_fails(pair: Pair) -> None:
     pair.forwarded.send(encode("BLPOP", "q", 0))
     wait_until(lambda: pair.leader.core.gauges()["waiting"] == 1)
     assert pair.direct.call("SET", "q", "no list") == Status(b"OK")
@@ -71,7 +71,7 @@ def test_a_blocked_copy_takes_nothing_after_its_repetition_has_failed(pair: Pair
     assert pair.direct.run("DEL q; RPUSH q job; LRANGE q 0 -1") == [1, 1, [b"job"]]
 
 
-def test_a_blocked_request_survives_the_end_of_the_leaders_connection(pair: Pair) -> None:
+def test_blocked_request_survives_a_reset_of_the_leaders_connection(pair: Pair) -> None:
     pair.forwarded.send(encode("BLPOP", "q", 0))
     wait_until(lambda: pair.leader.core.gauges()["waiting"] == 1)
     before = pair.sent()
@@ -82,7 +82,7 @@ def test_a_blocked_request_survives_the_end_of_the_leaders_connection(pair: Pair
     assert pair.direct.call("LRANGE", "q", 0, -1) == [b"next"]
 
 
-def test_a_write_whose_answer_is_lost_with_the_leaders_connection_takes_effect_once(pair: Pair) -> None:
+def test_write_is_applied_once_when_its_reply_is_lost(pair: Pair) -> None:
     pair.network.cut(pair.answers)
     pair.forwarded.send(encode("INCR", "n"))
     assert wait_until(lambda: pair.direct.call("GET", "n")) == b"1"
@@ -91,7 +91,7 @@ def test_a_write_whose_answer_is_lost_with_the_leaders_connection_takes_effect_o
     assert (pair.forwarded.reply(), pair.direct.call("GET", "n")) == (1, b"1")
 
 
-def test_a_member_marks_the_request_of_a_connected_client(pair: Pair) -> None:
+def test_retried_no_op_from_a_remote_client_is_deduplicated(pair: Pair) -> None:
     with pair.first_copy_lost():
         pair.forwarded.send(encode("TENURE.CALL", DELETE))
     assert pair.forwarded.reply() == b":0\r\n"
@@ -99,7 +99,7 @@ def test_a_member_marks_the_request_of_a_connected_client(pair: Pair) -> None:
     assert pair.direct.call("TENURE.CALL", DELETE) == b":0\r\n"
 
 
-def test_a_member_marks_the_request_of_an_attached_process(pair: Pair) -> None:
+def test_retried_no_op_from_an_attached_process_is_deduplicated(pair: Pair) -> None:
     with ThreadPoolExecutor(1) as pool, pair.first_copy_lost():
         deleted = pool.submit(pair.follower.core.call, DELIVER, DELETE, REPEATABLE, -1)
     assert deleted.result()[-1] == b":0\r\n"
@@ -107,8 +107,8 @@ def test_a_member_marks_the_request_of_an_attached_process(pair: Pair) -> None:
     assert pair.direct.call("TENURE.CALL", DELETE) == b":0\r\n"
 
 
-def test_the_conflict_of_a_repeated_transaction_is_kept(pair: Pair) -> None:
-    """DynamoDB's writes travel like this."""
+def test_transaction_conflict_is_stored_only_for_retries(pair: Pair) -> None:
+    """The DynamoDB front end sends its writes this way."""
     request = transaction.encode(0, 0, {b"a": False}, [], {b"b": (b"1", 0)})
     sessions = pair.leader.machine.count(OWN_DATABASE)
     assert transaction.decode(pair.follower.core.call(DELIVER, request, NUMBERED, -1)[-1])[0] == transaction.CHANGED
@@ -134,23 +134,23 @@ def test_a_write_that_took_effect_is_not_refused_as_busy(pair: Pair, words: tupl
         pair.network.drop(pair.requests, pair.answers)
         pair.network.heal()
         wait_until(lambda: pair.sent() > before)
-        behind.call("SCRIPT", "KILL")  # it reaches the leader after the repetition
+        behind.call("SCRIPT", "KILL")  # reaches the leader after the retry
         assert isinstance(script.reply(), Error)
     told = pair.forwarded.reply()
     assert told in (1, b":1\r\n") or (words[0] == "TENURE.CALL" and told.startswith(b"UNKNOWN"))
     assert pair.direct.call("GET", "n") == b"1"
 
 
-def test_a_repeated_script_that_is_begun_again_gives_its_own_answer(pair: Pair) -> None:
-    """The leader aborts a long script that follows another write in the same entry. That abort is no answer."""
+def test_retried_script_returns_its_result_after_an_internal_restart(pair: Pair) -> None:
+    """The leader aborts and reruns a long script batched after a write. The abort must not become its reply."""
     pytest.importorskip("lupa")
     with pair.first_copy_lost(2):
         pair.forwarded.send(encode("INCR", "n") + encode("EVAL", "for i = 1, 3000000 do end return 7", 0))
     assert [pair.forwarded.reply(), pair.forwarded.reply()] == [1, 7]
 
 
-def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair) -> None:
-    """A member releases a lock that was granted over a connection that has ended. But this client has come back."""
+def test_lock_stays_held_when_the_connection_of_a_delayed_duplicate_closes(pair: Pair) -> None:
+    """A lock granted to a closed connection is normally released, but this client has acquired it by retrying."""
     take = locks.encode(locks.TAKE, b"job", 5, ENDLESS_S * 1000)
     assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))
     before, clients = pair.sent(), pair.follower.counts()["clients"]
@@ -158,7 +158,7 @@ def test_a_lock_stays_held_when_the_connection_of_its_late_copy_ends(pair: Pair)
         pair.network.cut(pair.answers)
         late.send(encode("TENURE.TAKE", take))
         wait_until(lambda: pair.sent() > before)
-        # A copy that reaches the leader together with its cancellation is not granted, so no release would follow.
+        # If the duplicate arrived together with its cancellation, it would be neither granted nor released.
         pair.forwarded.send(encode("SET", "behind", 1))
         wait_until(lambda: pair.direct.call("GET", "behind"), "the leader has granted the copy")
     wait_until(lambda: pair.follower.counts()["clients"] == clients)

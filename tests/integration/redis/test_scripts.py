@@ -1,4 +1,4 @@
-"""Scripts and functions over the Redis port, through any member, and what others notice of one that runs for long."""
+"""Lua scripts and functions on any member, and the effect of long-running ones on other clients."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def running(member: Member, begin: Callable[[redis.Redis], object]) -> Iterator[
         yield future
 
 
-def test_a_script_writes_wherever_it_is_asked_for(client: redis.Redis) -> None:
+def test_script_can_write_through_leader_or_follower(client: redis.Redis) -> None:
     assert client.eval(ADD, 1, "n", 5) == "5"
     add = client.register_script(ADD)
     assert [add(["n"], [i]) for i in range(3)] == ["5", "6", "8"]
@@ -66,14 +66,13 @@ def test_a_script_writes_wherever_it_is_asked_for(client: redis.Redis) -> None:
         client.eval(ADD, 1, "list", 1)
 
 
-def test_a_script_that_fails_leaves_what_it_has_written(client: redis.Redis) -> None:
-    """As with Redis."""
+def test_failed_script_keeps_its_earlier_writes_like_redis(client: redis.Redis) -> None:
     with pytest.raises(redis.ResponseError, match="on purpose"):
         client.eval("redis.call('SET', 'a', 1) return redis.error_reply('ERR on purpose')", 0)
     assert client.get("a") == "1"
 
 
-def test_texts_are_known_to_every_member(client: redis.Redis, shared: Members) -> None:
+def test_script_load_and_flush_apply_to_every_member(client: redis.Redis, shared: Members) -> None:
     sha = client.script_load(ADD)
     for member in shared.members.values():
         with client_of(member) as other:
@@ -86,7 +85,7 @@ def test_texts_are_known_to_every_member(client: redis.Redis, shared: Members) -
             other.evalsha(sha, 1, "n", 1)
 
 
-def test_scripts_in_transactions(client: redis.Redis) -> None:
+def test_failing_scripts_do_not_abort_a_transaction(client: redis.Redis) -> None:
     with client.pipeline(transaction=True) as together:
         together.set("n", 1)
         together.eval(ADD, 1, "n", 2)
@@ -100,7 +99,7 @@ def test_scripts_in_transactions(client: redis.Redis) -> None:
     assert replies[4] == "3"
 
 
-def test_functions(client: redis.Redis, shared: Members) -> None:
+def test_functions_are_replicated_and_can_be_dumped_and_restored(client: redis.Redis, shared: Members) -> None:
     assert client.function_load(LIBRARY) == "counters"
     for member in shared.members.values():
         with client_of(member) as other:
@@ -116,11 +115,11 @@ def test_functions(client: redis.Redis, shared: Members) -> None:
     assert client.fcall("look", 1, "n") == "6"
 
 
-def test_a_script_that_only_reads_needs_no_log(shared: Members) -> None:
+def test_read_only_script_appends_no_log_entry(shared: Members) -> None:
     leader = shared.leader()
     with client_of(leader) as client:
         client.set("a", "here")
-        client.eval("return redis.call('GET', KEYS[1])", 1, "a")  # its text is kept the first time
+        client.eval("return redis.call('GET', KEYS[1])", 1, "a")  # the first call stores the script
         entries, hits = leader.core.gauges()["last_index"], leader.counts()["lease_hits"]
         for _ in range(20):
             assert client.eval("return redis.call('GET', KEYS[1])", 1, "a") == "here"
@@ -129,7 +128,9 @@ def test_a_script_that_only_reads_needs_no_log(shared: Members) -> None:
 
 
 @pytest.mark.usefixtures("soon_busy")
-def test_others_go_on_while_a_script_runs_until_it_is_killed(client: redis.Redis, shared: Members) -> None:
+def test_reads_continue_during_a_busy_script_and_script_kill_rolls_it_back(
+    client: redis.Redis, shared: Members
+) -> None:
     leader = shared.leader()
     client.set("a", "here")
     with client_of(leader) as there, running(leader, lambda other: other.eval(ENDLESS, 0)) as script:
@@ -160,7 +161,7 @@ def told_busy(client: redis.Redis) -> bool:
 
 
 @pytest.mark.usefixtures("soon_busy")
-def test_a_function_is_killed_by_its_own_command(client: redis.Redis, shared: Members) -> None:
+def test_busy_function_is_stopped_by_function_kill_but_not_script_kill(client: redis.Redis, shared: Members) -> None:
     client.function_load(LIBRARY)
     with running(shared.leader(), lambda other: other.fcall("spin", 0)) as function:
         wait_until(lambda: told_busy(client))
@@ -176,9 +177,7 @@ def test_a_function_is_killed_by_its_own_command(client: redis.Redis, shared: Me
 
 
 @pytest.mark.usefixtures("soon_busy")
-def test_a_script_that_is_killed_takes_no_other_part_of_a_transaction_with_it(
-    client: redis.Redis, shared: Members
-) -> None:
+def test_killing_a_script_does_not_abort_the_rest_of_its_transaction(client: redis.Redis, shared: Members) -> None:
     def together(other: redis.Redis) -> list[object]:
         with other.pipeline(transaction=True) as pipe:
             pipe.set("before", 1)
@@ -197,7 +196,7 @@ def test_a_script_that_is_killed_takes_no_other_part_of_a_transaction_with_it(
     assert client.exists("before", "half", "behind") == 2
 
 
-def test_a_script_ends_by_itself_in_time(shared: Members) -> None:
+def test_script_is_aborted_at_the_time_limit(shared: Members) -> None:
     with long_time_limits(script_ms=200, busy_after_ms=100), client_of(shared.follower()) as client:
         with pytest.raises(redis.ResponseError, match="ran for too long"):
             client.eval(ENDLESS, 0)
@@ -205,8 +204,8 @@ def test_a_script_ends_by_itself_in_time(shared: Members) -> None:
 
 
 @pytest.mark.usefixtures("soon_busy")
-def test_a_script_goes_to_the_next_leader_when_its_own_is_cut_off(tmp_path: Path, network: Network) -> None:
-    """It runs there from its beginning, and what it had written here is forgotten."""
+def test_running_script_is_retried_on_the_new_leader_after_a_partition(tmp_path: Path, network: Network) -> None:
+    """The script restarts from the beginning, and its writes on the old leader are discarded."""
     script = "redis.call('INCR', 'runs') if redis.call('EXISTS', 'stop') == 1 then return 'ended' end while true do end"
     with cluster(tmp_path, 3, SHORT_PROMISES, network=network) as apart:
         old = apart.leader()
@@ -221,8 +220,8 @@ def test_a_script_goes_to_the_next_leader_when_its_own_is_cut_off(tmp_path: Path
                 assert client.get("runs") == "1"
 
 
-def test_followers_tell_collections_apart_whose_keys_begin_alike(shared: Members) -> None:
-    """The log omits the key of an element that goes into the same collection as the one before it."""
+def test_writes_to_keys_with_a_common_prefix_replicate_correctly(shared: Members) -> None:
+    """The log omits an element's key if it is the same as the previous element's."""
     script = "for _, key in ipairs(KEYS) do redis.call('SADD', key, key) end"
     keys = [b"jobs:1", b"jobs", b""]
     with Wire(shared.follower().port) as wire:

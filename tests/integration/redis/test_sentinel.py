@@ -1,4 +1,4 @@
-"""Clients that ask Sentinel for the leader ask any member, find it, and follow it."""
+"""Sentinel-aware clients can discover the leader through any member, and follow it after a failover."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ def everybody_knows(made: Members, leader: Member) -> None:
     wait_until(lambda: all(by_name(m.port) == address(leader) for m in alive))
 
 
-def test_every_member_names_the_leader_and_the_followers(shared: Members) -> None:
+def test_every_member_reports_the_leader_and_the_followers(shared: Members) -> None:
     leader = shared.leader()
     everybody_knows(shared, leader)
     others = {m.port for m in shared.members.values() if m is not leader}
     for member in shared.members.values():
         with client_at(member.port, decode_responses=True) as client:
-            # a member may hear of a follower before it has connected to it, and reports that up to a second later
+            # A follower is reported as down until up to a second after the member connects to it.
             wait_until(lambda client=client: [one["is_sdown"] for one in client.sentinel_slaves("any")] == [False] * 2)
             assert {one["port"] for one in client.sentinel_slaves("any")} == others
             assert not any(one["is_sdown"] or one["is_disconnected"] for one in client.sentinel_slaves("any"))
@@ -65,7 +65,7 @@ def test_every_member_names_the_leader_and_the_followers(shared: Members) -> Non
             assert str(client.execute_command("SENTINEL", "CKQUORUM", "any")).startswith("OK")
 
 
-def test_role_and_info_name_the_others(shared: Members) -> None:
+def test_role_and_info_replication_list_the_other_members(shared: Members) -> None:
     leader, follower = shared.leader(), shared.follower()
     everybody_knows(shared, leader)
     with client_at(leader.port) as client, Wire(leader.port) as wire, Wire(follower.port) as other:
@@ -91,7 +91,7 @@ def test_role_and_info_name_the_others(shared: Members) -> None:
         assert found["master_link_status"] == "up"
 
 
-def test_redis_py_finds_the_leader_and_follows_it(trio: Members) -> None:
+def test_redis_py_sentinel_follows_failover(trio: Members) -> None:
     old = trio.leader()
     everybody_knows(trio, old)
     sentinel = Sentinel([("127.0.0.1", m.port) for m in trio.members.values()], socket_timeout=HANG_S)
@@ -113,7 +113,7 @@ def test_redis_py_finds_the_leader_and_follows_it(trio: Members) -> None:
     wait_until(lambda: old.port not in [port for _, port in sentinel.discover_slaves("mymaster")])
 
 
-def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_threads: int) -> None:
+def test_get_master_addr_blocks_during_an_election(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 3, FAILOVER, is_elected=False, redis_io_threads=io_threads) as made:
         assert by_name(made.members[1].port) in [address(member) for member in made.members.values()]
         old = made.leader()
@@ -126,23 +126,23 @@ def test_the_question_for_the_leader_waits_for_the_election(tmp_path: Path, io_t
         assert answers[-1] in [address(member) for member in made.members.values()]
 
 
-def test_the_wait_for_an_election_has_the_time_limit_of_a_command(tmp_path: Path, io_threads: int) -> None:
+def test_get_master_addr_returns_nil_after_the_command_timeout(tmp_path: Path, io_threads: int) -> None:
     with cluster(tmp_path, 3, redis_io_threads=io_threads, redis_time_limit_ns=50_000_000) as made:
         made.close()
         alone = made.start(1)
         assert by_name(alone.port) is None
-        alone.close()  # it cannot apply its log
+        alone.close()  # skip the convergence check: it cannot apply its log alone
 
 
 @pytest.fixture
 def impatient(tmp_path: Path, io_threads: int) -> Iterator[Members]:
-    """Three members that soon miss a majority, and soon give up waiting for an election."""
+    """Three members with short election and command timeouts."""
     with cluster(tmp_path, 3, FAILOVER, redis_io_threads=io_threads, redis_time_limit_ns=50_000_000) as made:
         yield made
-        made.close()  # the last one may have entries that it cannot apply
+        made.close()  # skip the convergence check: the survivor may have uncommitted entries
 
 
-def test_without_a_majority_no_leader_is_named(impatient: Members) -> None:
+def test_no_master_is_reported_without_a_quorum(impatient: Members) -> None:
     last, *others = impatient.members.values()
     wait_until(lambda: by_name(last.port))
     for member in others:
@@ -159,7 +159,7 @@ def test_without_a_majority_no_leader_is_named(impatient: Members) -> None:
         Sentinel([("127.0.0.1", last.port)]).discover_master("mymaster")
 
 
-def test_a_member_that_comes_back_with_its_clients_elsewhere_is_found_there(trio: Members) -> None:
+def test_member_restarted_on_a_new_port_is_reported_at_that_port(trio: Members) -> None:
     leader = trio.leader()
     away = next(m for m in trio.members.values() if m is not leader)
     everybody_knows(trio, leader)
@@ -171,7 +171,7 @@ def test_a_member_that_comes_back_with_its_clients_elsewhere_is_found_there(trio
         assert away.port not in [one["port"] for one in client.sentinel_slaves("x")]
 
 
-def test_what_others_dial_is_told_and_the_name_of_the_cluster(tmp_path: Path, io_threads: int) -> None:
+def test_sentinel_reports_advertised_address_and_cluster_name(tmp_path: Path, io_threads: int) -> None:
     with cluster(
         tmp_path, 1, redis_io_threads=io_threads, redis_reached=(b"redis.example", 6379), redis_name=b"shop"
     ) as made:
@@ -182,7 +182,7 @@ def test_what_others_dial_is_told_and_the_name_of_the_cluster(tmp_path: Path, io
             assert set(client.sentinel_masters()) == {"mymaster", "shop"}
 
 
-def test_subscribers_are_told_of_a_new_leader(trio: Members) -> None:
+def test_switch_master_is_published_on_leader_change(trio: Members) -> None:
     old = trio.leader()
     everybody_knows(trio, old)
     new = next(m for m in trio.members.values() if m is not old)
@@ -205,17 +205,17 @@ def test_subscribers_are_told_of_a_new_leader(trio: Members) -> None:
         assert modern.call("GET", "a") is None
 
 
-def test_a_question_that_sentinel_does_not_know_is_refused(shared: Members) -> None:
+def test_unsupported_or_malformed_sentinel_commands_are_rejected(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         for wrong in (("failover", "x"), ("masters", "x"), ("master",), ("slaves", "x", "y")):
             assert isinstance(wire.call("SENTINEL", *wrong), Error)
-        # a name longer than any buffer for it
+        # A very long name must not overflow a buffer.
         found = wire.call("SENTINEL", "MASTER", "n" * 5000)
         assert isinstance(found, list)
         assert found[:1] == [b"name"]
 
 
-def test_memory_and_its_limit_are_told_as_they_are(tmp_path: Path, io_threads: int) -> None:
+def test_info_reports_used_memory_and_maxmemory(tmp_path: Path, io_threads: int) -> None:
     limit = 50_000_000
     options = {"redis_io_threads": io_threads, "max_memory_bytes": limit}
     with cluster(tmp_path, 1, **options) as made, client_at(made.leader().port) as client:
@@ -228,7 +228,7 @@ def test_memory_and_its_limit_are_told_as_they_are(tmp_path: Path, io_threads: i
             assert wire.call("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"50000000"]
 
 
-def test_an_opened_store_is_found_by_the_name_of_its_cluster(tmp_path: Path) -> None:
+def test_sentinel_discovers_an_embedded_store_by_cluster_name(tmp_path: Path) -> None:
     with tenure.open(
         tmp_path / "1", cluster="shop", redis="localhost:0", redis_password="secret", config=STABLE
     ) as store:
@@ -244,13 +244,13 @@ def test_an_opened_store_is_found_by_the_name_of_its_cluster(tmp_path: Path) -> 
 
 
 def node_modules() -> str:
-    """Where packages for all of Node's programs are."""
+    """Return npm's global package directory."""
     npm = shutil.which("npm")
     return "" if npm is None else subprocess.check_output([npm, "root", "-g"], env=plain(), text=True).strip()
 
 
 def command_of(program: str) -> list[str]:
-    """How to run a client of another language; skips where that, or the client's package, is not installed."""
+    """Return the command for a client program. Skips the test if its runtime or package is missing."""
     path = PROGRAMS / program
     runtime = shutil.which({".js": "node", ".rb": "ruby"}[path.suffix])
     if runtime is None:
@@ -267,7 +267,7 @@ def environment() -> dict[str, str]:
 
 
 @pytest.mark.parametrize("program", ["ioredis.js", "node_redis.js", "redis_rb.rb"])
-def test_clients_of_other_languages_find_the_leader_and_follow_it(tmp_path: Path, program: str) -> None:
+def test_node_and_ruby_sentinel_clients_follow_failover(tmp_path: Path, program: str) -> None:
     command = command_of(program)
     with cluster(tmp_path, 3, SHORT_PROMISES) as made:
         old = made.leader()

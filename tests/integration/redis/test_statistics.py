@@ -40,11 +40,11 @@ def counts_of_load(port: int) -> list[dict[str, Any]]:
         return [loaded, counts(client)]
 
 
-def test_commands_errors_and_keys_are_counted_as_by_redis(one: Member, redis_server: int) -> None:
+def test_command_error_and_keyspace_counters_match_redis(one: Member, redis_server: int) -> None:
     assert counts_of_load(one.port) == counts_of_load(redis_server)
 
 
-def test_expiring_fields_are_counted_as_by_redis_7_4(one: Member) -> None:
+def test_field_expiry_counters_match_redis_7_4(one: Member) -> None:
     with client_at(one.port) as client, Wire(one.port) as wire:
         wire.run("HSET plain a 1; HSETEX some EX 900 FIELDS 3 a 1 b 2 c 3; HSETEX all EX 900 FIELDS 2 a 1 b 2")
         assert client.info("keyspace")["db0"] == {"keys": 3, "expires": 0, "avg_ttl": 0, "subexpiry": 2}
@@ -56,7 +56,7 @@ def test_expiring_fields_are_counted_as_by_redis_7_4(one: Member) -> None:
         assert client.info("stats")["expired_subkeys"] == 0
 
 
-def test_time_and_traffic_are_measured(one: Member) -> None:
+def test_info_reports_cpu_time_and_network_traffic(one: Member) -> None:
     with client_at(one.port) as client:
         before = time.process_time()
         client.set("a", b"x" * 100_000)
@@ -71,7 +71,7 @@ def test_time_and_traffic_are_measured(one: Member) -> None:
         assert "cmdstat_get" not in client.info()
 
 
-def test_error_names_from_scripts_are_limited_and_stay_on_their_line(one: Member) -> None:
+def test_errorstats_names_from_scripts_are_sanitized_and_limited(one: Member) -> None:
     with Wire(one.port) as wire:
         for number in range(150):
             wire.call("EVAL", "return {err = ARGV[1]}", 0, f"A:{number} text")
@@ -80,7 +80,7 @@ def test_error_names_from_scripts_are_limited_and_stay_on_their_line(one: Member
         assert names == {f"errorstat_A_{number}" for number in range(128)}
 
 
-def test_client_info_has_the_fields_of_redis(one: Member, redis_server: int) -> None:
+def test_client_info_fields_match_redis(one: Member, redis_server: int) -> None:
     with client_at(one.port) as client, client_at(redis_server) as real:
         ours, theirs = client.client_info(), real.client_info()
     assert ours.keys() >= theirs.keys()

@@ -1,4 +1,4 @@
-"""A stopping member closes its clients' connections. An error reply would end the workers of a job queue."""
+"""During shutdown, a member closes connections instead of sending errors, which would crash job queue workers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tenure._api.codec import locks
 from .cluster import ENDLESS_S, cluster
 
 OK, QUEUED = Status(b"OK"), Status(b"QUEUED")
-WINDOW = 4  # how many commands of a client are under way at once, in the tests of pipelines
+WINDOW = 4  # maximum in-flight commands per client in the pipeline tests
 
 
 def is_listening(member):
@@ -25,14 +25,14 @@ def is_listening(member):
 
 
 def begin(member, wire, commands):
-    """Send commands, and wait until the member has taken them."""
+    """Send commands, and wait until the member has started them."""
     expected = member.counts()["commands"] + commands.count(";") + 1
     wire.pipeline(commands)
     wait_until(lambda: member.counts()["commands"] >= expected)
 
 
 def rest_of(wire):
-    """The replies until the member closes the connection. Of an error, only its first word."""
+    """Read replies until the connection closes. Errors are reduced to their code."""
     replies = []
     with contextlib.suppress(EOFError):
         while True:
@@ -49,7 +49,7 @@ def connect():
 
 @pytest.fixture
 def members(tmp_path, network, io_threads):
-    """A stop lasts until the commands under way are answered."""
+    """A cluster whose members wait for in-flight commands at shutdown."""
     with cluster(
         tmp_path, 3, NO_ELECTIONS, network=network, redis_io_threads=io_threads, shutdown_timeout_s=HANG_S
     ) as made:
@@ -58,10 +58,10 @@ def members(tmp_path, network, io_threads):
 
 @contextlib.contextmanager
 def stopping(members, member, wire):
-    """Keep the member stopping during the block, by a write of `wire` whose answer is held up."""
+    """Keep the member in shutdown during the block, by delaying the reply to a write on `wire`."""
     members.network.cut((members.leader().id, member.id))
     wire.pipeline("INCR under-way")
-    with Wire(members.leader().port) as operator:  # a stop does not wait for a write that an I/O thread still has
+    with Wire(members.leader().port) as operator:  # shutdown ignores writes that are still on an I/O thread
         wait_until(lambda: operator.call("EXISTS", "under-way") == 1)
     with ThreadPoolExecutor(1) as pool:
         stop = pool.submit(member.close, at_once=False)
@@ -73,7 +73,7 @@ def stopping(members, member, wire):
         stop.result()
 
 
-def test_a_stopping_member_begins_no_data_command(members, connect):
+def test_stopping_member_starts_no_new_data_command(members, connect):
     leader, follower = members.leader(), members.follower()
     operator = connect(leader)
     operator.call("RPUSH", "jobs", "one")
@@ -94,7 +94,7 @@ def test_a_stopping_member_begins_no_data_command(members, connect):
 
 @pytest.fixture
 def with_grace(tmp_path, network, io_threads):
-    """Start members that give pipelines so many seconds at a stop."""
+    """A function that starts a cluster with the given shutdown grace period for pipelines."""
     options = {"redis_io_threads": io_threads, "redis_max_pending": WINDOW, "shutdown_timeout_s": 2 * HANG_S}
     with contextlib.ExitStack() as stack:
         yield lambda grace_s: stack.enter_context(
@@ -104,7 +104,7 @@ def with_grace(tmp_path, network, io_threads):
 
 @contextlib.contextmanager
 def stopping_during(members, pipelines):
-    """Stop the follower when each wire has the start of its pipeline under way. The block must heal the network."""
+    """Stop the follower while each pipeline is partly in flight. The block must heal the network."""
     follower = members.follower()
     members.network.cut((members.leader().id, follower.id))
     expected = follower.counts()["commands"] + WINDOW * len(pipelines)
@@ -119,7 +119,7 @@ def stopping_during(members, pipelines):
 
 
 @pytest.mark.parametrize("step", ["INCR n", "INCR n; ECHO a; EXISTS n"], ids=["writes", "mixed"])
-def test_a_pipeline_that_began_before_the_stop_is_finished(with_grace, connect, step):
+def test_pipeline_started_before_shutdown_is_completed(with_grace, connect, step):
     members = with_grace(ENDLESS_S)
     wire, operator = connect(members.follower()), connect(members.leader())
     with stopping_during(members, {wire: "INCR n;" * WINDOW}):
@@ -129,7 +129,7 @@ def test_a_pipeline_that_began_before_the_stop_is_finished(with_grace, connect, 
     assert operator.call("GET", "n") == b"%d" % (WINDOW + 50)
 
 
-def test_a_long_pipeline_may_pause_between_its_parts(with_grace, connect):
+def test_shutdown_waits_for_a_long_pipeline_sent_in_parts(with_grace, connect):
     members = with_grace(ENDLESS_S)
     wire, operator = connect(members.follower()), connect(members.leader())
     part = f"SET k {'v' * 6000}; INCR n"
@@ -143,7 +143,7 @@ def test_a_long_pipeline_may_pause_between_its_parts(with_grace, connect):
         assert rest_of(wire) == [OK, 2, OK, 3, OK]
 
 
-def test_the_next_pipeline_does_not_begin(with_grace, connect):
+def test_new_pipeline_is_not_started_during_shutdown(with_grace, connect):
     members = with_grace(ENDLESS_S)
     wire, slow = connect(members.follower()), connect(members.follower())
     with stopping_during(members, {wire: "INCR n;" * 10, slow: "INCR m;" * WINDOW + "MULTI; INCR k"}):
@@ -155,7 +155,7 @@ def test_the_next_pipeline_does_not_begin(with_grace, connect):
         assert rest_of(slow)[WINDOW:] == [OK, QUEUED, [1]]
 
 
-def test_no_blocking_command_begins_in_the_rest_of_a_pipeline(with_grace, connect):
+def test_pipeline_stops_at_a_blocking_command_during_shutdown(with_grace, connect):
     members = with_grace(ENDLESS_S)
     worker, transaction, operator = connect(members.follower()), connect(members.follower()), connect(members.leader())
     operator.run("RPUSH jobs one; RPUSH other two")
@@ -168,11 +168,11 @@ def test_no_blocking_command_begins_in_the_rest_of_a_pipeline(with_grace, connec
     assert operator.run("LLEN jobs; GET k") == [1, b"1"]
 
 
-def test_after_the_grace_only_a_transaction_that_has_arrived_is_finished(with_grace, connect):
+def test_only_a_fully_received_transaction_completes_after_the_grace_period(with_grace, connect):
     members = with_grace(0)
     plain, whole, partial = (connect(members.follower()) for _ in range(3))
     operator = connect(members.leader())
-    queued = f"SET k {'v' * 100};" * 200  # more than the member reads at once, or runs in one pass
+    queued = f"SET k {'v' * 100};" * 200  # too much for one socket read or one loop iteration
     pipelines = {
         plain: "INCR n;" * 2 * WINDOW,
         whole: f"INCR a; MULTI; {queued} EXEC; MULTI; SET late 1; EXEC",
@@ -186,7 +186,7 @@ def test_after_the_grace_only_a_transaction_that_has_arrived_is_finished(with_gr
     assert operator.run("GET n; EXISTS late") == [b"%d" % WINDOW, 0]
 
 
-def test_a_stop_gives_up_on_a_pipeline_that_never_ends(with_grace, connect):
+def test_shutdown_abandons_an_incomplete_pipeline(with_grace, connect):
     members = with_grace(0.2)
     wire = connect(members.follower())
     with stopping_during(members, {wire: "SET k 1;" * WINDOW}):
@@ -196,7 +196,7 @@ def test_a_stop_gives_up_on_a_pipeline_that_never_ends(with_grace, connect):
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
-def test_a_stop_does_not_wait_for_blocked_workers(tmp_path, io_threads, connect, role):
+def test_shutdown_does_not_wait_for_blocked_workers(tmp_path, io_threads, connect, role):
     """A job that a worker popped during the stop would be lost, since the worker could not record it."""
     with cluster(tmp_path, 3, redis_io_threads=io_threads, shutdown_timeout_s=2 * HANG_S) as made:
         member = getattr(made, role)()
@@ -210,7 +210,7 @@ def test_a_stop_does_not_wait_for_blocked_workers(tmp_path, io_threads, connect,
         assert connect(other).run("RPUSH jobs one; LLEN jobs") == [1, 1]
 
 
-def test_a_stopping_member_still_runs_the_commands_of_connect(members, connect):
+def test_stopping_member_still_serves_tenure_connect_clients(members, connect):
     leader, follower = members.leader(), members.follower()
     operator, writer, own = connect(leader), connect(follower), connect(follower)
     with stopping(members, follower, writer):
@@ -220,7 +220,7 @@ def test_a_stopping_member_still_runs_the_commands_of_connect(members, connect):
 
 
 @pytest.mark.parametrize("at_once", [False, True], ids=["graceful", "forced"])
-def test_at_the_end_only_writes_under_way_and_own_commands_get_an_error(
+def test_shutdown_sends_errors_only_for_pending_writes_and_tenure_commands(
     tmp_path, network, io_threads, connect, at_once
 ):
     expected = {
@@ -229,7 +229,7 @@ def test_at_the_end_only_writes_under_way_and_own_commands_get_an_error(
         "GET k": [],
         "SET k 1": [b"UNKNOWN"],
         "TENURE.LOCKS": [b"CLUSTERDOWN"],
-        "GET k; TENURE.LOCKS": [],  # the client would take the second reply for the first
+        "GET k; TENURE.LOCKS": [],  # the client would mistake the second reply for the first
     }
     with cluster(
         tmp_path, 3, NO_ELECTIONS, network=network, redis_io_threads=io_threads, shutdown_timeout_s=0.2
@@ -246,7 +246,7 @@ def test_at_the_end_only_writes_under_way_and_own_commands_get_an_error(
         network.heal()
 
 
-def test_a_worker_that_waits_at_a_lone_member_gets_no_error(one, connect):
+def test_single_member_shutdown_disconnects_blocked_worker_without_an_error(one, connect):
     worker = connect(one)
     begin(one, worker, "BRPOP jobs 0")
     one.close(at_once=False)

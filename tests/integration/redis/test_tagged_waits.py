@@ -30,14 +30,14 @@ def greeted(member):
 
 @pytest.fixture(params=["leader", "follower"])
 def wires(request, shared):
-    """A connection for waits, and one to the leader."""
+    """A connection to wait on, and a second connection to the leader."""
     with greeted(getattr(shared, request.param)()) as waits, greeted(shared.leader()) as other:
         other.call("FLUSHALL")
         yield waits, other
 
 
 def news(wire):
-    """The next reply or push that is no beat."""
+    """Return the next reply or push, skipping heartbeats."""
     while (reply := wire.reply()) == BEAT:
         pass
     return reply
@@ -65,12 +65,12 @@ def changes_of(reply):
 
 
 def cursor_now(wire, *prefixes):
-    """The newest position, once the member follows these prefixes."""
+    """Start watching the prefixes, and return the latest cursor."""
     assert say(wire, "TENURE.POLL", 1, say(wire, *NEWEST)[0], WHOLE, 0, *prefixes) == OK
     return news(wire)[1][-3:-1]
 
 
-def test_waits_for_locks_are_answered_out_of_turn_and_in_the_order_of_each_queue(shared, wires):
+def test_lock_waits_complete_asynchronously_in_fifo_order_per_lock(shared, wires):
     waits, other = wires
     a, b = random.randbytes(8), random.randbytes(8)
     for name in (a, b):
@@ -90,7 +90,7 @@ def test_waits_for_locks_are_answered_out_of_turn_and_in_the_order_of_each_queue
     assert all(locks.decode(answer) for _, answer in granted)
 
 
-def test_the_end_of_a_connection_withdraws_its_waits(shared, wires):
+def test_closing_a_connection_cancels_its_waits(shared, wires):
     waits, other = wires
     name = random.randbytes(8)
     other.call("TENURE.TAKE", take(name, 100))
@@ -104,7 +104,7 @@ def test_the_end_of_a_connection_withdraws_its_waits(shared, wires):
     assert locks.decode(other.call("TENURE.TAKE", take(name, 101)))
 
 
-def test_a_connection_has_a_limited_number_of_waits_and_gets_beats(one):
+def test_connection_is_limited_to_1024_waits_and_receives_heartbeats(one):
     with greeted(one) as wire:
         wire.call("TENURE.TAKE", take(b"a", 5000))
         wire.send(b"".join(encode("TENURE.QUEUE", tag, take(b"a", tag)) for tag in range(1, 1026)))
@@ -114,7 +114,7 @@ def test_a_connection_has_a_limited_number_of_waits_and_gets_beats(one):
         assert wire.reply() == BEAT
 
 
-def test_wrong_and_forbidden_waits_are_refused(shared):
+def test_invalid_and_unauthorized_waits_are_rejected(shared):
     with greeted(shared.leader()) as wire, Wire(shared.leader().port) as older:
         assert b"RESP3" in older.call("TENURE.QUEUE", 1, take(b"a", 1))
         for wrong in (
@@ -162,7 +162,7 @@ def test_a_poll_waits_for_its_own_prefixes_only(wires):
     assert news(waits) == [3, [cursor[0] + 1, WHOLE, 0]]
 
 
-def test_nested_prefixes_of_different_clients_are_all_woken(one):
+def test_write_wakes_every_poll_with_a_matching_prefix(one):
     with greeted(one) as writer, greeted(one) as a, greeted(one) as b, greeted(one) as c, greeted(one) as d:
         polls = {"": a, "ab": b, "abb": c, "abc": d}
         for prefix, wire in polls.items():
@@ -171,13 +171,13 @@ def test_nested_prefixes_of_different_clients_are_all_woken(one):
         for wire in (a, b, d):
             assert changes_of(news(wire)[1]) == [(b"abcd", b"1")]
         assert say(c, "TENURE.POLL", 2, 1, WHOLE, 60_000, "abb") == OK
-        assert news(c)[0] == 1  # the newer poll has cancelled it
+        assert news(c)[0] == 1  # the second poll cancels the first
 
 
-def test_writes_elsewhere_never_compact_a_poll(wires):
+def test_writes_to_other_prefixes_never_cause_a_compacted_error(wires):
     waits, other = wires
     cursor = cursor_now(waits, "a", "c")
-    for size in (1_500_000, 1_500_000, 3_000_000, 1_500_000):  # between two polls; the largest leaves a summary
+    for size in (1_500_000, 1_500_000, 3_000_000, 1_500_000):  # the journal only summarizes the largest write
         assert other.call("SET", "b", bytes(size)) == OK
     assert other.call("SET", "b", "") == OK
     assert say(waits, "TENURE.POLL", 1, *cursor, 0, "a", "c") == OK
@@ -189,14 +189,14 @@ def test_writes_elsewhere_never_compact_a_poll(wires):
     reply = news(waits)[1]
     assert changes_of(reply) == [(b"a", b"1"), (b"c", b"2")]
     assert say(waits, "TENURE.POLL", 3, *reply[-3:-1], 60_000, "a", "c") == OK
-    assert other.call("SET", "b", bytes(1_500_000)) == OK  # the position is refreshed long before it leaves the journal
+    assert other.call("SET", "b", bytes(1_500_000)) == OK  # the poll returns a new cursor well before compaction
     assert news(waits) == [3, [reply[-3] + 1, WHOLE, 0]]
     assert say(waits, "TENURE.POLL", 4, reply[-3] + 1, WHOLE, 60_000, "a", "c") == OK
     other.call("SET", "c", bytes(3_000_000))
     assert news(waits)[1].startswith(b"COMPACTED")
 
 
-def test_a_member_that_closes_answers_its_waits(one):
+def test_pending_waits_end_when_the_member_shuts_down(one):
     with greeted(one) as wire:
         assert say(wire, "TENURE.POLL", 5, *cursor_now(wire, "a"), 60_000, "a") == OK
         assert say(wire, "DBSIZE") == 0
@@ -206,7 +206,7 @@ def test_a_member_that_closes_answers_its_waits(one):
             news(wire)
 
 
-def test_a_client_leaves_a_member_that_is_cut_off(held_apart, network):
+def test_waiting_client_fails_over_from_a_partitioned_member(held_apart, network):
     leader, follower = held_apart.leader(), held_apart.follower()
     addresses = [f"127.0.0.1:{member.port}" for member in (follower, leader)]
     with ThreadPoolExecutor(1) as pool, greeted(leader) as other, tenure.connect(addresses) as store:

@@ -1,4 +1,4 @@
-"""I/O threads that serve clients: what they own, what they share with the loop, and how they stop."""
+"""I/O threads: distribution of clients, consistency across threads, and shutdown."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ REFUSALS = (b"UNKNOWN", b"CLUSTERDOWN", b"TRYAGAIN")
 
 @pytest.fixture
 def threaded(tmp_path: Path) -> Iterator[Member]:
-    """A member alone, with three threads."""
+    """A single member with three I/O threads."""
     with cluster(tmp_path, 1, redis_io_threads=3) as made:
         yield made.leader()
 
@@ -48,13 +48,13 @@ def await_no_io_threads() -> None:
     wait_until(lambda: not [name for name in names_of_threads() if name.startswith("tenure-io")])
 
 
-def test_threads_have_names_and_end_with_their_member(tmp_path: Path) -> None:
+def test_io_threads_are_named_and_exit_with_their_member(tmp_path: Path) -> None:
     with cluster(tmp_path, 1, redis_io_threads=2):
         wait_until(lambda: {"tenure-io-1", "tenure-io-2"} <= set(names_of_threads()))
     await_no_io_threads()
 
 
-def test_clients_are_shared_out_evenly_and_the_load_is_told(threaded: Member) -> None:
+def test_clients_are_balanced_across_threads_and_load_is_reported(threaded: Member) -> None:
     wires = [Wire(threaded.port) for _ in range(9)]
     try:
         for wire in wires:
@@ -69,7 +69,7 @@ def test_clients_are_shared_out_evenly_and_the_load_is_told(threaded: Member) ->
         told = bytes(wires[0].call("INFO", "server")).decode().splitlines()
         assert "io_threads:3" in told
         assert [line for line in told if line.startswith("io_thread_3:clients=3,commands=")]
-        # A thread that has lost its clients gets the next ones.
+        # New clients go to the thread with the fewest.
         for wire in wires[::3]:
             wire.close()
         wait_until(lambda: threaded.counts()["clients"] == 6)
@@ -81,12 +81,12 @@ def test_clients_are_shared_out_evenly_and_the_load_is_told(threaded: Member) ->
             wire.close()
 
 
-def test_the_list_of_clients_has_those_of_every_thread(threaded: Member) -> None:
+def test_client_list_includes_clients_of_every_thread(threaded: Member) -> None:
     wires = [Wire(threaded.port) for _ in range(12)]
     try:
         for i, wire in enumerate(wires):
             assert wire.call("CLIENT", "SETNAME", f"name-{i}") == Status(b"OK")
-        # All of them ask at once, in the middle of other commands.
+        # All clients send CLIENT LIST concurrently, between other commands.
         for wire in wires:
             wire.send((encode("SET", "k", "v") + encode("CLIENT", "LIST") + encode("GET", "k")) * 5)
         for wire in wires:
@@ -97,7 +97,7 @@ def test_the_list_of_clients_has_those_of_every_thread(threaded: Member) -> None
                     f"name=name-{i}" for i in range(12)
                 )
                 assert wire.reply() == b"v"
-        # Some do not wait for it.
+        # Some clients disconnect before the reply.
         for wire in wires[:6]:
             wire.send(encode("CLIENT", "LIST") * 20)
             wire.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\x01\x00\x00\x00\x00\x00\x00\x00")
@@ -109,8 +109,8 @@ def test_the_list_of_clients_has_those_of_every_thread(threaded: Member) -> None
             wire.close()
 
 
-def test_several_keys_are_read_at_one_instant(threaded: Member) -> None:
-    """While the loop applies, a thread sees all of an entry or nothing of it."""
+def test_mget_is_atomic_during_concurrent_writes(threaded: Member) -> None:
+    """An I/O thread must never see a partly applied entry."""
     keys = [f"key-{i}" for i in range(2000)]
     stop = threading.Event()
 
@@ -150,7 +150,7 @@ def test_several_keys_are_read_at_one_instant(threaded: Member) -> None:
         assert wire.call("MGET", "none", keys[0], "none") == [None, wire.call("GET", keys[0]), None]
 
 
-def test_what_was_acknowledged_on_one_thread_is_read_on_another(threaded: Member) -> None:
+def test_write_acknowledged_on_one_thread_is_visible_on_the_others(threaded: Member) -> None:
     wires = [Wire(threaded.port) for _ in range(3)]
     try:
         for i in range(300):
@@ -164,11 +164,11 @@ def test_what_was_acknowledged_on_one_thread_is_read_on_another(threaded: Member
 
 
 @pytest.mark.parametrize("io_threads", [0, 2])
-def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, network: Network, io_threads: int) -> None:
-    """A command that times out gets an error. Its late answer is dropped, whether the client is still there or not."""
+def test_reply_that_arrives_after_the_timeout_is_dropped(tmp_path: Path, network: Network, io_threads: int) -> None:
+    """Covers both connected and disconnected clients."""
 
     def times_out(where: Member) -> bool:
-        """Whether all writes were handed on before their time was up. After a stall, some may be refused instead."""
+        """Return whether all writes were submitted before timing out. A stall may get some rejected instead."""
         with Wire(where.port) as wire, Wire(where.port) as reader:
             wait_until(lambda: wire.call("SET", "late", 0) == Status(b"OK"))
             gone = [Wire(where.port) for _ in range(8)]
@@ -198,13 +198,12 @@ def test_an_answer_that_comes_after_its_timeout_is_dropped(tmp_path: Path, netwo
         wait_until(lambda: times_out(made.follower()))
 
 
-def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
-    """Replies stay in order, and counters say what was acknowledged."""
+def test_pipelines_stay_ordered_and_lose_no_write_during_leadership_transfers(tmp_path: Path) -> None:
     with cluster(tmp_path, 3, redis_io_threads=2) as made:
         stop = threading.Event()
         tallies: list[list[int]] = []
         failures: list[BaseException] = []
-        progress = [0] * 9  # the last count that each client was told
+        progress = [0] * 9  # each client's latest counter value
 
         def work(number: int, port: int) -> None:
             acknowledged = unknown = last = 0
@@ -223,7 +222,7 @@ def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
                                 progress[number] = last = count
                             if not isinstance(seen, Error):
                                 assert int(seen or 0) >= last  # type: ignore[call-overload]
-            except BaseException as failure:  # noqa: BLE001 - told by the test's own thread
+            except BaseException as failure:  # noqa: BLE001 - reported by the main thread
                 failures.append(failure)
             tallies.append([number, acknowledged, unknown])
 
@@ -254,9 +253,8 @@ def test_leadership_moves_under_pipelines(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("at_once", [True, False])
-def test_a_member_closes_under_busy_clients(tmp_path: Path, at_once: bool) -> None:
-    """Every command gets its reply, or an error that says what is known, or the connection ends; none is answered
-    twice."""
+def test_member_shuts_down_cleanly_under_client_load(tmp_path: Path, at_once: bool) -> None:
+    """Until the connection closes, every command gets exactly one reply or error."""
     with cluster(tmp_path, 1, redis_io_threads=3, shutdown_timeout_s=ENDLESS_S) as made:
         member = made.leader()
         sent = encode("INCR", "n") * 20 + encode("GET", "n") * 20 + encode("CLIENT", "LIST") + encode("MGET", "n", "x")
@@ -277,7 +275,7 @@ def test_a_member_closes_under_busy_clients(tmp_path: Path, at_once: bool) -> No
                             wire.reply()
                 except (EOFError, OSError):
                     return
-                except BaseException as failure:  # noqa: BLE001 - told by the test's own thread
+                except BaseException as failure:  # noqa: BLE001 - reported by the main thread
                     failures.append(failure)
 
         workers = [threading.Thread(target=work) for _ in range(12)]
@@ -293,7 +291,7 @@ def test_a_member_closes_under_busy_clients(tmp_path: Path, at_once: bool) -> No
         await_no_io_threads()
 
 
-def test_a_member_closes_while_clients_do_not_read(tmp_path: Path) -> None:
+def test_shutdown_is_not_blocked_by_clients_that_do_not_read(tmp_path: Path) -> None:
     with cluster(tmp_path, 1, redis_io_threads=2, shutdown_timeout_s=ENDLESS_S) as made:
         member = made.leader()
         with Wire(member.port) as other:
@@ -307,7 +305,7 @@ def test_a_member_closes_while_clients_do_not_read(tmp_path: Path) -> None:
             wire.close()
 
 
-def test_a_forked_child_leaves_the_clients_alone(threaded: Member) -> None:
+def test_fork_does_not_disturb_client_connections(threaded: Member) -> None:
     with Wire(threaded.port) as wire:
         assert wire.call("SET", "k", "v") == Status(b"OK")
         child = os.fork()
@@ -318,7 +316,7 @@ def test_a_forked_child_leaves_the_clients_alone(threaded: Member) -> None:
         assert wire.call("INCR", "n") == 1
 
 
-def test_numbers_of_threads_that_make_no_sense_are_refused(tmp_path: Path) -> None:
+def test_invalid_io_threads_values_are_rejected(tmp_path: Path) -> None:
     def open_with(io_threads: object, redis: str | None = "127.0.0.1:0") -> NativeEngine:
         return NativeEngine(
             KeyValueMachine(), directory=str(tmp_path / "member"), cluster_id=CLUSTER_ID, member_id=1,
@@ -336,7 +334,7 @@ def test_numbers_of_threads_that_make_no_sense_are_refused(tmp_path: Path) -> No
         assert list(engine.redis_threads) == []
 
 
-def test_the_loop_serves_the_clients_unless_told_otherwise(tmp_path: Path) -> None:
+def test_no_io_threads_are_started_by_default(tmp_path: Path) -> None:
     with cluster(tmp_path, 1) as made:
         assert made.leader().front.threads() == []
         await_no_io_threads()

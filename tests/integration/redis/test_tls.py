@@ -74,7 +74,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory, io_threads: int) -> Iterato
         yield Secured(members, authority)
 
 
-def test_redis_py_writes_and_reads(secure: Secured) -> None:
+def test_redis_py_writes_and_reads_over_tls(secure: Secured) -> None:
     follower = secure.cluster.following_engines()[0]
     with secure.client() as client, secure.client(follower) as other:
         for size in (1, 16384, 16385, 1_000_000):
@@ -89,7 +89,7 @@ def test_redis_py_writes_and_reads(secure: Secured) -> None:
         assert pipeline.execute()[1::2] == [b"%d" % number for number in range(2000)]
 
 
-def test_redis_cli_with_tls(secure: Secured) -> None:
+def test_redis_cli_connects_over_tls(secure: Secured) -> None:
     binary = shutil.which("redis-cli")
     if binary is None or b"--tls" not in subprocess.run(
         [binary, "--help"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False
@@ -107,13 +107,13 @@ def test_redis_cli_with_tls(secure: Secured) -> None:
     assert done.stdout == "hello\n", done.stderr
 
 
-def test_a_client_without_tls_is_told_to_use_it(secure: Secured) -> None:
+def test_plaintext_client_gets_an_error_suggesting_tls(secure: Secured) -> None:
     _, port = secure.address()
     with client_at(port) as client, pytest.raises(redis.RedisError, match="rediss://"):
         client.ping()
 
 
-def test_a_client_that_trusts_another_authority_does_not_connect(secure: Secured, tmp_path: Path) -> None:
+def test_client_that_trusts_another_ca_fails_verification(secure: Secured, tmp_path: Path) -> None:
     host, port = secure.address()
     other = Authority(tmp_path).certificate
     with (
@@ -123,7 +123,7 @@ def test_a_client_that_trusts_another_authority_does_not_connect(secure: Secured
         client.ping()
 
 
-def test_no_password_no_service(secure: Secured) -> None:
+def test_tls_client_without_password_is_rejected(secure: Secured) -> None:
     host, port = secure.address()
     with (
         client_of(f"rediss://{host}:{port}?ssl_ca_certs={secure.authority.certificate}") as client,
@@ -141,23 +141,25 @@ def test_garbage_and_partial_handshakes_disturb_no_other_client(secure: Secured)
             assert client.ping()
 
 
-def test_a_client_that_says_goodbye_gets_its_answers_first(secure: Secured) -> None:
+def test_quit_sends_pending_replies_before_closing_tls(secure: Secured) -> None:
     context = ssl.create_default_context(cafile=secure.authority.certificate)
     with socket.create_connection(secure.address()) as plain:
         plain.settimeout(HANG_S)
         with context.wrap_socket(plain, server_hostname="localhost") as client:
             client.sendall(f"AUTH {PASSWORD!r}\r\nQUIT\r\n".encode().replace(b"'", b'"'))
             received = b""
-            while data := client.recv(100):  # an end without goodbye would raise
+            while data := client.recv(100):  # would raise on EOF without close_notify
                 received += data
     assert received == b"+OK\r\n+OK\r\n"
 
 
-def test_held_messages_and_stops_with_tls(tmp_path: Path, network: Network, io_threads: int) -> None:
+def test_deferred_messages_and_graceful_shutdown_work_over_tls(
+    tmp_path: Path, network: Network, io_threads: int
+) -> None:
     authority = Authority(tmp_path / "authority")
     own = authority.issue()
     context = ssl.create_default_context(cafile=authority.certificate)
-    text = bytes(3 << 20)  # more than the output's limit, and than a socket takes at once
+    text = bytes(3 << 20)  # exceeds both the output limit and the socket buffer
 
     def connect(member: Member, commands: str) -> Wire:
         wire = stack.enter_context(Wire(member.port))
@@ -190,7 +192,7 @@ def test_held_messages_and_stops_with_tls(tmp_path: Path, network: Network, io_t
         assert worker.file.read() == b""
 
 
-def test_secrets_and_certificates_change_while_the_group_runs(secure: Secured, tmp_path: Path) -> None:
+def test_secrets_and_certificates_can_be_rotated_without_restart(secure: Secured, tmp_path: Path) -> None:
     config = secure.cluster.config
     old, new = Path(config.secret_file).read_text(), new_secret()
     term = secure.cluster.leading_engine().status().term
@@ -219,7 +221,7 @@ def test_secrets_and_certificates_change_while_the_group_runs(secure: Secured, t
     connected.close()
 
 
-def test_other_machines_are_served_with_a_certificate_and_a_password_only(tmp_path: Path) -> None:
+def test_non_loopback_redis_listener_requires_certificate_and_password(tmp_path: Path) -> None:
     own = Authority(tmp_path / "authority").issue()
     certificate = Config(certificate_file=own.certificate, key_file=own.key)
 
@@ -236,7 +238,7 @@ def test_other_machines_are_served_with_a_certificate_and_a_password_only(tmp_pa
     open_on_all(certificate, PASSWORD).close(graceful=False)
 
 
-def test_members_on_other_machines_need_a_secret(tmp_path: Path) -> None:
+def test_non_loopback_peer_listener_requires_a_secret(tmp_path: Path) -> None:
     secret = tmp_path / "cluster.secret"
     secret.write_text(new_secret())
     secret.chmod(0o600)

@@ -54,7 +54,7 @@ def test_a_client_that_has_read_a_key_gets_one_invalidation(tracked: Wire, share
         assert tracked.call("GET", "b") == b"1"
 
 
-def test_a_flush_and_a_rename_are_changes(tracked: Wire, shared: Members) -> None:
+def test_rename_and_flush_send_invalidations(tracked: Wire, shared: Members) -> None:
     with client_at(shared.leader().port) as other:
         other.set("from", 1)
         assert tracked.call("MGET", "from", "to") == [b"1", None]
@@ -66,7 +66,7 @@ def test_a_flush_and_a_rename_are_changes(tracked: Wire, shared: Members) -> Non
         assert told(tracked) is None
 
 
-def test_it_ends_when_the_client_says_so(tracked: Wire, shared: Members) -> None:
+def test_tracking_off_stops_invalidations(tracked: Wire, shared: Members) -> None:
     info = tracked.call("CLIENT", "TRACKINGINFO")
     assert isinstance(info, dict)
     assert info[b"flags"] == [b"on"]
@@ -88,7 +88,7 @@ OPTIONS = """
     TRACKING off; TRACKING on BCAST"""
 
 
-def test_options_are_checked_and_shown_as_by_redis(shared: Members, redis_server: int) -> None:
+def test_tracking_options_and_trackinginfo_match_redis(shared: Members, redis_server: int) -> None:
     with Wire(shared.leader().port) as ours, Wire(redis_server) as theirs:
         for words in parse(OPTIONS):
             commands = f"CLIENT {' '.join(words)}; CLIENT TRACKINGINFO; CLIENT GETREDIR"
@@ -96,10 +96,10 @@ def test_options_are_checked_and_shown_as_by_redis(shared: Members, redis_server
 
 
 def invalidated(port: int, options: str, commands: str, changes: str) -> list[bytes]:
-    """The keys that a client is told of, when it sends `commands` and then another client makes `changes`."""
+    """Return the keys invalidated for a client that sends `commands` before another client makes `changes`."""
     with Wire(port) as client, Wire(port) as other:
         client.run("FLUSHALL; HELLO 3; SUBSCRIBE end; PUBLISH end ''")
-        client.reply()  # with both the message and the reply here, the flush has been reported
+        client.reply()  # the flush is fully processed once both the message and the reply arrive
         client.pipeline(f"CLIENT TRACKING ON {options}; {commands}; ECHO sent")
         received = client.until(b"sent")
         other.run(f"{changes}; PUBLISH end ''")
@@ -123,7 +123,7 @@ def invalidated(port: int, options: str, commands: str, changes: str) -> list[by
         ("BCAST NOLOOP", "MSET a 1 b 1", "SET a 2; SET c 1", "a c"),
     ],
 )
-def test_invalidations_are_those_of_redis(
+def test_invalidations_match_redis(
     member: Member, redis_server: int, options: str, commands: str, changes: str, keys: str
 ) -> None:
     for port in (redis_server, member.port):
@@ -138,7 +138,7 @@ def test_noloop_changes_no_reply(member: Member, redis_server: int) -> None:
         assert ours.run(commands) == theirs.run(commands)
 
 
-def test_an_invalidation_follows_the_reply_that_it_outdates(member: Member) -> None:
+def test_invalidation_arrives_after_the_reply_it_invalidates(member: Member) -> None:
     with Wire(member.port) as wire:
         wire.run("DEL outdated; HELLO 3; CLIENT TRACKING ON")
         wire.pipeline("MULTI; GET outdated; INCR outdated; EXEC")
@@ -147,7 +147,7 @@ def test_an_invalidation_follows_the_reply_that_it_outdates(member: Member) -> N
 
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_invalidations_are_redirected(member: Member, redis_server: int, protocol: int) -> None:
-    """Two clients that connect in a row are served by different threads, if there are any."""
+    """With I/O threads, consecutive connections go to different threads."""
     head = [b"invalidate"] if protocol == 3 else [b"message", b"__redis__:invalidate"]
     for port in (redis_server, member.port):
         with Wire(port) as client, Wire(port) as other:
@@ -165,11 +165,10 @@ def test_invalidations_are_redirected(member: Member, redis_server: int, protoco
             assert " flags=tR " in str(client.call("CLIENT", "INFO"))
 
 
-def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
+def test_redis_py_cache_converges_after_concurrent_writes(
     member: Member, shared: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Writers everywhere, and a reader that keeps all: when they stop, it has the last of each."""
-    monkeypatch.setattr(CacheProxyConnection, "MIN_ALLOWED_VERSION", "7.0.0")  # it asks for more than it uses
+    monkeypatch.setattr(CacheProxyConnection, "MIN_ALLOWED_VERSION", "7.0.0")  # redis-py's check is overly strict
     names = [f"key/{number}" for number in range(20)]
     stop = threading.Event()
 
@@ -202,7 +201,7 @@ def test_the_cache_of_a_client_library_ends_up_with_what_is_true(
 
 def test_a_member_that_catches_up_by_a_snapshot_invalidates_caches(tmp_path: Path, network: Network) -> None:
     short_log = {"snapshot_every": 8, "segment_bytes": 2 << 20, "max_snapshot_hold_bytes": 1}
-    # With more in flight, the held link would keep the write and deliver it as an entry.
+    # With a larger in-flight limit, the link would buffer the write and deliver it as a log entry.
     with cluster(tmp_path, 3, network=network, max_inflight_bytes=1 << 20, **short_log) as made:
         leader, behind = made.leader(), made.follower()
         with Wire(behind.port) as reader, Wire(leader.port) as writer:

@@ -45,7 +45,7 @@ CONVERSATIONS = [
 
 @pytest.mark.parametrize("conversation", CONVERSATIONS, ids=lambda c: "-".join(words[0].lower() for words in c[:4]))
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_conversations_are_those_with_redis(
+def test_transaction_replies_match_redis(
     shared: Members, redis_server: int, conversation: list[tuple[object, ...]], protocol: int
 ) -> None:
     for port in (shared.leader().port, shared.follower().port):
@@ -63,8 +63,7 @@ def test_conversations_are_those_with_redis(
             assert replies[0] == replies[1]
 
 
-def test_a_watching_client_loses_to_an_earlier_write(shared: Members) -> None:
-    """Many clients increment a counter with WATCH, GET, MULTI, SET and EXEC. No increment is lost."""
+def test_concurrent_increments_with_watch_lose_no_update(shared: Members) -> None:
     turns, counters = 25, 4
     with client_at(shared.leader().port) as client:
         client.set("total", 0)
@@ -94,7 +93,7 @@ def test_a_watching_client_loses_to_an_earlier_write(shared: Members) -> None:
         assert client.get("total") == b"%d" % (turns * counters)
 
 
-def test_a_transaction_is_seen_whole_or_not_at_all(shared: Members) -> None:
+def test_readers_never_see_a_partial_transaction(shared: Members) -> None:
     stop = threading.Event()
 
     def write() -> None:
@@ -117,7 +116,7 @@ def test_a_transaction_is_seen_whole_or_not_at_all(shared: Members) -> None:
         writer.join(HANG_S)
 
 
-def test_a_refused_database_leaves_the_client_where_it_was(shared: Members) -> None:
+def test_failed_select_keeps_the_current_database(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.call("SET", "here", 1) == Status(b"OK")
         for wrong in (("SELECT", 16), ("SELECT", "x"), ("SELECT",), ("SELECT", 0, 1)):
@@ -146,12 +145,12 @@ def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Members
             assert wire.call("PING") == [b"pong", b""]
 
 
-def test_a_pause_of_writes_lets_a_transaction_pass_that_only_reads(shared: Members) -> None:
+def test_read_only_transaction_runs_during_client_pause_write(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.run(f"CLIENT PAUSE {ENDLESS_S * 1000} WRITE; MULTI; GET unset; EXEC; CLIENT UNPAUSE")[3] == [None]
 
 
-def test_the_replies_of_commands_about_the_connection_are_limited(shared: Members) -> None:
+def test_transaction_reply_limit_applies_to_connection_commands(shared: Members) -> None:
     with Wire(shared.leader().port) as subscriber, Wire(shared.leader().port) as wire:
         subscriber.call("SUBSCRIBE", b"x" * (4 << 20))
         replies = wire.run("MULTI;" + "PUBSUB CHANNELS;" * 18 + "SET a 1; EXEC")[-1]

@@ -1,4 +1,4 @@
-"""Users and their rights (ACL): the group's own, the same at every member, checked as a real server checks them."""
+"""ACL users are replicated to every member, and permissions are enforced as in Redis."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ ASKED: list[tuple[str, ...]] = [
 
 @pytest.fixture
 def users(shared: Members) -> Iterator[Members]:
-    """A group in which `alice` is known, until the end of the test."""
+    """A cluster that has the user `alice` for the duration of the test."""
     with client_at(shared.follower().port) as client:
         client.execute_command("ACL", "SETUSER", "alice", "reset", *RULES, *MORE)
         shared.local.converge()
@@ -83,7 +83,7 @@ def users(shared: Members) -> Iterator[Members]:
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_user_may_do_what_a_real_server_allows(users: Members, redis_server: int, at: str) -> None:
+def test_acl_enforcement_matches_redis(users: Members, redis_server: int, at: str) -> None:
     member = getattr(users, at)()
     with client_at(redis_server) as there, client_at(member.port) as here:
         there.execute_command("ACL", "SETUSER", "alice", "reset", *RULES, *MORE)
@@ -98,7 +98,7 @@ def test_a_user_may_do_what_a_real_server_allows(users: Members, redis_server: i
         there.execute_command("ACL", "DELUSER", "alice")
 
 
-# Families that are one row of the table here, and what is refused anyway.
+# Not compared: command families with a single row in our command table, and unsupported commands.
 OTHERWISE = {
     *(
         b"client",
@@ -116,7 +116,7 @@ OTHERWISE = {
 }
 
 
-def test_every_category_has_the_commands_that_a_real_server_counts_there(shared: Members, redis_server: int) -> None:
+def test_acl_categories_match_redis(shared: Members, redis_server: int) -> None:
     with Wire(redis_server) as there, Wire(shared.leader().port) as here:
         categories = there.call("ACL", "CAT")
         assert here.call("ACL", "CAT") == categories
@@ -156,7 +156,7 @@ def test_acl_commands_report_the_current_rules(users: Members) -> None:
         ("bla",),
     ],
 )
-def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Members, redis_server: int, rules: tuple[str]) -> None:
+def test_invalid_acl_rule_gets_the_same_error_as_in_redis(users: Members, redis_server: int, rules: tuple[str]) -> None:
     with Wire(redis_server) as theirs, Wire(users.follower().port) as ours:
         wanted = theirs.call("ACL", "SETUSER", "carol", *rules)
         assert isinstance(wanted, Error)
@@ -164,7 +164,7 @@ def test_a_rule_that_is_none_is_refused_in_the_same_words(users: Members, redis_
         assert ours.call("ACL", "GETUSER", "carol") is None
 
 
-def test_a_follower_shows_its_clients_changes_of_users_and_settings_at_once(users: Members) -> None:
+def test_follower_clients_read_their_own_acl_and_config_changes(users: Members) -> None:
     with Wire(users.follower().port) as wire:
         for _ in range(50):
             wire.pipeline("ACL SETUSER bob; ACL USERS; ACL DELUSER bob; ACL USERS")
@@ -196,7 +196,7 @@ def is_closed(wire: Wire) -> bool:
     return False
 
 
-def test_default_can_be_given_a_password_by_the_group(shared: Members) -> None:
+def test_default_users_password_applies_to_every_member(shared: Members) -> None:
     ports = [member.port for member in shared.members.values()]
     with Wire(ports[0]) as admin:
         assert admin.call("ACL", "SETUSER", "default", ">first", ">second") == Status(b"OK")
@@ -219,7 +219,7 @@ def refused(port: int) -> bool:
         return isinstance(wire.call("GET", "a"), Error)
 
 
-def test_commands_whose_answers_come_later_are_refused_in_a_transaction(shared: Members) -> None:
+def test_client_list_is_rejected_in_a_transaction(shared: Members) -> None:
     with Wire(shared.leader().port) as wire:
         assert wire.call("MULTI") == Status(b"OK")
         assert isinstance(wire.call("CLIENT", "LIST"), Error)
@@ -250,13 +250,13 @@ def test_commands_whose_answers_come_later_are_refused_in_a_transaction(shared: 
     ],
     ids=lambda request_: request_[0],
 )
-def test_getkeys_answers_as_a_real_server_does(shared: Members, redis_server: int, request_: tuple[str, ...]) -> None:
+def test_command_getkeys_matches_redis(shared: Members, redis_server: int, request_: tuple[str, ...]) -> None:
     with Wire(redis_server) as theirs, Wire(shared.leader().port) as ours:
         assert ours.call("COMMAND", "GETKEYS", *request_) == theirs.call("COMMAND", "GETKEYS", *request_)
 
 
 def change(users: Members, *rules: str, at: str = "leader") -> None:
-    """Change a user, and wait until every member knows."""
+    """Change a user, and wait until every member has applied the change."""
     with Wire(getattr(users, at)().port) as admin:
         assert admin.call("ACL", "SETUSER", *rules) == Status(b"OK")
     users.local.converge()
@@ -268,7 +268,7 @@ def entered(port: int, name: str = "alice", password: str = "secret") -> Wire:
     return wire
 
 
-def test_no_client_gets_in_as_default_after_its_last_password_is_removed(one: Member) -> None:
+def test_default_user_is_locked_out_after_its_last_password_is_removed(one: Member) -> None:
     with Wire(one.port) as admin:
         for rules in ((">first",), ("<first",), ("nopass",), ("resetpass",)):
             assert admin.call("ACL", "SETUSER", "default", *rules) == Status(b"OK")
@@ -316,19 +316,19 @@ def test_a_subscriber_is_closed_when_it_loses_its_rights_while_its_thread_is_bus
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_transaction_is_checked_when_it_is_carried_out(users: Members, at: str) -> None:
+def test_transaction_permissions_are_checked_again_at_exec(users: Members, at: str) -> None:
     change(users, "alice", "+get")
     with entered(getattr(users, at)().port) as wire:
         assert wire.call("MULTI") == Status(b"OK")
         assert wire.call("SET", "app:late", "x") == Status(b"QUEUED")
-        with Wire(users.leader().port) as admin:  # no wait for the follower, which may still have the old rules
+        with Wire(users.leader().port) as admin:  # don't wait for the follower to get the new rules
             assert admin.call("ACL", "SETUSER", "alice", "-set") == Status(b"OK")
         (said,) = wire.call("EXEC")  # type: ignore[misc]
         assert bytes(said).startswith(b"NOPERM")
         assert wire.call("GET", "app:late") is None
 
 
-def test_operators_commands_are_dangerous(users: Members) -> None:
+def test_admin_commands_are_denied_without_dangerous_and_admin_categories(users: Members) -> None:
     change(users, "alice", "+@all", "-@dangerous", "-@admin")
     with entered(users.leader().port) as wire:
         for request in (
@@ -341,7 +341,7 @@ def test_operators_commands_are_dangerous(users: Members) -> None:
         assert isinstance(wire.call("CLIENT", "ID"), int)
 
 
-def test_clients_are_closed_by_the_name_of_their_user(users: Members) -> None:
+def test_client_kill_by_user(users: Members) -> None:
     with entered(users.leader().port) as alice, Wire(users.leader().port) as admin:
         assert admin.call("CLIENT", "KILL", "USER", "alice") == 1
         with pytest.raises((EOFError, ConnectionError)):
@@ -374,13 +374,13 @@ def test_a_client_cannot_act_as_another_user(users: Members) -> None:
         assert wire.call("PING") == Status(b"PONG")
 
 
-def test_a_repeated_pattern_replaces_only_itself(users: Members) -> None:
+def test_duplicate_key_pattern_is_removed_without_affecting_similar_ones(users: Members) -> None:
     with Wire(users.leader().port) as wire:
         wire.call("ACL", "SETUSER", "bob", "~ab", "~b~a", "~a~a", "~a", "~c", "~a", "~a")
         (line,) = (line for line in wire.call("ACL", "LIST") if line.startswith(b"user bob"))
         assert [word for word in line.split() if word.startswith(b"~")] == [b"~ab", b"~b~a", b"~a~a", b"~c", b"~a"]
 
 
-def test_patterns_are_bounded(users: Members) -> None:
+def test_too_many_key_patterns_are_rejected(users: Members) -> None:
     with Wire(users.leader().port) as wire:
         assert b"Too many" in bytes(wire.call("ACL", "SETUSER", "bob", *[f"~{i}" for i in range(30_000)]))  # type: ignore[arg-type]

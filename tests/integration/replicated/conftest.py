@@ -1,4 +1,4 @@
-"""Members that end with their test."""
+"""Fixtures for the tests of replicated classes."""
 
 import asyncio
 import sys
@@ -27,7 +27,7 @@ def three():
 
 @pytest.fixture(params=["blocking", "asyncio"])
 def call(request):
-    """Calls either face."""
+    """Calls a command through the blocking or the asyncio API."""
     if request.param == "blocking":
         return lambda member, *args, **kwargs: member.call(*args, **kwargs)
     return lambda member, *args, **kwargs: asyncio.run(member.aio.call(*args, **kwargs))
@@ -35,7 +35,7 @@ def call(request):
 
 @pytest.fixture
 def deploy(monkeypatch):
-    """Runs a program anew as the module `service`, as another process would. A change is the old and new text."""
+    """Simulates a deployment by loading source as a new `service` module, after applying (old, new) edits."""
 
     def run(source, *changes):
         monkeypatch.setitem(sys.modules, "service", module := types.ModuleType("service"))

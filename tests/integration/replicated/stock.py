@@ -1,4 +1,4 @@
-"""Replicated classes as users write them, in two versions."""
+"""Two versions of a typical replicated class."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tenure.replicated import command
 
 
 class SoldOut(Refused):
-    """Its constructor differs from that of its base."""
+    """An exception whose constructor differs from its base class's."""
 
     def __init__(self, article, left):
         super().__init__(f"only {left} of {article} are left", left=left)
@@ -51,7 +51,7 @@ class Stock:
 
 
 class Shop(Stock):
-    """The next version: another name, another initial value, and a new attribute, parameter and command."""
+    """The next version: renamed, with a different initial value and a new attribute, parameter and command."""
 
     def __init__(self):
         self.left = {"hat": 99}

@@ -1,4 +1,4 @@
-"""Members and replays check each other's answers."""
+"""Detection of commands whose results differ between members or on replay."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def codes(member):
     return [notice.code for notice in member.engine.status().notices]
 
 
-def test_a_member_that_differs_says_so_once_and_goes_on(three, call, caplog):
+def test_diverging_member_logs_one_error_and_keeps_running(three, call, caplog):
     for member in three.replicas.values():
         member.read(left)
     three.replicas[3].read(lambda state: state.left.update(hat=100))
@@ -60,7 +60,7 @@ def test_a_member_that_differs_says_so_once_and_goes_on(three, call, caplog):
 
 
 @pytest.mark.parametrize("most", ["5000", "500"])
-def test_a_replay_that_takes_an_exception_for_the_answer_is_reported_and_stays_healthy(deploy, tmp_path, most):
+def test_replay_that_raises_a_declared_exception_is_reported_but_stays_healthy(deploy, tmp_path, most):
     cls = deploy(PROGRAM).Bank
     member = Replicated(cls, tmp_path, config=STABLE)
     for _ in range(3):
@@ -100,7 +100,7 @@ def test_undoing_a_bad_deployment_restores_the_state(deploy, tmp_path, caplog):
     assert balance_and_codes(deploy(PROGRAM).Bank, tmp_path) == (3000, [])
 
 
-def test_a_snapshot_accepts_the_state_of_the_new_code(deploy, tmp_path):
+def test_explicit_snapshot_accepts_the_state_computed_by_new_code(deploy, tmp_path):
     killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
     cls = deploy(PROGRAM, STRICTER).Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
@@ -109,13 +109,13 @@ def test_a_snapshot_accepts_the_state_of_the_new_code(deploy, tmp_path):
     assert balance_and_codes(cls, tmp_path) == (0, [])
 
 
-def test_a_close_takes_a_snapshot_after_other_code_has_answered_alike(deploy, tmp_path):
+def test_close_takes_a_snapshot_if_changed_code_reproduces_the_results(deploy, tmp_path):
     killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
     assert balance_and_codes(deploy(PROGRAM, ("> POLICY.most", "> 6000")).Bank, tmp_path) == (3000, [])
     assert list(tmp_path.glob("closed-*"))
 
 
-def test_a_close_keeps_the_random_results_of_unchanged_code(deploy, tmp_path):
+def test_close_snapshots_nondeterministic_state_if_the_code_is_unchanged(deploy, tmp_path):
     drawing = ("self.balance += amount", "self.balance = __import__('uuid').uuid4().hex; return self.balance")
     killed_after_deposits(cls := deploy(PROGRAM, drawing).Bank, tmp_path)
     replayed, noticed = balance_and_codes(cls, tmp_path)

@@ -1,4 +1,4 @@
-"""State that commands keep in the class."""
+"""State that commands store in class attributes or module globals."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def state(bank):
 
 @pytest.mark.parametrize("stop", ["close", "snapshot", "kill"])
 @pytest.mark.parametrize("is_new_process", [False, True])
-def test_changed_attributes_survive_and_constants_follow_a_deployment(load, tmp_path, caplog, stop, is_new_process):
+def test_modified_attributes_persist_and_constants_come_from_new_code(load, tmp_path, caplog, stop, is_new_process):
     cls = load().Bank
     member = Replicated(cls, tmp_path, config=STABLE)
     member.call(cls.pay, "ann")
@@ -84,7 +84,7 @@ def test_changed_attributes_survive_and_constants_follow_a_deployment(load, tmp_
     assert "LIMIT" not in caplog.text
 
 
-def test_a_rollback_resets_them(load, tmp_path):
+def test_rollback_restores_class_attributes(load, tmp_path):
     cls = load().Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         for expected in (({}, 0, None), ({"ann": 1}, 1, "ann"), ({"ann": 2}, 2, "ann")):
@@ -95,7 +95,7 @@ def test_a_rollback_resets_them(load, tmp_path):
             member.call(cls.pay, "ann")
 
 
-def test_a_constant_that_the_program_sets_is_no_state(load, tmp_path):
+def test_constant_set_outside_commands_is_not_persisted(load, tmp_path):
     cls = load().Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         cls.LIMIT = 7
@@ -114,7 +114,7 @@ def test_a_constant_that_the_program_sets_is_no_state(load, tmp_path):
         ("tally", "Bank.tallies has changed, but it cannot be pickled"),
     ],
 )
-def test_a_change_that_snapshots_lack_is_reported_and_a_close_does_not_lose_it(load, tmp_path, caplog, method, message):
+def test_state_missing_from_snapshots_is_reported_and_survives_close(load, tmp_path, caplog, method, message):
     for runs in (1, 2):
         module = load()
         with Replicated(module.Bank, tmp_path, config=STABLE) as member:
@@ -124,7 +124,7 @@ def test_a_change_that_snapshots_lack_is_reported_and_a_close_does_not_lose_it(l
 
 
 @pytest.mark.parametrize(("method", "name"), [("number", "numbers"), ("draw", "drawn")])
-def test_a_counter_in_the_module_is_reported_and_a_close_does_not_lose_it(load, tmp_path, caplog, method, name):
+def test_global_counter_is_reported_and_survives_close(load, tmp_path, caplog, method, name):
     for runs in (1, 2):
         cls = load().Bank
         with Replicated(cls, tmp_path, config=STABLE) as member:
@@ -132,7 +132,7 @@ def test_a_counter_in_the_module_is_reported_and_a_close_does_not_lose_it(load, 
         assert caplog.text.count(f"the global service.{name} has changed") == runs
 
 
-def test_members_that_share_the_class_say_so(load, caplog):
+def test_changing_a_class_attribute_shared_by_several_members_is_logged(load, caplog):
     cls = load().Bank
     with LocalCluster(3, machine=cls) as cluster:
         cluster.replicas[1].call(cls.pay, "ann")
@@ -144,7 +144,7 @@ def test_members_that_share_the_class_say_so(load, caplog):
 MEMO = ("class Ticket:", "memo = {}\nclass Ticket:")
 
 
-def test_a_changed_container_of_the_module_is_warned_of_and_survives_a_close(load, tmp_path, caplog):
+def test_modified_global_container_logs_a_warning_and_survives_close(load, tmp_path, caplog):
     for runs in (1, 2):
         module = load(MEMO, ("Ticket.issued += 1", "memo[len(memo)] = 1"))
         with Replicated(module.Bank, tmp_path, config=STABLE) as member:
@@ -154,7 +154,7 @@ def test_a_changed_container_of_the_module_is_warned_of_and_survives_a_close(loa
     assert levels == ["WARNING"] * 2, "it may be a cache"
 
 
-def test_a_container_of_the_module_that_is_only_read_allows_the_snapshot_of_a_close(load, tmp_path):
+def test_unmodified_global_container_does_not_prevent_snapshot_on_close(load, tmp_path):
     cls = load(MEMO, ("Ticket.issued += 1", "memo.get(1)")).Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         member.call(cls.issue)
@@ -162,7 +162,7 @@ def test_a_container_of_the_module_that_is_only_read_allows_the_snapshot_of_a_cl
 
 
 @pytest.mark.parametrize("table", ["{0: 0}", "[0]"])
-def test_a_change_that_keeps_the_length_of_a_container_is_reported_too(load, tmp_path, caplog, table):
+def test_container_change_is_detected_even_if_its_length_is_unchanged(load, tmp_path, caplog, table):
     for runs in (1, 2):
         module = load(("issued = 0", f"issued = {table}"), ("issued += 1", "issued[0] += 1"))
         with Replicated(module.Bank, tmp_path, config=STABLE) as member:
@@ -172,7 +172,7 @@ def test_a_change_that_keeps_the_length_of_a_container_is_reported_too(load, tmp
 
 
 @pytest.mark.parametrize("name", ["FREE", "self.FREE"])
-def test_a_stored_sentinel_is_reported_and_a_close_does_not_copy_it(load, tmp_path, caplog, name):
+def test_stored_sentinel_is_reported_and_keeps_its_identity_after_restart(load, tmp_path, caplog, name):
     definition = ("import itertools", "import itertools; FREE = object()")
     if name != "FREE":
         definition = ("LIMIT = 500", "FREE = object()")
@@ -193,7 +193,7 @@ def advice(caplog, what):
 
 
 @pytest.mark.parametrize("occasion", ["snapshot", "rollback", "close"])
-def test_an_attribute_that_becomes_state_is_named_once_at_each_start(load, tmp_path, caplog, occasion):
+def test_class_attribute_that_becomes_state_is_logged_once_per_start(load, tmp_path, caplog, occasion):
     cls = load().Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         for _ in range(2):
@@ -212,7 +212,7 @@ def test_an_attribute_that_becomes_state_is_named_once_at_each_start(load, tmp_p
         assert advice(caplog, "Bank.balances") == [message] * 2, "a restore says so, too"
 
 
-def test_an_attribute_whose_comparison_is_slow_is_named_once(load, tmp_path, caplog, monkeypatch):
+def test_class_attribute_that_is_slow_to_compare_is_logged_once(load, tmp_path, caplog, monkeypatch):
     monkeypatch.setattr(_class_attributes, "SLOW_S", 0)
     cls = load(("class Bank", "@local('LIMIT')\nclass Bank")).Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
@@ -256,9 +256,7 @@ FACTORIES = [
 
 @pytest.mark.parametrize("factory", FACTORIES)
 @pytest.mark.parametrize("library", FIELDS)
-def test_the_counter_behind_a_field_is_reported_and_a_close_does_not_lose_it(
-    deploy, tmp_path, caplog, library, factory
-):
+def test_counter_in_a_default_factory_is_reported_and_survives_close(deploy, tmp_path, caplog, library, factory):
     for runs in (1, 2):
         cls = deploy(ORDERS, ("ORDER", FIELDS[library]), ("MAKE", factory)).Shop
         with Replicated(cls, tmp_path, config=STABLE) as member:

@@ -1,9 +1,9 @@
-"""Exceptions of commands: declared ones are answers, and the others are rolled back without stopping the group."""
+"""Declared exceptions are returned to the caller. Others roll the command back without stopping the group."""
 
 from __future__ import annotations
 
 import dataclasses
-import json  # noqa: F401 - for the statements
+import json  # noqa: F401 - used through exec
 import signal
 import threading
 
@@ -76,7 +76,7 @@ def rollbacks_of(member):
     return member.engine.status().counters["raised_index"]
 
 
-def test_a_declared_exception_is_the_answer_on_every_member(call):
+def test_declared_exception_reaches_the_caller_without_a_rollback(call):
     with LocalCluster(3, machine=Overriding) as cluster:
         for member in cluster.replicas.values():
             with pytest.raises(KeyError) as caught:
@@ -102,7 +102,7 @@ def test_a_declared_exception_is_the_answer_on_every_member(call):
         "(error := ValueError()).add_note('a note'); raise error",
     ],
 )
-def test_with_raises_exception_a_command_fails_as_the_plain_method_does(strict, statement):
+def test_declaring_exception_makes_a_command_raise_like_a_plain_method(strict, statement):
     plain = Strict()
     with pytest.raises(Exception) as expected:
         plain.run(statement)
@@ -113,7 +113,7 @@ def test_with_raises_exception_a_command_fails_as_the_plain_method_does(strict, 
     assert strict.read(left) == plain.left, "nothing is undone"
 
 
-def test_an_exception_loses_only_what_cannot_be_pickled(strict):
+def test_unpicklable_exception_falls_back_to_its_base_class(strict):
     with pytest.raises(KeyError, match="unlocked") as caught:
         strict.call(Strict.run, "raise type('Local', (KeyError,), {})(threading.Lock())")
     assert caught.type is KeyError
@@ -122,7 +122,7 @@ def test_an_exception_loses_only_what_cannot_be_pickled(strict):
 @pytest.mark.parametrize(
     "arguments", [(Strict.run, "raise MemoryError"), (Strict.run, "self.run(statement)"), (Strict.unsendable,)]
 )
-def test_what_depends_on_the_member_or_is_not_the_methods_own_is_rolled_back(strict, arguments):
+def test_resource_errors_and_unpicklable_results_are_always_rolled_back(strict, arguments):
     with pytest.raises(CommandFailed, match="correct the command, its arguments or its result"):
         strict.call(*arguments)
     assert strict.read(left) == {"hat": 2}
@@ -144,7 +144,7 @@ def test_adding_or_removing_raises_does_not_change_a_replay(tmp_path, first, the
         member.close(graceful=False)
 
 
-def test_nothing_is_declared_while_a_member_does_not_understand_it(monkeypatch):
+def test_raises_is_ignored_until_all_members_support_it(monkeypatch):
     with LocalCluster(3, machine=Strict) as cluster:
         cluster.stop(3)
         with monkeypatch.context() as patch:
@@ -158,19 +158,19 @@ def test_nothing_is_declared_while_a_member_does_not_understand_it(monkeypatch):
             cluster.replicas[1].call(Strict.take, "coat", 1)
 
 
-def test_the_simulator_takes_a_declared_exception_for_an_answer():
+def test_simulator_treats_declared_exceptions_as_results():
     calls = workload(Strict, lambda random, _: (Strict.take, random.choice(["hat", "coat"]), 1))
     assert Simulation(1, PROFILES["snapshots"], workload=calls).run(operations=200).ok
 
 
-def test_an_undeclared_exception_is_named_on_every_member_with_the_remedy(three, call, monkeypatch):
-    monkeypatch.setattr(applying, "GRACE_S", 3600)  # only a handwritten machine needs it
+def test_undeclared_exception_error_suggests_declaring_it(three, call, monkeypatch):
+    monkeypatch.setattr(applying, "GRACE_S", 3600)  # only custom state machines wait for this
     for member in three.replicas.values():
         with pytest.raises(CommandFailed, match=r"Stock.spoil raised KeyError: 'hat'\. .*@command\(raises=KeyError\)"):
             call(member, Stock.spoil)
 
 
-def test_rollbacks_do_not_replay_the_same_calls_again_and_again(stock, monkeypatch):
+def test_repeated_rollbacks_trigger_a_snapshot(stock, monkeypatch):
     monkeypatch.setattr(rollbacks, "MIN_REPLAY_S", 0)
     for _ in range(50):
         stock.call(Stock.add, "hat")
@@ -183,7 +183,7 @@ def test_rollbacks_do_not_replay_the_same_calls_again_and_again(stock, monkeypat
     assert stock.read(left) == {"hat": 52}
 
 
-def test_a_notice_names_the_command_whose_rollbacks_take_the_time(stock, monkeypatch):
+def test_notice_names_the_command_that_causes_costly_rollbacks(stock, monkeypatch):
     monkeypatch.setattr(rollbacks, "WINDOW_S", 3600)
     monkeypatch.setattr(rollbacks, "NOTICE_SHARE", 0)
     for _ in range(2):
@@ -196,7 +196,7 @@ def test_a_notice_names_the_command_whose_rollbacks_take_the_time(stock, monkeyp
     assert "hat" not in notice.message.replace("that", ""), "anyone who sees the status can read it"
 
 
-def test_the_exception_of_a_signal_handler_is_not_taken_for_a_bad_argument(stock):
+def test_signal_handler_exception_during_pickling_propagates_unchanged(stock):
     def ring(number, frame):
         raise TimeoutError("the alarm")
 
@@ -209,7 +209,7 @@ def test_the_exception_of_a_signal_handler_is_not_taken_for_a_bad_argument(stock
 
 
 def test_a_call_needs_no_read_after_a_rollback(stock, monkeypatch):
-    """It would wait for the next rollback, and then enter the log together with all others that have waited."""
+    """Such reads would wait out the next rollback, and their calls would then enter the log in one burst."""
     stock.call(Stock.add, "hat")
     with pytest.raises(CommandFailed):
         stock.call(Stock.spoil)

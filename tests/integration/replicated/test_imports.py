@@ -1,4 +1,4 @@
-"""A module that opens its member while it is being imported, as an application for WSGI does."""
+"""Modules that open a member at import time, as WSGI applications do."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def test_calls_reads_and_snapshots_work_during_the_import(tmp_path, call, end):
     assert imported(tmp_path, HELPER + CLASSES + "print(hosts.read(lambda state: len(state.hosts)))") == ["3"]
 
 
-def test_a_replay_waits_for_the_rest_of_a_module_that_makes_no_call(tmp_path):
+def test_replay_waits_until_the_module_has_finished_importing(tmp_path):
     source = CLASSES + "time.sleep(0.5)\n" + HELPER
     for count, name in enumerate("ab", 2):
         use = (

@@ -1,4 +1,4 @@
-"""Class attributes that the user has made local."""
+"""Class attributes marked with `@local`."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ NOT_LOCAL = ('@local("listeners", "TAX")', "")
 
 
 def use(module, cls):
-    """What the program does beside its commands."""
+    """Use and modify the local attributes outside any command."""
     cls.listeners.append(module.send_mail)
     cls._Shop__private.append(1)
     cls.database.query()
@@ -68,7 +68,7 @@ def use(module, cls):
 
 
 @pytest.mark.parametrize("name", ["Shop", "Branch"])
-def test_it_is_never_pickled_reset_or_restored_and_follows_a_deployment(deploy, tmp_path, caplog, name):
+def test_local_value_is_never_pickled_rolled_back_or_restored(deploy, tmp_path, caplog, name):
     for runs, per_cent in enumerate((19, 7), 1):
         module = deploy(PROGRAM, ("19", str(per_cent)))
         cls = getattr(module, name)
@@ -85,7 +85,7 @@ def test_it_is_never_pickled_reset_or_restored_and_follows_a_deployment(deploy, 
     assert "attribute" not in caplog.text, "nor is the class or the global reported that only a local value reaches"
 
 
-def test_a_value_that_was_stored_before_is_discarded(deploy, tmp_path):
+def test_stored_value_is_discarded_when_its_attribute_becomes_local(deploy, tmp_path):
     module = deploy(PROGRAM, NOT_LOCAL, ("mails.append(number)", "pass"))
     with Replicated(module.Shop, tmp_path, config=STABLE) as member:
         use(module, module.Shop)
@@ -97,7 +97,7 @@ def test_a_value_that_was_stored_before_is_discarded(deploy, tmp_path):
             assert member.read(lambda shop: (len(shop.listeners), shop.TAX.per_cent)) == expected
 
 
-def test_members_in_one_process_may_share_it(deploy, caplog):
+def test_members_in_one_process_can_share_a_local_attribute(deploy, caplog):
     module = deploy(PROGRAM)
     with LocalCluster(3, machine=module.Shop) as cluster:
         use(module, module.Shop)
@@ -107,7 +107,7 @@ def test_members_in_one_process_may_share_it(deploy, caplog):
 
 
 @pytest.mark.parametrize("is_local", [False, True])
-def test_a_class_that_a_command_uses_has_its_own_local_names(deploy, tmp_path, caplog, is_local):
+def test_local_also_applies_to_helper_classes(deploy, tmp_path, caplog, is_local):
     marked = ("class Database", "@local('queries')\n" * is_local + "class Database")
     cls = deploy(PROGRAM, ("self.orders += 1 // n", "Database().query()"), marked).Shop
     with Replicated(cls, tmp_path, config=STABLE) as member:
@@ -125,14 +125,14 @@ def test_a_local_constant_stays_in_the_fingerprint(deploy):
     assert fingerprint(rate, (", 3,", ", 4,")) != fingerprint() != fingerprint(("100 +", "200 +"))
 
 
-def test_an_attribute_of_the_object_is_refused(deploy, tmp_path):
+def test_instance_attribute_cannot_be_local(deploy, tmp_path):
     with pytest.raises(InvalidArgument, match=r"Shop\.orders is local, but it is set on the instance"):
         Replicated(deploy(PROGRAM, ('"TAX"', '"orders"')).Shop, tmp_path / "data")
     assert not (tmp_path / "data").exists()
 
 
 @pytest.mark.parametrize("graceful", [False, True])
-def test_an_attribute_that_the_object_had_before_is_kept_and_named(deploy, tmp_path, caplog, graceful):
+def test_stored_instance_attribute_shadows_a_local_one_with_a_warning(deploy, tmp_path, caplog, graceful):
     cls = deploy(PROGRAM, NOT_LOCAL, ("self.orders = 0", "self.orders, self.TAX = 0, Tax(5)")).Shop
     member = Replicated(cls, tmp_path, config=STABLE)
     member.call(cls.order)
@@ -143,6 +143,6 @@ def test_an_attribute_that_the_object_had_before_is_kept_and_named(deploy, tmp_p
 
 
 @pytest.mark.parametrize("wrong", [lambda: local(dict), lambda: local("a, b"), lambda: local("a")(len)])
-def test_a_wrong_use_of_the_decorator_is_refused(wrong):
+def test_invalid_use_of_local_decorator_is_rejected(wrong):
     with pytest.raises(InvalidArgument, match="write @local"):
         wrong()

@@ -95,15 +95,15 @@ def test_a_command_can_set_a_new_required_field(start, caplog, stop):
         assert member.read(emails) == ["set"]
 
 
-def test_the_snapshot_of_a_close_gives_way_to_a_replay_that_sets_the_field(start):
+def test_replay_is_preferred_to_a_shutdown_snapshot_that_lacks_a_required_field(start):
     store(start, "close", makes=2)
     with start(REQUIRED, ("name=name", "name=name, email='made'"))[0] as member:
         assert member.read(emails) == [None, "made", "made"]
 
 
 @pytest.mark.parametrize("makes", [1, 2])
-def test_it_is_loaded_after_all_if_the_replay_raises_or_answers_differently(start, caplog, makes):
-    """The old command no longer works. Its error is a declared one for pydantic, which would drop the call."""
+def test_shutdown_snapshot_is_used_if_replay_fails_or_diverges(start, caplog, makes):
+    """The old command now raises. pydantic's error is a declared one, so replay would silently drop the call."""
     store(start, "close", makes=makes)
     for _ in range(2):
         member, module = start(REQUIRED)
@@ -116,19 +116,19 @@ def test_it_is_loaded_after_all_if_the_replay_raises_or_answers_differently(star
 
 
 @pytest.mark.parametrize("stop", ["close", "snapshot"])
-def test_a_default_that_is_added_later_reaches_objects_without_the_field(start, stop):
+def test_default_added_later_applies_to_objects_that_lack_the_field(start, stop):
     store(start, "snapshot")
     member, module = start(REQUIRED)
     with member:
         member.call(module.Users.put, module.User(name="bob", email="own"))
-        if stop == "snapshot" and start.kind in ("dataclass", "pydantic"):  # the others cannot be pickled without it
+        if stop == "snapshot" and start.kind in ("dataclass", "pydantic"):  # slotted classes need all fields to pickle
             member.engine.take_snapshot()
     with start(OPTIONAL)[0] as member:
         assert member.read(emails) == ["none", "own"]
         assert member.read(lambda state: "none" in repr(state.users[0].__reduce_ex__(5)))
 
 
-def test_a_field_that_may_have_been_renamed_is_named_by_the_error(start):
+def test_possibly_renamed_field_raises_state_diverged_with_a_hint(start):
     store(start, "close")
     member, _ = start(("name: str", "title: str"))
     with pytest.raises(StateDiverged, match=r"Users\.put raised .* User\.title, and it may be name under another name"):

@@ -24,7 +24,7 @@ from tenure.replicated import Replicated
 from .stock import Stock, left
 
 
-def test_a_settings_file_and_variables_describe_the_member(tmp_path, monkeypatch):
+def test_opens_from_settings_file_and_environment_variables(tmp_path, monkeypatch):
     peer = free_addresses([4])[4]
     file = tmp_path / "shop.toml"
     file.write_text(f'cluster = "shop"\n[members.4]\npeer = "{peer}"\ndirectory = "{tmp_path / "four"}"\n')
@@ -43,7 +43,7 @@ def test_a_settings_file_and_variables_describe_the_member(tmp_path, monkeypatch
     assert engine.state is State.CLOSED
 
 
-def test_the_admin_endpoint_reports_and_makes_a_backup_that_opens(tmp_path):
+def test_admin_endpoint_serves_status_and_a_restorable_backup(tmp_path):
     admin = free_addresses([1])[1]
     with Replicated(Stock, tmp_path / "old", admin=admin, config=STABLE) as stock:
         stock.call(Stock.add, "coat")
@@ -79,20 +79,20 @@ class Large(Stock):
         (Large, "data", {}, "load the data with commands"),
     ],
 )
-def test_what_cannot_work_is_refused_with_the_reason(tmp_path, monkeypatch, cls, where, how, why):
+def test_unsupported_arguments_are_rejected_with_an_explanation(tmp_path, monkeypatch, cls, where, how, why):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(InvalidArgument, match=why):
         Replicated(cls, where, **how)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_locked_directory_points_to_the_manual(stock):
+def test_directory_locked_error_refers_to_the_manual(stock):
     with pytest.raises(DirectoryLocked, match='a single worker: see "Deploying"'):
         Replicated(Stock, stock.engine.directory)
     assert "\n## Deploying\n" in (ROOT / "docs/engine.md").read_text()
 
 
-def test_the_directory_of_a_store_is_not_harmed(tmp_path, monkeypatch):
+def test_opening_a_key_value_directory_fails_without_damaging_it(tmp_path, monkeypatch):
     configuration = NativeEngine.configuration
 
     def after_the_failure(engine):

@@ -1,4 +1,4 @@
-"""Waiting for a state, and reads that change it."""
+"""`wait_for`, and reads that accidentally modify the state."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def wait_for(request):
 
 
 class Pins:
-    """A function for `wait_for` that counts its calls."""
+    """A `wait_for` predicate that records the states it sees."""
 
     def __init__(self, least=1):
         self.least, self.seen = least, []
@@ -39,7 +39,7 @@ class Pins:
 
 
 @pytest.mark.parametrize("id", [1, 2])
-def test_the_first_true_result_is_returned_and_waiting_sends_nothing(three, wait_for, id):
+def test_wait_for_returns_first_truthy_result_without_polling_the_leader(three, wait_for, id):
     member, pins = three.replicas[id], Pins(2)
     with ThreadPoolExecutor(1) as pool:
         result = pool.submit(wait_for, member, pins)
@@ -56,7 +56,7 @@ def test_the_first_true_result_is_returned_and_waiting_sends_nothing(three, wait
     assert wait_for(member, Pins()) == 2
 
 
-def test_the_function_is_not_called_again_without_a_command(stock, wait_for):
+def test_wait_for_predicate_is_not_reevaluated_while_idle(stock, wait_for):
     stock.call(Stock.add, "hat")
     with pytest.raises(Timeout, match=r"timed out before .* a true result"):
         wait_for(stock, pins := Pins(), timeout=1.2)
@@ -64,7 +64,7 @@ def test_the_function_is_not_called_again_without_a_command(stock, wait_for):
 
 
 @pytest.mark.parametrize("end", ["member", "engine", "failure"])
-def test_a_wait_without_a_limit_ends_with_its_member(stock, wait_for, end):
+def test_wait_for_raises_when_the_member_closes_or_fails(stock, wait_for, end):
     pins = Pins()
     with ThreadPoolExecutor(1) as pool:
         result = pool.submit(wait_for, stock, pins, timeout=math.inf)
@@ -88,7 +88,7 @@ def test_a_follower_without_a_leader_can_wait_only_with_max_age(three, wait_for)
         wait_for(follower, Pins(), timeout=0.05)
 
 
-def test_closing_a_coordinator_ends_its_waits_although_the_engine_runs(stock, wait_for, monkeypatch):
+def test_wait_for_raises_when_only_the_coordinator_closes(stock, wait_for, monkeypatch):
     monkeypatch.setattr(stock, "coordinator", Coordinator(stock.engine, close_engine=False))
     with ThreadPoolExecutor(1) as pool, contextlib.closing(stock.engine):
         result = pool.submit(wait_for, stock, pins := Pins(), timeout=math.inf)
@@ -97,7 +97,7 @@ def test_closing_a_coordinator_ends_its_waits_although_the_engine_runs(stock, wa
         assert isinstance(result.exception(HANG_S), Closed)
 
 
-def test_the_rules_of_read_hold(stock, wait_for):
+def test_wait_for_propagates_errors_and_rejects_generators_and_nesting(stock, wait_for):
     with pytest.raises(KeyError):
         wait_for(stock, lambda state: state.left["pin"])
     with pytest.raises(InvalidArgument, match="generator"):
@@ -106,7 +106,7 @@ def test_the_rules_of_read_hold(stock, wait_for):
         stock.read(lambda _: wait_for(stock, Pins()))
 
 
-def test_a_thousand_tasks_wait_without_threads_and_cancelled_ones_leave_nothing(stock):
+def test_async_wait_for_uses_no_threads_and_cleans_up_on_cancellation(stock):
     async def many():
         await stock.aio.call(Stock.add, "hat")
         threads, functions = threading.active_count(), [Pins(1 + number % 10) for number in range(1000)]
@@ -124,9 +124,9 @@ def test_a_thousand_tasks_wait_without_threads_and_cancelled_ones_leave_nothing(
     assert not stock.engine._guarded_machine.changes._tasks
 
 
-def test_an_awaited_read_under_the_lease_needs_no_event_loop(stock):
+def test_async_lease_read_completes_without_suspending(stock):
     def is_immediate():
-        with pytest.raises((StopIteration, RuntimeError)) as caught:  # without a lease, it asks for the loop
+        with pytest.raises((StopIteration, RuntimeError)) as caught:  # RuntimeError if there is no lease yet
             stock.aio.read(Pins(0)).send(None)
         return caught.type is StopIteration
 
@@ -143,7 +143,7 @@ class Defaulting(Stock):
 
 
 @pytest.mark.parametrize("is_idle", [False, True])
-def test_a_read_that_adds_to_an_attribute_is_reported_once(tmp_path, caplog, is_idle):
+def test_read_that_mutates_a_defaultdict_is_reported_once(tmp_path, caplog, is_idle):
     message = "Defaulting.left has changed outside a command"
     with Replicated(Defaulting, tmp_path, config=STABLE) as member:
         member.call(Stock.add, "hat")

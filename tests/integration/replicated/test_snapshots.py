@@ -1,4 +1,4 @@
-"""Snapshots of a replicated class: their check, the one at a close, class attributes, and their spacing."""
+"""Snapshots of a replicated class: verification by test-loading, frequency, and the snapshot taken at shutdown."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ loading, may_load = threading.Event(), threading.Event()
 
 
 class Node:
-    """It cannot be hashed before it has its state, so pickle cannot load a cycle through a set."""
+    """Cannot be unpickled, because the cycle through a set hashes it before its state is restored."""
 
     def __init__(self):
         self.name = "node"
@@ -100,13 +100,13 @@ def closing_files(directory):
     return sorted(directory.glob("closed-*"))
 
 
-# ------------------------------------------------------------------------------------------------------------ the check
+# --------------------------------------------------------------------------------------------------------- verification
 
 
 @pytest.mark.parametrize(
     ("made", "cause"), [("Node()", "loaded .AttributeError"), ("lambda: 0", "written .PicklingError")]
 )
-def test_a_snapshot_that_is_of_no_use_replaces_nothing_and_names_its_cause(tmp_path, made, cause):
+def test_unusable_snapshot_is_discarded_and_the_cause_reported(tmp_path, made, cause):
     admin, config = free_addresses([1])[1], replace(STABLE, snapshot_every=5)
     with Replicated(Maker, tmp_path / "data", config=config, admin=admin) as member:
         member.call(Maker.make, made)
@@ -128,7 +128,7 @@ def test_a_snapshot_that_is_of_no_use_replaces_nothing_and_names_its_cause(tmp_p
         assert not member.engine.status().notices
 
 
-def test_a_failed_snapshot_is_retried_ever_more_rarely(tmp_path, monkeypatch):
+def test_failed_snapshot_is_retried_with_exponential_backoff(tmp_path, monkeypatch):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         taker, rests_ns = member.engine._runner.snapshots, []
 
@@ -148,7 +148,7 @@ def test_a_failed_snapshot_is_retried_ever_more_rarely(tmp_path, monkeypatch):
     assert rests_ns[:4] == [2e9, 4e9, 8e9, 16e9]
 
 
-def test_calls_and_rollbacks_go_on_while_a_snapshot_is_loaded_and_it_counts_only_afterwards(tmp_path):
+def test_calls_and_rollbacks_continue_while_a_snapshot_is_verified(tmp_path):
     loading.clear(), may_load.clear()
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, "Gated()")
@@ -166,7 +166,7 @@ def test_calls_and_rollbacks_go_on_while_a_snapshot_is_loaded_and_it_counts_only
 
 
 @pytest.mark.parametrize(("cls", "made"), [(Maker, "Finalized()"), (FinalizedMaker, "[self]")])
-def test_the_check_runs_no_finalizer(tmp_path, cls, made):
+def test_snapshot_verification_runs_no_finalizer(tmp_path, cls, made):
     with Replicated(cls, tmp_path, config=STABLE) as member:
         member.call(Maker.make, made)
         gc.collect()
@@ -176,7 +176,7 @@ def test_the_check_runs_no_finalizer(tmp_path, cls, made):
         assert ended == []
 
 
-def test_the_finalizer_of_the_stand_in_does_not_run_at_the_exit(tmp_path):
+def test_verification_copy_is_not_finalized_at_exit(tmp_path):
     program = f"""
 from tenure.replicated import Replicated, command
 
@@ -214,7 +214,7 @@ def stream():
 
 
 @pytest.mark.parametrize("made", ["team()", "[stream(), Node()]"])
-def test_a_class_of_a_library_does_not_prevent_the_check(tmp_path, made):
+def test_snapshot_with_library_objects_is_still_verified(tmp_path, made):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, made)
         with pytest.raises(InvalidArgument, match="cannot be loaded"):
@@ -222,7 +222,7 @@ def test_a_class_of_a_library_does_not_prevent_the_check(tmp_path, made):
 
 
 @pytest.mark.parametrize("base", [abc.ABC, typing.Generic[typing.AnyStr]])
-def test_a_class_with_an_abstract_or_generic_base_may_store_its_methods(tmp_path, base):
+def test_bound_methods_of_abstract_or_generic_classes_can_be_snapshotted(tmp_path, base):
     cls = types.new_class("Handling", (types.new_class("Base", (base,)), Maker))
     with Replicated(cls, tmp_path, config=STABLE) as member:
         member.call(Maker.make, "{'count': self.count}")
@@ -232,7 +232,7 @@ def test_a_class_with_an_abstract_or_generic_base_may_store_its_methods(tmp_path
 
 
 @pytest.mark.parametrize("cls", ["Single", "library.Single"])
-def test_the_check_does_not_set_a_singleton_back_and_says_that_it_is_left_out(tmp_path, monkeypatch, caplog, cls):
+def test_verification_is_skipped_for_singletons_with_a_warning(tmp_path, monkeypatch, caplog, cls):
     monkeypatch.setitem(sys.modules, "library", library := types.ModuleType("library"))
     monkeypatch.setitem(globals(), "library", library)
     library.__file__ = "site-packages/library.py"
@@ -247,21 +247,21 @@ def test_the_check_does_not_set_a_singleton_back_and_says_that_it_is_left_out(tm
     assert caplog.text.count("not test-loaded, since the stored class Single") == 1
 
 
-def test_a_finalizer_of_the_class_itself_does_not_prevent_the_check(tmp_path):
+def test_snapshot_of_a_class_with_a_finalizer_is_still_verified(tmp_path):
     with Replicated(FinalizedMaker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, "Node()")
         with pytest.raises(InvalidArgument, match="cannot be loaded"):
             member.engine.take_snapshot()
 
 
-def test_a_class_that_is_not_loaded_on_trial_must_still_have_a_constructor_that_pickle_can_call(tmp_path):
+def test_snapshot_fails_if_custom_new_lacks_getnewargs(tmp_path):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, "Interned('hat')")
         with pytest.raises(InvalidArgument, match=r"Interned\.__new__ needs __getnewargs__"):
             member.engine.take_snapshot()
 
 
-def test_a_stored_exception_comes_back_as_it_was(tmp_path):
+def test_stored_exception_round_trips_through_a_snapshot(tmp_path):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, "Short('hat', 2)")
         member.engine.take_snapshot()
@@ -283,7 +283,7 @@ class DerivedError(Exception):
 
 
 @pytest.mark.parametrize("made", ["Endless()", "DerivedError(7)"])
-def test_a_subclass_may_override_what_its_built_in_base_has(tmp_path, made):
+def test_subclasses_that_override_builtin_members_can_be_snapshotted(tmp_path, made):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, made)
         member.engine.take_snapshot()
@@ -291,7 +291,7 @@ def test_a_subclass_may_override_what_its_built_in_base_has(tmp_path, made):
         assert member.read(lambda state: repr(state.made)) == repr(eval(made))
 
 
-def test_with_snapshots_switched_off_the_error_says_so(tmp_path):
+def test_take_snapshot_raises_if_snapshots_are_disabled(tmp_path):
     with Replicated(Stock, tmp_path, config=replace(STABLE, snapshot_every=0)) as member:
         member.call(Stock.add, "hat")
         with pytest.raises(InvalidArgument, match="disabled: set snapshot_every"):
@@ -301,7 +301,7 @@ def test_with_snapshots_switched_off_the_error_says_so(tmp_path):
 
 @pytest.mark.parametrize("variable", [False, True])
 @pytest.mark.parametrize("is_given", [False, True])
-def test_snapshots_are_spaced_by_their_cost_unless_their_number_is_given(tmp_path, monkeypatch, is_given, variable):
+def test_snapshots_are_throttled_by_cost_unless_snapshot_every_is_set(tmp_path, monkeypatch, is_given, variable):
     monkeypatch.setattr(snapshot_taking, "REST_FACTOR", 1e9)
     if variable:
         monkeypatch.setenv("TENURE_URL", str(tmp_path))
@@ -321,11 +321,11 @@ def test_snapshots_are_spaced_by_their_cost_unless_their_number_is_given(tmp_pat
             assert member.engine.take_snapshot() > first
 
 
-# ----------------------------------------------------------------------------------------------------------- at a close
+# --------------------------------------------------------------------------------------------------- shutdown snapshots
 
 
 def add_one(cls, directory, **how):
-    """Returns the count afterwards."""
+    """Open, add a hat, and close. Returns the new count."""
     member = Replicated(cls, directory, config=STABLE)
     try:
         return member.call(cls.add, "hat")
@@ -333,7 +333,7 @@ def add_one(cls, directory, **how):
         member.close(**how)
 
 
-def test_after_an_ordinary_close_new_code_applies_only_to_new_calls(tmp_path, caplog):
+def test_after_graceful_close_new_code_applies_only_to_new_calls(tmp_path, caplog):
     assert add_one(Maker, tmp_path) == 3
     assert add_one(Doubling, tmp_path, graceful=False) == 5
     with Replicated(Doubling, tmp_path, config=STABLE) as member:
@@ -345,7 +345,7 @@ def test_after_an_ordinary_close_new_code_applies_only_to_new_calls(tmp_path, ca
 
 
 @pytest.mark.parametrize("how", [{"graceful": False}, {"timeout": 0}])
-def test_changed_code_that_must_replay_calls_warns(tmp_path, caplog, how):
+def test_replaying_calls_with_changed_code_logs_a_warning(tmp_path, caplog, how):
     add_one(Maker, tmp_path, **how)
     add_one(Maker, tmp_path, **how)
     assert not closing_files(tmp_path)
@@ -354,7 +354,7 @@ def test_changed_code_that_must_replay_calls_warns(tmp_path, caplog, how):
     assert caplog.text.count("the code has changed since Doubling.add was called") == 1
 
 
-def test_a_snapshot_that_does_not_fit_into_the_timeout_is_left_out(tmp_path, caplog):
+def test_shutdown_snapshot_is_skipped_if_it_would_exceed_the_timeout(tmp_path, caplog):
     member = Replicated(Maker, tmp_path, config=STABLE)
     member.call(Maker.add, "hat")
     member.engine._runner.snapshots._dump_s = STABLE.shutdown_timeout_s
@@ -363,7 +363,7 @@ def test_a_snapshot_that_does_not_fit_into_the_timeout_is_left_out(tmp_path, cap
     assert "would exceed the close timeout" in caplog.text
 
 
-def test_a_large_snapshot_is_given_up_while_its_file_is_written(tmp_path, caplog, monkeypatch):
+def test_shutdown_snapshot_is_abandoned_if_the_timeout_expires_while_writing(tmp_path, caplog, monkeypatch):
     member = Replicated(Maker, tmp_path, config=STABLE)
     member.call(Maker.make, "bytes(1000)")
     sizes, fsync = [], os.fsync
@@ -382,14 +382,14 @@ def test_a_large_snapshot_is_given_up_while_its_file_is_written(tmp_path, caplog
 
 
 @pytest.mark.parametrize("graceful", [False, True])
-def test_a_close_does_not_pickle_a_large_class_attribute_beyond_its_time(tmp_path, monkeypatch, graceful):
+def test_close_stops_pickling_a_large_class_attribute_at_the_timeout(tmp_path, monkeypatch, graceful):
     pickled = []
 
     class Entry:
         def __reduce__(self):
             pickled.append(self)
             if closing:
-                member.engine._lifecycle._at_once = True  # the time is up
+                member.engine._lifecycle._at_once = True  # simulate the timeout expiring
             return bytes, (bytes(100_000),)
 
     closing = False
@@ -412,7 +412,7 @@ class WithAdded(Doubling):
         self.added = Added()
 
 
-def test_after_a_deployment_is_undone_the_member_starts_from_the_former_close(tmp_path, caplog, monkeypatch):
+def test_reverted_deployment_falls_back_to_an_earlier_shutdown_snapshot(tmp_path, caplog, monkeypatch):
     add_one(Doubling, tmp_path)
     add_one(Maker, tmp_path)
     for _ in range(4):
@@ -426,7 +426,7 @@ def test_after_a_deployment_is_undone_the_member_starts_from_the_former_close(tm
 
 
 @pytest.mark.parametrize("fault", ["damaged", "of another term"])
-def test_a_closing_snapshot_that_does_not_belong_to_the_log_is_not_used(tmp_path, caplog, fault):
+def test_corrupt_or_mismatched_shutdown_snapshot_is_ignored(tmp_path, caplog, fault):
     add_one(Maker, tmp_path)
     (path,) = closing_files(tmp_path)
     if fault == "damaged":
@@ -437,7 +437,7 @@ def test_a_closing_snapshot_that_does_not_belong_to_the_log_is_not_used(tmp_path
     assert ("is damaged" in caplog.text) == (fault == "damaged")
 
 
-def test_a_recovery_keeps_the_closing_snapshot(tmp_path):
+def test_recovery_keeps_the_shutdown_snapshot(tmp_path):
     add_one(Maker, tmp_path)
     members = free_addresses([1])
     cluster = recover(tmp_path, 1, members[1]).cluster_id
@@ -446,7 +446,7 @@ def test_a_recovery_keeps_the_closing_snapshot(tmp_path):
 
 
 @pytest.mark.parametrize("has_lost_its_disk", [False, True])
-def test_a_member_that_missed_the_calls_before_a_deployment_gets_their_result(has_lost_its_disk):
+def test_lagging_member_does_not_replay_old_calls_with_new_code(has_lost_its_disk):
     with LocalCluster(3, machine=Maker, config=SHORT_PROMISES) as cluster:
         cluster.replicas[3].read(left)
         cluster.stop(3)

@@ -49,7 +49,7 @@ def test_a_new_command_is_refused_until_all_members_have_it(group, call):
     assert call(new, Shop.add, "hat") == 3
     upgrade(group, 1)
     group.stop(3)
-    with pytest.raises(CommandUnavailable, match="member 3"):  # it would stop when it came back
+    with pytest.raises(CommandUnavailable, match="member 3"):  # the command would stop it on restart
         call(new, Shop.reprice, "hat", 25)
     group.start(3, state_machine=Shop())
     group.replicas[3].read(left)
@@ -58,7 +58,7 @@ def test_a_new_command_is_refused_until_all_members_have_it(group, call):
     assert State.FAILED not in [engine.state for engine in group.engines.values()]
 
 
-def test_a_rollback_does_not_hide_the_members_that_lack_a_command(group, monkeypatch):
+def test_new_command_is_not_accepted_during_a_rollback(group, monkeypatch):
     new = upgrade(group, 2)
     group.leading_engine().transfer_leadership(2)
     machine, restored, go_on = new.engine.state_machine, threading.Event(), threading.Event()
@@ -74,7 +74,7 @@ def test_a_rollback_does_not_hide_the_members_that_lack_a_command(group, monkeyp
             go_on.set()
 
 
-def test_a_removed_member_no_longer_counts(group):
+def test_removing_the_last_old_member_enables_a_new_command(group):
     new = upgrade(group, 2)
     upgrade(group, 1)
     with pytest.raises(CommandUnavailable):
@@ -83,7 +83,7 @@ def test_a_removed_member_no_longer_counts(group):
     assert is_accepted(new)
 
 
-def test_a_member_that_goes_back_takes_the_command_away_again(group):
+def test_downgrading_a_member_disables_a_new_command(group):
     new, *_ = [upgrade(group, id) for id in (1, 2, 3)]
     assert is_accepted(new)
     for engine in group.engines.values():
@@ -95,7 +95,7 @@ def test_a_member_that_goes_back_takes_the_command_away_again(group):
         is_accepted(new)
 
 
-def test_founders_with_different_versions_agree_and_stop_nobody(monkeypatch):
+def test_members_bootstrapped_with_different_versions_agree_on_initial_state(monkeypatch):
     monkeypatch.setattr(_announcements, "PEERS_WAIT_S", 3600.0)
     versions = [Shop(), Stock(), Stock()]
     with Cluster(3, machine=versions.pop, config=STABLE) as cluster:
@@ -117,7 +117,7 @@ def test_a_renamed_class_keeps_the_state_and_its_new_attribute_gets_its_initial_
             assert shop.read(state) == {"left": {"hat": 1}, "prices": {"hat": 30}}
 
 
-def test_a_test_cluster_upgrades_a_member():
+def test_testing_cluster_can_restart_a_member_with_a_new_class():
     with Cluster(1, machine=Stock, config=STABLE) as cluster:
         cluster.replicas[1].call(Stock.add, "hat")
         cluster.stop(1)

@@ -1,4 +1,4 @@
-"""One cluster for each file, and each kind of store in front of it."""
+"""A cluster shared by each test module, and fixtures for each kind of store."""
 
 import contextlib
 
@@ -13,7 +13,7 @@ import tenure
 
 @pytest.fixture(autouse=True)
 def long_timeouts():
-    """A test of an outage calls its `undo`."""
+    """Lengthens the internal timeouts. Outage tests restore them with `undo()`."""
     with pytest.MonkeyPatch.context() as patch:
         lengthen(patch)
         yield patch
@@ -33,7 +33,7 @@ def addresses(cluster):
 
 @pytest.fixture
 def connect(addresses):
-    """Makes connections. Each has its own limits and schedules, as a process does."""
+    """A connection factory. Each connection has its own rate limiter and schedules, like a separate process."""
     with contextlib.ExitStack() as stack:
         yield lambda: stack.enter_context(tenure.connect(addresses, timeout=HANG_S))
 

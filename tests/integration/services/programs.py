@@ -1,4 +1,4 @@
-"""Small programs in processes of their own, for tests that fork, exit or are killed."""
+"""Runs small programs in subprocesses, for tests that fork, exit or kill a process."""
 
 import sys
 import textwrap

@@ -1,4 +1,4 @@
-"""`run_here`: a run of a schedule in the calling thread, with the lock and the record of any other run."""
+"""Runs a scheduled job in the calling thread, with the usual locking and record-keeping."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 def run_here(schedule: Schedule[Any, Any]) -> Any:
-    """Make one run in this thread, after any that is under way. Returns or raises what the function does.
+    """Run the job once in this thread, after any run in progress. Propagates its result or exception.
 
     A coroutine function gets a new event loop. The process need not take part in the schedule.
     """
@@ -46,7 +46,7 @@ def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
         return background().run(partial(replace_record, backend, plan.key, expected, record))
 
     with Lock(backend, plan.key, plan.ttl, None) as lock:
-        while True:  # a runner writes a first record or a new timetable without the lock
+        while True:  # retry, because initial records and timetable changes are written without the lock
             seen = reads.read(backend, reads.VALUE, [plan.key], None)
             now_ms, began = backend.date_ms(), now_s()
             last = Record(now_ms, "new") if seen is None else Record.decode(plan.key, seen)

@@ -1,4 +1,4 @@
-"""What mypy and pyright make of cached functions."""
+"""Type checking of cached functions with mypy and pyright."""
 
 from __future__ import annotations
 
@@ -90,16 +90,16 @@ async def use(shop: Shop) -> None:
     fetch.invalidate("a")  # wrong
     await count.invalidate_all()  # wrong
 """
-# mypy needs many seconds for the whole package.
+# Check only these modules, because mypy is slow on the whole package.
 MODULES = [ROOT / "src/tenure/__init__.py", *(ROOT / "src/tenure/_api/caching").glob("*.py")]
 OPTIONS = {"mypy": ["--follow-imports=skip", *MODULES], "pyright": ["--pythonpath", sys.executable]}
 
 
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize("checker", OPTIONS)
-def test_a_type_checker_accepts_the_right_calls_and_no_others(tmp_path, monkeypatch, checker):
+def test_type_checker_flags_exactly_the_invalid_calls(tmp_path, monkeypatch, checker):
     pytest.importorskip(checker)
-    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # or it would ask PyPI for a newer version
+    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # disables pyright's update check
     (tmp_path / "typed.py").write_text(PROGRAM)
     command = [sys.executable, "-m", checker, *OPTIONS[checker], "typed.py"]
     printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout

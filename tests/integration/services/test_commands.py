@@ -1,4 +1,4 @@
-"""The commands for keys, locks and schedules, `serve --check`, and completion."""
+"""CLI commands for keys, locks and schedules, `serve --check`, and shell completion."""
 
 import dataclasses
 import json
@@ -28,7 +28,7 @@ def run(addresses):
     return lambda *arguments, **how: CliRunner().invoke(app, arguments, env={"TENURE_REDIS": addresses}, **how)
 
 
-def test_get_and_set(cluster, run):
+def test_set_and_get_round_trip_text_and_binary_values(cluster, run):
     assert run("set", "größe", "zwölf", "--ex", "100").exit_code == 0
     assert cluster.leader.ttl("größe") <= 100
     assert run("get", "größe").output == "zwölf\n"
@@ -38,7 +38,7 @@ def test_get_and_set(cluster, run):
     assert (missing.exit_code, missing.output) == (1, "tenure: the key 'none' does not exist\n")
 
 
-def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run, monkeypatch):
+def test_set_and_delete_warn_if_a_running_process_rejects_the_setting(connect, run, monkeypatch):
     def notices():
         return [one for one in problems.listed(store._backend) if one.kind == "setting_invalid"]
 
@@ -65,7 +65,7 @@ def test_set_and_delete_warn_of_what_a_running_process_rejects(connect, run, mon
     assert settings.size == 2
 
 
-def test_delete_and_ttl(cluster, run):
+def test_delete_and_ttl_print_results_and_fail_for_missing_keys(cluster, run):
     cluster.leader.set_many({"a": b"", "b": b"", "c": b""})
     cluster.leader.expire("a", ex=1000)
     assert 900 < float(run("ttl", "a").output) <= 1000
@@ -106,7 +106,7 @@ def test_schedules_shows_the_last_and_the_next_run(cluster, run):
     ]
 
 
-def test_a_process_runs_what_schedules_asks_for(connect, run):
+def test_schedules_run_triggers_the_job_in_another_process(connect, run):
     runs = queue.Queue()
     schedule = connect().every("@yearly", name="report", tz="Europe/Berlin")(runs.put)
     (row,) = map(json.loads, wait_until(lambda: run("schedules", "--json").output).splitlines())
@@ -116,14 +116,14 @@ def test_a_process_runs_what_schedules_asks_for(connect, run):
     wait_until(lambda: json.loads(run("schedules", "--json").output)["state"] == "done")
 
 
-def test_schedules_asks_for_a_run_of_a_known_schedule(cluster, run):
+def test_schedules_run_stores_a_request_only_for_a_known_schedule(cluster, run):
     cluster.leader.json["tenure:schedule:job"] = {"due_ms": 0, "state": "new", "attempt": 0, "token": 0, "error": None}
     assert (run("schedules", "--run", "jbo").exit_code, run("schedules", "--run", "job").exit_code) == (1, 0)
     ((key, asked_ms),) = cluster.leader.json.items("tenure:schedule-request:")
     assert (key, asked_ms / 1000) == (b"tenure:schedule-request:job", pytest.approx(time.time(), abs=60))
 
 
-def test_keys_takes_the_prefix_literally_and_escapes_what_it_prints(cluster, run):
+def test_keys_matches_prefix_literally_and_escapes_output(cluster, run):
     many = [f"a{number:04}" for number in range(2500)]
     cluster.leader.set_many(dict.fromkeys([*many, b"a*\x1b[2J\n\xff"], b""))
     assert run("keys", "a*").output == "a*\\x1b[2J\\n\\xff\n"
@@ -131,7 +131,7 @@ def test_keys_takes_the_prefix_literally_and_escapes_what_it_prints(cluster, run
     assert run("keys").output.splitlines()[1:] == many
 
 
-def test_locks(cluster, run):
+def test_locks_lists_held_locks_and_roles_but_not_internal_ones(cluster, run):
     cluster.leader._backend.send(locks.encode(locks.TAKE, RESERVATION + b"of a rate limit", 1, 100_000), None)
     begun, store = datetime.now(UTC) - timedelta(seconds=2), cluster.leader
     with store.lock("nightly", ttl=100) as lock, store.elected("chief", ttl=100) as role, store.lock(b"\0own"):
@@ -147,7 +147,7 @@ def test_locks(cluster, run):
     assert run("locks").output == "No lock is held.\n"
 
 
-def test_watch_prints_each_change_at_once(cluster, addresses):
+def test_watch_prints_each_change_immediately(cluster, addresses):
     command = [*processes.TENURE, "watch", "a/", "--count", "2", "--redis", addresses]
     with Process(
         command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=processes.environment()
@@ -160,7 +160,7 @@ def test_watch_prints_each_change_at_once(cluster, addresses):
         assert watcher.wait(HANG_S) == 0
 
 
-def test_a_missing_password_and_a_stopped_member_are_explained(tmp_path, run):
+def test_missing_password_and_stopped_member_give_helpful_errors(tmp_path, run):
     file = tmp_path / "password"
     file.write_bytes(b"\xef\xbb\xbfsesame\r\n")
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", redis_password="sesame") as store:
@@ -194,6 +194,6 @@ def test_serve_check_validates_every_member_and_opens_nothing(tmp_path, second, 
 
 
 @pytest.mark.parametrize(("typed", "offered"), [("tenure loc", "locks"), ("tenure get --ra", "--raw")])
-def test_completion(typed, offered):
+def test_shell_completion_offers_commands_and_options(typed, offered):
     asked = {"_TENURE_COMPLETE": "bash_complete", "COMP_WORDS": typed, "COMP_CWORD": str(typed.count(" "))}
     assert CliRunner().invoke(app, env=asked, prog_name="tenure").output == f"plain,{offered}\n"

@@ -1,4 +1,4 @@
-"""What services see of expiries: behind a backlog, at `memory://`, and with absurd TTLs."""
+"""Key expiry with a backlog of expired keys, on `memory://`, and with out-of-range TTLs."""
 
 import asyncio
 import threading
@@ -21,8 +21,8 @@ class Site:
 
 
 @pytest.mark.parametrize("is_set_first", [True, False])
-def test_settings_drop_an_expired_flag_whose_removal_is_not_reported(store, monkeypatch, is_set_first):
-    """A real backlog would make the test depend on the machine's speed, so the report is dropped instead."""
+def test_settings_drop_an_expired_flag_without_a_deletion_event(store, monkeypatch, is_set_first):
+    """Simulates an expiry backlog by dropping the event. A real backlog would depend on the machine's speed."""
 
     class WithoutRemovals(live.Subscription):
         def has_news(self):
@@ -41,7 +41,7 @@ def test_settings_drop_an_expired_flag_whose_removal_is_not_reported(store, monk
     wait_until(lambda: not site.maintenance)
 
 
-def test_settings_ask_for_all_ttls_at_once_and_take_changes_meanwhile(connect, monkeypatch):
+def test_settings_fetch_ttls_concurrently_without_blocking_updates(connect, monkeypatch):
     store, names = connect(), [f"flag{number}" for number in range(50)]
     asked, may_answer, query = [], threading.Event(), store._backend.query_async
 
@@ -64,7 +64,7 @@ def test_settings_ask_for_all_ttls_at_once_and_take_changes_meanwhile(connect, m
     wait_until(lambda: asked.count(b"flags/flag8") > 1, "a failed request is repeated")
 
 
-def test_a_watch_of_redis_notices_a_swap_of_keys_that_were_written_together(tmp_path):
+def test_redis_watch_detects_swapdb_of_keys_written_together(tmp_path):
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as store:
         url = f"redis://{store.engine.redis_address}"
         with redis.from_url(url, socket_timeout=HANG_S) as client, client.pipeline() as watcher:
@@ -76,7 +76,7 @@ def test_a_watch_of_redis_notices_a_swap_of_keys_that_were_written_together(tmp_
                 watcher.set("k", 2).execute()
 
 
-def test_in_memory_an_expiry_looks_only_at_the_keys_that_are_due():
+def test_in_memory_expiry_does_not_scan_all_keys():
     class Unlisted(dict):
         def __iter__(self):
             pytest.fail("all keys were scanned")
@@ -110,6 +110,6 @@ def set_in_a_transaction(store, ttl):
     ],
     ids=["transaction", "lock", "semaphore", "schedule"],
 )
-def test_an_absurd_ttl_is_refused_by_name(tmp_path, name, call):
+def test_out_of_range_ttl_error_names_the_argument(tmp_path, name, call):
     with tenure.open(tmp_path, config=STABLE) as store, pytest.raises(InvalidArgument, match=f"^{name}: .*5e.12 sec"):
         call(store, 5e12)

@@ -1,4 +1,4 @@
-"""Rate limits: exact in one process, and within the stated error in several. Each connection counts as a process."""
+"""Rate limits are exact in one process, and within the documented error in several. Connections simulate processes."""
 
 import asyncio
 import itertools
@@ -53,7 +53,7 @@ def reservations_in(store):
 
 
 def writes_of(store, counter=COUNTER):
-    """Returns a list that gets each later write of this store which names the counter."""
+    """Return a list that collects the store's future writes to the counter."""
     writes, backend = [], store._backend
 
     def noting(send):
@@ -67,7 +67,7 @@ def writes_of(store, counter=COUNTER):
 
 
 @every_mode
-def test_one_process_lets_exactly_the_limit_pass(store, exact):
+def test_single_process_allows_exactly_the_limit(store, exact):
     decisions = [store.limit("k", 3, per=HOUR, exact=exact) for _ in range(4)]
     assert [(bool(one), one.remaining) for one in decisions] == [(True, 2), (True, 1), (True, 0), (False, 0)]
     assert decisions[0].retry_after == 0
@@ -82,13 +82,13 @@ def test_one_process_lets_exactly_the_limit_pass(store, exact):
 
 @every_mode
 @pytest.mark.parametrize("sliding", [False, True])
-def test_a_request_passes_after_retry_after(connect, exact, sliding):
+def test_request_is_allowed_once_retry_after_has_elapsed(connect, exact, sliding):
     def ask():
         return store.limit("k", 2, per=per, exact=exact, sliding=sliding)
 
     store, per = connect(), 0.2
     while decision := ask() and ask() and ask() and ask():
-        per *= 2  # this machine needs longer than the window to fill it
+        per *= 2  # the window expired before this machine could fill it
     time.sleep(decision.retry_after)
     assert ask()
 
@@ -96,7 +96,7 @@ def test_a_request_passes_after_retry_after(connect, exact, sliding):
 @pytest.mark.parametrize(
     ("exact", "limit", "error"), [(None, 10, 0), (None, 100, 25), (False, 100, 4 * 10), (True, 100, 0)]
 )
-def test_several_processes_stay_within_the_stated_error(connect, exact, limit, error):
+def test_several_processes_stay_within_the_documented_error(connect, exact, limit, error):
     def passed(store):
         return sum(store.limit("k", limit, per=HOUR, exact=exact).allowed for _ in range(50))
 
@@ -104,17 +104,17 @@ def test_several_processes_stay_within_the_stated_error(connect, exact, limit, e
         assert limit <= sum(pool.map(passed, [with_credit(connect()) for _ in range(4)] * 2)) <= limit + error
 
 
-def test_without_exactness_each_new_process_has_a_share(connect):
+def test_inexact_limit_allows_the_first_request_of_each_process(connect):
     assert [bool(connect().limit("k", 1, per=HOUR, exact=False)) for _ in range(3)] == [True] * 3
 
 
 @pytest.mark.parametrize("limit", [2, 20])
-def test_a_repeated_refusal_costs_no_write(store, limit):
+def test_repeated_rejections_cause_no_writes(store, limit):
     while store.limit("k", limit, per=HOUR):
         pass
     wait_until(lambda: store.get(COUNTER) == b"%d" % limit, "all are counted")
     writes = writes_of(store)
-    for _ in range(60):  # for longer than a count is fresh
+    for _ in range(60):  # long enough for the cached count to go stale
         assert not store.limit("k", limit, per=HOUR)
         time.sleep(0.01)
     assert writes == []
@@ -128,7 +128,7 @@ def test_credit_is_shared_equally_and_released(connect, monkeypatch):
     monkeypatch.setattr(limit_credit, "LISTED_PER_S", 1000)
     stores = [with_credit(connect()) for _ in range(5)]
 
-    async def all_units():  # on the background thread, so that they are of one instant
+    async def all_units():  # runs on the background thread, for a consistent view
         return [units_of(store) for store in stores]
 
     def is_equal():
@@ -156,7 +156,7 @@ def test_credit_is_renewed_and_is_not_used_once_it_is_lost(connect, monkeypatch)
     wait_until(lambda: grant.units == 0 and units_of(store), "it is replaced by new credit")
 
 
-def test_members_that_can_only_list_all_locks_lend_credit_too(connect, monkeypatch):
+def test_credit_works_with_members_that_lack_the_holders_command(connect, monkeypatch):
     monkeypatch.setattr(limit_credit, "holders_command", lambda first, end: [b"TENURE.UNKNOWN"])
     with connect().lock("another lock"):
         assert units_of(with_credit(connect())) == MAX_UNITS
@@ -167,7 +167,7 @@ def test_new_credit_is_not_spent_on_a_full_window(store):
     assert not with_credit(store).limit("k", 1000, per=HOUR)
 
 
-def test_with_credit_the_first_request_of_a_key_is_counted_later(store):
+def test_first_request_with_credit_needs_no_synchronous_write(store):
     with_credit(store)._limiter._sender.queue = lambda window, is_pressing: None
     writes = writes_of(store)
     assert store.limit("k", 1000, per=HOUR) == (True, 999, 0)
@@ -176,7 +176,7 @@ def test_with_credit_the_first_request_of_a_key_is_counted_later(store):
 
 def test_credit_that_is_older_than_a_window_needs_no_read(connect):
     store = with_credit(connect())
-    time.sleep(0.1)  # the credit ages
+    time.sleep(0.1)  # let the credit become older than the window
     store._limiter._sender.ask = None
     assert store.limit("k", 1000, per=0.1)
 
@@ -186,7 +186,7 @@ def test_credit_that_is_older_than_a_window_needs_no_read(connect):
 
 @every_mode
 @pytest.mark.parametrize("unit", [1, 1000])
-def test_a_refused_large_request_leaves_room_for_small_ones(connect, exact, unit):
+def test_rejected_request_does_not_consume_its_cost(connect, exact, unit):
     def ask(store, cost):
         return store.limit("k", 10 * unit, per=HOUR, cost=cost * unit, exact=exact)
 
@@ -200,7 +200,7 @@ def test_a_refused_large_request_leaves_room_for_small_ones(connect, exact, unit
     assert [bool(ask(stores[0], 1)) for _ in range(3)] == [True, True, False]
 
 
-def test_peek_counts_nothing_and_sees_this_process_s_requests(store):
+def test_peek_consumes_nothing_and_includes_local_requests(store):
     assert store.peek_limit("k", 1000, per=HOUR) == (True, 1000, 0)
     assert COUNTER not in store
     assert all(with_credit(store).limit("k", 1000, per=HOUR, cost=7) for _ in range(3))
@@ -213,7 +213,7 @@ def test_peek_counts_nothing_and_sees_this_process_s_requests(store):
 
 @pytest.mark.parametrize(("limit", "sliding"), [(2, False), (30, False), (2, True)])
 def test_a_reset_unblocks_every_process(cluster, connect, monkeypatch, limit, sliding):
-    monkeypatch.setattr(limits, "MIN_WAIT_S", HANG_S)  # otherwise a slow read repeats the old refusal
+    monkeypatch.setattr(limits, "MIN_WAIT_S", HANG_S)  # otherwise a slow read returns the cached rejection
     key = f"{limit} {sliding}"
     stores = [connect(), connect(), cluster.followers[0]]
     for store in stores:
@@ -228,7 +228,7 @@ def test_a_reset_unblocks_every_process(cluster, connect, monkeypatch, limit, sl
         assert store.limit(key, limit, per=1000 * HOUR, sliding=sliding)
 
 
-def test_a_reset_also_drops_the_counts_that_are_not_sent_yet(store):
+def test_reset_also_drops_unsent_counts(store):
     for _ in range(5):
         store.limit("k", 1000, per=HOUR, exact=False)
     store.reset_limit("k", per=HOUR)
@@ -238,7 +238,7 @@ def test_a_reset_also_drops_the_counts_that_are_not_sent_yet(store):
 
 @every_mode
 @pytest.mark.parametrize("limit", [8, 40])
-def test_a_sliding_window_weighs_the_previous_one(connect, monkeypatch, exact, limit):
+def test_sliding_window_counts_part_of_the_previous_window(connect, monkeypatch, exact, limit):
     def passed_at(hours):
         monkeypatch.setattr(limit_windows, "wall_ms", lambda: int(hours * HOUR * 1000))
         with connect() as store:
@@ -250,16 +250,16 @@ def test_a_sliding_window_weighs_the_previous_one(connect, monkeypatch, exact, l
     assert passed_at(7.75) == limit // 2
 
 
-def test_a_pause_before_the_date_is_read_does_not_shorten_a_sliding_window(monkeypatch):
+def test_pause_before_reading_the_clock_does_not_shorten_a_sliding_window(monkeypatch):
     monkeypatch.setattr(limit_windows, "wall_ms", lambda: int(7.25 * HOUR * 1000))
     resumed = now_s()
     assert limit_windows.Window((b"k", HOUR, True), resumed - 60).end >= resumed + 0.75 * HOUR
 
 
-# ---------------------------------------------------------------------------------------------------------- the counts
+# ------------------------------------------------------------------------------------------------------ counter updates
 
 
-def test_many_requests_share_a_write_and_close_sends_the_rest(cluster, connect):
+def test_counts_are_batched_and_flushed_on_close(cluster, connect):
     store, before = with_credit(connect()), cluster.leader.snapshot().version
     assert all(store.limit("k", 10**6, per=HOUR) for _ in range(10_000))
     store.close()
@@ -269,7 +269,7 @@ def test_many_requests_share_a_write_and_close_sends_the_rest(cluster, connect):
         store.limit("k", 10**6, per=HOUR)
 
 
-def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time(cluster, connect):
+def test_counts_far_below_the_limit_are_flushed_less_often(cluster, connect):
     store, before = with_credit(connect()), cluster.leader.snapshot().version
     began, requests = time.monotonic(), 0
     for _ in range(120):
@@ -283,7 +283,7 @@ def test_a_count_far_below_its_limit_arrives_with_fewer_writes_and_still_in_time
 
 
 @pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", None), ("größe", None), ("k", False)])
-def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact, monkeypatch):
+def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
     monkeypatch.setattr("tenure._api.limits.refusals.MAX_POSTED", 0)
 
     class Idle:
@@ -309,7 +309,7 @@ def test_the_compiled_shortcut_decides_as_the_limiter_does(key, exact, monkeypat
 
 
 @pytest.mark.parametrize("tally", [codec.Tally, codec_python.Tally])
-def test_a_tally_gives_each_total_to_one_thread(tally):
+def test_tally_add_is_atomic_across_threads(tally):
     def totals(_):
         return list(iter(lambda: shared.add(3, 30_001), 0))
 
@@ -347,7 +347,7 @@ def test_waiting_requests_share_writes(connect):
 
 
 @pytest.mark.speed
-def test_without_a_majority_only_the_share_passes(long_timeouts):
+def test_only_local_credit_is_spent_without_a_quorum(long_timeouts):
     with LocalCluster(2, redis=True, config=OUTAGE) as cluster:
         store = with_credit(cluster.stores[1])
         assert [bool(store.limit("full", 1, per=HOUR)) for _ in range(2)] == [True, False]
@@ -369,7 +369,7 @@ def test_without_a_majority_only_the_share_passes(long_timeouts):
             assert store.limit("k", 50, per=HOUR, timeout=HANG_S).remaining <= 44
 
 
-def test_a_request_that_passes_while_its_answer_is_late_counts_once(cluster, connect):
+def test_request_allowed_before_a_late_reply_is_counted_once(cluster, connect):
     async def late(request, timeout_s):
         answer = await send(request, timeout_s)
         await wait_until_async(has_passed.is_set)
@@ -396,7 +396,7 @@ def test_a_damaged_counter_fails_only_its_own_limit(store, exact):
     assert store.limit("k", 5, per=HOUR, exact=exact)
 
 
-def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect, caplog, monkeypatch):
+def test_unexpected_error_reaches_the_caller_and_counting_resumes(connect, caplog, monkeypatch):
     store, reports = connect(), []
     monkeypatch.setattr(problems, "report", lambda backend, kind, *rest, lasting: reports.append(kind))
 
@@ -413,18 +413,18 @@ def test_an_unexpected_error_reaches_the_caller_and_counting_goes_on(connect, ca
     wait_until(lambda: store.get(COUNTER) == b"1", "the count arrives")
 
 
-def test_ended_windows_are_forgotten(connect):
+def test_expired_windows_are_dropped_from_memory(connect):
     store = connect()
     for number in range(1000):
         store.limit(f"old:{number}", 5, per=0.01, exact=False)
     for number in range(600):
         store.limit(f"new:{number}", 5, per=HOUR, exact=False)
-    counters = [f"tenure:limit:3600000:new:{number}" for number in range(600)]  # a listing would conflict with them
+    counters = [f"tenure:limit:3600000:new:{number}" for number in range(600)]  # a scan would conflict with writes
     wait_until(lambda: all(store.get_many(counters)), "more than one batch is counted")
     wait_until(lambda: store.limit("k", 10**9, per=HOUR) and len(store._limiter._windows) == 601, "they are dropped")
 
 
-def test_where_no_thread_may_stay_each_call_asks_the_group(connect, monkeypatch):
+def test_every_call_goes_to_the_store_if_background_threads_are_not_allowed(connect, monkeypatch):
     monkeypatch.setattr(limit_calls, "may_keep_threads", lambda: False)
     store = connect()
     assert store.limit("k", 1000, per=HOUR)
@@ -437,7 +437,7 @@ def test_where_no_thread_may_stay_each_call_asks_the_group(connect, monkeypatch)
 
 
 @every_mode
-def test_wrong_arguments(connect, exact):
+def test_limit_rejects_invalid_arguments(connect, exact):
     store = connect()
     assert store.limit("k", 1000, per=1, exact=exact)
     wrong = {
@@ -468,7 +468,7 @@ def test_a_forked_child_counts_only_its_own_requests(cluster, addresses):
 
 
 @pytest.mark.parametrize("exact", [None, False])
-def test_the_key_has_all_passed_requests_after_a_refusal(store, exact):
+def test_rejection_flushes_pending_counts(store, exact):
     with_credit(store)._limiter._sender.queue = store._limiter._sender.hurry = lambda *window, **pressing: None
     while store.limit("k", 95, per=HOUR, exact=exact):
         pass
@@ -480,8 +480,8 @@ def test_the_key_has_all_passed_requests_after_a_refusal(store, exact):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_a_group_that_keeps_answering_is_not_down(connect, monkeypatch, is_async):
-    """Each answer arrives at once, but the process loses the race for the counter for longer than its timeout."""
+def test_counter_contention_times_out_instead_of_being_treated_as_an_outage(connect, monkeypatch, is_async):
+    """Replies arrive promptly, but the process keeps losing the race for the counter until its timeout."""
 
     def lose_every_race(window, questions, grant):
         while any(question.is_open for question in questions):
@@ -490,7 +490,7 @@ def test_a_group_that_keeps_answering_is_not_down(connect, monkeypatch, is_async
     store = connect()
     monkeypatch.setattr(limit_counters, "count_carefully", lose_every_race)
     assert store.limit("warm", 5, per=HOUR)
-    # A stall of this machine must not look like silence, so each answer counts as a little later than it is.
+    # Postdate each reply, so that a stall on the test machine does not look like an outage.
     monkeypatch.setattr(limit_sender, "now_s", lambda: now_s() + HANG_S / 2)
     assert store.limit("warm", 5, per=HOUR)
     call = partial((store.aio if is_async else store).limit, "k", 40, per=1000 * HOUR, sliding=True, timeout=0.1)

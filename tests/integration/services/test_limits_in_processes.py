@@ -1,4 +1,4 @@
-"""The promises of rate limits with real workers: in bursts, under steady traffic, recycled, and interrupted."""
+"""Rate limit guarantees with real worker processes: bursts, steady traffic, recycling and signals."""
 
 import json
 
@@ -43,7 +43,7 @@ def printed_by(addresses, body):
     return json.loads(run_program(addresses, WORKERS + body))
 
 
-def test_five_an_hour_with_eight_workers(addresses):
+def test_small_limit_is_exact_across_eight_workers(addresses):
     body = """
         def work(barrier):
             barrier.wait()
@@ -55,7 +55,7 @@ def test_five_an_hour_with_eight_workers(addresses):
 
 
 @pytest.mark.parametrize("has_credit", [False, True])
-def test_a_burst_in_twelve_workers(addresses, has_credit):
+def test_burst_from_twelve_workers_exceeds_the_limit_by_at_most_a_quarter(addresses, has_credit):
     body = f"""
         def work(barrier):
             if {has_credit}:
@@ -68,7 +68,7 @@ def test_a_burst_in_twelve_workers(addresses, has_credit):
     assert 1000 <= printed_by(addresses, body) <= 1250
 
 
-def test_recycled_workers_get_no_new_share_of_a_full_window(addresses):
+def test_recycled_workers_get_no_extra_allowance_in_a_full_window(addresses):
     body = """
         def work(barrier):
             get_credit()
@@ -81,8 +81,8 @@ def test_recycled_workers_get_no_new_share_of_a_full_window(addresses):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("sliding", [False, True])
-def test_under_steady_traffic_nine_tenths_pass(addresses, sliding):
-    """Twelve workers offer up to 360 requests a second, both to a limit of 100 and to a limit of 500."""
+def test_steady_traffic_gets_at_least_90_percent_of_its_allowance(addresses, sliding):
+    """Twelve workers send up to 360 requests per second against each of two limits, 100 and 500."""
     body = f"""
         def work(barrier):
             get_credit()
@@ -102,7 +102,7 @@ def test_under_steady_traffic_nine_tenths_pass(addresses, sliding):
     fast_enough(sum(over) >= 4 * 90, f"only {sum(over)} requests passed in four seconds")
 
 
-def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, addresses):
+def test_exit_flushes_counts_and_releases_credit(cluster, addresses):
     body = """
         get_credit()
         print(sum(store.limit("k", 10**6, per=3600).allowed for _ in range(77)))
@@ -116,8 +116,8 @@ def test_the_last_counts_are_sent_at_exit_and_the_credit_is_released(cluster, ad
 
 @pytest.mark.parametrize(("limit", "cost"), [(10_000, 900), (3, 1)])
 @pytest.mark.parametrize("handler", ["raise KeyboardInterrupt", "passed.append(call().allowed)"])
-def test_a_signal_handler_at_every_point(addresses, handler, limit, cost):
-    """The call is the first of its key, a later one, or a refused one."""
+def test_limit_holds_when_a_signal_handler_interrupts_at_any_point(addresses, handler, limit, cost):
+    """Covers a key's first call, a later call, and a rejected call."""
     body = f"""
         import itertools, sys, threading
 

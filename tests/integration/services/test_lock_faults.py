@@ -1,4 +1,4 @@
-"""Locks keep their TTL and their timeout beside frozen processes, outages, takeovers and a lack of descriptors."""
+"""Locks honor their TTL and timeout despite frozen processes, outages, failovers and descriptor exhaustion."""
 
 import asyncio
 import contextlib
@@ -49,7 +49,7 @@ queued.wait()
 
 
 def hold(store, is_async, inside, **options):
-    """Call `inside(lock)` in the block of a lock, and return its result."""
+    """Call `inside(lock)` while holding a lock, and return its result."""
 
     async def hold_async():
         async with store.aio.lock("till", **options) as lock:
@@ -84,12 +84,12 @@ def proxy(cluster):
 
 
 @pytest.mark.parametrize("way", ["shared", "connect", "postgresql", "shared postgresql"])
-def test_a_frozen_process_does_not_get_the_lock_once_for_each_waiter(tmp_path, way):
+def test_lock_is_not_granted_to_every_waiter_of_a_frozen_process(tmp_path, way):
     where, shared = new_store() if "postgresql" in way else tmp_path, "shared" in way
     options = {"redis": "127.0.0.1:0"} if way == "connect" else {}
     with tenure.open(where, shared=shared, config=STABLE, **options) as store, Worker(where) as worker:
         opening = f"connect({store.engine.redis_address!r})" if options else f"open(directory, shared={shared})"
-        # Over PostgreSQL, the first lock of a process raises the version to the clock.
+        # On PostgreSQL, a process's first lock advances the version to the current time, so take one now.
         assert worker.do(f"store = tenure.{opening}\nwith store.lock('other', timeout={HANG_S}): pass\nTrue") is True
         with store.lock("till", ttl=ENDLESS_S) as first:
             assert worker.do(QUEUE_UP)
@@ -100,12 +100,12 @@ def test_a_frozen_process_does_not_get_the_lock_once_for_each_waiter(tmp_path, w
                     pass
         finally:
             worker.resume()
-        assert last.token - first.token < WAITERS  # each grant makes a version
+        assert last.token - first.token < WAITERS  # each grant increases the token
         assert worker.do("thread.join(); len(entered)") == WAITERS
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])
-def test_an_expiry_dismisses_only_the_waiters_of_its_process_that_ask_again(tmp_path, is_repeated):
+def test_lock_expiry_dequeues_only_the_holders_waiters_that_can_retry(tmp_path, is_repeated):
     def take(holder, note):
         return locks.encode(locks.TAKE, b"till", holder, 3_600_000, locks.FOR_EVER_MS, note)
 
@@ -126,7 +126,7 @@ def test_an_expiry_dismisses_only_the_waiters_of_its_process_that_ask_again(tmp_
 
 
 @both_faces
-def test_a_wait_that_a_new_leader_has_begun_anew_ends_with_lock_held(store, is_async):
+def test_wait_restarted_by_a_new_leader_still_times_out_with_lock_held(store, is_async):
     def begin_anew(request):
         if locks.kind_of(request) != locks.TAKE or first:
             return request
@@ -146,7 +146,7 @@ def test_a_wait_that_a_new_leader_has_begun_anew_ends_with_lock_held(store, is_a
 
 
 @both_faces
-def test_the_time_of_waiting_is_not_taken_from_the_ttl(store, is_async, monkeypatch):
+def test_time_spent_waiting_is_not_deducted_from_the_ttl(store, is_async, monkeypatch):
     def wait_long(request):
         waited[0] += 2000 * (locks.kind_of(request) == locks.TAKE)
         return request
@@ -159,8 +159,8 @@ def test_the_time_of_waiting_is_not_taken_from_the_ttl(store, is_async, monkeypa
 
 
 @both_faces
-def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
-    """The leader answers all copies of a repeated request with one token, also after the lock has gone to another."""
+def test_deduplicated_reply_is_not_mistaken_for_a_renewal(store, is_async, monkeypatch):
+    """The leader returns the same token for every retry, even after another client has acquired the lock."""
 
     def fail_over(request):
         kind = locks.kind_of(request)
@@ -168,7 +168,7 @@ def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
             waited[0] = 2000
             return as_repetition(request)
         if kind == locks.KEEP and not tokens:
-            send(locks.encode(locks.GIVE_BACK, b"till", holder_in(request)), HANG_S)  # as if it had expired
+            send(locks.encode(locks.GIVE_BACK, b"till", holder_in(request)), HANG_S)  # simulate expiry
             tokens.append(locks.decode(send(locks.encode(locks.TAKE, b"till", 1, 1), HANG_S)))
             raise Timeout("there is no leader")
         return request
@@ -183,7 +183,7 @@ def test_a_kept_answer_is_not_taken_for_a_renewal(store, is_async, monkeypatch):
 
 
 @both_faces
-def test_a_wait_ends_with_lock_held_although_the_group_is_too_slow_for_one_more_attempt(store, is_async, monkeypatch):
+def test_wait_raises_lock_held_even_if_the_last_attempt_gets_no_reply(store, is_async, monkeypatch):
     def answer_late(request):
         if locks.kind_of(request) == locks.TAKE:
             waited[0] = 100
@@ -199,7 +199,7 @@ def test_a_wait_ends_with_lock_held_although_the_group_is_too_slow_for_one_more_
 
 
 @both_faces
-def test_a_block_ends_in_an_outage_and_its_lock_is_released_afterwards(cluster, proxy, is_async, monkeypatch):
+def test_with_block_exits_during_an_outage_and_releases_the_lock_later(cluster, proxy, is_async, monkeypatch):
     monkeypatch.setattr(faces, "LEAVING_S", 0.1)
     with tenure.connect(proxy.address, timeout=ENDLESS_S) as store:
         hold(store, is_async, lambda lock: proxy.point(), ttl=10 * ENDLESS_S)
@@ -208,7 +208,7 @@ def test_a_block_ends_in_an_outage_and_its_lock_is_released_afterwards(cluster, 
         wait_until(lambda: not cluster.leader.lock("till").owner(), "the background thread releases it")
 
 
-def test_closing_releases_a_role_although_the_group_answers_late(tmp_path, monkeypatch):
+def test_close_releases_a_role_despite_transient_timeouts(tmp_path, monkeypatch):
     def fail_at_first(request):
         if not failures or time.monotonic() < failures[0] + 0.3:
             failures.append(time.monotonic())
@@ -226,7 +226,7 @@ def test_closing_releases_a_role_although_the_group_answers_late(tmp_path, monke
         assert other.elected("chief").owner() is None
 
 
-def test_closing_keeps_its_timeout_in_an_outage_and_names_what_stays(caplog, monkeypatch):
+def test_close_honors_its_timeout_during_an_outage_and_logs_unreleased_roles(caplog, monkeypatch):
     monkeypatch.setattr(renewals, "RELEASES_S", ENDLESS_S)
     with LocalCluster(1, redis=True) as cluster:
         store = tenure.connect(cluster.leader.engine.redis_address)
@@ -258,7 +258,7 @@ def test_a_request_that_arrives_after_its_store_has_closed_takes_no_lock(cluster
     assert cluster.leader.lock("till").owner() is None
 
 
-def test_a_lock_that_is_taken_without_a_free_descriptor_is_renewed_later(addresses):
+def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
     program = """
         import contextlib, logging, resource
         from tenure._api.locks import acquisitions, renewals
@@ -296,7 +296,7 @@ def test_an_exit_on_the_background_thread_releases_roles(cluster, addresses):
     assert cluster.leader.elected("chief").owner() is None
 
 
-def test_under_uwsgi_only_the_threads_of_the_application_take_the_signals_that_end_it(addresses):
+def test_internal_threads_block_shutdown_signals_under_uwsgi(addresses):
     program = """
         import signal, sys, types
         sys.modules["uwsgi"] = types.SimpleNamespace(worker_id=lambda: 1)

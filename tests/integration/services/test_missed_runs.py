@@ -1,4 +1,4 @@
-"""Runs that are skipped, late, hanging or interrupted leave a trace, and an interrupted one is started again."""
+"""Skipped, late, hung and interrupted runs are reported, and interrupted runs are retried."""
 
 import queue
 import threading
@@ -41,7 +41,7 @@ def test_skipped_runs_are_logged_and_shown(connect, caplog, catch_up):
     assert f"runs from 1997-05-19 00:00:00+00:00 up to but not including {following}" in caplog.text
 
 
-def test_a_run_that_is_caught_up_is_not_reported(connect, caplog):
+def test_catch_up_run_is_not_reported_as_missed(connect, caplog):
     store = connect()
     store["tenure:schedule:caught up"] = LONG_AGO
     job = store.every(RARELY, name="caught up")(lambda: None)
@@ -70,7 +70,7 @@ def test_a_hanging_run_is_reported_until_it_returns(connect, caplog):
     wait_until(lambda: not is_shown(store, "job_overdue", "hanging"))
 
 
-def test_a_release_that_fails_is_repeated(connect, monkeypatch):
+def test_failed_release_of_the_schedule_lock_is_retried(connect, monkeypatch):
     store, failed = connect(), []
     send = store._backend.send_async
 
@@ -86,7 +86,7 @@ def test_a_release_that_fails_is_repeated(connect, monkeypatch):
     wait_until(lambda: failed and store.lock("tenure:schedule:once").owner() is None)
 
 
-def test_a_job_that_stops_when_asked_is_repeated_however_often(connect):
+def test_run_interrupted_by_shutdown_is_restarted_even_without_retry(connect):
     runs = queue.Queue()
 
     def export(run):
@@ -104,7 +104,7 @@ def test_a_job_that_stops_when_asked_is_repeated_however_often(connect):
     assert connect().json["tenure:schedule:export"]["state"] == "done"
 
 
-def test_a_job_that_nobody_has_asked_to_stop_uses_up_its_attempts(connect):
+def test_mark_interrupted_without_a_shutdown_uses_up_attempts(connect):
     store = connect()
     store["tenure:schedule:restless"] = LONG_AGO
     job = store.every(RARELY, name="restless")(lambda run: run.mark_interrupted())

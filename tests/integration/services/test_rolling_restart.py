@@ -1,4 +1,4 @@
-"""Three instances of four workers use limits, schedules, JSON values, settings and the shell in a rolling restart."""
+"""Three four-worker instances use rate limits, schedules, JSON, settings and the CLI during a rolling restart."""
 
 import contextlib
 import itertools
@@ -123,7 +123,7 @@ def service(tmp_path):
 @pytest.fixture
 def store(service):
     with tenure.connect(service.redis, timeout=HANG_S) as connected:
-        # With yesterday's record, workers that start too late for the daily run still make it.
+        # Record a run for yesterday, so that workers that start late still catch up on today's run.
         yesterday_ms = int(service.daily_at.timestamp() - 86_400) * 1000
         connected["tenure:schedule:daily"] = Record(yesterday_ms, "done", 1, 1).encode()
         connected.json["app/limit"] = LIMIT
@@ -132,7 +132,7 @@ def store(service):
 
 @contextlib.contextmanager
 def changing_settings(store):
-    """Changes a setting ten times a second. Yields when each revision was acknowledged."""
+    """Change a setting ten times a second. Yields each revision's acknowledgement time."""
     written, over = {}, threading.Event()
 
     def change():
@@ -170,7 +170,7 @@ def use_the_shell(service, id):
 
 
 def settings_delays(service, written):
-    """For each change and each worker that served requests then: the seconds until the worker had it."""
+    """Yield how many seconds each change took to reach each worker that was running at the time."""
     for ready in service.events("ready"):
         seen = service.events("settings", pid=ready["pid"])
         for revision, at in written.items():
@@ -179,7 +179,7 @@ def settings_delays(service, written):
 
 
 def check_limits(service):
-    """Returns the most requests that passed in one window."""
+    """Check the rate limits, and return the largest number of requests allowed in one window."""
     counts = []
     for workers in service.windows("fast"):
         counts.append(passed := sum(one["passed"] for one in workers))
@@ -192,8 +192,8 @@ def check_limits(service):
 
 
 @pytest.mark.speed
-@pytest.mark.timeout(900)  # it starts about forty processes, most of them one step after another
-def test_rolling_restart(service, store):
+@pytest.mark.timeout(900)  # starts about forty processes, mostly in sequence
+def test_limits_schedules_and_settings_work_during_a_rolling_restart(service, store):
     service.serve_for(1)
     long_ago_ms = int(datetime(1970, service.yearly_month, 1, tzinfo=UTC).timestamp()) * 1000
     for name in ("caught up", "skipped"):
@@ -213,7 +213,7 @@ def test_rolling_restart(service, store):
     wait_until(lambda: service.events("run", name="caught up"), "the missed run")
     wait_until(lambda: service.events("run", name="daily"), "the daily run")
     ticks = service.events("run", name="tick")
-    for worker in service.running():  # all at once, since the last instance has no majority
+    for worker in service.running():  # drain all together, while there is still a quorum
         service.stopped_at[worker.pid] = time.monotonic()
         os.write(worker.stdin.fileno(), b"drain")
     wait_until(
@@ -243,7 +243,7 @@ def test_rolling_restart(service, store):
     took_less(max(delays), CURRENT_S)
 
 
-def test_workers_that_are_killed_during_a_run(service, store):
+def test_run_of_a_killed_worker_is_retried_only_if_retry_is_set(service, store):
     service.serve_for(1)
     changes = store.watch("tenure:schedule:not retried")
     store["kill/not retried"] = b"1"
@@ -253,7 +253,7 @@ def test_workers_that_are_killed_during_a_run(service, store):
     assert (last["state"], last["due_ms"] / 1000, last["token"]) == ("failed", killed["due"], killed["token"])
 
     store["kill/retried"] = b"1"
-    # The worker that died above may have been in a run of this schedule too, which has its own second attempt.
+    # The worker killed above may also have been running this schedule, so ignore that run's retry.
     (first,) = wait_until(lambda: service.events("run", name="retried", attempt=1), "the run that kills its worker")
     second, *_ = wait_until(lambda: service.events("run", name="retried", due=first["due"])[1:], "the next attempt")
     assert second["attempt"] > 1

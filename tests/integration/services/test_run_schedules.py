@@ -1,4 +1,4 @@
-"""`tenure run-schedules`: a process that makes runs and nothing else, and waits for them at its end."""
+"""`tenure run-schedules`, a process that only runs scheduled jobs and waits for them at exit."""
 
 import contextlib
 import signal
@@ -51,7 +51,7 @@ def start(addresses, tmp_path):
     return start
 
 
-def test_it_runs_the_schedules_that_take_part_although_servers_are_kept_out(start, connect):
+def test_runs_enabled_schedules_even_with_tenure_schedules_off(start, connect):
     store = connect()
     with start("jobs", TENURE_SCHEDULES="off") as command:
         assert "the schedules 'tick'." in command.read_line()
@@ -61,7 +61,7 @@ def test_it_runs_the_schedules_that_take_part_although_servers_are_kept_out(star
 
 
 @pytest.mark.parametrize("signals", [1, 2])
-def test_it_waits_for_a_named_run_until_a_second_signal(start, connect, signals):
+def test_shutdown_waits_for_a_running_job_until_a_second_signal(start, connect, signals):
     store = connect()
     with start("jobs", "--name", "export") as command:
         wait_until(lambda: "export" in store)
@@ -89,7 +89,7 @@ def test_it_waits_for_a_named_run_until_a_second_signal(start, connect, signals)
         ),
     ],
 )
-def test_it_refuses_to_idle(start, arguments, code, text):
+def test_exits_with_an_error_if_there_is_nothing_to_run(start, arguments, code, text):
     with start(*arguments, QUIET="") as command:
         assert text in command.communicate(timeout=HANG_S)[0]
         assert command.returncode == code
@@ -104,7 +104,7 @@ store.every(0.1, name="tick")(lambda: None)
 
 
 class Group(contextlib.ExitStack):
-    """Three members in this process, and commands that have the variables of one of them but an empty directory."""
+    """Three in-process members, plus CLI processes that use a member's settings with an empty directory."""
 
     def __init__(self, folder):
         super().__init__()
@@ -142,7 +142,7 @@ def prints(command, text):
     wait_until(lambda: text in command.log.read_text(), f"the command prints {text!r}")
 
 
-def test_it_takes_the_place_of_a_member_only_when_told_to(group):
+def test_replaces_a_member_only_with_start_member_option(group):
     real, second, _ = group.found()
     real.close()
     command = group.command()
@@ -154,7 +154,7 @@ def test_it_takes_the_place_of_a_member_only_when_told_to(group):
     wait_until(lambda: second.engine.configuration().voters == (2, 3, 4), "the member is replaced")
 
 
-def test_it_waits_for_a_server_that_replaces_a_lost_disk(group):
+def test_waits_for_the_server_to_start_a_member_with_a_lost_disk(group):
     group.found()[0].close()
     command = group.command(SERVER_S=str(HANG_S))
     prints(command, "for the server to start its member")
@@ -162,7 +162,7 @@ def test_it_waits_for_a_server_that_replaces_a_lost_disk(group):
     prints(command, "Running the schedules")
 
 
-def test_the_guard_withdraws_a_member_that_got_a_new_id_between_two_looks(group):
+def test_guard_stops_a_member_that_got_a_new_id_between_checks(group):
     group.found()[0].close()
     store = group.open(1, "empty-1")
     wait_until(lambda: store.engine.status().commit_index > 0 and not store.engine.status().notices)
@@ -175,7 +175,7 @@ def test_the_guard_withdraws_a_member_that_got_a_new_id_between_two_looks(group)
 
 
 @pytest.mark.parametrize("servers", [0, 2])
-def test_it_helps_to_found_a_group_and_starts_again_from_its_data(group, servers):
+def test_can_bootstrap_a_group_and_restart_from_its_data(group, servers):
     for id in (2, 3)[:servers]:
         group.open(id)
     commands = [group.command(id, ANSWERS_S=str(HANG_S if servers else 0)) for id in range(1, 4 - servers)]
@@ -186,12 +186,12 @@ def test_it_helps_to_found_a_group_and_starts_again_from_its_data(group, servers
 
 
 @pytest.mark.parametrize(("id", "codes"), [(STRANGER, []), (7, ["refuses"])])
-def test_no_member_is_advised_to_add_the_probe(id, codes):
+def test_probe_connection_causes_no_unknown_member_notice(id, codes):
     refused = Other(1, 0, Handshake.MEMBER, 0, False, 0, False, False, 0, False)
     assert [one.code for one in notices_of(Report(Situation.BELONGS, (), {id: refused}), 2, None)] == codes
 
 
-def test_it_withdraws_if_the_group_was_only_down(group):
+def test_exits_when_an_existing_group_comes_back_up(group):
     for store in group.found():
         store.close(graceful=False)
     command = group.command(ANSWERS_S="0", TENURE_LISTEN=f"127.0.0.1:{free_port()}")
@@ -200,6 +200,6 @@ def test_it_withdraws_if_the_group_was_only_down(group):
     assert command.wait(HANG_S) == 1
     assert "--start-member" in command.log.read_text()
     group.open(3)
-    assert group.command().wait(HANG_S) == 1  # what it has left in the directory is no data
+    assert group.command().wait(HANG_S) == 1  # the leftover directory still counts as empty
     assert group.open(1).increment("orders") == 4
     assert second.engine.configuration().voters == (1, 2, 3)

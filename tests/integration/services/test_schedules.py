@@ -63,7 +63,7 @@ def test_each_run_starts_once_among_several_processes(connect):
     assert {run.attempt for run in runs} == {1}
 
 
-def test_a_new_schedule_has_missed_nothing(store):
+def test_new_schedule_has_no_catch_up_run(store):
     runs, schedule = collect(store, RARELY)
     wait_until(lambda: KEY in store, "it is recorded")
     assert schedule.last_run() is None
@@ -83,7 +83,7 @@ def test_only_the_latest_missed_run_is_caught_up(store):
 
 @pytest.mark.parametrize("is_old", [False, True])
 def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect, is_old):
-    """A record of release 3757888 has no timetable. The cron line still has the instant of the last run."""
+    """Records from release 3757888 have no timetable. The new cron expression includes the last run's time."""
     store, now = connect(), datetime.now(UTC).replace(second=0, microsecond=0)
     ran, later = now - timedelta(hours=2), now - timedelta(hours=1)
     record = Record(int(ran.timestamp() * 1000), "done", 1, 1, None, None if is_old else f"{ran:%H:%M}", "UTC")
@@ -102,7 +102,7 @@ def test_a_changed_timetable_applies_from_now_on(connect):
     assert runs.get(timeout=HANG_S).attempt == 1
 
 
-def test_a_record_from_a_wrong_date_does_not_block_the_schedule(connect, caplog):
+def test_record_dated_in_the_future_does_not_block_the_schedule(connect, caplog):
     store = connect()
     store[KEY] = done_at(datetime(2099, 1, 1, tzinfo=UTC))
     runs, _ = collect(store, OFTEN)
@@ -120,7 +120,7 @@ def test_a_damaged_record_is_reported_and_can_be_deleted(connect, caplog, due):
     assert runs.get(timeout=HANG_S)
 
 
-def test_a_lack_of_threads_costs_no_attempt_and_is_reported(connect, monkeypatch):
+def test_failure_to_start_a_thread_is_reported_and_uses_no_attempt(connect, monkeypatch):
     def fail(*arguments):
         raise RuntimeError("can't start new thread")
 
@@ -137,7 +137,7 @@ def test_a_lack_of_threads_costs_no_attempt_and_is_reported(connect, monkeypatch
     wait_until(lambda: not is_reported(), "the notice is gone")
 
 
-def test_an_exception_is_recorded_and_the_schedule_goes_on(connect, caplog):
+def test_job_exception_is_recorded_and_the_schedule_continues(connect, caplog):
     runs = []
 
     @connect().every(OFTEN, name="job")
@@ -156,7 +156,7 @@ def test_an_exception_is_recorded_and_the_schedule_goes_on(connect, caplog):
 
 
 @pytest.mark.parametrize("retry", [True, False])
-def test_a_run_whose_process_is_killed(addresses, connect, retry):
+def test_run_in_a_killed_process_is_retried_or_marked_failed(addresses, connect, retry):
     store = connect()
     store[KEY] = LONG_AGO
     program = """
@@ -179,7 +179,7 @@ def test_a_run_whose_process_is_killed(addresses, connect, retry):
     assert runs.empty()
 
 
-def test_a_run_that_killed_five_processes_is_given_up(connect):
+def test_run_is_marked_failed_after_five_crashed_attempts(connect):
     store = connect()
     store[KEY] = Record(int(time.time() * 1000), "running", 5, 1).encode()
     runs, schedule = collect(store, RARELY)
@@ -187,7 +187,7 @@ def test_a_run_that_killed_five_processes_is_given_up(connect):
     assert runs.empty()
 
 
-def test_a_lost_answer_neither_loses_nor_repeats_a_run(connect):
+def test_lost_reply_neither_skips_nor_repeats_a_run(connect):
     store = connect()
     store[KEY] = LONG_AGO
 
@@ -203,7 +203,7 @@ def test_a_lost_answer_neither_loses_nor_repeats_a_run(connect):
     assert finished(schedule).state == "done"
 
 
-def test_the_end_of_the_program_waits_for_a_run_that_a_child_does_not_share(cluster, addresses):
+def test_exit_waits_for_a_running_job_but_a_forked_child_does_not(cluster, addresses):
     cluster.leader[KEY] = LONG_AGO
     program = """
         import datetime, threading
@@ -225,7 +225,7 @@ def test_the_end_of_the_program_waits_for_a_run_that_a_child_does_not_share(clus
     assert cluster.leader.json[KEY]["state"] == "done"
 
 
-def test_a_coroutine_runs_on_its_loop_and_closing_waits_for_it(store):
+def test_async_job_runs_on_its_event_loop_and_close_waits_for_it(store):
     async def serve():
         started, counts = asyncio.Queue(), []
         async with store:
@@ -242,7 +242,7 @@ def test_a_coroutine_runs_on_its_loop_and_closing_waits_for_it(store):
     assert asyncio.run(serve()) == [1]
 
 
-def test_a_run_that_ends_with_its_loop_is_started_again(addresses, connect):
+def test_run_cancelled_by_event_loop_shutdown_is_retried(addresses, connect):
     async def serve(store):
         started = asyncio.Event()
 
@@ -265,7 +265,7 @@ def test_a_run_that_ends_with_its_loop_is_started_again(addresses, connect):
     assert runs.get(timeout=HANG_S).attempt > 1
 
 
-def test_wrong_arguments(connect):
+def test_every_rejects_invalid_arguments(connect):
     store = connect()
     wrong = {
         "every": [-1, True, "@reboot", "25:00", "61 * * * *", timedelta(0)],
@@ -288,7 +288,7 @@ def test_wrong_arguments(connect):
         collect(store, RARELY)
 
 
-def test_an_optional_parameter_gets_the_run_only_by_its_name_or_annotation():
+def test_optional_parameter_receives_the_run_only_if_name_or_annotation_matches():
     def by_annotation(size=5, this: tenure.Run | None = None):
         return size, this
 
@@ -302,7 +302,7 @@ def test_an_optional_parameter_gets_the_run_only_by_its_name_or_annotation():
     assert caller_of(by_text)("run") == "run"
 
 
-def test_a_jobs_own_cancellation_is_a_failure(connect):
+def test_cancelled_error_raised_inside_a_job_counts_as_a_failure(connect):
     async def serve(store):
         @store.aio.every(RARELY, name="job")
         async def job():
@@ -318,7 +318,7 @@ def test_a_jobs_own_cancellation_is_a_failure(connect):
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_the_schedule_goes_on_after_a_run_has_exceeded_its_time_limit(tmp_path, caplog, is_async):
+def test_schedule_continues_after_a_run_exceeds_its_time_limit(tmp_path, caplog, is_async):
     runs, released, cancelled = queue.Queue(), threading.Event(), threading.Event()
 
     def hang(run):
@@ -347,7 +347,7 @@ def test_the_schedule_goes_on_after_a_run_has_exceeded_its_time_limit(tmp_path, 
     assert "exceeded its time limit" in caplog.text
 
 
-def test_a_process_that_takes_no_part_can_ask_for_a_run(connect):
+def test_non_participating_process_can_request_a_run(connect):
     runs, _ = collect(connect(), RARELY)
     own_runs, schedule = collect(store := connect(), RARELY, take_part=False)
     wait_until(lambda: KEY in store, "the other process has joined")
@@ -381,7 +381,7 @@ def test_the_record_counts_failures_and_keeps_the_last_success(connect):
     assert all(50 <= one["duration_ms"] < 1000 * HANG_S for one in seen[1:])
 
 
-def test_the_variable_keeps_a_process_out_of_all_schedules(connect, monkeypatch):
+def test_tenure_schedules_off_disables_jobs_in_the_process(connect, monkeypatch):
     store, other_runs = connect(), []
     connect().every(OFTEN, name="other")(other_runs.append)
     monkeypatch.setenv("TENURE_SCHEDULES", "off")
@@ -418,8 +418,8 @@ def test_a_full_store_does_not_stop_a_schedule(tmp_path):
         assert finished(job).error.startswith("ValueError: no room")
 
 
-def test_only_a_process_that_has_loaded_its_module_and_stays_takes_a_run(cluster, addresses, tmp_path):
-    """The run is due at the declaration, and no wait of the process makes it too late."""
+def test_jobs_start_only_after_import_and_a_startup_delay(cluster, addresses, tmp_path):
+    """The run is due when it is declared, and the startup delay must not make it count as missed."""
     (tmp_path / "jobs.py").write_text(
         "from __main__ import due, loading_s, note, store, time\n"
         "store.every(due, name='job', catch_up=False)(lambda run: note(run, 'last_line' in globals()))\n"

@@ -1,4 +1,4 @@
-"""Spans of OpenTelemetry: for what leaves the process, for lock waits and for runs."""
+"""OpenTelemetry spans for remote calls, lock waits and scheduled runs."""
 
 import asyncio
 import dataclasses
@@ -31,14 +31,14 @@ class Recorder(InMemorySpanExporter):
 
 @pytest.fixture
 def recorder(monkeypatch):
-    """`set_tracer_provider` works once in a process, and would trace all later tests."""
+    """Patches the provider, because `set_tracer_provider` cannot be undone."""
     provider, exporter = sdk.TracerProvider(shutdown_on_exit=False), Recorder()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     monkeypatch.setattr(trace, "_TRACER_PROVIDER", provider)
     return exporter
 
 
-def test_a_write_is_a_child_of_the_callers_span_and_names_no_key(store, recorder):
+def test_write_span_is_a_child_of_the_callers_span_and_omits_keys(store, recorder):
     async def write():
         with trace.get_tracer("test").start_as_current_span("request"):
             store["private"] = b"private"
@@ -54,7 +54,7 @@ def test_a_write_is_a_child_of_the_callers_span_and_names_no_key(store, recorder
     assert not any("private" in one.to_json() for one in calls)
 
 
-def test_reads_from_memory_and_the_background_have_none(tmp_path, recorder):
+def test_local_reads_and_background_work_create_no_spans(tmp_path, recorder):
     with tenure.open(tmp_path, config=STABLE) as store:
         store.engine.wait_for_leader()
         store["a/size"] = b"2"
@@ -67,7 +67,7 @@ def test_reads_from_memory_and_the_background_have_none(tmp_path, recorder):
     assert recorder.names() == []
 
 
-def test_a_read_that_asks_another_process_has_one(cluster, connect, recorder):
+def test_remote_read_creates_a_span(cluster, connect, recorder):
     for store in (cluster.followers[0], connect()):
         store.get("a")
         asyncio.run(store.aio.get_many(["a"]))
@@ -79,7 +79,7 @@ def test_a_read_that_asks_another_process_has_one(cluster, connect, recorder):
         assert names[3:-2] in (["snapshot"], ["TENURE.READ"])
 
 
-def test_a_wait_for_a_lock_is_one_span(connect, recorder):
+def test_lock_wait_creates_one_span(connect, recorder):
     async def wait():
         async with connect().aio.lock("report", timeout=0.1):
             pass
@@ -93,7 +93,7 @@ def test_a_wait_for_a_lock_is_one_span(connect, recorder):
     assert refused.end_time - refused.start_time >= 0.09e9
 
 
-def test_a_run_is_a_trace_of_its_own_also_on_the_applications_loop(connect, recorder, monkeypatch):
+def test_scheduled_async_job_starts_its_own_trace(connect, recorder, monkeypatch):
     monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
 
     async def serve(store):
@@ -116,7 +116,7 @@ def test_a_run_is_a_trace_of_its_own_also_on_the_applications_loop(connect, reco
     assert run.status.description == "ValueError: no drafts"
 
 
-def test_there_are_none_without_a_provider_or_when_they_are_switched_off(request, monkeypatch):
+def test_tracing_is_off_without_a_provider_or_when_disabled(request, monkeypatch):
     assert spans.tracer() is None
     monkeypatch.setenv("OTEL_PYTHON_DISABLED_INSTRUMENTATIONS", "redis, tenure")
     request.getfixturevalue("recorder")

@@ -1,4 +1,4 @@
-"""A transaction has one deadline, reads in linear time over a connection, and keeps nothing of its callers."""
+"""Transactions have a single deadline, linear read costs on remote stores, and no leaked references."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ from tenure.testing import Sandbox
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_the_timeout_of_a_transaction_ends_its_reads(connect, is_async):
+def test_transaction_timeout_applies_to_reads(connect, is_async):
     def read_for_ever(transaction):
         while True:
             transaction.get("k")
@@ -26,7 +26,7 @@ def test_the_timeout_of_a_transaction_ends_its_reads(connect, is_async):
         asyncio.run(store.aio.run(read_for_ever, timeout=0.1)) if is_async else store.run(read_for_ever, timeout=0.1)
 
 
-def test_the_timeout_of_a_transaction_ends_its_wait_for_a_thread(connect, monkeypatch):
+def test_transaction_timeout_applies_to_waiting_for_a_thread(connect, monkeypatch):
     async def compete(store):
         first = asyncio.create_task(store.run(lambda transaction: (begun.set(), ended.wait(HANG_S))[1]))
         await wait_until_async(begun.is_set)
@@ -40,7 +40,7 @@ def test_the_timeout_of_a_transaction_ends_its_wait_for_a_thread(connect, monkey
     asyncio.run(compete(connect().aio))
 
 
-def test_the_timeout_of_a_transaction_ends_its_conflicts_in_the_sandbox():
+def test_transaction_timeout_stops_conflict_retries_in_the_sandbox():
     def lose(transaction):
         transaction["copy"] = transaction.get("k", b"")
         store.increment("k")
@@ -53,7 +53,7 @@ def test_the_timeout_of_a_transaction_ends_its_conflicts_in_the_sandbox():
 
 
 @pytest.mark.parametrize(("reads", "written"), [("keys", "n/0000x"), ("missing keys", "other"), ("ranges", "other")])
-def test_a_read_sends_no_more_because_of_earlier_ones(cluster, connect, reads, written):
+def test_read_request_size_does_not_grow_with_the_read_set(cluster, connect, reads, written):
     def measuring(command, timeout_s):
         sizes.append(len(command[1]))
         return query(command, timeout_s)
@@ -70,10 +70,10 @@ def test_a_read_sends_no_more_because_of_earlier_ones(cluster, connect, reads, w
             if number % 20 == 0:
                 cluster.leader.increment(written)
         transaction["sum"] = b""
-    assert sum(sizes) < 200 * len(keys)  # whole footprints have more than 2,000 bytes on average
+    assert sum(sizes) < 200 * len(keys)  # the full read set would average over 2,000 bytes
 
 
-def test_short_proofs_show_one_instant(cluster, connect, monkeypatch):
+def test_snapshot_reads_stay_consistent_with_a_summarized_read_set(cluster, connect, monkeypatch):
     monkeypatch.setattr(checked_state, "MAX_NAMED", 1)
     store, chance, state = connect(), random.Random(1), {}
     keys = [b"%b/%d" % (prefix, number) for prefix in (b"a", b"b") for number in range(6)]
@@ -94,7 +94,7 @@ def test_short_proofs_show_one_instant(cluster, connect, monkeypatch):
                         instants.append(dict(state))
 
 
-def test_transactions_that_took_turns_keep_no_event_loop():
+def test_contending_transactions_do_not_leak_the_event_loop():
     async def count(transaction):
         transaction.json["k"] = transaction.json.get("k", 0) + 1
 

@@ -11,7 +11,7 @@ import tenure
 from tenure.errors import InvalidArgument
 
 
-def test_defaults_pop_and_keys(store):
+def test_get_pop_and_keys_behave_like_a_dict(store):
     store.set_many({"a/1": b"", "a/2": b"two", "b": b"3"})
     assert (store.get("none", 7), store.get("a/1", 7)) == (7, b"")
     assert list(store.keys("a/")) == [b"a/1", b"a/2"]
@@ -32,7 +32,7 @@ def test_only_one_caller_pops_a_value(store):
             assert list(pool.map(values.pop, ["ticket"] * 8, [None] * 8)).count(expected) == 1
 
 
-def test_the_first_count_sets_the_ttl_in_the_same_write(store):
+def test_first_increment_sets_the_ttl_atomically(store):
     before = store.snapshot().version
     assert store.increment("n", 5, ex=100) == 5
     assert store.increment("n", ex=9000) == 6
@@ -42,7 +42,7 @@ def test_the_first_count_sets_the_ttl_in_the_same_write(store):
 
 
 @pytest.mark.parametrize("value", [b"text", b"9223372036854775807"])
-def test_a_refused_count_sets_no_ttl(connect, value):
+def test_failed_increment_sets_no_ttl(connect, value):
     store = connect()
     store["n"] = value
     with pytest.raises(InvalidArgument, match="64 bits"):
@@ -50,7 +50,7 @@ def test_a_refused_count_sets_no_ttl(connect, value):
     assert (store["n"], store.ttl("n")) == (value, math.inf)
 
 
-def test_the_count_command_answers_for_each_key(addresses):
+def test_tenure_count_returns_a_result_or_error_per_key(addresses):
     with redis.Redis.from_url(f"redis://{addresses.split(',')[0]}") as client:
         client.rpush("list", "x")
         *refused, counted = client.execute_command("TENURE.COUNT", "list", 1, 9, "a", "x", 9, "a", 1, 0, "a", 2, 9000)
@@ -61,7 +61,7 @@ def test_the_count_command_answers_for_each_key(addresses):
         client.delete("list")
 
 
-def test_json_values(store):
+def test_json_values_round_trip_in_reads_transactions_and_watches(store):
     store.json["plan"] = {"name": "größer", "seats": [1, 2.5]}
     assert store["plan"] == '{"name":"größer","seats":[1,2.5]}'.encode()
     store.json.set_many({"f/null": None, "f/off": False})
@@ -81,7 +81,7 @@ def test_json_values(store):
     assert next(changes).json is None
 
 
-def test_what_is_not_json_is_refused_and_kept(store):
+def test_invalid_json_raises_and_leaves_the_key_unchanged(store):
     for value in (math.nan, {1}, b"bytes", "\ud800"):
         with pytest.raises(InvalidArgument, match=r"^value: "):
             store.json["k"] = value
@@ -92,7 +92,7 @@ def test_what_is_not_json_is_refused_and_kept(store):
     assert store["k"] == b"\xff"
 
 
-def test_asyncio(store):
+def test_async_api_supports_defaults_pop_and_json(store):
     async def use(aio):
         assert await aio.get("n", 0) == 0
         assert await aio.increment("n", ex=100) == 1
@@ -108,7 +108,7 @@ def test_asyncio(store):
     asyncio.run(use(store.aio))
 
 
-def test_what_is_not_seconds_is_refused_by_name(store):
+def test_non_numeric_duration_error_names_the_argument(store):
     calls = [
         ("ex", lambda wrong: store.set("k", b"", ex=wrong)),
         ("px", lambda wrong: store.set("k", b"", px=wrong)),

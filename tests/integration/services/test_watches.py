@@ -24,7 +24,7 @@ from tenure.errors import Closed, Compacted, InvalidArgument, Timeout
 from .programs import run_program
 
 
-def test_one_step_may_time_out_and_the_watch_goes_on(store):
+def test_watch_is_usable_after_next_times_out(store):
     with store.watch("a/") as changes:
         with pytest.raises(Timeout):
             changes.next(timedelta(seconds=0.01))
@@ -63,7 +63,7 @@ def test_closing_or_dropping_the_last_watch_ends_the_reader(store):
     wait_until(lambda: store._backend not in watchers.everyone(), "the reader ends")
 
 
-def test_watches_that_join_at_any_cursor_and_fill_their_queues_miss_nothing(store, monkeypatch):
+def test_watches_miss_no_change_from_any_cursor_even_with_full_queues(store, monkeypatch):
     monkeypatch.setattr(watchers, "QUEUE_BYTES", 2000)
     chance, written, watches = random.Random(1), [], []
     versions = [store.snapshot().version]
@@ -82,7 +82,7 @@ def test_watches_that_join_at_any_cursor_and_fill_their_queues_miss_nothing(stor
             changes.next(0)
 
 
-def test_large_writes_end_only_the_watches_of_their_keys(store):
+def test_oversized_write_raises_compacted_only_in_matching_watches(store):
     before, concerned, behind = store.watch("a/"), store.watch("m/large"), store.watch("z/")
     wait_until(lambda: all(one._subscription.watchers for one in (before, concerned, behind)), "all are live")
     store["m/large"] = bytes(5 << 20)
@@ -96,14 +96,14 @@ def test_large_writes_end_only_the_watches_of_their_keys(store):
 
 @pytest.fixture(params=["open", "shared"])
 def replica(request, tmp_path, monkeypatch):
-    """A store with a journal. Its reader looks only when the member wakes it."""
+    """A local store whose change reader never polls, so it runs only when woken."""
     monkeypatch.setattr(journals, "SLEEP_S", 10 * HANG_S)
     with tenure.open(tmp_path / "data", shared=request.param == "shared", config=STABLE) as opened:
         yield opened
 
 
 def live(changes):
-    own = changes._subscription  # it may pause after its queue was emptied, and only `has_news` resumes it
+    own = changes._subscription  # it may stay paused with an empty queue until `has_news` is called
     common = wait_until(lambda: (own.has_news(), own.watchers)[1], "the watch is live")
     wait_until(lambda: common._sleep._waiting, "the reader sleeps")
     return changes
@@ -120,7 +120,7 @@ def test_writes_of_other_keys_do_not_wake_the_reader(replica, monkeypatch):
         assert len(reads) <= 4
 
 
-def test_watches_that_come_and_go_beside_a_writer_are_woken_for_every_change(replica):
+def test_short_lived_watches_miss_no_wakeup_under_concurrent_writes(replica):
     is_over = threading.Event()
 
     def write():
@@ -144,7 +144,7 @@ def test_watches_that_come_and_go_beside_a_writer_are_woken_for_every_change(rep
         assert [steady.next(HANG_S).json for _ in range(count)] == list(range(1, count + 1))
 
 
-def test_two_stores_over_one_replica_keep_each_others_prefixes(tmp_path, monkeypatch):
+def test_closing_a_watch_does_not_unsubscribe_another_store_on_the_same_member(tmp_path, monkeypatch):
     monkeypatch.setattr(journals, "SLEEP_S", 10 * HANG_S)
     with tenure.open(tmp_path, config=STABLE) as store:
         other = Coordinator(store.engine, close_engine=False).kv
@@ -155,7 +155,7 @@ def test_two_stores_over_one_replica_keep_each_others_prefixes(tmp_path, monkeyp
             assert changes.next(HANG_S).key == b"a/flag"
 
 
-def test_a_sleeping_reader_learns_of_a_full_queue_and_of_a_lost_change(replica, monkeypatch):
+def test_idle_reader_handles_queue_overflow_and_compaction(replica, monkeypatch):
     monkeypatch.setattr(watchers, "QUEUE_BYTES", 2000)
     with live(replica.watch("a/")) as changes:
         for _ in range(30):
@@ -170,8 +170,8 @@ def test_a_sleeping_reader_learns_of_a_full_queue_and_of_a_lost_change(replica, 
             changes.next(HANG_S)
 
 
-def test_a_busy_key_that_passes_the_filter_wakes_the_reader_at_a_bounded_rate(replica, monkeypatch):
-    pauses, shared = [], "x" * 70  # the filter knows only the beginning of a prefix
+def test_spurious_wakeups_from_a_busy_key_are_rate_limited(replica, monkeypatch):
+    pauses, shared = [], "x" * 70  # the filter compares only the start of a prefix
     monkeypatch.setattr(journals, "PAUSE_S", HANG_S)
     monkeypatch.setattr(journals, "sleep", pauses.append)
     with live(replica.watch(shared + "watched")) as changes:
@@ -180,7 +180,7 @@ def test_a_busy_key_that_passes_the_filter_wakes_the_reader_at_a_bounded_rate(re
         assert changes.next(HANG_S).value == b"on"
 
 
-def test_a_helper_stands_in_only_while_no_task_runs():
+def test_stand_in_runs_only_while_the_background_loop_is_idle():
     owner, outcomes = background(), []
 
     def finaliser():
@@ -199,7 +199,7 @@ def test_a_helper_stands_in_only_while_no_task_runs():
     assert (outcomes[0], outcomes[-1]) == (None, True)
 
 
-def test_a_helper_does_not_stand_in_between_the_steps_of_a_task():
+def test_stand_in_does_not_run_between_the_steps_of_a_task():
     owner, outcomes = background(), []
 
     async def work():
@@ -213,7 +213,7 @@ def test_a_helper_does_not_stand_in_between_the_steps_of_a_task():
     assert outcomes == [None] * 5
 
 
-def test_a_busy_helper_gives_way_to_the_background_thread():
+def test_stand_in_yields_to_a_waiting_background_thread():
     owner = background()
 
     def until_the_thread_waits(ran):
@@ -229,7 +229,7 @@ def test_a_busy_helper_gives_way_to_the_background_thread():
     assert outcomes.count(False) <= 3  # a timer may have woken the thread just before the post
 
 
-def test_a_finaliser_can_log_while_a_helper_stands_in(caplog):
+def test_finalizer_can_log_during_stand_in(caplog):
     owner = background()
 
     def finaliser():
@@ -263,7 +263,7 @@ def test_a_forked_child_continues_a_watch(addresses):
     run_program(addresses, program)
 
 
-def test_a_small_write_is_not_lost_for_sharing_its_log_entry_with_a_large_one(store):
+def test_watch_sees_small_write_batched_with_an_oversized_one(store):
     def write_large():
         for _ in range(12):
             store["large"] = bytes(3 << 20)
@@ -278,8 +278,8 @@ def test_a_small_write_is_not_lost_for_sharing_its_log_entry_with_a_large_one(st
         large.result()
 
 
-def test_a_watch_of_quiet_keys_outlasts_a_restart_from_a_snapshot(tmp_path, monkeypatch):
-    monkeypatch.setattr(journals, "WAIT_S", 60)  # so that no poll ends by itself
+def test_watch_on_idle_keys_survives_a_restart_from_a_snapshot(tmp_path, monkeypatch):
+    monkeypatch.setattr(journals, "WAIT_S", 60)  # keep polls from timing out
     address = free_addresses([1])[1]
     with tenure.connect(address, timeout=HANG_S) as store:
         with tenure.open(tmp_path, redis=address, config=STABLE) as member:

@@ -1,4 +1,4 @@
-"""A worker of `test_rolling_restart.py`. It serves made-up requests until its input ends, and prints events as JSON."""
+"""A worker for `test_rolling_restart.py`. It simulates requests until EOF, and prints events as JSON."""
 
 import asyncio
 import json
@@ -52,7 +52,7 @@ def report_run(name, run):
 
 
 def declare_rare_schedules(store, daily_at):
-    """The test makes the yearly ones due by writing a record from long ago."""
+    """The test triggers the yearly schedules by writing an old last-run record."""
     store.every(daily_at, name="daily", tz="Asia/Kolkata")(lambda run: report_run("daily", run))
     store.every(YEARLY, name="caught up")(lambda run: report_run("caught up", run))
     store.every(YEARLY, name="skipped", catch_up=False)(lambda run: report_run("skipped", run))
@@ -81,7 +81,7 @@ def add_order(tx):
 
 
 def seconds():
-    """The present second for each request, and whether it is the worker's first request in it."""
+    """For each request, yield the current second and whether this is the first request in it."""
     report("ready")
     second = None
     while not select.select([sys.stdin], [], [], 0)[0]:
@@ -97,7 +97,7 @@ def serve(store, decisions):
     @store.every(TICK, name="tick", ttl=20)
     def tick(run):
         report_run("tick", run)
-        time.sleep(0.4)  # so that restarts meet runs
+        time.sleep(0.4)  # long enough for restarts to overlap with runs
 
     own = f"drafts/{os.getpid()}/"
     for second, is_first in seconds():
@@ -153,7 +153,7 @@ def main(kind, daily_at, directory, member_id, all_redis, *peers):
         )
     decisions = Counter()
     with store:
-        while store.get("app/limit", timeout=HANG_S) is None:  # the test writes it once the group is founded
+        while store.get("app/limit", timeout=HANG_S) is None:  # written once the group has formed
             if select.select([sys.stdin], [], [], 0.05)[0]:
                 return
         declare_rare_schedules(store, daily_at)

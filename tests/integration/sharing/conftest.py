@@ -11,7 +11,7 @@ import tenure
 
 @pytest.fixture
 def directory(tmp_path):
-    """Its path is too long for the address of a socket."""
+    """A data directory whose path is too long for a Unix socket address."""
     yield tmp_path / ("deep" * 30) / "data"
     wait_until(lambda: not keepers(tmp_path), "the keepers end")
 
@@ -31,7 +31,7 @@ def worker(directory):
 
 @pytest.fixture
 def holder(worker):
-    """A process that holds the member."""
+    """A process that runs the shared member."""
     one = worker()
     assert one.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))") is None
     return one

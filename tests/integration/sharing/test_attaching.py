@@ -27,7 +27,7 @@ def add_one(transaction):
     transaction["n"] = b"%d" % (int(transaction.get("n") or 0) + 1)
 
 
-def test_an_attached_process_has_the_calls_of_a_store(holder, store):
+def test_attached_process_supports_the_store_api(holder, store):
     assert isinstance(store, tenure.Store)
     assert store.holder_pid == holder.pid
     large = os.urandom(3 << 20)
@@ -57,7 +57,7 @@ def test_an_attached_process_has_the_calls_of_a_store(holder, store):
         store.get("a")
 
 
-def test_tasks_share_one_connection_and_a_cancelled_one_leaves_the_queue_of_a_lock(store):
+def test_async_api_works_when_attached_and_cancellation_dequeues_a_lock_waiter(store):
     async def take():
         async with store.aio.lock("job", ttl=100, timeout=HANG_S):
             pass
@@ -71,7 +71,7 @@ def test_tasks_share_one_connection_and_a_cancelled_one_leaves_the_queue_of_a_lo
             add_one(transaction)
         async with store.aio.lock("job", ttl=100):
             waiting = asyncio.create_task(take())
-            await asyncio.gather(store.aio.increment(key))  # follows the lock's request on the connection
+            await asyncio.gather(store.aio.increment(key))  # ensures that the lock request has been sent
             waiting.cancel()
             await asyncio.wait([waiting])
         await take()
@@ -91,7 +91,7 @@ def test_processes_that_start_together_agree_on_one_holder(worker, directory):
     assert stat.S_IMODE((directory / "member.sock").stat().st_mode) == 0o600
 
 
-def test_writes_do_not_need_the_holders_interpreter(holder, store):
+def test_writes_do_not_need_the_holders_gil(holder, store):
     holder.order("import ctypes; libc = ctypes.PyDLL(None); libc.write(1, b'1\\n', 2); libc.pause()")  # keeps the GIL
     assert holder.answer() == 1
     assert [store.increment("n") for _ in range(50)] == list(range(1, 51))
@@ -99,7 +99,7 @@ def test_writes_do_not_need_the_holders_interpreter(holder, store):
 
 
 @pytest.mark.parametrize("how", ["forked", "new"])
-def test_a_process_attaches_without_the_holders_interpreter(holder, worker, how):
+def test_attaching_does_not_need_the_holders_gil(holder, worker, how):
     other = worker()
     other.do(OPEN if how == "forked" else "None")
     holder.order("import ctypes; libc = ctypes.PyDLL(None); libc.write(1, b'1\\n', 2); libc.read(0, bytes(9), 1)")
@@ -109,7 +109,7 @@ def test_a_process_attaches_without_the_holders_interpreter(holder, worker, how)
         assert other.do(f"os.waitstatus_to_exitcode(os.waitpid(os.fork() or os._exit({use}), 0)[1])") == 2
     else:
         assert other.do(f"{OPEN}; {use}") == 2
-    holder.stdin.write(" ")  # ends the long call, after which the holder's own welcome must do no harm
+    holder.stdin.write(" ")  # release the GIL; the holder's late handshake reply must be harmless
     holder.stdin.flush()
     holder.answer()
     assert other.do("store.engine.leader, store.increment('n')") == (1, 2)
@@ -117,7 +117,7 @@ def test_a_process_attaches_without_the_holders_interpreter(holder, worker, how)
     assert other.do("store.increment('n')") == 3
 
 
-def test_a_child_that_cannot_attach_to_a_stopped_holder_says_so(holder, worker):
+def test_attach_timeout_error_names_the_frozen_holder(holder, worker):
     other = worker()
     other.do(OPEN)
     holder.freeze()
@@ -133,7 +133,7 @@ os.waitpid(child, 0)
     assert f"process {holder.pid}, which holds the member, is busy or stopped" in said
 
 
-def test_another_member_is_refused_and_other_differences_are_named(directory, caplog):
+def test_attach_rejects_a_different_identity_and_warns_about_other_settings(directory, caplog):
     given = {"cluster": "shop", "member_id": 2, "members": free_addresses([2]), "redis_password": "sesame"}
     others = {
         "members": {2: "127.0.0.1:1"},
@@ -160,12 +160,12 @@ def test_another_member_is_refused_and_other_differences_are_named(directory, ca
 
 
 @pytest.mark.parametrize("shared", [True, False])
-def test_both_sides_must_share(directory, shared):
+def test_mixing_shared_and_exclusive_opens_raises_directory_locked(directory, shared):
     with tenure.open(directory, shared=shared), pytest.raises(DirectoryLocked, match="shared=True"):
         tenure.open(directory, shared=not shared)
 
 
-def test_a_failed_open_says_why_and_leaves_the_directory_usable(directory, tmp_path):
+def test_failed_open_reports_the_cause_and_leaves_the_directory_usable(directory, tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="Not a directory"):
         tenure.open(tmp_path / "file", shared=True)
@@ -175,7 +175,7 @@ def test_a_failed_open_says_why_and_leaves_the_directory_usable(directory, tmp_p
         assert store.increment("n") == 1
 
 
-def test_a_write_that_no_leader_took_is_refused_for_good(directory, tmp_path, monkeypatch):
+def test_write_that_times_out_without_a_leader_never_takes_effect(directory, tmp_path, monkeypatch):
     monkeypatch.setattr(channels, "GRACE_S", HANG_S)
     monkeypatch.setattr(socket_backend, "DIAGNOSIS_S", HANG_S)
     group = {"cluster": "shop", "members": free_addresses([1, 2])}
@@ -199,10 +199,10 @@ def test_a_write_to_a_stopped_holder_has_an_unknown_outcome(holder, store):
     with pytest.raises(OutcomeUnknown):
         asyncio.run(store.aio.increment("n", timeout=0.5))
     holder.resume()
-    assert store.increment("other", 7) == 7  # not the late reply to an earlier call
+    assert store.increment("other", 7) == 7  # must not get a late reply to an earlier call
 
 
-def test_a3_forked_children_attach_by_themselves(holder, store):
+def test_a3_forked_children_attach_automatically(holder, store):
     statuses = holder.do("""
 store.increment("n")
 children = []
@@ -220,7 +220,7 @@ for _ in range(3):
     assert store.holder_pid == holder.pid
 
 
-def test_a_forked_child_keeps_its_store_for_the_exit_handlers_that_it_inherits(holder, store):
+def test_forked_child_can_use_the_store_in_inherited_atexit_handlers(holder, store):
     holder.do("""
 import atexit
 atexit.register(store.increment, "exits")
@@ -232,7 +232,7 @@ os.waitpid(child, 0)
     assert store.get_many(["n", "exits"]) == [b"1", b"1"]
 
 
-def test_a_signal_handler_may_write_at_any_instant_of_a_write(holder):
+def test_signal_handler_can_write_in_the_middle_of_a_write(holder):
     counts = holder.do("""
 from tenure._api import sessions
 clock, handled = sessions.now_s, []
@@ -247,7 +247,7 @@ store.increment("n"), handled
     assert counts == (2, [1])
 
 
-def test_the_timeout_error_of_an_alarm_ends_a_call(holder, store):
+def test_timeout_error_from_a_signal_handler_interrupts_a_call(holder, store):
     with store.lock("job", ttl=100):
         ending = holder.do("""
 def give_up(*_):
@@ -263,7 +263,7 @@ ending
     assert ending == "the alarm"
 
 
-def test_a10_the_socket_alone_serves_every_kind_of_read(directory, monkeypatch):
+def test_a10_all_reads_work_over_the_socket_without_shared_memory(directory, monkeypatch):
     monkeypatch.setattr(attachment, "map_store", lambda *arguments: None)
     with tenure.open(directory, shared=True) as store:
         watching = store.watch()
@@ -274,7 +274,7 @@ def test_a10_the_socket_alone_serves_every_kind_of_read(directory, monkeypatch):
         assert asyncio.run(store.aio.get("n")) == b"2"
 
 
-def test_attaching_again_and_again_leaves_no_descriptors(holder, directory):
+def test_repeated_attaching_leaks_no_descriptors(holder, directory):
     def sockets(pid):
         return sum(one.is_socket() for one in Path(f"/proc/{pid}/fd").iterdir())
 
@@ -285,7 +285,7 @@ def test_attaching_again_and_again_leaves_no_descriptors(holder, directory):
     wait_until(lambda: all(sockets(pid) <= count for pid, count in before.items()))
 
 
-def test_a_malformed_frame_ends_only_its_connection(store):
+def test_malformed_frame_closes_only_its_connection(store):
     for kind in (0, 1, 99):  # a call without a request is malformed, too
         with store._backend.attachment(None)._connect() as connection:
             connection.sendall(channels.REQUEST.pack(0, kind, 1))
@@ -293,7 +293,7 @@ def test_a_malformed_frame_ends_only_its_connection(store):
     assert store.increment("n") == 1
 
 
-def test_a_message_carries_only_known_types():
+def test_messages_reject_non_builtin_types():
     sender, receiver = socket.socketpair()
     with sender, receiver:
         messages.send(sender, Path("data"))

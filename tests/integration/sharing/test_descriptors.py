@@ -1,4 +1,4 @@
-"""A process has only so many descriptors. Connections leave the member some, and a lack of them passes."""
+"""File descriptor exhaustion: connections leave a reserve for the member, which recovers once some are free."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def test_many_waiting_calls_starve_neither_other_processes_nor_the_log(worker, d
         assert store["turns"] == b"150"
 
 
-def test_threads_on_the_common_channel_survive_a_takeover_and_an_interruption(holder, store, monkeypatch):
+def test_multiplexed_channel_survives_keyboard_interrupt_and_takeover(holder, store, monkeypatch):
     monkeypatch.setattr(attachment, "MAX_CHANNELS", 0)
 
     def interrupt(*_):
@@ -122,7 +122,7 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
         return store.increment("n")
 
     def log_waits():
-        """A file that the holder had open for a moment leaves a descriptor free, so the first writes may succeed."""
+        """Retry, because the holder may close a temporary file and free a descriptor."""
         holder.do(TAKE_MORE)
         if not writes or writes[-1].done():
             writes.append(pool.submit(write))
@@ -157,9 +157,9 @@ def test_a_member_whose_log_waits_for_a_descriptor_can_be_closed(worker, directo
         assert store["kept"] == b"1"
 
 
-def test_a_holder_without_descriptors_says_so_and_admits_the_process_later(holder, directory, monkeypatch):
+def test_attach_reports_descriptor_exhaustion_and_succeeds_later(holder, directory, monkeypatch):
     def says_so():
-        """A file that the holder had open for a moment leaves a low descriptor free, which admits the process."""
+        """Retry, because the holder may close a temporary file and free a descriptor."""
         holder.do(f"{RELEASE_ALL}\n{TAKE_ALL}for _ in range(3): os.close(taken.pop())")
         try:
             tenure.open(directory, shared=True).close()
@@ -172,14 +172,14 @@ def test_a_holder_without_descriptors_says_so_and_admits_the_process_later(holde
     with monkeypatch.context() as patch:
         patch.setattr(socket_backend, "OPEN_S", 1.5)
         wait_until(says_so, "the holder's reason arrives before the timeout")
-    holder.order(f"time.sleep(0.1)\n{RELEASE_ALL}")  # so that the first attempts are usually turned away
+    holder.order(f"time.sleep(0.1)\n{RELEASE_ALL}")  # so the first attempts are usually rejected
     with tenure.open(directory, shared=True) as store:
         assert store._backend.attachment(None).mapped
         assert store.increment("n") == 1
 
 
 @pytest.mark.parametrize("listener", ["peers", "redis", "admin", "dynamodb"])
-def test_no_listener_takes_the_last_descriptors(worker, listener):
+def test_listeners_reject_clients_when_descriptors_run_low(worker, listener):
     address = dict(zip(["peers", "redis", "admin", "dynamodb"], free_addresses(range(4)).values(), strict=True))
     member = worker()
     member.do(f"""

@@ -1,4 +1,4 @@
-"""The member follows a deployment: other arguments, another installation, the end of the keeper's service."""
+"""A shared member restarts when its settings or installation change, or its keeper's service stops."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def is_small(store):
         store.set("probe", bytes(2000), timeout=HANG_S)
     except TooLarge:
         return True
-    except OutcomeUnknown as error:  # it was sent to the former holder first
+    except OutcomeUnknown as error:  # the first attempt went to the previous holder
         return isinstance(error.__cause__, TooLarge)
     return False
 
@@ -73,14 +73,14 @@ def test_a_changed_setting_applies_when_the_last_old_process_has_left(worker, di
     assert starts(directory) == 3
 
 
-def test_a_holder_that_leaves_last_causes_one_pause(holder, directory):
+def test_member_restarts_only_once_if_the_holder_is_the_last_old_process(holder, directory):
     with tenure.open(directory, shared=True, config=SMALL) as store:
         holder.finish()
         assert is_small(store)
         assert starts(directory) == 2
 
 
-def test_the_newest_process_decides_even_after_a_kill(holder, worker, directory):
+def test_settings_of_the_newest_process_apply_after_the_holder_is_killed(holder, worker, directory):
     between = worker()
     between.do("store = tenure.open(directory, shared=True, config=tenure.Config(max_unit_bytes=5000))")
     with tenure.open(directory, shared=True, config=SMALL) as store:
@@ -88,7 +88,7 @@ def test_the_newest_process_decides_even_after_a_kill(holder, worker, directory)
         wait_until(lambda: is_small(store))
 
 
-def test_a_command_with_other_arguments_changes_nothing_for_the_service(directory):
+def test_short_lived_open_with_different_settings_does_not_reconfigure_the_member(directory):
     with tenure.open(directory, shared=True) as service:
         with tenure.open(directory, shared=True, config=SMALL) as command:
             assert not is_small(command)
@@ -96,7 +96,7 @@ def test_a_command_with_other_arguments_changes_nothing_for_the_service(director
         assert starts(directory) == 1
 
 
-def test_a_stopped_process_with_the_old_arguments_still_counts_after_a_takeover(holder, worker, directory):
+def test_frozen_process_with_old_settings_delays_reconfiguration_after_takeover(holder, worker, directory):
     stopped = worker()
     stopped.do("store = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))")
     with tenure.open(directory, shared=True, config=SMALL) as store:
@@ -104,13 +104,13 @@ def test_a_stopped_process_with_the_old_arguments_still_counts_after_a_takeover(
         holder.kill()
         holder.wait()
         store.increment("n")
-        tenure.open(directory, shared=True, cluster="tenure").close()  # makes the holder reconsider
+        tenure.open(directory, shared=True, cluster="tenure").close()  # makes the holder recheck the settings
         stopped.resume()
         assert stopped.do("store.increment('n')") == 2
         assert (is_small(store), starts(directory)) == (False, 2)
 
 
-def test_stores_of_one_process_count_separately_and_a_pickle_asks_for_nothing(directory):
+def test_settings_are_tracked_per_store_and_unpickled_stores_request_none(directory):
     old = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))
     with old, pickle.loads(pickle.dumps(old)) as copy, tenure.open(directory, shared=True, config=SMALL):
         assert not is_small(copy)
@@ -118,7 +118,7 @@ def test_stores_of_one_process_count_separately_and_a_pickle_asks_for_nothing(di
         wait_until(lambda: is_small(copy))
 
 
-def test_members_does_not_change_the_membership(worker, directory):
+def test_new_members_argument_does_not_change_the_membership(worker, directory):
     addresses = free_addresses([1, 2, 3])
     old = worker()
     old.do(f"store = tenure.open(directory, shared=True, cluster='shop', members={ {1: addresses[1]} })")
@@ -129,7 +129,7 @@ def test_members_does_not_change_the_membership(worker, directory):
 
 
 @pytest.mark.parametrize("name", ["redis", "admin"])
-def test_arguments_that_cannot_be_opened_are_tried_once_for_each_generation(holder, directory, caplog, name):
+def test_settings_that_fail_to_open_are_tried_once_per_deployment(holder, directory, caplog, name):
     with socket.create_server(("127.0.0.1", port := free_port())) as squatter:
         given = {name: f"127.0.0.1:{port}"}
         with tenure.open(directory, shared=True, config=SMALL, **given) as store:
@@ -149,7 +149,7 @@ def test_arguments_that_cannot_be_opened_are_tried_once_for_each_generation(hold
                 socket.create_connection(("127.0.0.1", port)).close()
 
 
-def test_arguments_that_the_holder_could_not_read_are_made_plain_or_refused(holder, directory):
+def test_non_builtin_argument_types_are_converted_or_rejected(holder, directory):
     names = enum.StrEnum("Names", ["tenure"])
     with tenure.open(directory, shared=True, cluster=names.tenure) as store:
         for name, value in {"redis": Path("socket"), "config": 5}.items():
@@ -158,7 +158,7 @@ def test_arguments_that_the_holder_could_not_read_are_made_plain_or_refused(hold
         assert store.holder_pid == holder.pid
 
 
-def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, caplog):
+def test_handover_applies_each_write_once_and_keeps_locks(directory, caplog):
     counts, over = [], threading.Event()
 
     def count():
@@ -185,7 +185,7 @@ def test_every_write_counts_once_and_locks_stay_during_a_hand_over(directory, ca
 
 
 @pytest.mark.parametrize("end", ["processes", "files"])
-def test_a_keeper_makes_way_for_the_next_installation(holder, worker, directory, tmp_path, end):
+def test_keeper_from_an_old_installation_is_replaced(holder, worker, directory, tmp_path, end):
     old = worker(installed_copy(tmp_path / "release"))
     old.do(OPEN)
     holder.finish()
@@ -216,7 +216,7 @@ def test_on_sigterm_another_service_starts_the_next_keeper(holder, worker, direc
         assert f"PPid:\t{os.getpid()}\n" in Path(f"/proc/{store.holder_pid}/status").read_text()
 
 
-def test_on_sigterm_a_keeper_does_not_wait_for_ever_for_its_own_service(holder, store, directory):
+def test_keeper_exits_on_sigterm_even_if_its_workers_stay_attached(holder, store, directory):
     holder.finish()
     store.increment("n")
     os.kill(former := store.holder_pid, signal.SIGTERM)

@@ -1,6 +1,6 @@
-"""The keeper behaves as a worker that holds the member would, and its failures show in the workers' log.
+"""The keeper process runs the shared member just as a worker would, and its failures appear in the workers' logs.
 
-Without `SERVER`, a worker's server is pytest, and the keeper waits its 30 s for another worker after the test.
+Workers started without `SERVER` have pytest as their parent, so the keeper lingers for 30 s after the test.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def fail_the_member(one, directory):
     return moved
 
 
-def test_a_reload_opens_a_failed_member_again_while_another_process_stays(worker, directory):
+def test_reload_reopens_a_failed_member_while_another_process_stays_attached(worker, directory):
     old, staying = worker(SERVER), worker(SERVER)
     keeper = old.do(OPEN)
     assert staying.do(f"{OPEN}; store.increment('n')") == 1
@@ -53,7 +53,7 @@ def test_a_failed_keeper_frees_its_ports_when_its_last_worker_closes(worker, dir
         assert store.increment("n") == 1
 
 
-def test_an_unshared_open_waits_for_a_keeper_whose_server_has_ended(worker, directory, tmp_path):
+def test_exclusive_open_waits_for_an_exiting_keeper(worker, directory, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
         "import time\nfrom tenure._shared.tenants import MemberTenant as T\nclose = T.close\n"
         "T.close = lambda *given, **named: time.sleep(0.5) or close(*given, **named)\n"
@@ -67,7 +67,7 @@ def test_an_unshared_open_waits_for_a_keeper_whose_server_has_ended(worker, dire
         assert store["kept"] == b"1"
 
 
-def test_a_killed_keeper_is_logged_with_the_signal_and_also_without_its_starter(worker):
+def test_keeper_death_is_logged_by_its_parent_or_another_worker(worker):
     starter, other = worker(), worker()
     first = starter.do(f"{LOG}\n{OPEN}")
     os.kill(first, signal.SIGKILL)
@@ -79,7 +79,7 @@ def test_a_killed_keeper_is_logged_with_the_signal_and_also_without_its_starter(
     wait_until(lambda: f"process {second}, exited unexpectedly" in str(other.do("records")))
 
 
-def test_the_signals_that_reopen_a_servers_logs_do_not_end_the_keeper(worker):
+def test_keeper_survives_sigusr1_and_sigusr2(worker):
     one = worker(SERVER)
     keeper = one.do(OPEN)
     for number in (signal.SIGUSR1, signal.SIGUSR2):
@@ -90,7 +90,7 @@ def test_the_signals_that_reopen_a_servers_logs_do_not_end_the_keeper(worker):
 @pytest.mark.parametrize(
     "hook", ["logging.basicConfig()", "logging.getLogger('tenure').propagate = False"], ids=["root", "tenure"]
 )
-def test_records_arrive_although_a_start_up_hook_has_configured_logging(worker, directory, tmp_path, hook):
+def test_keeper_logs_are_forwarded_even_if_sitecustomize_configures_logging(worker, directory, tmp_path, hook):
     (tmp_path / "sitecustomize.py").write_text(f"import logging\n{hook}\n")
     one = worker(SERVER)
     one.do(f"{LOG}\nsys.path.insert(0, {str(tmp_path)!r}); {OPEN}")
@@ -98,7 +98,7 @@ def test_records_arrive_although_a_start_up_hook_has_configured_logging(worker, 
     wait_until(lambda: "directory_removed" in str(one.do("records")))
 
 
-def test_a_project_may_have_modules_with_the_names_of_standard_ones(worker, directory, tmp_path):
+def test_keeper_starts_when_project_modules_shadow_the_standard_library(worker, directory, tmp_path):
     for name in ("queue", "select"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('a module of the project')")
     one = worker(SERVER)

@@ -1,4 +1,4 @@
-"""The keeper comes first, and outlives its workers for as long as their server runs (rules 18 and 19)."""
+"""A keeper process runs the member from the start, and outlives workers while their server runs (rules 18, 19)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ import tenure
 from tenure.engine import State
 from tenure.errors import InvalidArgument
 
-# The parent of one worker, which it outlives. A shell crashes with a sanitizer's library, so only the worker gets it.
+# A parent process that outlives its worker. Only the worker gets LD_PRELOAD, because sanitizers crash the shell.
 SERVER = ["env", "LD_PRELOAD=", "sh", "-c", 'LD_PRELOAD="$0" "$@"; exec sleep 3600', os.environ.get("LD_PRELOAD", "")]
 OPEN = "store = tenure.open(directory, shared=True, keeper=True); store.holder_pid"
 APPLICATION = """
@@ -46,7 +46,7 @@ def is_free(directory):
     return not keepers(directory)
 
 
-def test_the_first_process_starts_the_keeper_and_its_death_changes_nothing(worker, directory):
+def test_keeper_survives_the_process_that_started_it(worker, directory):
     first = worker(SERVER)
     keeper = first.do(OPEN)
     assert keepers(directory) == [keeper]
@@ -56,7 +56,7 @@ def test_the_first_process_starts_the_keeper_and_its_death_changes_nothing(worke
 
 
 @pytest.mark.parametrize("imports", ["pass", "import uvicorn._subprocess, uvicorn.main", "import gunicorn.arbiter"])
-def test_h50_elsewhere_the_first_process_holds_the_member_and_close_frees_the_directory(worker, directory, imports):
+def test_h50_no_keeper_is_started_outside_a_server_worker(worker, directory, imports):
     pytest.importorskip("gunicorn")
     pytest.importorskip("uvicorn")
     one = worker()
@@ -66,12 +66,12 @@ def test_h50_elsewhere_the_first_process_holds_the_member_and_close_frees_the_di
 
 
 @pytest.mark.parametrize("arguments", [{"keeper": True}, {"keeper": "no", "shared": True}])
-def test_a_keeper_that_cannot_be_meant_is_refused(directory, arguments):
+def test_invalid_keeper_argument_is_rejected(directory, arguments):
     with pytest.raises(InvalidArgument, match="keeper: "):
         tenure.open(directory, **arguments)
 
 
-def test_h49_the_keeper_hides_no_error_and_a_frozen_python_does_without(worker):
+def test_h49_keeper_startup_errors_propagate_and_frozen_apps_use_no_keeper(worker):
     one = worker(SERVER)
     with socket.create_server(("127.0.0.1", 0)) as taken:
         call = f"tenure.open(directory, shared=True, keeper=True, redis='127.0.0.1:{taken.getsockname()[1]}')"
@@ -80,7 +80,7 @@ def test_h49_the_keeper_hides_no_error_and_a_frozen_python_does_without(worker):
 
 
 @pytest.mark.parametrize("ending", ["server", "SIGTERM", "time"])
-def test_h53_the_keeper_waits_for_the_next_worker_until(worker, directory, tmp_path, ending):
+def test_h53_idle_keeper_exits_on_server_exit_sigterm_or_timeout(worker, directory, tmp_path, ending):
     first = worker(SERVER)
     if ending == "time":
         (tmp_path / "sitecustomize.py").write_text(
@@ -99,19 +99,19 @@ def test_h53_the_keeper_waits_for_the_next_worker_until(worker, directory, tmp_p
         "SIGTERM": lambda: os.kill(keeper, signal.SIGTERM),
         "time": (tmp_path / "later").touch,
     }[ending]()
-    wait_until(lambda: is_free(directory), timeout_s=25)  # less than the keeper waits by itself
+    wait_until(lambda: is_free(directory), timeout_s=25)  # shorter than the keeper's idle timeout
     with tenure.open(directory) as store:
         assert store["kept"] == b"1"
 
 
-def test_h53_new_arguments_reach_a_waiting_keeper(worker):
+def test_h53_idle_keeper_applies_new_settings(worker):
     one = worker(SERVER)
     one.do(OPEN)
     one.do("store.close(); store = tenure.open(directory, shared=True, keeper=True, redis='127.0.0.1:0')")
     wait_until(lambda: one.do("store.engine.redis_address"))
 
 
-def test_the_successor_of_a_killed_keeper_waits_too(worker, directory):
+def test_replacement_keeper_also_outlives_its_workers(worker, directory):
     one = worker(SERVER)
     os.kill(first := one.do(OPEN), signal.SIGKILL)
     second = wait_until(lambda: (pid := one.do("store.increment('n'); store.holder_pid")) != first and pid)
@@ -120,7 +120,7 @@ def test_the_successor_of_a_killed_keeper_waits_too(worker, directory):
 
 
 @pytest.mark.parametrize("reason", ["del os.pidfd_open", "os.getppid = lambda: 0"])
-def test_without_a_pidfd_the_keeper_ends_with_the_last_process(worker, directory, reason):
+def test_keeper_exits_with_the_last_worker_if_pidfd_is_unavailable(worker, directory, reason):
     one = worker(SERVER)
     one.do(f"{reason}; {OPEN}")
     one.do("store.close(); tenure.open(directory).close()")
@@ -128,7 +128,7 @@ def test_without_a_pidfd_the_keeper_ends_with_the_last_process(worker, directory
 
 
 @pytest.mark.parametrize("leads", [True, False])
-def test_h52_a_waiting_keeper_neither_leads_nor_holds_a_grant(worker, tmp_path, directory, leads):
+def test_h52_idle_keeper_gives_up_leadership_and_read_grants(worker, tmp_path, directory, leads):
     config = dataclasses.replace(NO_ELECTIONS, reads="everywhere")
     with LocalCluster(3, config=config, directory=tmp_path / "members") as cluster:
         cluster.stop(3)
@@ -161,7 +161,7 @@ def test_h52_a_waiting_keeper_neither_leads_nor_holds_a_grant(worker, tmp_path, 
     ],
     ids=["gunicorn", "gevent", "uvicorn"],
 )
-def test_h51_a_server_that_recycles_all_its_workers_keeps_one_holder(tmp_path, server, options):
+def test_h51_keeper_survives_recycling_of_all_workers(tmp_path, server, options):
     pytest.importorskip(server)
     pytest.importorskip("gevent")
     (tmp_path / "shop.py").write_text(APPLICATION)

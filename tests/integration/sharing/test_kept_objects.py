@@ -1,4 +1,4 @@
-"""A shared store keeps its `aio` and `json` objects, and they follow whatever happens to the store."""
+"""A shared store caches its `aio` and `json` views, which must track takeovers, forks and closing."""
 
 import asyncio
 import os
@@ -11,7 +11,7 @@ from tests.harness.waiting import HANG_S
 from tenure.errors import Closed
 
 
-def test_they_follow_a_takeover_and_a_close(holder, store):
+def test_aio_and_json_work_after_takeover_and_raise_after_close(holder, store):
     find_aio, json = weakref.ref(store.aio), store.json
     aio = find_aio()
     json["plan"] = 1
@@ -28,12 +28,12 @@ def test_they_follow_a_takeover_and_a_close(holder, store):
 
 
 @pytest.mark.parametrize("name", ["aio", "json"])
-def test_a_patch_of_the_public_class_replaces_them(holder, store, name):
+def test_aio_and_json_can_be_patched_on_the_store_class(holder, store, name):
     with mock.patch(f"tenure.Store.{name}") as replacement:
         assert getattr(store, name) is replacement
 
 
-def test_they_follow_a_fork(holder, store):
+def test_aio_and_json_work_after_fork(holder, store):
     store.json["plan"] = 1
     holder.do("import asyncio, os; before = store.json['plan'], asyncio.run(store.aio.get('plan'))")
     holder.do("if (child := os.fork()) == 0: os._exit(asyncio.run(store.aio.increment('plan')) + store.json['plan'])")
@@ -41,7 +41,7 @@ def test_they_follow_a_fork(holder, store):
 
 
 @pytest.mark.parametrize(("shared", "end"), [(True, "store.close()"), (False, "pass")])
-def test_a_closed_shared_store_and_a_forgotten_plain_one_need_no_garbage_collection(worker, shared, end):
+def test_store_is_freed_without_the_cycle_collector(worker, shared, end):
     one = worker()
     one.do(f"import gc, weakref; gc.disable(); store = tenure.open(directory, shared={shared})")
     one.do(f"store.aio.json, store.json; find_store = weakref.ref(store); {end}; del store")

@@ -1,4 +1,4 @@
-"""S19: once an attached process has sent a request twice, the answer that its caller got holds for every copy."""
+"""S19: when an attached process retries a request, the original and the retry have a single outcome."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def delete_in_a_task(store, attachment, connection):
 
 
 @pytest.mark.parametrize("delete", [delete_in_a_thread, delete_in_a_task])
-def test_a_write_that_changed_nothing_never_takes_effect(holder, store, delete):
-    """The first copy goes to the test, which hangs up and passes it on later."""
+def test_delayed_duplicate_of_a_no_op_delete_has_no_effect(holder, store, delete):
+    """The test intercepts the first attempt, closes the connection, and delivers the request later."""
     attachment = store._backend.attachment(None)
     near, far = socket.socketpair()
     with near, ThreadPoolExecutor(1) as pool:

@@ -1,4 +1,4 @@
-"""A shared store reads the holder's memory, and follows it to the next holder."""
+"""Attached processes read the member's shared memory, and remap it after a takeover."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a11_leader_and_follower_read_acknowledged_writes_from_memory(directory,
 def test_an_expired_key_is_gone_for_every_read(store):
     for read in (store.get, lambda key: store.snapshot().get(key)):
         store.set("k", b"v", px=20)
-        while read("k") is not None:  # without a pause, since the leader soon removes the key
+        while read("k") is not None:  # spin, to see the expiry before the leader removes the key
             pass
         assert every_read(store) == (None, [None], None, None)
 
@@ -95,12 +95,12 @@ def test_snapshots_and_watchers_outlive_the_holder(holder, store, end):
 def test_a_watcher_gives_up_when_no_process_takes_over(holder, store):
     changes = store.watch()
     store._backend.link().handshake["call_timeout_s"] = 0.1
-    holder.do("store._backend.link()._holder.tenant.engine.close()")  # as after a failed disk: the holder stays
+    holder.do("store._backend.link()._holder.tenant.engine.close()")  # the member stops but its process stays alive
     with pytest.raises(Closed, match="no process has taken over"):
         next(changes)
 
 
-def test_an_idle_process_lets_go_of_a_dead_holders_memory(holder, worker):
+def test_idle_process_unmaps_the_memory_of_a_dead_holder(holder, worker):
     idle = worker()
     idle.do(f"{OPEN}; store.get('k')")
     (former,) = idle.do(MAPPED_STORES)
@@ -109,7 +109,7 @@ def test_an_idle_process_lets_go_of_a_dead_holders_memory(holder, worker):
 
 
 @pytest.mark.parametrize("differs", ["_store.views.compiled.LAYOUT", "_shared.attachment.__version__"])
-def test_a10_another_build_uses_the_socket_and_says_so_once(holder, directory, monkeypatch, caplog, differs):
+def test_a10_mismatched_build_falls_back_to_the_socket_and_warns_once(holder, directory, monkeypatch, caplog, differs):
     monkeypatch.setattr(f"tenure.{differs}", 0)
     with tenure.open(directory, shared=True) as store:
         changes = store.watch()

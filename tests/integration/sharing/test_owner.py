@@ -1,4 +1,4 @@
-"""Root writes into the directory of a service that runs as another user."""
+"""File ownership when root writes to the directory of a service that runs as another user."""
 
 from __future__ import annotations
 
@@ -58,13 +58,13 @@ def test_a_store_that_root_opens_keeps_its_owner(data, shared):
     assert owners(data) == {SERVICE}
 
 
-def test_the_owner_is_that_of_the_files_and_not_of_the_volume(data):
+def test_owner_is_taken_from_existing_files_rather_than_the_directory(data):
     os.chown(data, 0, 0)
     tenure.open(data).close()
     assert set.union(*map(owners, data.iterdir())) == {SERVICE}
 
 
-def test_a_service_that_runs_as_root_keeps_its_files(tmp_path):
+def test_root_owned_files_are_not_chowned_to_the_directory_owner(tmp_path):
     tenure.open(tmp_path).close()
     os.chown(tmp_path, *SERVICE)
     tenure.open(tmp_path).close()
@@ -83,7 +83,7 @@ def test_recovery_keeps_the_owner(data):
     assert owners(data) == {SERVICE}
 
 
-def test_a_restore_belongs_to_the_owner_of_its_directory(tmp_path):
+def test_restored_files_belong_to_the_directory_owner(tmp_path):
     def run(*arguments):
         subprocess.run([sys.executable, "-m", "tenure.cli", *map(str, arguments)], check=True, capture_output=True)
 
@@ -97,7 +97,7 @@ def test_a_restore_belongs_to_the_owner_of_its_directory(tmp_path):
     assert owners(tmp_path / "restored") == {SERVICE}
 
 
-def test_a_link_does_not_give_away_a_file_elsewhere(data, tmp_path):
+def test_chown_does_not_follow_symlinks(data, tmp_path):
     (tmp_path / "elsewhere").touch()
     (data / "version.new").symlink_to(tmp_path / "elsewhere")
     tenure.open(data).close()
@@ -105,7 +105,7 @@ def test_a_link_does_not_give_away_a_file_elsewhere(data, tmp_path):
 
 
 @pytest.mark.parametrize(("name", "shared"), [("members", True), ("identity", False)])
-def test_the_error_names_the_owner_of_the_file(name, shared):
+def test_permission_error_names_the_file_owner(name, shared):
     with tempfile.TemporaryDirectory() as top:  # other users cannot enter pytest's folders
         tenure.open(data := Path(top, "data")).close()
         give_away(Path(top))

@@ -1,4 +1,4 @@
-"""With `release_on_death`, the holder gives back the locks of a process that has ended, and of no other (rule 20)."""
+"""`release_on_death` releases the locks of a process that has died, and no others (rule 20)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def await_release(store, name="job"):
 
 @pytest.mark.parametrize("kind", ["lock", "elected"])
 @pytest.mark.parametrize("face", ["blocking", "asyncio"])
-def test_a_killed_process_gives_back_what_it_took_with_the_option_and_nothing_else(store, victim, kind, face):
+def test_kill_releases_only_locks_taken_with_release_on_death(store, victim, kind, face):
     victim.do("plain = store.lock('plain', ttl=3600); plain.__enter__(); None")
     if face == "blocking":
         victim.do(f"held = store.{kind}('job', {TERMS}); held.__enter__(); None")
@@ -61,7 +61,7 @@ entered.wait()""")
         assert is_held(store, "plain")  # H56
 
 
-def test_the_request_is_sent_again_after_a_takeover(holder, store, victim):
+def test_release_on_death_still_works_after_a_takeover(holder, store, victim):
     victim.do(TAKE)
     holder.kill()
     wait_until(lambda: victim.do("store.increment('n'); store.holder_pid") != holder.pid)
@@ -70,7 +70,7 @@ def test_the_request_is_sent_again_after_a_takeover(holder, store, victim):
     await_release(store)
 
 
-def test_an_acquisition_that_has_ended_is_withdrawn(victim):
+def test_released_or_failed_acquisition_is_unregistered(victim):
     victim.do(LENGTHEN)
     victim.do(TAKE)
     assert victim.do("len(store._backend.link()._releases)") == 1
@@ -79,7 +79,7 @@ def test_an_acquisition_that_has_ended_is_withdrawn(victim):
     wait_until(lambda: victim.do("len(store._backend.link()._releases)") == 0)
 
 
-def test_h54_neither_a_closed_connection_nor_a_stop_is_a_death(holder, store, victim):
+def test_h54_disconnected_or_frozen_process_keeps_its_locks(holder, store, victim):
     holder.do("from tenure._shared import deaths; deaths.EXIT_S = 0.05")
     guests = "len(store._backend.link()._holder._guests)"
     victim.do(TAKE)
@@ -93,7 +93,7 @@ def test_h54_neither_a_closed_connection_nor_a_stop_is_a_death(holder, store, vi
     await_release(store)
 
 
-def test_an_exit_gives_back_a_lock_whose_block_outlasts_it(store, victim):
+def test_exit_releases_a_lock_held_by_a_daemon_thread(store, victim):
     victim.do(f"""
 entered = threading.Event()
 def hold():
@@ -106,7 +106,7 @@ entered.wait()""")
     await_release(store)
 
 
-def test_h55_a_late_release_leaves_the_next_holder_alone(store, victim):
+def test_h55_delayed_release_does_not_affect_the_next_holder(store, victim):
     victim.do(TAKE)
     (request,) = victim.do("list(store._backend.link()._releases)")
     assert locks.kind_of(request) == locks.GIVE_BACK
@@ -117,7 +117,7 @@ def test_h55_a_late_release_leaves_the_next_holder_alone(store, victim):
 
 
 @pytest.mark.parametrize("launcher", [(), ("unshare", "--pid", "--fork", "--kill-child")], ids=["here", "namespace"])
-def test_h57_a_child_and_its_parent_each_die_for_their_own_locks(holder, store, worker, launcher):
+def test_h57_parent_and_forked_child_release_their_locks_independently(holder, store, worker, launcher):
     if launcher and (not shutil.which("unshare") or subprocess.run([*launcher, "true"], check=False).returncode):
         pytest.skip("no PID namespace can be made here")
     parent = worker(launcher)
@@ -148,7 +148,7 @@ subprocess.Popen(["sleep", "3600"], stdin=connection.fileno(), stdout=subprocess
         os.kill(child, signal.SIGKILL)
 
 
-def test_the_last_process_of_a_keeper_gives_back_before_the_keeper_ends(holder, victim, directory):
+def test_keeper_releases_the_last_workers_locks_before_exiting(holder, victim, directory):
     holder.finish()
     victim.do(f"store.increment('n'); {TAKE}")
     victim.kill()
@@ -156,7 +156,7 @@ def test_the_last_process_of_a_keeper_gives_back_before_the_keeper_ends(holder, 
         await_release(store)
 
 
-def test_h58_a_holder_that_does_not_offer_it_gets_no_such_message(holder, directory, monkeypatch, caplog):
+def test_h58_release_on_death_only_warns_if_the_holder_lacks_support(holder, directory, monkeypatch, caplog):
     monkeypatch.setattr(deaths, "FEATURE", "a feature that this holder lacks")
     monkeypatch.setattr(release_sender, "send", lambda *_, **__: pytest.fail("a message was sent"))
     with tenure.open(directory, shared=True) as store, store.lock("job", release_on_death=True):
@@ -165,7 +165,7 @@ def test_h58_a_holder_that_does_not_offer_it_gets_no_such_message(holder, direct
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_the_members_own_process_accepts_the_option_and_warns_once(directory, caplog, shared):
+def test_release_on_death_warns_once_in_the_members_own_process(directory, caplog, shared):
     with tenure.open(directory, shared=shared) as store:
         with store.lock("job", release_on_death=True), store.elected("role", release_on_death=True):
             assert is_held(store)
@@ -174,7 +174,7 @@ def test_the_members_own_process_accepts_the_option_and_warns_once(directory, ca
     assert caplog.text.count("release_on_death has no effect") == 1
 
 
-def test_it_works_in_a_python_without_pidfd_open(store, victim):
+def test_release_on_death_works_without_os_pidfd_open(store, victim):
     victim.do(f"del os.pidfd_open; {TAKE}")
     victim.kill()
     await_release(store)
@@ -189,7 +189,7 @@ def test_an_attached_process_warns_only_if_it_gets_no_pidfd(store, monkeypatch, 
         assert ("does not allow pidfd_open" in caplog.text) == ("release_on_death" in caplog.text) == is_refused
 
 
-def test_a_thousand_locks_are_given_back_after_a_takeover(holder, worker, victim):
+def test_thousand_locks_are_released_on_death_after_a_takeover(holder, worker, victim):
     victim.do(f"""
 async def take():
     global held

@@ -1,4 +1,4 @@
-"""Files that are removed under a running member: by an operator, a deployment, or a cleaner of old files."""
+"""A running member's files are removed, for example by an operator, a deployment or a temp file cleaner."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ def replace_by_a_copy(directory):
 
 
 def remove(directory):
-    """The member may write a file while the directory is emptied."""
+    """Retry, because the member may create a file during the removal."""
     wait_until(lambda: shutil.rmtree(directory, ignore_errors=True) or not directory.exists())
 
 
 @pytest.mark.parametrize("shared", [False, True])
 @pytest.mark.parametrize("harm", [remove, empty, move, replace_by_a_copy])
-def test_no_write_is_acknowledged_that_a_restart_would_not_find(tmp_path, harm, shared):
+def test_writes_fail_after_the_directory_is_removed_or_moved(tmp_path, harm, shared):
     with tenure.open(tmp_path / "data", shared=shared, config=STABLE) as store:
         store["key"] = b"before"
         harm(tmp_path / "data")
@@ -46,7 +46,7 @@ def test_no_write_is_acknowledged_that_a_restart_would_not_find(tmp_path, harm, 
         assert raised.value.cause == "directory_removed"
 
 
-def test_an_idle_member_stops_answering_reads(tmp_path, caplog):
+def test_idle_member_detects_directory_removal_and_stops_serving_reads(tmp_path, caplog):
     with tenure.open(tmp_path / "data", config=STABLE) as store:
         store["key"] = b"value"
         remove(tmp_path / "data")
@@ -57,7 +57,7 @@ def test_an_idle_member_stops_answering_reads(tmp_path, caplog):
         wait_until(lambda: "directory was removed or moved" in caplog.text)
 
 
-def test_a_moved_directory_has_all_that_was_acknowledged(tmp_path):
+def test_moved_directory_contains_all_acknowledged_writes(tmp_path):
     with tenure.open(tmp_path / "data", config=STABLE) as store:
         store["key"] = b"value"
         move(tmp_path / "data")
@@ -66,7 +66,7 @@ def test_a_moved_directory_has_all_that_was_acknowledged(tmp_path):
         assert store["key"] == b"value"
 
 
-def test_a_removed_socket_is_made_again(holder, worker, directory):
+def test_removed_socket_is_recreated(holder, worker, directory):
     for _ in range(2):
         (directory / "member.sock").unlink()
         assert worker().do(OPEN) == holder.pid

@@ -1,4 +1,4 @@
-"""When the holder ends, the keeper takes over. Calls lose nothing, and nothing is left behind."""
+"""When the process that runs a shared member exits, a keeper process takes over without losing calls."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def next_holder(store, former):
 
 
 @pytest.mark.parametrize("end", ["kill", "finish"])
-def test_every_write_counts_once_while_holder_and_keeper_end(holder, store, directory, end):
+def test_writes_are_applied_once_across_takeovers(holder, store, directory, end):
     counts, over = [], threading.Event()
 
     def count():
@@ -74,7 +74,7 @@ def test_every_write_counts_once_while_holder_and_keeper_end(holder, store, dire
         assert int(alone["n"]) == len(counts)
 
 
-def test_watchers_keep_no_memory_of_an_ended_holder_and_miss_nothing(holder, store, monkeypatch):
+def test_watches_unmap_a_dead_holders_memory_and_miss_no_change(holder, store, monkeypatch):
     may_start, start_keeper = threading.Event(), link.start_keeper
     monkeypatch.setattr(link, "start_keeper", lambda *given: may_start.wait() and start_keeper(*given))
     paused, unused, blocked = store.watch("n"), store.watch("n"), store.watch("later")
@@ -97,7 +97,7 @@ def test_watchers_keep_no_memory_of_an_ended_holder_and_miss_nothing(holder, sto
     assert [next(unused).value for _ in range(3)] == [b"1", b"2", b"3"]
 
 
-def test_a3_an_idle_child_does_not_hide_the_end_of_the_holder(holder, store):
+def test_a3_holder_death_is_detected_despite_an_idle_forked_child(holder, store):
     store.increment("n")
     child = holder.do("os.fork() or time.sleep(4 * HANG_S) or os._exit(0)")
     try:
@@ -108,7 +108,7 @@ def test_a3_an_idle_child_does_not_hide_the_end_of_the_holder(holder, store):
         os.kill(child, signal.SIGKILL)
 
 
-def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_arguments(worker, directory):
+def test_keeper_inherits_settings_and_survives_parent_exit_and_sigterm(worker, directory):
     first, second = worker(), worker()
     first.do("store = tenure.open(directory, shared=True, cluster='shop', redis='127.0.0.1:0', redis_password='x')")
     assert second.do("os.closerange(0, 3); " + OPEN) == first.pid
@@ -125,19 +125,19 @@ def test_the_keeper_outlives_its_starter_and_sigterm_and_has_the_members_argumen
         assert store.holder_pid == keeper
 
 
-def test_a_new_process_leaves_the_takeover_to_one_that_knows_the_arguments(holder, worker, directory, monkeypatch):
+def test_new_process_defers_takeover_to_an_already_attached_one(holder, worker, directory, monkeypatch):
     monkeypatch.setattr(link, "YIELD_S", ENDLESS_S)
     attached = worker()
     attached.do(OPEN)
     attached.freeze()
     holder.finish()
-    threading.Timer(0.3, attached.resume).start()  # meanwhile this process could take over
+    threading.Timer(0.3, attached.resume).start()  # gives this process a chance to take over wrongly
     with tenure.open(directory, shared=True) as store:
         assert [store.holder_pid] == keepers(directory)
         tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S)).close()
 
 
-def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, monkeypatch):
+def test_new_process_takes_over_if_attached_processes_are_frozen(holder, worker, directory, monkeypatch):
     monkeypatch.setattr(link, "YIELD_S", 0.1)
     attached = worker()
     attached.do(OPEN)
@@ -151,11 +151,11 @@ def test_a_new_process_takes_over_from_stopped_ones(holder, worker, directory, m
         attached.finish()
 
 
-def test_a_holder_that_cannot_write_files_says_so_and_can_be_replaced(holder, directory, caplog):
+def test_holder_that_cannot_write_files_reports_the_error_and_can_be_replaced(holder, directory, caplog):
     holder.do("import resource; store.increment('n'); resource.setrlimit(resource.RLIMIT_FSIZE, (10, 10))")
     with tenure.open(directory, shared=True) as store:
-        assert "File too large" in caplog.text  # of the slot page
-        with pytest.raises((OutcomeUnknown, MemberFailed)):  # the member may have failed before
+        assert "File too large" in caplog.text  # from creating the shared slot page
+        with pytest.raises((OutcomeUnknown, MemberFailed)):  # the member may already have failed
             store.increment("other")
         with pytest.raises(MemberFailed):
             store.increment("n")
@@ -164,7 +164,7 @@ def test_a_holder_that_cannot_write_files_says_so_and_can_be_replaced(holder, di
         assert store.increment("n") == 2
 
 
-def test_greenlets_start_the_keeper_too(holder, worker, directory):
+def test_gevent_process_can_start_the_keeper(holder, worker, directory):
     pytest.importorskip("gevent", reason="no build for this interpreter")
     patched = worker()
     patched.do("import gevent.monkey; gevent.monkey.patch_all(ssl=False); " + OPEN)
@@ -193,7 +193,7 @@ def test_the_keeper_logs_through_an_attached_process(worker, directory, caplog):
         assert keepers(directory)
 
 
-def test_sigterm_to_all_processes_leaves_nothing(holder, worker, directory):
+def test_sigterm_to_all_processes_leaves_no_keeper_or_socket(holder, worker, directory):
     other = worker()
     other.do(OPEN)
     holder.terminate()
@@ -206,11 +206,11 @@ def test_sigterm_to_all_processes_leaves_nothing(holder, worker, directory):
     assert not (directory / "member.sock").exists()
 
 
-def test_on_sigterm_the_keeper_hands_leadership_over(worker, directory, tmp_path):
+def test_keeper_transfers_leadership_on_sigterm(worker, directory, tmp_path):
     def elect(id, campaign):
         def leads():
             campaign()
-            time.sleep(0.1)  # between two campaigns
+            time.sleep(0.1)  # let the election finish
             return peer.engine.leader == id
 
         wait_until(leads, f"member {id} leads")
@@ -238,7 +238,7 @@ def test_on_sigterm_the_keeper_hands_leadership_over(worker, directory, tmp_path
 
 
 @pytest.mark.parametrize("name", ["uwsgi", "python-that-fails"])
-def test_without_a_keeper_the_process_takes_over_itself(holder, store, monkeypatch, tmp_path, name):
+def test_attached_process_takes_over_if_the_keeper_cannot_start(holder, store, monkeypatch, tmp_path, name):
     (tmp_path / name).symlink_to(shutil.which("false"))
     monkeypatch.setattr(sys, "executable", str(tmp_path / name))
     store.increment("n")
@@ -247,7 +247,7 @@ def test_without_a_keeper_the_process_takes_over_itself(holder, store, monkeypat
     assert store.increment("n") == 2
 
 
-def test_a_takeover_never_continues_with_another_directory(holder, store, directory, caplog):
+def test_takeover_rejects_a_replaced_directory(holder, store, directory, caplog):
     store.increment("n")
     moved = directory.rename(directory.with_name("moved"))
     directory.mkdir()
@@ -259,7 +259,7 @@ def test_a_takeover_never_continues_with_another_directory(holder, store, direct
     assert store.increment("n") == 2
 
 
-def test_as_pid_1_no_process_is_left_not_even_a_zombie(holder, worker, directory):
+def test_worker_running_as_pid_1_reaps_the_keeper(holder, worker, directory):
     if not shutil.which("unshare") or subprocess.run([*AS_PID_1, "true"], check=False, capture_output=True).returncode:
         pytest.skip("this user cannot make a PID namespace")
     init = worker(AS_PID_1)
@@ -293,7 +293,7 @@ child
 
 
 def test_a_fork_while_the_keeper_starts_does_not_hold_up_the_takeover(holder, worker):
-    """Celery forks its pool just when the former service ends. The child must not inherit the pipe of `Popen`."""
+    """Celery forks its pool just as the old service exits. The child must not inherit `Popen`'s pipe."""
     forking = worker()
     assert forking.do(OPEN) == holder.pid
     forking.do(FORK_WITHIN_POPEN)

@@ -13,7 +13,7 @@ A_DAY_AHEAD = ("unshare", "--time", "--boottime=86400", "--kill-child")
 
 
 @pytest.mark.uninstrumented  # `unshare` cannot run with a sanitizer's library
-def test_the_groups_time_does_not_jump(worker, directory):
+def test_ttls_are_unaffected_by_a_change_of_time_namespace(worker, directory):
     if not shutil.which("unshare") or subprocess.run([*A_DAY_AHEAD, "true"], check=False).returncode:
         pytest.skip("this user cannot make a time namespace")
     for turn, launcher in enumerate([(), A_DAY_AHEAD, A_DAY_AHEAD, ()]):

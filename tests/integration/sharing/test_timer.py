@@ -1,6 +1,6 @@
-"""The awaited calls of a worker share one timer, and each still ends at its own deadline.
+"""A worker's async calls share one timer, but each times out at its own deadline.
 
-The test plays a holder that does not answer, and moves the clock of the deadlines itself.
+The tests act as an unresponsive member, and control the clock.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from tenure._shared.channels import GRACE_S, LOST, READ_BYTES, REPLY, REQUEST, A
 
 
 class Holder:
-    """The far end of a channel."""
+    """The member's end of a channel."""
 
     def __init__(self, loop, near, far):
         async def connect():
@@ -36,7 +36,7 @@ class Holder:
         return self.loop.run_until_complete(asyncio.wait_for(awaitable, HANG_S))
 
     def next_request(self):
-        """Its kind and its tag."""
+        """Return the next request's kind and tag."""
         return REQUEST.unpack(self.run(self.loop.sock_recv(self.socket, REQUEST.size)))[1:]
 
     def take_call(self, deadline, is_closed=lambda: False):
@@ -45,7 +45,7 @@ class Holder:
         return task
 
     def search_at(self, now_s):
-        """Run the timer's callback and nothing else, as in the middle of a long pass of the loop."""
+        """Run only the timer callback, as if in the middle of a long event loop iteration."""
         self.now_s = now_s
         self.channel._check(self.channel._next_search)
 
@@ -63,7 +63,7 @@ def holder(request, monkeypatch):
         yield holder
 
 
-def test_calls_that_end_in_time_set_no_further_timer(holder, monkeypatch):
+def test_calls_that_finish_in_time_reuse_the_timer(holder, monkeypatch):
     monkeypatch.setattr(channels, "STEP_S", 10 * HANG_S)
     holder.answer(1, holder.take_call(math.inf))
     holder.channel._loop = watched = mock.Mock(wraps=holder.loop)
@@ -72,7 +72,7 @@ def test_calls_that_end_in_time_set_no_further_timer(holder, monkeypatch):
     assert (watched.call_at.call_count, watched.call_later.call_count) == (0, 0)
 
 
-def test_an_earlier_deadline_brings_the_timer_forward_and_ends_only_its_own_call(holder, monkeypatch):
+def test_earlier_deadline_reschedules_the_timer_and_times_out_only_its_call(holder, monkeypatch):
     monkeypatch.setattr(channels, "STEP_S", 10 * HANG_S)
     patient, hasty = holder.take_call(math.inf), holder.take_call(0.01)
     holder.now_s = 0.01
@@ -82,14 +82,14 @@ def test_an_earlier_deadline_brings_the_timer_forward_and_ends_only_its_own_call
     holder.answer(1, patient)
 
 
-def test_a_call_of_a_closed_store_is_given_up_and_takes_a_reply_within_its_grace(holder):
+def test_call_cancelled_by_close_accepts_a_reply_within_the_grace_period(holder):
     other, closed = holder.take_call(math.inf), holder.take_call(math.inf, is_closed=lambda: True)
     assert holder.next_request() == (GIVE_UP, 2)
     holder.answer(2, closed)
     holder.answer(1, other)
 
 
-def test_a_busy_loop_gives_calls_up_before_its_next_pass(holder):
+def test_timer_sends_cancellation_without_waiting_for_the_next_loop_iteration(holder):
     late, other = holder.take_call(1.0), holder.take_call(math.inf)
     holder.search_at(1.0)
     assert holder.socket.recv(REQUEST.size) == REQUEST.pack(0, GIVE_UP, 1)
@@ -98,7 +98,7 @@ def test_a_busy_loop_gives_calls_up_before_its_next_pass(holder):
 
 
 @pytest.mark.parametrize("bytes_ahead", [0, 2 * READ_BYTES])
-def test_a_busy_loop_reads_all_replies_before_it_ends_a_grace_period(holder, bytes_ahead):
+def test_buffered_replies_are_read_before_the_grace_period_expires(holder, bytes_ahead):
     late, other = holder.take_call(1.0), holder.take_call(math.inf)
     holder.search_at(1.0)
     holder.socket.sendall(REPLY.pack(bytes_ahead, 0, 2, 7, 1) + bytes(bytes_ahead) + REPLY.pack(0, 0, 1, 7, 1))
@@ -107,7 +107,7 @@ def test_a_busy_loop_reads_all_replies_before_it_ends_a_grace_period(holder, byt
     assert holder.run(other) == (0, 7, 1, bytes(bytes_ahead))
 
 
-def test_a_slow_search_does_not_use_up_the_grace_period(holder):
+def test_slow_deadline_scan_does_not_use_up_the_grace_period(holder):
     def stall():
         holder.now_s = 2.0 if holder.now_s else 0.0
         return False
@@ -119,7 +119,7 @@ def test_a_slow_search_does_not_use_up_the_grace_period(holder):
     holder.answer(2, other)
 
 
-def test_a_thread_that_stalls_for_its_grace_period_still_takes_the_reply(monkeypatch):
+def test_thread_stalled_past_its_grace_period_still_receives_the_reply(monkeypatch):
     def now_s():
         with contextlib.suppress(BlockingIOError):
             received.append(far.recv(REQUEST.size, socket.MSG_DONTWAIT))
@@ -135,7 +135,7 @@ def test_a_thread_that_stalls_for_its_grace_period_still_takes_the_reply(monkeyp
 
 
 @pytest.mark.parametrize("answers", [True, False])
-def test_the_common_channel_sends_and_reads_before_it_ends_a_grace_period(monkeypatch, answers):
+def test_multiplexed_channel_flushes_and_reads_before_the_grace_period_expires(monkeypatch, answers):
     """With a grace period of zero, the I/O thread is always late."""
 
     class AnsweredChannel(CommonChannel):
@@ -155,8 +155,8 @@ def test_the_common_channel_sends_and_reads_before_it_ends_a_grace_period(monkey
     assert reply == ((0, 7, 1, answer) if answers else LOST)
 
 
-def test_timers_do_not_multiply_when_each_search_is_slow(holder):
-    """With thousands of calls, a search outlasts the pause before the next one."""
+def test_slow_deadline_scans_do_not_accumulate_timers(holder):
+    """With thousands of calls, a scan takes longer than the interval between scans."""
     timers = []
     holder.channel._loop = loop = mock.Mock(wraps=holder.loop)
     loop.time = itertools.count().__next__
@@ -169,7 +169,7 @@ def test_timers_do_not_multiply_when_each_search_is_slow(holder):
     assert (is_closed.call_count, len(timers)) == (5, 2)
 
 
-def test_a_call_ends_although_ctrl_c_has_struck_the_timer(holder, monkeypatch):
+def test_call_times_out_after_keyboard_interrupt_in_the_timer_callback(holder, monkeypatch):
     check, interruptions = holder.channel._check, []
 
     def interrupted_check(search):

@@ -1,4 +1,4 @@
-"""A real uWSGI. It imports the application once, and then forks its workers without Python's hooks or the GIL."""
+"""Tests under uWSGI, which imports the application once and forks workers without Python's fork hooks or the GIL."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.integration.sharing.workers import keepers
 
 import tenure
 
-# TENURE_UWSGI names another build, such as the program that embeds Python. The wheel is a module that Python imports.
+# TENURE_UWSGI selects another build, such as the binary that embeds Python. The wheel is an extension module.
 PROGRAM = Path(os.environ.get("TENURE_UWSGI") or Path(sys.executable).with_name("uwsgi"))
 
 pytestmark = [
@@ -118,7 +118,7 @@ def serve(tmp_path):
 
 @pytest.fixture(params=["connect", "shared"])
 def opening(request, tmp_path):
-    """How the application gets its store, and how the test then gets the same one."""
+    """The application's code for opening the store, and a function that opens the same store in the test."""
     if request.param == "shared":
         yield SHARED.format(tmp_path / "data"), lambda: tenure.open(tmp_path / "data", shared=True)
     else:
@@ -128,7 +128,7 @@ def opening(request, tmp_path):
 
 
 @pytest.mark.parametrize("options", ["--master --processes 3", "--processes 3", "--master --processes 2 --threads 2"])
-def test_workers_get_their_own_answers_and_the_master_has_no_thread(serve, opening, options):
+def test_forked_workers_get_correct_replies_and_the_master_starts_no_threads(serve, opening, options):
     line, open_store = opening
     server = serve(APPLICATION.format(opening=line, ending=""), options)
     paths = [f"/{number}" for number in range(30)]
@@ -149,7 +149,7 @@ def test_workers_get_their_own_answers_and_the_master_has_no_thread(serve, openi
 HOOK = "uwsgi.post_fork_hook = lambda: open('hook', 'w').close()"
 
 
-def test_workers_run_a_schedule_without_a_request_and_the_programs_hook_is_called(serve, tmp_path):
+def test_schedules_start_without_a_request_and_existing_post_fork_hook_runs(serve, tmp_path):
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as member:
         line = f"tenure.connect({member.engine.redis_address!r}); {HOOK}"
         serve(APPLICATION.format(opening=line, ending=""), "--master")
@@ -158,7 +158,7 @@ def test_workers_run_a_schedule_without_a_request_and_the_programs_hook_is_calle
 
 
 @pytest.mark.parametrize("options", ["--master", ""])
-def test_the_first_call_starts_a_schedule_if_the_program_has_replaced_the_hook(serve, opening, options):
+def test_first_call_starts_schedules_if_post_fork_hook_was_replaced(serve, opening, options):
     line, open_store = opening
     serve(APPLICATION.format(opening=line, ending=HOOK), options).ask("/")
     with open_store() as store:
@@ -175,7 +175,7 @@ def application(environ, start_response):
     assert serve(application, "--master").ask("/") == []
 
 
-def test_a_shared_store_outlasts_a_killed_worker_a_killed_keeper_and_a_reload(serve, tmp_path):
+def test_shared_store_survives_worker_kill_keeper_kill_and_reload(serve, tmp_path):
     server = serve(APPLICATION.format(opening=SHARED.format(tmp_path / "data"), ending=""), "--master")
     os.kill(worker := server.ask("/")["pid"], signal.SIGKILL)
     wait_until(lambda: not Path(f"/proc/{worker}").exists())
@@ -205,7 +205,7 @@ def test_the_keepers_log_reaches_a_worker(serve, tmp_path):
     wait_until(lambda: f"{worker}: member 1 is leader" in server.log.read_text())
 
 
-def test_a_member_that_is_not_shared_warns_in_the_master(serve):
+def test_opening_an_unshared_store_in_the_master_warns(serve):
     server = serve("import sys, tenure; tenure.open('data').close(); sys.exit()", "--master")
     server.wait(HANG_S)
     assert "its threads can make a new worker hang" in server.log.read_text()

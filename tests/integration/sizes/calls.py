@@ -1,4 +1,4 @@
-"""The store's calls with drawn sizes. Each function keeps `model`, a dict, equal to what the store must contain."""
+"""Store API calls with random sizes. Each function updates `model`, a dict of the expected contents."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from .drawing import MIB
 from .pair import check_equal
 
 CENTURY_S = 36500 * 86400
-CALLS = {}  # each function, with the calls that it covers
+CALLS = {}  # maps each function to the API methods that it covers
 WITHOUT_SIZES = {"is_ready", "state_hash"}
 
 
@@ -102,7 +102,7 @@ def transactions(store, sizes, model):
 
 @covers("watch json aio")
 def watches(store, sizes, model):
-    """A write above 2 MiB would end the watch."""
+    """Keeps the write below 2 MiB, because a larger one would terminate the watch."""
     key, text = sizes.data("key")[: MIB // 2], sizes.letters("value")[: MIB + 1].decode()
     with store.watch(key[: sizes.length("key")]) as changes:
         asyncio.run(store.aio.json.set(key, text))

@@ -1,4 +1,4 @@
-"""Draws lengths and counts from around the thresholds of the code, which it reads from the sources."""
+"""Generates random lengths and counts near the size thresholds found in the source code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.harness.compiled_sources import PACKAGES, SOURCES
 
 MIB = 1 << 20
 MAX_LENGTH = 2 * MIB
-BUDGETS = {1 << 12: 30, 1 << 16: 55, 1 << 19: 10, MAX_LENGTH + 64: 5}  # with their weights
+BUDGETS = {1 << 12: 30, 1 << 16: 55, 1 << 19: 10, MAX_LENGTH + 64: 5}  # bytes: weight
 ROLES = ("key", "member", "value")
 CONSTANT = re.compile(r"(?:\b[A-Z][A-Z_]+ = |\bchar \w+\[)(\d[\d_]*)(?: << (\d+)| \* (\d+))?")
 LETTERS = bytes(b"abcdefghijklmnopqrstuvwxyz"[byte % 26] for byte in range(256))
@@ -20,7 +20,7 @@ LETTERS = bytes(b"abcdefghijklmnopqrstuvwxyz"[byte % 26] for byte in range(256))
 
 @functools.cache
 def thresholds() -> list[int]:
-    """Every named constant and size of an array, and the powers of two, at which buffers grow and varints lengthen."""
+    """Return all named constants, array sizes, and powers of two (where buffers and varints grow)."""
     files = [
         path
         for layer in ("_core", "_net", "_store", "_host", "_redis", "_dynamodb")
@@ -35,9 +35,9 @@ def thresholds() -> list[int]:
 
 
 class Sizes(random.Random):
-    """The sizes of one scene. `count` times the length of any role stays within a budget, which one of them may use up.
+    """Random sizes for one scenario. `count` times the key, member or value length stays within a byte budget.
 
-    Most strings of a role have one length, since some faults need many long ones together.
+    Most strings of each kind share one length, because some bugs need many long strings at once.
     """
 
     def __init__(self, seed: str, budget: int | None = None) -> None:
@@ -53,7 +53,7 @@ class Sizes(random.Random):
         self.drawn: dict[str, set[int]] = defaultdict(set)
 
     def near(self, limit: int, *, high: bool = False) -> int:
-        """A number up to `limit`, of any magnitude. It may be just below a threshold, which may include a header."""
+        """Return a number up to `limit` near a threshold, sometimes a little below it to allow for a header."""
         known = thresholds()
         top = limit >> (self.randrange(2) if high else self.randrange(limit.bit_length() + 1))
         threshold = known[self.randrange(bisect.bisect_left(known, top // 2), bisect.bisect_right(known, top))]
@@ -74,5 +74,5 @@ class Sizes(random.Random):
         return self.data(role).translate(LETTERS)
 
     def several(self) -> int:
-        """How many elements one request has."""
+        """Return an element count for one request."""
         return self.choice([self.count, self.count, self.near(self.count), 1])

@@ -1,4 +1,4 @@
-"""DynamoDB's writes with drawn sizes. The same adapter over a dict in memory gives the expected answers."""
+"""DynamoDB writes with random sizes, compared with the same adapter backed by an in-memory dict."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def answer(database, operation, request):
 
 
 class Items:
-    """One scene. Most sizes are cut to DynamoDB's limits; the others must be refused."""
+    """One DynamoDB scenario. Most sizes are clamped to DynamoDB's limits; oversized requests must be rejected."""
 
     def __init__(self, sizes, ours, theirs):
         self.sizes, self.ours, self.theirs = sizes, ours, theirs
@@ -98,7 +98,7 @@ class Items:
         self.call("TransactWriteItems", TransactItems=[*writes, {"Delete": TABLE | {"Key": key}}])
 
     def compare_and_thin_out(self):
-        """One item stays for the next scene, and for the restart."""
+        """Compare the tables, then delete all items but one, which is kept for the next scenario and the restart."""
         self.call("Scan", **TABLE, IndexName="index")
         while items := self.call("Scan", **TABLE, ConsistentRead=True)["Items"][1:]:
             for item in items:

@@ -21,15 +21,15 @@ short.maxother, short.maxlist, short.maxtuple, short.maxlevel = 160, 10, 10, 4
 
 
 class Full(Exception):
-    """The member refused a request for its memory limit, so redis-server did not get it."""
+    """The member rejected a request at its memory limit, so it was not sent to redis-server."""
 
 
 class ScriptEnded(Exception):
-    """The same for the time limit of scripts, which megabytes can reach in an instrumented build."""
+    """A script hit its time limit, which can happen with large inputs in an instrumented build."""
 
 
 def check_equal(ours, theirs, what) -> None:
-    """Like an assertion, but it shows the first difference and not megabytes."""
+    """Assert equality, but show only the first difference, because the values can be megabytes."""
     if ours == theirs:
         return
     if isinstance(ours, list | tuple) and isinstance(theirs, list | tuple) and len(ours) == len(theirs):
@@ -58,7 +58,7 @@ def ask(wire, words):
 
 
 def ask_all(wire, requests):
-    """In pipelines that are small enough for the sockets' buffers."""
+    """Send the requests in pipelines small enough to fit in the socket buffers."""
     replies, waiting, size = [], [], 0
     for number, request in enumerate(requests, 1):
         waiting.append(encode(*request))
@@ -71,7 +71,7 @@ def ask_all(wire, requests):
 
 
 def contents(wire):
-    """Each key with its value, and whether it has a TTL. HyperLogLogs with equal registers may differ in bytes."""
+    """Return (key, value, has TTL) for each key. HyperLogLogs are compared by count, since encodings may differ."""
     keys = sorted(wire.call("KEYS", "*"))
     types = dict(zip(keys, map(bytes, ask_all(wire, [("TYPE", key) for key in keys])), strict=True))
     keys = [key for key in keys if types[key] != b"none"]  # a hash is listed until its last expired field is removed
@@ -85,7 +85,7 @@ def contents(wire):
 
 
 def without_field_ttls(words, reply):
-    """A request that changes the fields of Redis 7.0 as this one has changed ours."""
+    """Return a Redis 7.0 request that sets or deletes the same fields as this field-TTL request did."""
     name, key, fields = words[0], words[1], words[words.index(b"FIELDS") + 2 :]
     if name == b"HSETEX":
         return ["HSET", key, *fields] if reply else ["PING"]
@@ -93,7 +93,7 @@ def without_field_ttls(words, reply):
 
 
 def wait_ms(wire, duration_ms):
-    """By the server's own clock."""
+    """Wait for `duration_ms` by the server's clock."""
 
     def now_us():
         seconds, microseconds = wire.call("TIME")
@@ -134,12 +134,12 @@ class Pair:
         return reply
 
     def from_either(self, *words):
-        """A dump of either server. Redis 7.0 cannot read ours of a hash with TTLs."""
+        """Return a dump from a randomly chosen server. Redis 7.0 cannot read our dumps of hashes with field TTLs."""
         dump = self.rng.choice([self.ours, self.theirs]).call(*words)
         return self.theirs.call(*words) if dump and dump[-10] > 10 else dump
 
     def expire_some(self, scene: Scene) -> None:
-        """Let a key of the scene expire, or some fields of a hash."""
+        """Expire one of the scenario's keys, or some fields of a hash."""
         key, type = self.rng.choice(list(scene.filled.items()))
         if type == "hash" and self.rng.random() < 0.8 and (fields := list(dict.fromkeys(scene.some_members()))):
             self.call("HPEXPIRE", key, 1, "FIELDS", len(fields), *fields, mark="!")
@@ -147,10 +147,10 @@ class Pair:
         else:
             self.call("PEXPIRE", key, 1, mark="!")
             self.theirs.call("DEL", key)
-        wait_ms(self.leader, 2)  # its clock decides expiries
+        wait_ms(self.leader, 2)  # expiry follows the leader's clock
 
     def play(self, scene: Scene, template: str) -> None:
-        """Time may pass before or after the requests. A lone request may get a long word in place of any argument."""
+        """Run a template. Sometimes expires keys around it, or replaces an argument with a long string."""
         requests = [(mark, scene.expand(parts)) for mark, parts in requests_in(template)]
         mark, words = requests[0]
         if len(requests) == 1 and len(words) > 1 and self.rng.random() < 0.12:

@@ -1,4 +1,4 @@
-"""A scene turns one template into requests, and creates the keys that they need."""
+"""Expands one template into requests, and creates the keys that they need."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ TOKEN = re.compile(r"`[^`]*`|#\{|[][(){}|]|[^][(){}|\s]+")
 CLOSING = {"(": ")", "[": "]", "{": "}", "#{": "}"}
 MARKS = "~%?!"
 FAR_S = 4_000_000_000
-MAX_FILLED = 3  # further keys of a scene are missing
+MAX_FILLED = 3  # any further keys in a scenario are not created
 MAX_FUNCTION_NAME = 1023
 MAX_CLIENT_NAME = 128
 TYPES = ("string", "hash", "list", "set", "zset", "stream")
@@ -30,7 +30,7 @@ def parse(tokens, closing=None):
 
 @functools.cache
 def requests_in(template):
-    """The mark and the parts of each request."""
+    """Return each request's comparison marker and parsed parts."""
     lines = template.split("; ")
     return [(line[0] * (line[0] in MARKS), parse(iter(TOKEN.findall(line.lstrip(MARKS))))[0]) for line in lines]
 
@@ -40,7 +40,7 @@ def as_bytes(word):
 
 
 class Scene:
-    """`pair` sends a request to the group and to redis-server. The methods below `expand` are the templates' words."""
+    """One scenario, run on both servers through `pair`. The methods after `expand` implement the placeholders."""
 
     def __init__(self, sizes: Sizes, pair) -> None:
         self.sizes, self.pair = sizes, pair
@@ -51,7 +51,7 @@ class Scene:
 
     @functools.cached_property
     def members(self):
-        """What the collections are filled from: numbers, or strings of which one may be much longer."""
+        """The elements for collections: either numbers, or strings with an occasional very long one."""
         sizes = self.sizes
         if sizes.random() < 0.1:
             return [b"%d" % sizes.getrandbits(sizes.choice([7, 15, 31, 63])) for _ in range(sizes.count)]
@@ -64,7 +64,7 @@ class Scene:
         return self.sizes.sample(self.members, self.sizes.near(self.sizes.count, high=True))
 
     def fill(self, type, command, arguments):
-        """Return a new key. A few stay missing, and some get a TTL."""
+        """Create a key and return its name. A few keys are left nonexistent, and some get a TTL."""
         key = self.key()
         if len(self.filled) < MAX_FILLED and key not in self.filled and self.sizes.random() < 0.95:
             members = self.some_members() if self.filled else self.members
@@ -112,7 +112,7 @@ class Scene:
         return self.fill("string", lambda key: ("SET", key), lambda _: [(draw or self.value)()])
 
     def short_string(self):
-        """The time of LCS is the product of two lengths."""
+        """Keeps LCS fast, since its cost is the product of both lengths."""
         return self.string(lambda: self.value()[-1100:])
 
     def counter(self):
@@ -143,7 +143,7 @@ class Scene:
         return self.collection("string", "PFADD", lambda member: (member,))
 
     def stream(self):
-        """With a group, to whose consumer some entries are pending."""
+        """Create a stream with a consumer group and some pending entries."""
         script = "for i = 2, #ARGV, 2 do redis.call('XADD', KEYS[1], i / 2 .. '-1', ARGV[i - 1], ARGV[i]) end"
         before = len(self.filled)
         key = self.fill(

@@ -1,16 +1,16 @@
-"""How requests are generated: at least one template for each command of the table.
+"""Request templates, at least one for each supported command.
 
-    WORD        itself                      word        what the method of that name in `scene.py` draws
+    WORD        a literal                   word        the result of that method in `scene.py`
     [a b]       optional                    (a|b c)     one of these
-    {a b}       repeated                    #{a b}      the same, after the number of repetitions
-    a; b        two requests                `a b`       one argument, in which $word is drawn
+    {a b}       repeated                    #{a b}      repeated, preceded by the count
+    a; b        two requests                `a b`       one argument, with $word substituted
 
-The reply must equal redis-server's, unless the request begins with a mark:
+The reply must equal redis-server's, unless the request begins with a marker:
 
-    ~   the order of its elements is free
-    %   the order of its pairs is free
-    ?   it depends on chance, the clock or the server: only errors are compared
-    !   redis-server is not asked, since it lacks the command or would do something else
+    ~   ignore the order of elements
+    %   ignore the order of pairs
+    ?   compare only errors, because the reply is random or depends on the clock or server
+    !   skip redis-server, which lacks the command or behaves differently
 """
 
 from __future__ import annotations
@@ -179,7 +179,7 @@ SCRIPTS = [
 ]
 DATA = [*STRINGS, *KEYS, *HASHES, *FIELD_TTLS, *LISTS, *SETS, *SORTED_SETS, *STREAMS, *SCRIPTS]
 
-# Each of these gets a connection of its own.
+# Each of these runs on a new connection.
 CONNECTIONS = [
     *each("PING, ECHO", "value"),
     *each("?PUBLISH, ?SPUBLISH", "key value"),
@@ -211,7 +211,7 @@ CONNECTIONS = [
     "; ".join(each("!ACL LOG, !CLUSTER, !DEBUG, !FAILOVER, !LOLWUT, !REPLCONF, !SHUTDOWN", "value")),
     "; ".join(each("!MODULE LOAD, !MODULE LOADEX, !MODULE UNLOAD, !LATENCY GRAPH, !LATENCY HISTORY", "value")),
     "!LATENCY DOCTOR; !LATENCY LATEST; !LATENCY HISTOGRAM {name}; !LATENCY RESET {name}",
-    # The store's calls send these with well-formed requests inside.
+    # `calls.py` covers these commands with well-formed payloads.
     "; ".join(each("!TENURE.CALL, !TENURE.TAKE, !TENURE.EVICTABLE, !TENURE.NOTICES, !TENURE.CONFIG name", "`_$value`")),
     "!TENURE.READ value key key + number; !TENURE.CHANGES number 0 key key; !TENURE.HOLDERS key key; !TENURE.LOCKS",
     "!TENURE.USER label {`~$name`}; !TENURE.USERS.GONE label {name}",

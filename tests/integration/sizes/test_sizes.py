@@ -37,7 +37,7 @@ pytestmark = pytest.mark.timeout(60 * SLOWDOWN * max(LONG_ROUNDS, 10))
 
 @pytest.fixture
 def walk(tmp_path, monkeypatch):
-    monkeypatch.setattr("tenure._api.services.registry.START_S", HANG_S)  # or late settings show their defaults
+    monkeypatch.setattr("tenure._api.services.registry.START_S", HANG_S)  # or slow-loading settings use defaults
 
     def run(name, scenes, rounds, memory, program="redis-server"):
         config = without_sync(dataclasses.replace(STABLE, upgrade_trial_s=0.001, **MEMORY[memory]))
@@ -67,7 +67,7 @@ def test_every_command_and_call_has_a_generator():
     assert calls - WITHOUT_SIZES == {name for names in CALLS.values() for name in names}
 
 
-def test_lengths_lie_on_both_sides_of_every_threshold():
+def test_generated_lengths_cover_both_sides_of_every_threshold():
     assert {0, 248, 3000, 409_600, MIB} <= set(thresholds())
     drawn = [Sizes(str(seed)) for seed in range(20_000)]
     lengths = {sizes.near(4 * MIB) for sizes in drawn for _ in range(5)}
@@ -77,18 +77,18 @@ def test_lengths_lie_on_both_sides_of_every_threshold():
 
 
 @pytest.mark.parametrize("memory", MEMORY)
-def test_quickly(walk, memory):
+def test_random_sizes_match_reference_short_run(walk, memory):
     walk("quick", SCENES, 1, memory)
 
 
 @pytest.mark.release
 @pytest.mark.parametrize("memory", MEMORY)
-def test_at_length(walk, memory):
+def test_random_sizes_match_reference_long_run(walk, memory):
     walk("long", SCENES, LONG_ROUNDS, memory)
 
 
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
-def test_ttls_of_fields_beside_a_server_that_has_them(walk, program):
+def test_hash_field_ttls_match_redis_8(walk, program):
     if not REDIS_8.runs_at(program):
         pytest.skip("needs Redis 8 in TENURE_REDIS_SERVERS")
     walk("fields", (templates.FIELD_TTLS + templates.HASHES) * 10, LONG_ROUNDS, "unlimited", program)

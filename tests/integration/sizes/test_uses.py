@@ -1,4 +1,4 @@
-"""A generated command counts as a use of the same keys as in redis-server, whether or not it changes them."""
+"""Each command updates the access time of the same keys as in redis-server."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def used(wire, keys):
     return [None if (idle_s := wire.call("OBJECT", "IDLETIME", key)) is None else idle_s < IDLE_S / 2 for key in keys]
 
 
-def test_commands_use_the_keys_that_they_use_in_redis(tmp_path):
-    """With a limit, Redis does not share the objects of small numbers, which have one idle time."""
+def test_commands_reset_idle_time_of_the_same_keys_as_redis(tmp_path):
+    """`maxmemory` is set because Redis otherwise shares small integer objects, and with them their idle time."""
     different, config = {}, without_sync(dataclasses.replace(STABLE, eviction_policy="allkeys-lru"))
     with (
         long_time_limits(),

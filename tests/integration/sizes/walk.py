@@ -1,7 +1,7 @@
-"""Plays scenes against three members, round after round.
+"""Runs rounds of scenarios against a three-member cluster.
 
-A scene begins with an empty database 0. Afterwards its keys are compared and moved to the archive, another database.
-There they fill the memory, are evicted, and must survive the restart that ends the round.
+Each scenario starts with an empty database 0. Afterwards its keys are compared and moved to an archive database, where
+they use up memory, may be evicted, and must survive the restart at the end of the round.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from .templates import CONNECTIONS, FLUSH
 ARCHIVE = 9
 CACHED = 15  # the default database of `store.cached`
 ITEMS = "DynamoDB"
-ARCHIVED_KEYS = 50  # of one scene
+ARCHIVED_KEYS = 50  # per scenario
 
 
 def wire_to(store) -> Wire:
@@ -39,7 +39,7 @@ def wire_to(store) -> Wire:
 
 @contextlib.contextmanager
 def listening(store, commands):
-    """A client that makes the member write messages about every key, and discards them."""
+    """Subscribe with `commands` so that the member generates notifications, and discard them."""
 
     def discard():
         while wire.socket.recv(1 << 20):
@@ -57,7 +57,7 @@ def listening(store, commands):
 
 
 class Walk:
-    """`log` gets the name of each scene before it is played, since a crash ends this process, too."""
+    """Runs the scenarios. Each is written to `log` first, because a crash would also kill this process."""
 
     def __init__(self, cluster, redis_port, log) -> None:
         self.cluster, self.redis_port, self.log = cluster, redis_port, log
@@ -66,7 +66,7 @@ class Walk:
         self.expected_items = Database()
         create_table(self.expected_items, with_stream=False)
         with contextlib.closing(Database(StoreSpace(cluster.leader.coordinator))) as database:
-            # Only a server trims streams, so here one would fill a limited store for good.
+            # Without a server nothing trims the stream, so it would fill a store with a memory limit.
             create_table(database, with_stream=cluster.leader.engine.config.max_memory_bytes is None)
 
     def close(self) -> None:
@@ -116,7 +116,7 @@ class Walk:
 
     @contextlib.contextmanager
     def until_refused(self):
-        """A refusal ends the scene. The comparison that follows shows that it has changed nothing."""
+        """End the scenario if a request is rejected. The caller then checks that the request had no effect."""
         try:
             yield
         except ScriptEnded:
@@ -174,7 +174,7 @@ class Walk:
         wait_until(are_equal)
 
     def restart_leader(self) -> None:
-        """It loads its snapshot and applies the log behind it. Its keys are read, too: a hash misses later damage."""
+        """Restart the leader and compare its keys directly, because the state hash can miss later corruption."""
         id = self.cluster.leader_id()
         with wire_to(self.cluster.stores[id]) as wire:
             self.counts["evicted"] += int(wire.call("INFO", "stats").partition(b"evicted_keys:")[2].split()[0])

@@ -6,7 +6,7 @@ import inspect
 
 
 class Awaited:
-    """Runs whatever a call returns on `loop`: a coroutine, the steps of `async for`, the ends of `async with`."""
+    """Runs returned coroutines, async iterators and async context managers to completion on `loop`."""
 
     def __init__(self, target, loop):
         self._target, self._loop = target, loop

@@ -1,4 +1,4 @@
-"""Every call of a store, through both faces, over every way in `ways.py`.
+"""Every store method, through the blocking and asyncio APIs, on every backend in `ways.py`.
 
 `store` is the blocking store or its `aio`, and `plain` is always the blocking one. Tests for which real time must pass
 are marked `long`.
@@ -61,7 +61,7 @@ def starts_runs(way):
 
 @pytest.fixture
 def needs(way, request):
-    """`with needs("watch"):` runs its block, or expects the error of a way that refuses the call."""
+    """`with needs("watch"):` expects an error from the block if the backend does not support that call."""
 
     def expecting(call):
         is_awaited = request.node.callspec.params.get("store") == "asyncio"
@@ -74,7 +74,7 @@ def needs(way, request):
 # ---------------------------------------------------------------------------------------------------------------- keys
 
 
-def test_a_store_that_answers_is_ready(store):
+def test_running_store_is_ready(store):
     assert store.is_ready(timeout=HANG_S) is True
 
 
@@ -85,7 +85,7 @@ def test_set_get_and_delete(store):
     assert (store.delete("a", "b"), store.delete("a"), store.delete()) == (1, 0, 0)
 
 
-def test_several_keys(store):
+def test_get_set_and_delete_multiple_keys(store):
     for key, value in MANY.items():
         store.set(key, value)
     assert store.get_many([*MANY, "none", b"key/00"]) == [*MANY.values(), None, b"0"]
@@ -96,7 +96,7 @@ def test_several_keys(store):
     assert store.get_many(["{tag}b", "{tag}a"]) == [b"2", b"1"]
 
 
-def test_listings(store):
+def test_items_and_keys_support_prefix_range_reverse_and_limit(store):
     for key, value in {**MANY, b"other": b""}.items():
         store.set(key, value)
     assert list(store.items("key/")) == list(MANY.items())
@@ -105,14 +105,14 @@ def test_listings(store):
     assert list(store.items("key/", reverse=True, limit=2)) == [(b"key/19", b"19"), (b"key/18", b"18")]
 
 
-def test_conditions(store):
+def test_conditional_writes_apply_only_if_the_condition_holds(store):
     assert (store.set_if_absent("a", b"1"), store.set_if_absent("a", b"2")) == (True, False)
     assert (store.compare_and_set("a", b"2", b"3"), store.compare_and_set("a", b"1", b"4")) == (False, True)
     assert (store.compare_and_set("a", None, b"5"), store.compare_and_set("b", None, b"5")) == (False, True)
     assert store.get_many(["a", "b"]) == [b"4", b"5"]
 
 
-def test_changes_of_a_value(store):
+def test_increment_append_and_pop(store):
     assert (store.increment("n"), store.increment("n", 41), store.append("n", b"!")) == (1, 42, 3)
     with pytest.raises(InvalidArgument, match="not a number"):
         store.increment("n")
@@ -121,7 +121,7 @@ def test_changes_of_a_value(store):
         store.pop("n")
 
 
-def test_ttls(store):
+def test_ttls_can_be_set_extended_and_removed(store):
     store.set("a", b"1", ex=1000)
     store.increment("n", ex=500)
     assert (round(store.ttl("a"), -2), round(store.ttl("n"), -2), store.ttl("none")) == (1000, 500, None)
@@ -141,9 +141,9 @@ def test_ttls(store):
     ],
     ids=["get", "get_many", "ttl", "items"],
 )
-def test_a_key_that_one_read_found_expired_is_gone_for_all(store, read):
+def test_key_seen_as_expired_is_gone_for_every_kind_of_read(store, read):
     store.set("a", b"1", px=15)
-    while read(store) is not None:  # without a pause, so that a read finds the expiry before the leader does
+    while read(store) is not None:  # spin, so that a read sees the expiry before the leader removes the key
         pass
     assert (store.get("a"), store.get_many(["a"]), store.ttl("a"), list(store.keys())) == (None, [None], None, [])
 
@@ -169,12 +169,12 @@ def test_a_read_with_max_age_sees_the_callers_own_write(store):
         (lambda store: store.set(None, b""), "key"),
     ],
 )
-def test_a_wrong_argument_is_named(store, call, field):
+def test_invalid_argument_error_names_the_argument(store, call, field):
     with pytest.raises(InvalidArgument, match=field):
         call(store)
 
 
-def test_json(store):
+def test_json_values_round_trip(store):
     store.json.set("a", {"b": [1, None]})
     store.json.set_many({"{tag}1": True, "{tag}2": 2})
     assert (store.json.get("a"), store.get("a")) == ({"b": [1, None]}, b'{"b":[1,null]}')
@@ -182,7 +182,7 @@ def test_json(store):
     assert (store.json.pop("{tag}2"), store.json.pop("{tag}2", 0)) == (2, 0)
 
 
-def test_json_has_the_calls_on_keys(store):
+def test_json_view_supports_ttls_counters_and_listings(store):
     values = store.json
     assert (values.set_if_absent("a", None, ex=1000), values.set_if_absent("a", 1)) == (True, False)
     assert (values.exists("a"), values.exists("b"), round(values.ttl("a"), -2)) == (True, False, 1000)
@@ -195,7 +195,7 @@ def test_json_has_the_calls_on_keys(store):
     assert values.delete("a", "b", "c") == 2
 
 
-def test_json_compares_decoded_values(store):
+def test_json_compare_and_set_compares_decoded_values(store):
     store.set("a", b'{ "b": [1.0, true], "a": "\\u00e9" }')
     for other in (None, {"a": "é"}, {"a": "é", "b": [1, 1]}, {"a": "é", "b": [True, True]}, {"a": "é", "b": [1]}):
         assert not store.json.compare_and_set("a", other, 0)
@@ -206,7 +206,7 @@ def test_json_compares_decoded_values(store):
 
 
 @pytest.mark.parametrize(("meanwhile", "after"), [(b"[ 1 ]", b"2"), (b"[3]", b"[3]")])
-def test_json_compares_again_after_a_write_in_between(plain, monkeypatch, meanwhile, after):
+def test_json_compare_and_set_rechecks_after_a_concurrent_write(plain, monkeypatch, meanwhile, after):
     def write_first(*given, **named):
         monkeypatch.undo()
         plain["a"] = meanwhile
@@ -217,7 +217,7 @@ def test_json_compares_again_after_a_write_in_between(plain, monkeypatch, meanwh
     assert (plain.json.compare_and_set("a", [1], 2), plain["a"]) == (after == b"2", after)
 
 
-def test_as_a_dictionary(plain, needs):
+def test_store_supports_dict_syntax(plain, needs):
     plain["a"] = b"1"
     assert (plain["a"], "a" in plain, "b" in plain, len(plain)) == (b"1", True, False, 1)
     del plain["a"]
@@ -232,19 +232,19 @@ def test_as_a_dictionary(plain, needs):
 # -------------------------------------------------------------------------------------------- snapshots, transactions
 
 
-def test_a_snapshot(store, plain, needs):
+def test_snapshot_does_not_see_later_writes(store, plain, needs):
     plain.set_many({"{tag}a": b"1", "{tag}b": b"2"})
     with needs("snapshot"), store.snapshot() as then:
         assert isinstance(then, tenure.Snapshot)
         assert (then["{tag}a"], then.get("none"), list(then.keys())) == (b"1", None, [b"{tag}a", b"{tag}b"])
         version = then.version
         plain["{tag}a"] = b"3"
-        with contextlib.suppress(Conflict):  # without a replica
+        with contextlib.suppress(Conflict):  # raised by backends without a local replica
             assert then["{tag}a"] == b"1"
         assert plain.snapshot().version > version
 
 
-def test_a_transaction(store, plain, needs):
+def test_transaction_commits_or_raises_conflict(store, plain, needs):
     plain["{tag}a"] = b"1"
     with needs("transaction"):
         with store.transaction() as transaction:
@@ -270,7 +270,7 @@ def test_run_calls_its_function_again_after_a_conflict(store, plain):
     assert (store.run(double), seen, plain["a"]) == (2, [b"1", b"2"], b"22")
 
 
-def test_a_blocking_run_refuses_a_function_that_it_would_have_to_await(plain):
+def test_blocking_run_rejects_async_functions(plain):
     async def write(transaction):
         transaction["a"] = b"1"
 
@@ -293,7 +293,7 @@ def test_a_blocking_run_refuses_a_function_that_it_would_have_to_await(plain):
     assert "a" not in plain
 
 
-def test_a_plain_function_may_return_a_coroutine_for_after_the_commit(plain):
+def test_transaction_function_can_return_a_coroutine_to_await_after_commit(plain):
     async def notify():
         return "notified"
 
@@ -304,7 +304,7 @@ def test_a_plain_function_may_return_a_coroutine_for_after_the_commit(plain):
     assert (asyncio.run(plain.run(write)), plain["a"]) == ("notified", b"1")
 
 
-def test_the_error_for_a_dict_as_a_value_names_json(store):
+def test_error_for_a_dict_value_suggests_store_json(store):
     for write in (
         lambda: store.set("a", {}),
         lambda: store.set_many({"a": {}}),
@@ -319,7 +319,7 @@ def test_the_error_for_a_dict_as_a_value_names_json(store):
 # ------------------------------------------------------------------------------------------------------------ services
 
 
-def test_watch(store, plain, needs):
+def test_watch_reports_changes_and_resumes_from_a_cursor(store, plain, needs):
     with needs("watch"):
         changes = store.watch("a", after=plain.snapshot().version)
         plain["a1"], plain["b"] = b"1", b"2"
@@ -331,7 +331,7 @@ def test_watch(store, plain, needs):
 
 
 @pytest.mark.parametrize("take", [lambda store: store.lock, lambda store: store.elected], ids=["lock", "elected"])
-def test_locks_and_roles(store, plain, take):
+def test_locks_and_roles_are_exclusive_with_increasing_tokens(store, plain, take):
     with take(store)("job", ttl=HANG_S) as lock:
         assert isinstance(lock, tenure.Lock | tenure.AsyncLock)
         with pytest.raises(Timeout), take(plain)("job", timeout=0):
@@ -350,7 +350,7 @@ def test_release_inside_a_block_frees_the_lock_once(store, plain):
         assert successor.owner().token == successor.token
 
 
-def test_semaphore(store, plain):
+def test_semaphore_limits_concurrent_holders(store, plain):
     other = plain.semaphore("pool", 2, ttl=HANG_S, timeout=0)
     with store.semaphore("pool", 2, ttl=HANG_S) as first, other as second:
         assert isinstance(first, tenure.Permit | tenure.AsyncPermit)
@@ -363,7 +363,7 @@ def test_semaphore(store, plain):
 
 
 @pytest.mark.parametrize("take", ["lock", "elected", "semaphore"])
-def test_revoke(store, plain, take):
+def test_revoked_holder_loses_the_lock_at_its_next_renewal(store, plain, take):
     arguments = ("stuck", 1) if take == "semaphore" else ("stuck",)
     operator = getattr(store, take)(*arguments)
     with getattr(plain, take)(*arguments, ttl=10 * HANG_S) as held:
@@ -371,13 +371,13 @@ def test_revoke(store, plain, take):
         with pytest.raises(tenure.errors.LockHeld), getattr(store, take)(*arguments, timeout=0):
             pass
         acquisition = held._acquisition if take == "semaphore" else held._latest()
-        acquisition.renew_at = 0  # its next renewal is due
+        acquisition.renew_at = 0  # force a renewal now
         renewals().look_soon()
         assert held.lost.wait(HANG_S)
     assert not operator.revoke(held.token)
 
 
-def test_revoke_by_force(store, plain):
+def test_forced_revocation_passes_the_lock_to_the_next_waiter(store, plain):
     def guard(of, **options):
         return of.lock("dead", ttl=10 * HANG_S, **options)
 
@@ -389,13 +389,13 @@ def test_revoke_by_force(store, plain):
         assert [guard(store).revoke(dead.token, force=True) for _ in range(2)] == [True, False]
         successor = waiting.result()
     assert successor.token > dead.token
-    with pytest.raises(tenure.errors.LockHeld), guard(store, timeout=0):  # the former holder has released nothing
+    with pytest.raises(tenure.errors.LockHeld), guard(store, timeout=0):  # the new holder still has the lock
         pass
     successor.release()
 
 
 @pytest.mark.parametrize("exact", [None, False, True])
-def test_limit(store, request, exact):
+def test_rate_limit_rejects_excess_requests(store, request, exact):
     decisions = [store.limit(request.node.name, 2, per=1000, exact=exact) for _ in range(4)]
     assert isinstance(decisions[0], tenure.Decision)
     assert [bool(one) for one in decisions] == [True, True, False, False]
@@ -403,7 +403,7 @@ def test_limit(store, request, exact):
 
 
 @pytest.mark.parametrize("sliding", [False, True])
-def test_cost_peek_and_reset_of_a_limit(store, request, sliding):
+def test_rate_limit_supports_cost_peek_and_reset(store, request, sliding):
     key, per = request.node.name, timedelta(days=1000)
     assert store.limit(key, 5, per=per, cost=4, sliding=sliding).remaining == 1
     assert store.peek_limit(key, 5, per=per, sliding=sliding) == (True, 1, 0)
@@ -412,7 +412,7 @@ def test_cost_peek_and_reset_of_a_limit(store, request, sliding):
     assert store.limit(key, 5, per=per, cost=5, sliding=sliding)
 
 
-def test_settings(store, plain, needs):
+def test_settings_reflect_key_changes(store, plain, needs):
     plain["app/workers"] = b"2"
     with needs("settings"):
         settings = store.settings("app/", dataclasses.make_dataclass("Settings", [("workers", int, 1)]))
@@ -423,7 +423,7 @@ def test_settings(store, plain, needs):
 
 @pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
-def test_every(plain, needs):
+def test_every_runs_a_scheduled_job(plain, needs):
     runs = queue.Queue()
     with needs("every"):
         schedule = plain.every(timedelta(seconds=0.1), name="blocking")(runs.put)
@@ -435,7 +435,7 @@ def test_every(plain, needs):
 
 @pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
-def test_every_with_asyncio(plain, needs):
+def test_every_runs_an_async_job(plain, needs):
     async def first_run():
         runs = asyncio.Queue()
         schedule = plain.aio.every(timedelta(seconds=0.1), name="asyncio")(runs.put)
@@ -448,7 +448,7 @@ def test_every_with_asyncio(plain, needs):
         assert asyncio.run(first_run()).attempt == 1
 
 
-def test_cached_results(store, plain):
+def test_cached_function_recomputes_only_after_invalidation(store, plain):
     runs = []
 
     def compute(key):
@@ -469,7 +469,7 @@ def test_cached_results(store, plain):
     assert list(plain.keys()) == list(plain.keys("tenure:limit:"))  # counters of other tests may remain
 
 
-# ------------------------------------------------------------------------------------------------------ the two faces
+# --------------------------------------------------------------------------------------------------------- API parity
 
 
 def calls_of(face):
@@ -480,7 +480,7 @@ def parameters_of(call):
     return [(one.name, one.kind, one.default) for one in inspect.signature(call).parameters.values()][1:]
 
 
-def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
+def test_blocking_and_async_apis_have_the_same_signatures():
     calls = calls_of(tenure.AsyncKeyValue)
     assert calls == calls_of(tenure.KeyValue) - {"aio", "state_hash"}
     for name in calls - {"json"}:
@@ -489,8 +489,8 @@ def test_the_two_faces_have_the_same_calls_with_the_same_parameters():
 
 NOT_FOR_JSON = {
     *("append", "aio", "json", "state_hash", "is_ready", "close", "age", "version"),
-    "cached",  # it has a serializer of its own
-    *("snapshot", "transaction", "run", "watch"),  # what they return has `json`
+    "cached",  # has its own serializer
+    *("snapshot", "transaction", "run", "watch"),  # the returned objects have their own `json`
     *("lock", "elected", "semaphore", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
 }
 
@@ -504,11 +504,11 @@ NOT_FOR_JSON = {
         (tenure.Transaction, json_values.JsonTransaction),
     ],
 )
-def test_json_has_the_same_calls_with_the_same_parameters(on_bytes, on_json):
+def test_json_and_bytes_apis_have_the_same_signatures(on_bytes, on_json):
     assert calls_of(on_json) == calls_of(on_bytes) - NOT_FOR_JSON
     for name in calls_of(on_json):
         assert parameters_of(getattr(on_json, name)) == parameters_of(getattr(on_bytes, name)), name
 
 
-def test_this_file_makes_every_call():
+def test_this_file_covers_every_public_method():
     assert calls_of(tenure.KeyValue) <= set(re.findall(r"\b(?:store|plain)\.(\w+)", Path(__file__).read_text()))

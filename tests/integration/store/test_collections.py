@@ -1,4 +1,4 @@
-"""What reads of the store do with a collection that a Redis client has made, as their docstrings say."""
+"""How the store API reads collections created by Redis clients."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every duration of a public call takes a `timedelta`, and `math.inf` where that means something."""
+"""Every public duration parameter accepts a `timedelta`, and `math.inf` where it makes sense."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ SERVICES = {
 
 
 @pytest.mark.system
-def test_no_public_call_takes_a_duration_only_as_a_number():
+def test_every_public_duration_parameter_is_annotated_to_accept_timedelta():
     only_numbers = []
     for name, written in public_names(Path(__file__).parents[3]).items():
         if not written.startswith("(") or ONLY_NUMBERS.fullmatch(name):
@@ -109,7 +109,7 @@ def calls_with(parameter, kind):
 
 
 @pytest.mark.parametrize("parameter", ["timeout", "max_age"])
-def test_every_call_of_a_store_takes_them(store, plain, way, parameter):
+def test_timeout_and_max_age_accept_timedelta_and_infinity(store, plain, way, parameter):
     for target, kind in ((store, tenure.KeyValue), (store.json, type(plain.json))):
         for name, arguments in calls_with(parameter, kind):
             if name in way.refuses or (store is not plain and f"aio.{name}" in way.refuses):
@@ -138,7 +138,7 @@ def test_every_call_of_a_store_takes_them(store, plain, way, parameter):
         ({"px": math.inf}, math.inf),
     ],
 )
-def test_every_write_takes_them_as_a_ttl(store, plain, ttl, left_s):
+def test_ttl_parameters_accept_timedelta_and_infinity(store, plain, ttl, left_s):
     for name, arguments in calls_with(next(iter(ttl)), tenure.KeyValue):
         if name in {"set_if_absent", "increment"}:
             plain.delete("a")
@@ -155,7 +155,7 @@ def test_every_write_takes_them_as_a_ttl(store, plain, ttl, left_s):
     ("condition", "with_ttl", "without_ttl"),
     [(None, True, True), ("nx", False, True), ("xx", True, False), ("gt", True, False), ("lt", False, False)],
 )
-def test_an_infinite_ttl_obeys_the_conditions_of_expire(store, condition, with_ttl, without_ttl):
+def test_expire_with_infinite_ttl_respects_nx_xx_gt_lt(store, condition, with_ttl, without_ttl):
     how = {"ex": math.inf} | ({condition: True} if condition else {})
     assert store.expire("a", **how) is False
     store.set("a", b"1")
@@ -166,7 +166,7 @@ def test_an_infinite_ttl_obeys_the_conditions_of_expire(store, condition, with_t
 
 
 @pytest.mark.parametrize("timeout", LONG)
-def test_a_transaction_that_conflicts_waits_for_its_turn(store, plain, timeout):
+def test_conflicting_transaction_retries_with_timedelta_or_infinite_timeout(store, plain, timeout):
     def add(transaction):
         found = transaction.get("a")
         if found is None:
@@ -178,7 +178,7 @@ def test_a_transaction_that_conflicts_waits_for_its_turn(store, plain, timeout):
 
 
 @pytest.mark.parametrize("name", ["ex", "px", "max_age"])
-def test_a_negative_one_is_refused_by_name(store, name):
+def test_negative_or_nan_duration_error_names_the_argument(store, name):
     call = (lambda **how: store.get("a", **how)) if name == "max_age" else (lambda **how: store.set("a", b"", **how))
     for wrong in (timedelta(seconds=-1), -math.inf, math.nan):
         with pytest.raises(InvalidArgument, match=f"^{name}: "):
@@ -186,7 +186,7 @@ def test_a_negative_one_is_refused_by_name(store, name):
 
 
 @pytest.mark.parametrize("timeout", LONG[1:])
-def test_engines_coordinators_and_admin_clients_take_them(tmp_path, timeout):
+def test_engine_coordinator_and_admin_client_accept_unbounded_timeouts(tmp_path, timeout):
     with LocalCluster(1, directory=tmp_path) as cluster:
         assert cluster.wait_for_leader(timeout=timeout) == 1
         store = cluster.leader
@@ -204,19 +204,19 @@ def test_engines_coordinators_and_admin_clients_take_them(tmp_path, timeout):
         with admin.serve(store, address := f"127.0.0.1:{free_port()}"):
             assert admin.ask_status(address, timeout=timeout)["member_id"] == 1
             assert admin.AdminClient([address]).get("/status", timeout=timeout)["member_id"] == 1
-        store.limit("a", 100, per=60)  # so that closing has services to wait for
+        store.limit("a", 100, per=60)  # give close() a background service to wait for
         store.close(timeout=timeout)
 
 
 @pytest.mark.parametrize("timeout", LONG[1:])
-def test_the_engine_of_a_shared_store_takes_them(tmp_path, timeout):
+def test_shared_store_engine_accepts_unbounded_timeouts(tmp_path, timeout):
     with tenure.open(tmp_path, shared=True, config=STABLE) as store:
         assert store.engine.wait_for_leader(timeout=timeout) == 1
         store.close(timeout=timeout)
 
 
 @pytest.mark.system
-def test_a_timedelta_ends_a_wait(tmp_path):
+def test_timedelta_timeout_is_enforced(tmp_path):
     with LocalCluster(2, directory=tmp_path, config=dataclasses.replace(STABLE, call_timeout_s=3600)) as cluster:
         follower = cluster.followers[0]
         cluster.kill(cluster.leader_id())

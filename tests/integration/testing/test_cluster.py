@@ -1,4 +1,4 @@
-"""`tenure.testing`: what users' tests are made of."""
+"""The test cluster and pytest fixtures in `tenure.testing`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def test_three_members_are_ready_before_an_election_timeout(tenure_cluster):
         assert len(cluster.stores) == 3
 
 
-def test_a_member_that_stops_comes_back_with_what_it_had(tenure_cluster):
+def test_stopped_member_restarts_and_catches_up(tenure_cluster):
     first = tenure_cluster.wait_for_leader(timeout=HANG_S)
     tenure_cluster.leader["colour"] = b"green"
     tenure_cluster.stop(first)
@@ -32,18 +32,18 @@ def test_a_member_that_stops_comes_back_with_what_it_had(tenure_cluster):
     assert tenure_cluster.stores[first].get("colour", timeout=HANG_S) == b"blue"
 
 
-def test_a_leader_that_is_killed_has_a_successor(tenure_cluster):
+def test_new_leader_is_elected_after_a_kill(tenure_cluster):
     killed = tenure_cluster.wait_for_leader(timeout=HANG_S)
     tenure_cluster.stop(killed, graceful=False)
     assert tenure_cluster.wait_for_leader(timeout=HANG_S) != killed
 
 
-def test_one_member_alone(tenure_store):
+def test_tenure_store_fixture_provides_a_working_store(tenure_store):
     tenure_store["colour"] = b"green"
     assert tenure_store["colour"] == b"green"
 
 
-def test_state_machines_of_ones_own():
+def test_cluster_accepts_a_custom_state_machine():
     class Upper:
         def apply(self, batch):
             return [command.data.upper() for command in batch]
@@ -55,7 +55,7 @@ def test_state_machines_of_ones_own():
         assert not cluster.stores
 
 
-def test_nothing_is_left_of_a_cluster():
+def test_cluster_removes_its_directory_on_exit():
     with Cluster(1) as cluster:
         folder = cluster.directory
         assert (folder / "1" / "identity").exists()

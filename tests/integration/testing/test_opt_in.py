@@ -1,4 +1,4 @@
-"""The one line that puts a project's tests into the sandbox, with real runs of pytest."""
+"""Enabling the sandbox for a project's tests, checked by running pytest."""
 
 from __future__ import annotations
 
@@ -66,15 +66,15 @@ def run(tmp_path):
 pytestmark = pytest.mark.uninstrumented
 
 
-def test_the_setting_acts_before_a_conftest_imports_the_application(run):
+def test_ini_setting_takes_effect_before_conftest_imports_the_application(run):
     assert "6 passed" in run(settings="tenure_sandbox = true")
 
 
-def test_each_worker_of_xdist_has_its_own(run):
+def test_each_xdist_worker_has_its_own_sandbox(run):
     pytest.importorskip("xdist")
     assert "6 passed" in run("--numprocesses=2", conftest="from tenure.testing import sandbox; sandbox(); import app")
 
 
-def test_a_missing_or_late_opt_in_is_named(run):
+def test_missing_or_late_opt_in_gives_a_helpful_error(run):
     assert "add `tenure_sandbox = true`" in run("-k", "with_the_fixtures")
     assert "a real store was opened before" in run(conftest="import app, tenure.testing; tenure.testing.sandbox()")

@@ -1,4 +1,4 @@
-"""What a test can do to the store of a sandbox. `test_calls.py` shows that its calls answer as a member's do."""
+"""The sandbox's test controls. `store/test_calls.py` checks that its store behaves like a real one."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Flags:
 
 @pytest.fixture(scope="module", params=[Sandbox, plain_sandbox], ids=["compiled", "plain"])
 def made(request):
-    return request.param()  # not that of `tenure.testing.sandbox`, after which this process could open no real store
+    return request.param()  # `tenure.testing.sandbox()` would stop this process from opening real stores
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def store(sandbox):
 
 
 @pytest.mark.speed
-def test_a_reset_undoes_a_test_in_a_few_milliseconds(sandbox, store):
+def test_reset_clears_all_state_within_milliseconds(sandbox, store):
     flags, took = store.settings("flags/", Flags), []
     for _ in range(20):
         sandbox.override(flags, beta=True)
@@ -67,7 +67,7 @@ def test_a_reset_undoes_a_test_in_a_few_milliseconds(sandbox, store):
     took_less(min(took), 0.005)
 
 
-def test_a_reset_frees_a_lock_of_another_thread_and_keeps_a_watch(sandbox, store):
+def test_reset_releases_other_threads_locks_and_keeps_watches_open(sandbox, store):
     holds, ends = threading.Event(), threading.Event()
 
     def hold():
@@ -86,7 +86,7 @@ def test_a_reset_frees_a_lock_of_another_thread_and_keeps_a_watch(sandbox, store
     thread.join()
 
 
-def test_override_takes_the_types_of_the_model_and_names_mistakes(sandbox, store):
+def test_override_accepts_typed_values_and_rejects_invalid_ones(sandbox, store):
     flags = store.settings("flags/", Flags)
     sandbox.override(flags, beta=True, colour=Colour.BLUE, countries={"de"})
     assert (flags.beta, flags.colour, flags.countries) == (True, Colour.BLUE, {"de"})
@@ -98,7 +98,7 @@ def test_override_takes_the_types_of_the_model_and_names_mistakes(sandbox, store
 
 @pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("resets_first", [False, True])
-def test_an_override_ends_with_its_test_if_a_field_has_no_default(sandbox, store, strict, resets_first):
+def test_reset_undoes_override_of_a_field_without_a_default(sandbox, store, strict, resets_first):
     model = make_dataclass("Seeded", [("region", str), ("beta", bool, False)])
     store["seeded/region"] = b"eu"
     settings = store.settings("seeded/", model, strict=strict)
@@ -121,7 +121,7 @@ def test_override_finds_the_alias_of_a_pydantic_field(sandbox, store):
     assert (settings.max_items, store["model/maxItems"]) == (5, b"5")
 
 
-def test_ttls_follow_the_time_and_watchers_see_it(sandbox, store):
+def test_advance_expires_keys_and_notifies_watches(sandbox, store):
     store.set("session", b"1", ex=3600)
     with store.watch("session") as changes:
         sandbox.advance(timedelta(minutes=50))
@@ -134,7 +134,7 @@ def test_ttls_follow_the_time_and_watchers_see_it(sandbox, store):
 
 @pytest.mark.parametrize("sliding", [False, True])
 @pytest.mark.parametrize("limit", [3, 40])
-def test_limits_are_exact_and_follow_the_time(sandbox, store, limit, sliding):
+def test_rate_limits_are_exact_and_use_the_sandbox_clock(sandbox, store, limit, sliding):
     def ask():
         return store.limit("login", limit, per=86_400, sliding=sliding)
 
@@ -145,7 +145,7 @@ def test_limits_are_exact_and_follow_the_time(sandbox, store, limit, sliding):
     assert ask()
 
 
-def test_a_held_lock_outlasts_the_time_and_waiters_get_it_in_order(sandbox, store):
+def test_held_lock_survives_advance_and_waiters_acquire_in_order(sandbox, store):
     order = []
 
     async def wait(number):
@@ -167,7 +167,7 @@ def test_a_held_lock_outlasts_the_time_and_waiters_get_it_in_order(sandbox, stor
     assert order == [0, 2, 3]
 
 
-def test_runs_are_made_in_order_each_at_its_time(sandbox, store):
+def test_advance_runs_jobs_in_order_at_their_due_times(sandbox, store):
     runs = []
     sandbox.advance(86_400 - sandbox.now.timestamp() % 86_400 + 60)  # shortly after midnight
     store.set("offer", b"1", ex=4 * 3600)
@@ -184,10 +184,10 @@ def test_runs_are_made_in_order_each_at_its_time(sandbox, store):
     assert (nightly.last_run().state, nightly.next_run() - nightly.last_run().due) == ("done", timedelta(days=1))
     sandbox.reset()
     sandbox.advance(timedelta(days=1))
-    assert (len(runs), nightly.last_run()) == (5, None)  # the test that declared them has ended
+    assert (len(runs), nightly.last_run()) == (5, None)  # the reset stopped the schedules
 
 
-def test_a_job_runs_now_and_its_error_reaches_the_test(sandbox, store, caplog):
+def test_run_job_returns_the_result_or_raises_the_jobs_error(sandbox, store, caplog):
     @store.every("@daily", name="report", take_part=False)
     def report():
         return threading.get_ident(), 10 // int(store["divisor"])
@@ -204,7 +204,7 @@ def test_a_job_runs_now_and_its_error_reaches_the_test(sandbox, store, caplog):
         sandbox.run_job("other")
 
 
-def test_a_coroutine_runs_on_its_own_loop(sandbox, store):
+def test_async_job_runs_on_the_loop_that_declared_it(sandbox, store):
     loops = []
 
     async def job():
@@ -220,13 +220,13 @@ def test_a_coroutine_runs_on_its_own_loop(sandbox, store):
 
     asyncio.run(application())
     sandbox.advance(3600)
-    assert len(loops) == 2  # its loop has ended
+    assert len(loops) == 2  # the job's event loop is closed
     store.every(3600, name="job")(job)
     sandbox.advance(3600)
     assert len(loops) == 3
 
 
-def test_an_outage_fails_calls_at_once_and_keeps_flags(sandbox, store):
+def test_simulated_outage_fails_calls_immediately_but_keeps_settings(sandbox, store):
     flags = store.settings("flags/", Flags)
     sandbox.override(flags, beta=True)
     calls = [
@@ -244,7 +244,7 @@ def test_an_outage_fails_calls_at_once_and_keeps_flags(sandbox, store):
     assert (store.is_ready(), store.get("a")) == (True, None)
 
 
-def test_a_value_that_a_member_would_refuse_is_refused(store):
+def test_sandbox_enforces_the_value_size_limit(store):
     large = bytes(tenure.Config().max_unit_bytes + 1)
     with pytest.raises(TooLarge):
         store["a"] = large

@@ -1,4 +1,4 @@
-// Writes to the leader that it finds through Sentinel's questions, and prints who that is, until it is killed.
+// Finds the leader with Sentinel commands, writes to it and prints its id, until killed.
 const Redis = require("ioredis");
 
 const sentinels = process.argv.slice(2).map((port) => ({ host: "127.0.0.1", port: Number(port) }));

@@ -1,4 +1,4 @@
-# Writes to the leader that it finds through Sentinel's questions, and prints who that is, until it is killed.
+# Finds the leader with Sentinel commands, writes to it and prints its id, until killed.
 require "redis"
 
 $stdout.sync = true
