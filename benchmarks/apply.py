@@ -1,7 +1,7 @@
-"""How fast the native state machine applies what a leader has logged, and how fast keys are read from Python.
+"""Measures how fast the native state machine applies log entries, and how fast Python reads keys.
 
-Each round fills a new store with a million distinct random keys and 64-byte values, an entry each, and reads keys at
-random. The medians of the rounds count. The reference is a `std::map` of the same keys: `python benchmarks/apply.py`.
+Each round fills a new store with a million distinct random keys and 64-byte values, one per entry, and reads random
+keys. Reports the median over all rounds. The baseline is a `std::map` with the same keys.
 """
 
 from __future__ import annotations

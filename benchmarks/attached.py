@@ -1,7 +1,7 @@
-"""What an attached process pays, compared with the member's own. Run `python benchmarks/attached.py [PART ...]`.
+"""Compares a process attached to a shared store with a process that runs the member itself.
 
-Every store has the same 100,000 keys. Calls are timed in turns against a store that is not shared. The parts are the
-keys of `PARTS`; without an argument, all of them run.
+Every store has the same 100,000 keys. Measurements alternate between a shared and an unshared store. All parts run
+by default.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from tenure.engine._opening import free_addresses
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-QUICK = "--quick" in sys.argv  # not from the parser, since spawned processes need the same keys
+QUICK = "--quick" in sys.argv  # read at import time, since spawned processes need the same keys
 KEYS = [b"key:%06d" % number for number in range(13_000 if QUICK else 100_000)]
 BATCH = 1000 if QUICK else 200
 TURNS = 3 if QUICK else 201
-READS, WRITES = 4000, 16  # in each turn
+READS, WRITES = 4000, 16  # per round
 KILLS = 1 if QUICK else 7
 TIMEOUT_S = 30.0
 REVOKED_AFTER_S = 0.15
@@ -49,7 +49,7 @@ def report_times(name: str, times: list[float], goal: float) -> None:
 
 
 def serve(directory: Path, ready: Any, reads: bool, arguments: dict[str, Any]) -> None:
-    logging.disable(logging.WARNING)  # members that wait for each other
+    logging.disable(logging.WARNING)  # silence warnings about peers that have not started yet
     store = tenure.open(directory, shared=True, **arguments)
     ready.send(None)
     end = time.monotonic() + 10 * TIMEOUT_S
@@ -60,7 +60,7 @@ def serve(directory: Path, ready: Any, reads: bool, arguments: dict[str, Any]) -
 
 @contextlib.contextmanager
 def other_process(directory: Path, *, reads: bool = False, **arguments: Any) -> Iterator[int]:
-    """Open the shared store in a new process and return its id."""
+    """Open the shared store in a new process and yield its pid."""
     ours, theirs = multiprocessing.Pipe()
     process = multiprocessing.get_context("spawn").Process(target=serve, args=(directory, theirs, reads, arguments))
     process.start()
@@ -129,7 +129,7 @@ def calls(folder: Path) -> None:
 
 
 def bounded_age(folder: Path) -> None:
-    """Against a lease read in the leader's own process."""
+    """Compare `max_age` reads with lease reads in the leader's process."""
     key, members = KEYS[12_345], free_addresses([1, 2, 3])
     group = {"cluster": "bench", "members": members}
     with (
@@ -139,7 +139,7 @@ def bounded_age(folder: Path) -> None:
         tenure.open(folder / "3", shared=True) as attached,
     ):
         fill(leader)
-        assert leader.engine.leader == 1  # the founder
+        assert leader.engine.leader == 1  # member 1 bootstraps the cluster
 
         def plain_read() -> object:
             return leader.get(key)
@@ -171,7 +171,7 @@ def takeover(folder: Path) -> None:
 
 
 def failover_s(folder: Path, *, on_leader: bool) -> float:
-    """The pause for a process on the leader's machine, or on a follower's while the leader stays away."""
+    """Kill the leader and return the outage seen on its machine, or on a follower's."""
     members = free_addresses([1, 2, 3])
     with contextlib.ExitStack() as stack:
         pids = {
@@ -202,7 +202,7 @@ def stopped_reader(folder: Path) -> None:
         exporter = store._backend.link()._holder.tenant.exporter
         sizes, before_ms = [shared_mib()], store.engine.status().counters["longest_pass_ns"] / 1e6
         with other_process(folder / "stopped", reads=True) as pid:
-            for _ in range(100):  # until it was stopped under a pin
+            for _ in range(100):  # retry until SIGSTOP arrives while the reader has a version pinned
                 time.sleep(0.05)
                 os.kill(pid, signal.SIGSTOP)
                 fill(store, lambda: sizes.append(shared_mib()))
@@ -228,7 +228,7 @@ if __name__ == "__main__":
     if unknown := set(parts) - PARTS.keys():
         parser.error(f"there is no part {min(unknown)}; choose from {', '.join(PARTS)}")
     logging.disable(logging.WARNING)
-    compileall.compile_dir(Path(tenure.__file__).parent, quiet=1)  # as pip does; else each keeper compiles its modules
+    compileall.compile_dir(Path(tenure.__file__).parent, quiet=1)  # precompile bytecode, as pip does
     for name in parts or PARTS:
         print(f"{name}; time.monotonic_ns() takes {call_ns(time.monotonic_ns, 400_000):.0f} ns now")
         with tempfile.TemporaryDirectory() as temporary:

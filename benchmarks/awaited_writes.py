@@ -1,10 +1,10 @@
-"""Awaited writes: their cost to the event loop, and their rate beside the asyncio clients of a Redis that syncs.
+"""Measures the event loop overhead of async writes, and compares their throughput with Redis (fsync on).
 
 Run `python benchmarks/awaited_writes.py`. 64 tasks write to a group of one. The rounds alternate, and each row shows
 the round with the median ratio.
 
-The first rows compare the event loop's processor time with that for a bare future that is completed in batches. The
-goal is 2.5.
+The first rows compare the event loop's CPU time per write with that of a plain future completed in batches. The
+target ratio is 2.5.
 
 The other rows compare rates with `redis.asyncio`, and with valkey-glide if that is installed. They need `redis-server`.
 Both sides get the same keys and values from the same event loop, and sync each write to the same disk before they
@@ -37,17 +37,17 @@ if TYPE_CHECKING:
 
 GOAL = 2.5
 TASKS = 64
-BATCH_EVERY_S = 0.0003  # about as often as a disk syncs
+BATCH_EVERY_S = 0.0003  # roughly the duration of an fsync
 BARE = "a bare future"
 OURS = "store.aio.set"
 KEYS = [b"key:%02d" % number for number in range(TASKS)]
 VALUE_BYTES = 64
-TIMEOUT_MS = 30_000  # the default of valkey-glide would end the run at a stall of the disk
+TIMEOUT_MS = 30_000  # valkey-glide's default is too short to survive a disk stall
 
 
 @contextlib.contextmanager
 def bare_futures(loop: asyncio.AbstractEventLoop) -> Iterator[Callable[[], Awaitable[None]]]:
-    """Yield a function that returns a future. Another thread has the loop complete all of them at intervals."""
+    """Yield a factory of futures. A background thread periodically makes the loop complete them."""
     waiting: list[asyncio.Future[None]] = []
     is_over = threading.Event()
 
@@ -76,7 +76,7 @@ def bare_futures(loop: asyncio.AbstractEventLoop) -> Iterator[Callable[[], Await
 
 
 async def loop_us(call: Callable[[], Awaitable[object]], calls_each: int) -> float:
-    """Microseconds of this thread's processor time for each call."""
+    """Return this thread's CPU time per call, in microseconds."""
 
     async def task() -> None:
         for _ in range(calls_each):
@@ -88,7 +88,7 @@ async def loop_us(call: Callable[[], Awaitable[object]], calls_each: int) -> flo
 
 
 async def measure(rounds: int, calls_each: int) -> dict[str, list[float]]:
-    """Each round's microseconds, by call."""
+    """Return the cost of each kind of call in each round, in microseconds."""
     with (
         tempfile.TemporaryDirectory() as folder,
         tenure.open(Path(folder, "store")) as store,
@@ -108,7 +108,7 @@ async def measure(rounds: int, calls_each: int) -> dict[str, list[float]]:
 
 
 async def rate_of(write: Write, seconds: float) -> float:
-    """Writes a second. Each task has a key of its own, and waits for one write before it begins the next."""
+    """Return writes per second. Each task writes sequentially to its own key."""
 
     async def task(key: bytes) -> int:
         count = 0
@@ -122,7 +122,7 @@ async def rate_of(write: Write, seconds: float) -> float:
 
 
 async def redis_clients(stack: contextlib.AsyncExitStack, port: int) -> dict[str, Write]:
-    """The `set` of each installed client, by its name and version."""
+    """Map each installed client's name and version to its `set` method."""
     import redis.asyncio
 
     client = await stack.enter_async_context(redis.asyncio.Redis(host="127.0.0.1", port=port))

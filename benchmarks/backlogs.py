@@ -1,7 +1,7 @@
-"""What a million expired keys or fields, and the trimming of a long collection, cost a group of three.
+"""Measures how expiring a million keys or fields, or trimming a long collection, affects a three-member group.
 
-One client sends its commands to the leader, one at a time. Each row compares their p99 while the backlog is being
-removed with that just before the items expired.
+One client sends commands to the leader sequentially. Each row compares p99 latency during the cleanup with p99
+latency just before the items expired.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ TRIMS = {
 
 @contextlib.contextmanager
 def group() -> Iterator[tuple[Process, redis.Redis]]:
-    """Its leader, and a client of that member."""
+    """Start three members. Yield the leader and a client connected to it."""
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         ports = dict(enumerate(stack.enter_context(reserved_ports(3)), 1))
         members = []
         for number in ports:
             members.append(Process(directory=f"{folder}/{number}", id=number, ports=ports, fsync=True, io_threads=0))
             stack.callback(members[-1].close)
-        for member in members:  # a group whose first write finds all its voters may use every kind of effect
+        for member in members:  # all log formats are enabled only if every voter is up at the first write
             redis.Redis(port=member.port).get("stays")
         leader = next(member for member in members if member.ask()["leads"])
         yield leader, stack.enter_context(redis.Redis(port=leader.port))
@@ -63,7 +63,7 @@ def seconds_of(client: redis.Redis, command: str) -> float:
 
 
 def p99_of(client: redis.Redis, seconds: float) -> list[float]:
-    """For each of the commands."""
+    """Return the p99 latency of each command."""
     rounds, until = [], time.monotonic() + seconds
     while time.monotonic() < until or len(rounds) < 2:
         rounds.append([seconds_of(client, command) for command in COMMANDS])

@@ -1,4 +1,4 @@
-"""A hit of `store.cached` beside one of `cachetools.cached` with a `TTLCache` and a lock.
+"""Compares cache hits in `store.cached` and in `cachetools.cached` with a `TTLCache` and a lock.
 
 The candidates alternate in each round, and the medians are compared. The goal is at most twice the time of `cachetools`
 wherever `get` reads from memory.

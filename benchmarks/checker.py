@@ -1,8 +1,8 @@
 """Operations per second of the linearizability checker: `python benchmarks/checker.py [--seconds N]`.
 
-Histories come from a simulated register whose clients overlap little (low) or all the time (high). "compiled" is the
-search alone, on a buffer of integers as compiled callers hand it over; "python" adds the interning of texts in
-`tenure.sim.check`; "file" adds reading JSON lines. Medians of interleaved rounds.
+Histories come from a simulated register under low or high concurrency. "compiled" times only the search, on a buffer
+of integers; "python" adds the string interning in `tenure.sim.check`; "file" adds reading JSON lines. Results are
+medians of interleaved rounds.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from tenure.sim.linearizability import MAX_BYTES, MAX_STEPS, Interner, encode
 
 
 def history(operations: int, keys: int, clients: int, think_ns: int, unknown: float, seed: int = 1) -> list[Operation]:
-    """Clients around real registers: the effect falls between call and return, an unknown one any time or never."""
+    """Generate a linearizable register history. Operations with unknown outcomes may take effect late or never."""
     rng = random.Random(seed)
     free_at = [rng.randrange(1000 + think_ns) for _ in range(clients)]
     planned = []

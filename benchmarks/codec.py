@@ -1,6 +1,6 @@
-"""What a message costs on its way through the codec, payloads copied into Blobs and checks included.
+"""Measures message encoding and decoding, including validation and copying payloads into Blobs.
 
-Run `python benchmarks/codec.py`. Every round runs each message once, in turn; the medians of the rounds are shown.
+Reports the medians of interleaved rounds.
 """
 
 from __future__ import annotations
@@ -28,7 +28,6 @@ MESSAGES = {
 
 
 def main() -> None:
-    """Measure and print."""
     rounds: dict[str, list[tuple[float, float]]] = {name: [] for name in MESSAGES}
     for _ in range(1 if options.is_quick(__doc__) else ROUNDS):
         for name, (message, count) in MESSAGES.items():

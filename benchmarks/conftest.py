@@ -1,10 +1,10 @@
-"""What the microbenchmarks add to pytest-benchmark: ratios of any size, a confidence interval, and a plot.
+"""Extends pytest-benchmark with uncapped ratios, a confidence interval and a plot.
 
-With `--benchmark-json FILE.json`, the cases that use the fixture `plotted` are drawn into FILE.png. The marks of the
-plot are in each case's `extra_info`. The file has the time of each round only with `--benchmark-save-data`, since those
-take many megabytes.
+With `--benchmark-json FILE.json`, benchmarks that use the `plotted` fixture are drawn in FILE.png, and the marked
+percentiles are stored in `extra_info`. Per-round timings take many megabytes, so they are saved only with
+`--benchmark-save-data`.
 
-No case judges a time, so none fails on a busy machine. A case is skipped if its cluster stalls or loses its leader.
+No benchmark fails for being slow. A benchmark is skipped if its cluster stalls or loses its leader.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from tenure._bench.results import Shape, times
 from tenure._bench.timing import clock_cost_ns, each_call_ns
 from tenure.errors import NotLeader, OutcomeUnknown, ProposalRefused
 
-sys.path.insert(0, str(Path(__file__).parent))  # for the scripts, with any --import-mode
+sys.path.insert(0, str(Path(__file__).parent))  # make sibling modules importable with any --import-mode
 
 CAPTION = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
     "A lease read checks the lease, and ReadIndex asks a majority. A get does one of them, and looks up a key.\n"
     "Each sample is a single call, and includes {clock} for reading the clock."
 )
-COLUMNS = ("median", "iqr", "rounds")  # all ten would make a table 250 characters wide
+COLUMNS = ("median", "iqr", "rounds")  # the ten default columns are 250 characters wide
 WHY_RATIOS_DIFFER = (
     "The table's ratios differ, because pytest-benchmark adds its own overhead to each call, and does not alternate."
 )
@@ -41,7 +41,7 @@ AFTER_A_STALL = (NotLeader, OutcomeUnknown, ProposalRefused, TimeoutError)
 
 
 def ratio_text(baseline: float, value: float, width: int) -> str:
-    """Replaces pytest-benchmark's own, which stops counting at 1,000."""
+    """Format a ratio without pytest-benchmark's cap of 1,000."""
     return (f" ({times(abs(value / baseline))})" if width and baseline else "").ljust(width)
 
 
@@ -58,15 +58,15 @@ def pytest_runtest_call():
     try:
         return (yield)
     except AFTER_A_STALL as error:
-        # A busy machine must not fail a user's run. This would hide a fault of elections too, so
+        # Skip rather than fail on a busy machine. Skipping could hide an election bug, so
         # tests/integration/bench/test_scripts.py requires that every case passes.
         pytest.skip(f"the cluster stalled or lost its leader; if the machine is busy, try again later: {error!r}")
 
 
-pytest_runtest_setup = pytest_runtest_call  # the fixtures start the clusters
+pytest_runtest_setup = pytest_runtest_call  # also cover fixtures, which start the clusters
 
 
-@pytest.hookimpl(trylast=True)  # below the tables
+@pytest.hookimpl(trylast=True)  # print after the benchmark tables
 def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
     for sentence in config.stash[SENTENCES]:
         terminalreporter.write_line(sentence)
@@ -78,7 +78,7 @@ def pytest_terminal_summary(terminalreporter, config: pytest.Config) -> None:
 
 @pytest.fixture
 def report_saving(benchmark, request):
-    """Takes alternating rounds of (lease read, ReadIndex), and reports their ratio with its confidence interval."""
+    """Return a function that reports the ReadIndex to lease read ratio, with its confidence interval."""
 
     def report(rounds):
         import distributions
@@ -96,7 +96,7 @@ def report_saving(benchmark, request):
 
 @pytest.fixture
 def plotted(benchmark, request):
-    """Like `benchmark`, with a label first. It then times single calls, since a round's mean would hide slow ones."""
+    """Wrap `benchmark` to also time individual calls for the plot, since per-round means hide outliers."""
 
     def measure(label, function, *arguments):
         result = benchmark(function, *arguments)

@@ -1,6 +1,6 @@
-"""What calls through `tenure.connect` cost in asyncio, and what a free lock costs. Run `python benchmarks/connect.py`.
+"""Measures asyncio calls and uncontended locks over `tenure.connect`.
 
-The member has a process of its own. Calls are timed alternately, by the clock and by the client's processor time.
+The member runs in a separate process. Measurements are interleaved, and report wall time and client CPU time.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ with tenure.open(sys.argv[1], redis="127.0.0.1:0") as store:
     print(store.engine.redis_address, flush=True)
     sys.stdin.read()
 """
-READS, WRITES = 200, 10  # in each turn
+READS, WRITES = 200, 10  # per round
 
 
 def blocking(call: Callable[[], object], count: int) -> Callable[[], Awaitable[int]]:

@@ -1,4 +1,4 @@
-"""The microbenchmarks' statistics, by numpy. `tenure bench` does not use them, so that it runs without numpy."""
+"""NumPy statistics for the microbenchmarks. Kept out of `tenure bench`, which must run without NumPy."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ def density(nanoseconds: Sequence[int], low: int, high: int) -> list[tuple[float
 
 
 def ratio_with_interval(rounds: Sequence[tuple[float, float]]) -> tuple[float, float, float]:
-    """Return the median of the rounds' ratios, second to first, and the ends of its confidence interval.
+    """Return the median of the per-round ratios (second / first) and the bounds of its confidence interval.
 
-    The bootstrap draws whole rounds. Calls that follow each other meet the same state of the machine, so drawing
-    single calls would give an interval that is far too narrow.
+    The bootstrap resamples whole rounds. Consecutive calls are correlated, so resampling individual calls would give
+    an interval that is far too narrow.
     """
     first, second = np.transpose(rounds)
     ratios = second / first

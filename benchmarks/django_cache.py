@@ -1,8 +1,8 @@
-"""`cache.get` of Django: `TenureCache` beside Django's `LocMemCache`, and its `RedisCache` with a local redis-server.
+"""Compares Django's `cache.get` on `TenureCache`, `LocMemCache`, and `RedisCache` with a local redis-server.
 
 The candidates alternate in each round, and the medians are compared. Each is called through a proxy like Django's
 `cache`, with a small pickled value. Wherever `get` reads from memory, the goals are a tenth of `RedisCache`'s time and
-0.8 of `LocMemCache`'s. The first table has more calls of a worker, also without the proxy.
+0.8 of `LocMemCache`'s. The first table covers other cache methods, with and without the proxy.
 """
 
 from __future__ import annotations

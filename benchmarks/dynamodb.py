@@ -1,11 +1,10 @@
-"""Three members that serve DynamoDB's protocol compared with dynalite and moto, which store nothing durably. All get
-the same requests in turn.
+"""Compares a three-member cluster's DynamoDB API with the in-memory emulators dynalite and moto.
 
     python benchmarks/dynamodb.py [--seconds 3] [--rounds 3] [--items 10000] [--json FILE]
 
-The load is `wrk` with 50 connections. `npm` and `pip` put the two emulators into `build/peers` the first time; one that
-cannot be installed is left out, and `--quick` leaves out both. Members write every change to the disks of a majority
-before they answer.
+`wrk` sends each the same requests over 50 connections. The first run installs the emulators in `build/peers` with `npm`
+and `pip`. An emulator is skipped if that fails, or with `--quick`. tenure syncs every write to a majority of disks
+before it replies.
 """
 
 from __future__ import annotations
@@ -35,9 +34,9 @@ ROOT = Path(__file__).resolve().parents[1]
 PEERS = ROOT / "build" / "peers"
 CONNECTIONS = 50
 START_S = 90.0
-PARTITION = 100_000  # items of one partition
+PARTITION = 100_000  # items in the single-partition benchmark
 
-# What wrk sends.
+# Lua script for wrk.
 SCRIPT = """
 local headers = {
   ["Content-Type"] = "application/x-amz-json-1.0", ["X-Amz-Target"] = "DynamoDB_20120810.%(operation)s",
@@ -94,12 +93,11 @@ class Figure(NamedTuple):
 
 
 def item(number: int | str, count: str = "1") -> dict[str, Any]:
-    """A small item."""
     return {"p": {"S": f"k{number}"}, "data": {"S": "x" * 100}, "n": {"N": count}}
 
 
 def call(port: int, operation: str, **members: Any) -> Any:
-    """One request without an SDK."""
+    """Send one request without an SDK."""
     request = urllib.request.Request(
         f"http://127.0.0.1:{port}/",
         json.dumps(members).encode(),
@@ -134,13 +132,13 @@ def running(command: list[str], port: int, **environment: str) -> Iterator[None]
                 break
         yield
     finally:
-        process.kill()  # nothing of theirs is kept
+        process.kill()  # no data needs to be saved
         process.wait()
 
 
 @contextlib.contextmanager
 def dynalite() -> Iterator[Peer | None]:
-    """An emulator in JavaScript, in memory."""
+    """Run dynalite. Yields None if it cannot be installed."""
     program = PEERS / "node_modules" / ".bin" / "dynalite"
     if not program.exists() and shutil.which("npm"):
         subprocess.run(["npm", "install", "--silent", "--prefix", str(PEERS), "dynalite"], check=False)
@@ -154,7 +152,7 @@ def dynalite() -> Iterator[Peer | None]:
 
 @contextlib.contextmanager
 def moto() -> Iterator[Peer | None]:
-    """An emulator in Python, in memory."""
+    """Run moto. Yields None if it cannot be installed."""
     program = PEERS / "moto" / "bin" / "moto_server"
     if not program.exists():
         subprocess.run([sys.executable, "-m", "venv", str(PEERS / "moto")], check=False)
@@ -169,7 +167,7 @@ def moto() -> Iterator[Peer | None]:
 
 @contextlib.contextmanager
 def members(directory: Path, *flags: str) -> Iterator[Peer]:
-    """Three members on this machine; the leader's port."""
+    """Run three local members and yield the leader."""
     ids = (1, 2, 3)
     free = free_ports(9)
     peers, admins, ports = (dict(zip(ids, free[at : at + 3], strict=True)) for at in (0, 3, 6))
@@ -194,7 +192,7 @@ def members(directory: Path, *flags: str) -> Iterator[Peer]:
 
 
 def leader(admins: dict[int, int]) -> int:
-    """The member that leads."""
+    """Wait for a leader and return its id."""
     until = time.monotonic() + START_S
     while time.monotonic() < until:
         for id, port in admins.items():
@@ -217,7 +215,7 @@ def fill(port: int, items: int) -> None:
 
 
 def ask(port: int, name: str, items: int, seconds: int, directory: Path) -> Figure:
-    """One round of one load."""
+    """Run one round of the named workload."""
     body = json.dumps(LOADS[name], separators=(",", ":"))
     body = body.replace('"KEY_"', KEY).replace('"ITEM_"', json.dumps(item("KEY", "SENT")))
     connections = 1 if name.endswith("one client") else CONNECTIONS
@@ -227,7 +225,7 @@ def ask(port: int, name: str, items: int, seconds: int, directory: Path) -> Figu
 
 
 def run_wrk(port: int, script: Path, connections: int, seconds: int) -> Figure:
-    """Send the requests of a script. Every answer must be a success."""
+    """Run wrk with a Lua script. Raises if any request fails."""
     done = subprocess.run(
         [
             *(
@@ -261,7 +259,7 @@ def run_wrk(port: int, script: Path, connections: int, seconds: int) -> Figure:
 
 
 def slope(port: int) -> list[float]:
-    """Milliseconds of a BatchWriteItem of 25 into one partition, by how many tens of thousands are there already."""
+    """Fill one partition, and return the median BatchWriteItem latency in ms for each 10,000 items."""
     call(
         port,
         "CreateTable",
@@ -289,7 +287,6 @@ def slope(port: int) -> list[float]:
 
 
 def main() -> None:
-    """Measure and print a table."""
     arguments = options.parser(__doc__)
     arguments.add_argument("--seconds", type=int, default=3, help="of each round")
     arguments.add_argument("--rounds", type=int, default=3)

@@ -1,21 +1,20 @@
-"""How long a cluster on this machine is without a leader: `python benchmarks/failover.py --kills 50`.
+"""Measures failover time in a local cluster: `python benchmarks/failover.py --kills 50`.
 
-Three `tenure serve` processes with the default settings (an election timeout of 1 s), three clients that write, each
-beginning at another member, and a reader at each member. The leader is, in turns of their own,
+Runs three `tenure serve` processes with default settings (a 1 s election timeout), and starts a writer and a reader
+on each member. The scenarios are:
 
-- killed (SIGKILL): from the signal to the first write that is acknowledged, and to the first read under the successor's
-  lease. A read that a quorum had to confirm does not count;
-- stopped (SIGTERM), and asked to hand over (`tenure transfer-leader`): the longest time in which no write was
-  acknowledged, and in which no read was served under a lease.
+- SIGKILL of the leader: measures the time to the first acknowledged write, and to the first lease read on the new
+  leader. Quorum reads do not count.
+- SIGTERM, and `tenure transfer-leader`: measures the longest gap between acknowledged writes, and between lease reads.
 
 With `--reads everywhere`, a read under a follower's grant counts too.
 
-The last rows are about a service whose workers share a member; `worker_pauses.py` explains them.
+The last rows cover a service whose workers share a member; see `worker_pauses.py`.
 
-Before each turn the cluster is whole: all members follow, none is behind, and a member that was started again has
-waited out the promise that it may have made before its restart. The instants of kills do not follow the heartbeats.
+Each trial waits until all members have caught up and any restarted member is allowed to vote again. Kills are timed
+randomly relative to heartbeats.
 
-Exit status 1: a goal was missed. `--quick` has too few turns to be judged.
+Exits with status 1 if a target is missed, except with `--quick`.
 """
 
 from __future__ import annotations
@@ -50,11 +49,11 @@ WRITERS = 3
 LIMIT_S = 20.0
 PROMISE_S = 1.0
 AFTER_S = 0.5
-GRANT_NS = 400_000_000  # no grant outlasts its leader by so much
+GRANT_NS = 400_000_000  # upper bound on how long a follower's grant outlives the leader
 
 
 class Trial:
-    """A running cluster, its clients, and what is done to its leaders."""
+    """Runs failover scenarios against a cluster under client load."""
 
     def __init__(self, cluster: DemoCluster, seed: int, reads: str) -> None:
         self.cluster = cluster
@@ -77,7 +76,7 @@ class Trial:
         self.panel.close()
 
     def leader(self) -> Member:
-        """Wait until the cluster is whole, then return its leader at a random moment."""
+        """Wait until the cluster is healthy, then return its leader after a random delay."""
         self.panel.await_whole()
         time.sleep(self.random.uniform(0.2, 0.4))
         return self.cluster.members[self.panel.await_whole()]
@@ -87,12 +86,12 @@ class Trial:
         self.cluster.start([member.id])
         time.sleep(PROMISE_S)
 
-    # ---- killed
+    # ---- crashes
 
     def kill(self) -> dict[str, Any]:
         old = self.leader()
         at_ns = self.cluster.kill(old)
-        # What the dead process had answered may still be on its way; no successor can be there so soon.
+        # Ignore replies still in flight from the killed leader. No new leader can be elected this soon.
         heard_ns = now_ns() + int(MEMBER_DOWN_S * 1e9)
         write_ns = self.first_write(heard_ns)
         read_ns, new = self.first_lease_read(heard_ns + self.grant_ns, old.id), self.successor(old)
@@ -119,7 +118,7 @@ class Trial:
             return min(found, default=None)
 
         self.until("a write was acknowledged", first)
-        time.sleep(0.01)  # clients served at the same moment have noted it by now
+        time.sleep(0.01)  # let the other clients record concurrent replies
         return self.until("a write was acknowledged", first)
 
     def first_lease_read(self, after_ns: int, not_by: int) -> int:
@@ -149,7 +148,7 @@ class Trial:
             time.sleep(0.005)
         return found
 
-    # ---- asked
+    # ---- graceful handovers
 
     def stop(self) -> dict[str, Any]:
         old = self.leader()
@@ -170,7 +169,7 @@ class Trial:
         return self.gaps(old, hand_over)
 
     def gaps(self, old: Member, act: Any) -> dict[str, Any]:
-        """The longest pauses around `act`, which returns the instant at which it began."""
+        """Measure the longest service gaps around `act`, which must return its start time."""
         at_ns = act()
         took_ms = (now_ns() - at_ns) / 1e6
         read_ns, new = self.first_lease_read(at_ns, old.id), self.successor(old)
@@ -189,12 +188,12 @@ class Trial:
 
 
 def longest_ms(instants: list[int], from_ns: int, to_ns: int) -> float:
-    """The longest time without an answer: the whole interval if it has none."""
+    """Return the longest gap between replies, or the whole interval if there were none."""
     return max(later - earlier for earlier, later in pairwise([*(instants or [from_ns]), to_ns])) / 1e6
 
 
 def elected(member: Member) -> tuple[int, int]:
-    """When the member came to lead, and its term."""
+    """Return the time and term of the member's latest election win."""
     report = ask_status(member.admin)
     events = [event for event in report["events"] if event["event"] == "role" and event["state"] == "leader"]
     return events[-1]["at_ns"], events[-1]["term"]
@@ -203,7 +202,7 @@ def elected(member: Member) -> tuple[int, int]:
 def measure(
     turns: dict[str, int], *, seed: int, directory: Path, reads: str = "lease", say: Any = print
 ) -> dict[str, list[dict[str, Any]]]:
-    """Every turn of every kind, in order."""
+    """Run the given number of trials of each scenario."""
     found: dict[str, list[dict[str, Any]]] = {kind: [] for kind in turns}
     with DemoCluster(directory, rate=None, config={"reads": reads}) as cluster:
         cluster.start()
@@ -220,7 +219,7 @@ def measure(
 
 
 def check_goals(found: dict[str, list[dict[str, Any]]]) -> list[dict[str, Any]]:
-    """One row for each quantity, with its goals and whether they are met."""
+    """Return one row per metric, with its targets and whether they were met."""
     rows = []
     for kind, turns in found.items():
         for name in ("elected_ms", "write_ms", "lease_read_ms", "slowest_client_ms", "pause_ms"):

@@ -1,8 +1,7 @@
-"""What the fence of a lease read costs, against the clock call it contains.
+"""Compares the cost of a lease check with that of the clock call inside it.
 
-Everything is timed side by side: each round runs every candidate once, in turn, and the medians of the rounds are
-compared, so that a slow second of the machine hurts all alike. Run `python benchmarks/fence.py`; the goals are:
-from Python at most 0.9 x `time.monotonic_ns()`, compiled at most 1.15 x one clock reading.
+Rounds are interleaved so that noise affects all candidates equally, and medians are compared. The targets are at most
+0.9 x `time.monotonic_ns()` from Python, and at most 1.15 x one clock read from compiled code.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ COMPILED_GOAL = 1.15
 
 
 def interleaved(candidates: dict[str, Callable[[], float]], rounds: int) -> dict[str, float]:
-    """The median of each candidate's rounds."""
+    """Run the candidates alternately and return each one's median."""
     samples: dict[str, list[float]] = {name: [] for name in candidates}
     for _ in range(rounds):
         for name, candidate in candidates.items():

@@ -1,7 +1,6 @@
-"""What `reads="everywhere"` gains and costs. Run `python benchmarks/grants.py [PART ...]`.
+"""Measures the benefits and costs of `reads="everywhere"`.
 
-Each member is a process of its own. A figure is compared with its reference in turns, within one run. The parts are the
-keys of `PARTS`; without an argument, all of them run.
+Each member runs in a separate process. Measurements are interleaved with their baselines. All parts run by default.
 """
 
 from __future__ import annotations
@@ -35,14 +34,14 @@ if TYPE_CHECKING:
 
 QUICK = "--quick" in sys.argv
 TURNS = 3 if QUICK else 101
-READS, WRITES = 4000, 20  # in each turn
+READS, WRITES = 4000, 20  # per round
 KEYS = 1000
 LOAD_S = 0.2 if QUICK else 5.0
 WRITERS, WRITES_A_SECOND = 4, 1000
 
 
 class Worker:
-    """A process with the store of one machine. The first one of a machine holds its member."""
+    """A process that opens a shared store. The first worker to open a directory runs its member."""
 
     def __init__(self, directory: str, member_id: int, members: dict[int, str], reads: Any) -> None:
         logging.disable(logging.WARNING)
@@ -53,7 +52,7 @@ class Worker:
 
     def fill(self) -> None:
         self.store.set_many({b"key:%d" % number: b"on" for number in range(KEYS)}, timeout=30)
-        assert self.store.engine.leader == 1  # the founder
+        assert self.store.engine.leader == 1  # member 1 bootstraps the cluster
 
     def redis_port(self) -> str:
         return str(self.store.engine.redis_address.rpartition(":")[2])
@@ -66,12 +65,12 @@ class Worker:
             time.sleep(0.005)
 
     def get_ns(self) -> float:
-        """The median of short batches, so that the rare read which asks the leader does not count."""
+        """Time `get`, using the median of short batches to exclude rare round trips to the leader."""
         batches = timeit.repeat("get(b'key:1')", globals={"get": self.store.get}, number=200, repeat=READS // 200)
         return median(batches) * 1e9 / 200
 
     def read_for(self, seconds: float) -> int:
-        """Reads all keys in turn, at a steady rate. Returns how often."""
+        """Read the keys round-robin at a steady rate, and return the number of reads."""
         count, end = 0, time.monotonic() + seconds
         while time.monotonic() < end:
             self.store.get(b"key:%d" % (count % KEYS))
@@ -103,7 +102,7 @@ class Worker:
 
 @contextlib.contextmanager
 def group(folder: Path, reads: str = "everywhere", machines: tuple[int, ...] = (1, 2, 3)) -> Iterator[list[Remote]]:
-    """One worker for each of `machines`. The first leads."""
+    """Start one worker per entry in `machines`. The first is the leader."""
     members, workers = free_addresses([1, 2, 3]), []
     try:
         for id in machines:
@@ -121,7 +120,7 @@ def compare(name: str, one: Callable[[], float], other: Callable[[], float], goa
 
 
 def reads(folder: Path) -> None:
-    """Against `get` in the leader's own process."""
+    """Compare `get` on a follower and on the leader."""
     with group(folder, machines=(1, 2, 3, 2, 1)) as (leader, follower, _, attached, writer):
         for load in ("", ", other keys written"):
             writer.call("keep_writing", bool(load))
@@ -135,7 +134,7 @@ def reads(folder: Path) -> None:
 
 
 def calls(folder: Path) -> None:
-    """The kin of `get`, in a group of one."""
+    """Compare other read methods with `get`, in a single-member group."""
     small = {"name": "Ada", "plan": "pro", "seats": 12, "trial": False}
     with tenure.open(folder) as store:
         store.json.set_many({"flag": True, "number": 1234, "object": small})
@@ -156,7 +155,7 @@ def calls(folder: Path) -> None:
 
 
 def redis(folder: Path) -> None:
-    """With 50 clients, against the leader."""
+    """Compare Redis GET on a follower and on the leader, with 50 clients."""
 
     def get_ns(worker: Remote) -> float:
         count = "500" if QUICK else "30000"
@@ -172,7 +171,7 @@ def redis(folder: Path) -> None:
 
 
 def writes(folder: Path) -> None:
-    """Against a group with `reads="lease"`."""
+    """Compare write latency with that of a `reads="lease"` group."""
     with group(folder / "plain", "lease") as (plain, _, _), group(folder / "grants") as (leader, *followers):
 
         def write_ns(readers: list[Remote]) -> float:
@@ -195,7 +194,7 @@ def lost_holder(folder: Path) -> None:
 
 
 def slow_holder(folder: Path) -> None:
-    """The holder's process runs for only 5 ms in every 50."""
+    """Measure writes while a follower with a grant is paused for 45 of every 50 ms."""
     with group(folder) as (leader, holder, _):
         holder.call("await_grant")
         end, times = time.monotonic() + LOAD_S, []

@@ -1,8 +1,8 @@
-"""Do several groups, or threads for Redis clients, raise a cluster's capacity? And what does a sharded `get` cost?
+"""Measures how multiple groups and Redis I/O threads affect capacity, and the cost of a sharded `get`.
 
-Groups are measured in both forms: in processes of their own, and several in each host. All are processes of this
-machine, so their rates say nothing about several machines. The figures are processor time instead: that of the busiest
-process, or of its busiest thread, limits a real cluster. The variants alternate.
+Covers both one group per process and several groups per process. Everything runs on one machine, so throughput would
+not be representative. Instead, this reports the CPU time of the busiest process or thread, which is the bottleneck in
+a real cluster. Variants are interleaved.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 WRITERS = 16  # threads on each host
 VALUE = b"v" * 64
 TIMEOUT_S = 60.0
-LOADS = {  # options of redis-benchmark, thousands of requests, and the goal for the busiest process
+LOADS = {  # (redis-benchmark options, thousands of requests, target ratio for the busiest process)
     "pipelined SET": ("-t set -c 48 -P 32", 200, 0.5),
     "SET of 144 clients": ("-t set -c 144", 40, 0.6),
     "GET of 144 clients": ("-t get -c 144", 60, 0.5),
@@ -51,7 +51,7 @@ LOADS = {  # options of redis-benchmark, thousands of requests, and the goal for
 
 
 class Host:
-    """A member with its sharded store, in a process of its own."""
+    """A member and its sharded store, run in a separate process."""
 
     def __init__(self, directory: str, id: int, addresses: dict[int, str], groups: int, io_threads: int) -> None:
         self.engine = NativeEngine(
@@ -69,14 +69,13 @@ class Host:
         self.store = coordinator.kv if groups > 1 else coordinator.groups[0].kv
 
     def spread(self) -> int:
-        """Hand surplus leaders over. Returns the first group's leader."""
+        """Balance leaders across hosts, and return the first group's leader."""
         leaders = Leaders(self.engine, TIMEOUT_S)
-        with contextlib.suppress(NotLeader):  # every host is asked
+        with contextlib.suppress(NotLeader):  # this is called on non-leaders too
             leaders.spread()
         return leaders.current()[0]
 
     def write(self, count: int) -> None:
-        """Write this many keys from Python."""
 
         def some(writer: int) -> None:
             for number in range(writer, count, WRITERS):
@@ -86,21 +85,18 @@ class Host:
             list(pool.map(some, range(WRITERS)))
 
     def processor_s(self) -> float:
-        """The processor time of this process."""
         return time.process_time()
 
     def redis_port(self) -> str:
-        """Where Redis clients reach it."""
         return str(self.engine.redis_address).rpartition(":")[2]
 
     def close(self) -> None:
-        """Stop at once."""
         self.engine.close(graceful=False)
 
 
 @contextlib.contextmanager
 def three_hosts(*, groups: int = 1, io_threads: int = 0) -> Iterator[list[Remote]]:
-    """Hosts whose leaders are spread, that of the first group first."""
+    """Start three hosts with balanced leaders. The first group's leader is listed first."""
     with tempfile.TemporaryDirectory() as folder, reserved_ports(3) as ports:
         addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
         hosts = {
@@ -114,7 +110,7 @@ def three_hosts(*, groups: int = 1, io_threads: int = 0) -> Iterator[list[Remote
 
 
 def busiest_host_s(hosts: list[Remote], count: int) -> float:
-    """All hosts write at once."""
+    """Write on all hosts concurrently, and return the highest CPU time."""
     before = [host.call("processor_s") for host in hosts]
     for host in hosts:
         host.send("write", count)
@@ -124,16 +120,16 @@ def busiest_host_s(hosts: list[Remote], count: int) -> float:
 
 
 def thread_times_ns(pid: int) -> dict[str, int]:
-    """The processor time of each thread of a process."""
+    """Return the CPU time of each thread in a process."""
     times = {}
     for task in Path(f"/proc/{pid}/task").iterdir():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended meanwhile
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has exited
             times[task.name] = int((task / "schedstat").read_text().split()[0])
     return times
 
 
 def busiest_thread_s(leader: Remote, command: str, count: int) -> float:
-    """Fifty clients send one command at a time to the leader."""
+    """Return the CPU time of the leader's busiest thread under 50 unpipelined clients."""
     line = ["redis-benchmark", "-h", "127.0.0.1", "-p", leader.call("redis_port"), "-t", command, "-n", str(count)]
     before = thread_times_ns(leader.pid)
     subprocess.run([*line, "-c", "50", "-r", "10000", "-d", "64", "-q"], check=True, capture_output=True)
@@ -147,12 +143,12 @@ def compare(label: str, numerator: Callable[[], float], denominator: Callable[[]
 
 def show(label: str, ratios: list[float]) -> None:
     """Print the median of the rounds' ratios, and their range."""
-    ratios = ratios[1:]  # the first round warms up
+    ratios = ratios[1:]  # discard the warm-up round
     print(f"{label:<62} {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
 
 
 def reading_s(store: tenure.KeyValue, keys: list[bytes]) -> float:
-    """The processor time for reading these keys."""
+    """Return the CPU time spent reading `keys`."""
     get, began = store.get, time.thread_time()
     for _ in range(5):
         for key in keys:
@@ -161,7 +157,7 @@ def reading_s(store: tenure.KeyValue, keys: list[bytes]) -> float:
 
 
 def compare_reads(count: int, rounds: int) -> None:
-    """A `get` under the lease, over four groups and over one."""
+    """Compare lease reads with four groups and with one."""
     with Cluster(1) as one, Cluster(1, groups=4) as four:
         plain, coordinator = one.stores[1], ShardedCoordinator.over(four.engines[1])
         for size in (8, 24, 100):
@@ -174,12 +170,12 @@ def compare_reads(count: int, rounds: int) -> None:
             compare(f"time of a get, keys of {size} bytes: 4 groups / 1", *variants, rounds=rounds)
 
 
-# ------------------------------------------------------------------------------------ groups in processes of their own
+# --------------------------------------------------------------------------------------------- one group per process
 
 
 @contextlib.contextmanager
 def served(groups: int, packages: str | None = None) -> Iterator[DemoCluster]:
-    """Groups of three members that have leaders. With `packages`, they import tenure from that folder."""
+    """Start three-member groups and wait for leaders. `packages` sets their PYTHONPATH."""
     with (
         tempfile.TemporaryDirectory() as folder,
         DemoCluster(Path(folder), rate=None, groups=groups, dynamodb=groups > 1) as cluster,
@@ -191,7 +187,7 @@ def served(groups: int, packages: str | None = None) -> Iterator[DemoCluster]:
 
 
 def leaders_of(cluster: DemoCluster) -> list[Member]:
-    """Wait until each group has a leader, and the first member's map names them all."""
+    """Wait until every group has a leader that the first member knows about."""
     deadline, members = time.monotonic() + TIMEOUT_S, list(cluster.members.values())
     while time.monotonic() < deadline:
         leaders = [one for one in members if ask(one) and one.leads and one.report["lease_remaining_ns"]]
@@ -203,10 +199,10 @@ def leaders_of(cluster: DemoCluster) -> list[Member]:
 
 
 def processor_times_s(cluster: DemoCluster, work: Callable[[], object]) -> list[float]:
-    """The processor time of each member during `work`."""
+    """Return each member's CPU time during `work`."""
 
     def times_ns() -> list[int]:
-        # The id of a process's own clock, as clock_getcpuclockid(3) makes it. It includes threads that have ended.
+        # Compute the CPU clock id like clock_getcpuclockid(3). This clock includes threads that have exited.
         return [time.clock_gettime_ns((~one.process.pid << 3) | 2) for one in cluster.members.values() if one.process]
 
     before = times_ns()
@@ -215,7 +211,7 @@ def processor_times_s(cluster: DemoCluster, work: Callable[[], object]) -> list[
 
 
 def redis_load_s(cluster: DemoCluster, load: str, count: int) -> list[float]:
-    """Each member's processor time for a load of redis-benchmark, which goes to the leaders."""
+    """Run redis-benchmark against the leaders, and return each member's CPU time."""
     leaders = leaders_of(cluster)
     port = (leaders[0] if len(leaders) == 1 else cluster.members[1]).redis.rpartition(":")[2]
     line = [
@@ -237,14 +233,14 @@ def redis_load_s(cluster: DemoCluster, load: str, count: int) -> list[float]:
 
 
 def client_of(cluster: DemoCluster) -> redis.Redis | redis.RedisCluster:
-    """A client of redis-py with its default settings."""
+    """Return a redis-py client with default settings."""
     leaders = leaders_of(cluster)
     kind = redis.Redis if len(leaders) == 1 else redis.RedisCluster
     return kind(host="127.0.0.1", port=int(leaders[0].redis.rpartition(":")[2]))
 
 
 def stored_bytes(cluster: DemoCluster, count: int) -> float:
-    """The memory that new keys take in the fullest member."""
+    """Write `count` new keys, and return the largest memory increase of any leader."""
 
     def used_bytes() -> list[int]:
         return [one.report["store"]["used_bytes"] for one in leaders_of(cluster)]
@@ -258,22 +254,22 @@ def stored_bytes(cluster: DemoCluster, count: int) -> float:
 
 
 def send_to_dynamodb(member: Member, operation: str, request: dict[str, object], rounds: int, width: int = 32) -> None:
-    """Send a request on each of `width` connections at once, and repeat that."""
+    """Send `rounds` requests on each of `width` concurrent connections."""
     body, (host, _, port) = json.dumps(request, separators=(",", ":")), str(member.dynamodb).rpartition(":")
     head = f"POST / HTTP/1.1\r\nHost: {host}\r\nX-Amz-Target: DynamoDB_20120810.{operation}\r\n"
     with contextlib.ExitStack() as stack:
         links = [stack.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S)) for _ in range(width)]
         for _ in range(rounds):
-            for link in links:  # each put has another key, so that none conflicts
+            for link in links:  # use random keys to avoid conflicts
                 own = body.replace("NEW-KEY", f"{random.randrange(10**7):07}")
                 link.sendall(f"{head}Content-Length: {len(own)}\r\n\r\n{own}".encode())
             for link in links:
-                answer = link.recv(1 << 16)  # it is small, and written at once
+                answer = link.recv(1 << 16)  # the reply is small enough for one recv
                 assert answer.startswith(b"HTTP/1.1 200"), answer
 
 
 def compare_forwarding(cluster: DemoCluster, scale: int, rounds: int) -> None:
-    """Requests for a table of the last group, sent to the leader of the first and to its own."""
+    """Compare requests forwarded between groups with requests sent directly to the table's group."""
     first, *_, owner = leaders = leaders_of(cluster)
     table = {"TableName": name_in(owner.group, len(leaders))}
     key = {"KeySchema": [{"AttributeName": "p", "KeyType": "HASH"}], "BillingMode": "PAY_PER_REQUEST"}
@@ -293,7 +289,7 @@ def compare_forwarding(cluster: DemoCluster, scale: int, rounds: int) -> None:
 
 
 def name_in(group: int, groups: int) -> str:
-    """A name for a key or a table of this group."""
+    """Return a key or table name that hashes to `group`."""
     return next(name for number in itertools.count() if slot_of(name := f"name{number}") in slots_of(group, groups))
 
 
@@ -315,7 +311,7 @@ def pause_after_kill_s(cluster: DemoCluster) -> float:
 
 
 def compare_served(groups: int, scale: int, rounds: int, former: str | None) -> None:
-    """The goals of groups in processes of their own."""
+    """Benchmark groups that run in separate processes."""
     with served(1) as one:
         with served(groups) as several:
             for name, (load, count, goal) in LOADS.items():
@@ -339,7 +335,6 @@ def compare_served(groups: int, scale: int, rounds: int, former: str | None) -> 
 
 
 def main() -> None:
-    """Print the ratios."""
     parser = options.parser(__doc__)
     parser.add_argument("--former", metavar="FOLDER", help="also compare one group with the build in this `src` folder")
     parser.add_argument("--only", choices=("processes", "hosts"), help="measure only this form of groups")
@@ -352,7 +347,7 @@ def main() -> None:
 
 
 def compare_hosts(scale: int, rounds: int) -> None:
-    """Several groups in each host, and threads for Redis clients."""
+    """Benchmark multiple groups per host, and Redis I/O threads."""
     compare_reads(5 * scale, rounds)
     with three_hosts() as plain:
         with three_hosts(groups=3) as spread:

@@ -1,8 +1,8 @@
-"""`get` of random keys among a million on a leader, beside py-lmdb and a `dict` with the same keys and values.
+"""Compares random reads among a million keys on a leader, in py-lmdb and in a `dict`.
 
 py-lmdb is fastest with one open transaction, which does not see later writes. With a transaction for each read it sees
-them, as `get` does. All get the keys as bytes, whose hashes the `dict` finds cached. The candidates alternate, each
-round has other keys, and the medians are compared. A `dict` returns its own object, while the others copy the value.
+them, as `get` does. Keys are bytes with precomputed hashes. Rounds are interleaved and use different keys, and medians
+are compared. A `dict` returns a reference to the value, while the others copy it.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ BATCH = 5_000
 
 def timer(read_all, size: int, count: int, chance: random.Random):
     def get_ns() -> float:
-        keys = [b"key:%d" % chance.randrange(size) for _ in range(count)]  # new objects, as from a request
-        set(keys)  # computes their hashes
+        keys = [b"key:%d" % chance.randrange(size) for _ in range(count)]  # fresh objects, as in a real request
+        set(keys)  # precompute the hashes
         began = time.perf_counter()
         read_all(keys)
         return (time.perf_counter() - began) / count * 1e9
@@ -63,7 +63,7 @@ def main() -> None:
             store.set_many(batch)
         database = stack.enter_context(lmdb.open(f"{folder}/lmdb", map_size=1 << 30, sync=False))
         with database.begin(write=True) as transaction:
-            transaction.cursor().putmulti(sorted(pairs.items()), append=True)  # which fills its pages
+            transaction.cursor().putmulti(sorted(pairs.items()), append=True)  # appending packs the pages fully
         transaction = stack.enter_context(database.begin())
         assert store.get(b"key:7") == transaction.get(b"key:7") == pairs[b"key:7"]
         readers = {

@@ -1,11 +1,11 @@
-"""What a rate limit and a flag add to a request. The goal is 5 us.
+"""Measures the per-request overhead of a rate limit plus a feature flag. The target is 5 us.
 
 The store is a follower in this process, a store that is shared with a follower in another process, or a connection.
 Each figure is the median of five means over half a second, so it includes the work of the background thread.
 The last case is the worst: each request has a new key, so no two requests share a counter. Its window is short,
-so that the process has had its credit for longer than that, as a worker soon has.
+so that the process has held its share of the limit for more than one window, like a long-running worker.
 
-One line compares a field of settings with a dataclass's, each read inside a lambda. The goal is twice its time.
+Also compares reading a settings field with reading a dataclass field. The target ratio is 2.
 """
 
 import asyncio
@@ -69,7 +69,7 @@ async def measure(name, store, seconds):
 
 
 def compare_fields(count):
-    """The two alternate, and the best round of each counts."""
+    """Compare the best read times of a settings field and a dataclass field."""
     with tempfile.TemporaryDirectory() as directory, tenure.open(directory) as store:
         live, plain = store.settings("flags/", Flags), Flags()
         reads = (lambda: live.beta, lambda: plain.beta)
@@ -79,7 +79,7 @@ def compare_fields(count):
 
 
 def run_members(directory, ids, group, redis, ready, over):
-    """The members that the measured process does not hold."""
+    """Run the members that are outside the measured process."""
     with contextlib.ExitStack() as stack:
         stores = [
             stack.enter_context(tenure.open(f"{directory}/{id}", member_id=id, redis=redis[id], shared=True, **group))

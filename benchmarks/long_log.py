@@ -1,17 +1,16 @@
-"""Ten thousand snapshots' worth of log, and a member that has missed it: `python benchmarks/long_log.py`
+"""Checks resource usage over 10,000 snapshots, and measures how a lagging member catches up.
 
-With the default of a snapshot every 10 000 entries that would be 10^8 entries: the better part of an hour. So there are
-two parts, each over three `tenure serve` processes on this machine, with real syncs:
+At the default of one snapshot per 10,000 entries, this would take 10^8 entries and most of an hour. The benchmark is
+therefore split in two. Each part runs three local `tenure serve` processes with fsync enabled:
 
-- *the log*: a snapshot every 500 entries and segments of 4 MiB, until every member has taken 10 000 snapshots (of five
-  million entries or more). These must not grow: memory, descriptors, threads, room on the disk, segments, snapshot
-  files, entries in memory. They are sampled all the time; the last third may not be above the second (`growth`).
-  `--every 10000 --minutes 90` is the real thing.
-- *the laggard*: the default settings. The store is filled, a follower is killed, and writes go on until the leader no
-  longer has what it lacks; then it is started again, and catches up by a snapshot while writes and lease reads go on.
-  The leader's latencies before it came back, while it caught up, and afterwards, side by side.
+- log: uses 4 MiB segments and a snapshot every 500 entries, until every member has taken 10,000 snapshots. Memory,
+  descriptors, threads, disk usage, segments, snapshot files and in-memory entries must not grow from the middle third
+  of the run to the last. Use `--every 10000 --minutes 90` for the full-size run.
+- laggard: uses default settings. Fills the store, kills a follower, and writes until the leader has compacted the
+  entries that the follower needs. The follower then restarts and catches up from a snapshot under load. Reports the
+  leader's latencies before, during and after the catch-up.
 
-Exit status 1: something grew, or the laggard did not catch up by a snapshot. `--quick` is too short to be judged.
+Exits with status 1 if usage grew or the follower did not catch up from a snapshot, except with `--quick`.
 """
 
 from __future__ import annotations
@@ -35,7 +34,7 @@ from tenure._core.clock import now_ns
 from tenure.admin.client import ask_status
 from tenure.cli.demo.cluster import DemoCluster, Member
 
-# How far the median of the last third may be above that of the second: a share, and what samples differ by anyway.
+# Allowed growth of the median from the middle third to the last: a fraction, plus absolute slack for noise.
 ALLOWED = 0.01
 SLACK = {
     "rss_kib": 8192,
@@ -68,7 +67,7 @@ class Plan:
     value_bytes: int = 100
     sample_s: float = 2.0
     limit_s: float = 600.0
-    laggard_every: int | None = None  # None: the default
+    laggard_every: int | None = None  # None uses the default snapshot interval
     laggard_keys: int = 100_000
     laggard_value_bytes: int = 200
     window_s: float = 10.0
@@ -82,7 +81,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
     report = ask_status(member.admin)
     disk = segments = snapshots = 0
     for file in folder.rglob("*"):
-        with contextlib.suppress(FileNotFoundError):  # it was deleted meanwhile
+        with contextlib.suppress(FileNotFoundError):  # deleted since the listing
             disk += file.stat().st_blocks // 2
             segments += file.suffix == ".log"
             snapshots += file.name.startswith("snap")
@@ -100,7 +99,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
 
 
 def growth(samples: list[dict[str, Any]]) -> list[str]:
-    """Describe each figure that grew or exceeded its limit."""
+    """Describe each metric that grew or exceeded its limit."""
     third = len(samples) // 3
     if third < PARTS:
         return ["too short a run to tell"]
@@ -122,7 +121,7 @@ def growth(samples: list[dict[str, Any]]) -> list[str]:
 
 
 def slope(samples: list[dict[str, Any]], id: int) -> float:
-    """KiB of memory for a thousand snapshots more, over the last two thirds."""
+    """Return memory growth in KiB per 1,000 snapshots, over the last two thirds of the run."""
     late = [sample["members"][id] for sample in samples[len(samples) // 3 :]]
     return 1000 * linear_regression([one["taken"] for one in late], [one["rss_kib"] for one in late]).slope
 
@@ -192,7 +191,7 @@ def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
         instants = {"before": [now_ns()]}
         time.sleep(plan.window_s)
         instants["before"].append(now_ns())
-        cluster.start([late.id])  # returns once it listens: its start-up does not affect the leader
+        cluster.start([late.id])  # returns once the member is listening; startup does not affect the leader
         instants["catching up"] = [instants["before"][1]]
         goal = late_index(leader)
         report = await_applied(late, goal)
@@ -250,7 +249,7 @@ def late_index(leader: Member) -> int:
 
 
 def await_applied(member: Member, index: int) -> dict[str, Any]:
-    """The member's report once it has applied that much."""
+    """Wait until the member has applied `index`, and return its status."""
     end = time.monotonic() + LIMIT_S
     while (report := ask_status(member.admin))["applied_index"] < index:
         if time.monotonic() > end:
@@ -260,7 +259,7 @@ def await_applied(member: Member, index: int) -> dict[str, Any]:
 
 
 def picture(samples: list[dict[str, Any]], path: Path) -> None:
-    """Memory and disk over snapshots taken; needs matplotlib."""
+    """Plot memory and disk usage against the snapshot count. Needs matplotlib."""
     import matplotlib
 
     matplotlib.use("Agg")

@@ -1,4 +1,4 @@
-"""What `Coordinator.read` costs under a lease, against `lease_read()` and a bare call of the same function.
+"""Compares `Coordinator.read` under a lease with `lease_read()` plus a direct call of the same function.
 
 Run `python benchmarks/machine_read.py`. The rounds alternate, and their medians are compared. The goal is a ratio of 2.
 """
@@ -27,7 +27,7 @@ CALLS = {"read(function)": "read(function)", "lease_read()": "lease_read()", "ba
 
 
 class Counter:
-    """Counts its commands."""
+    """A state machine that counts commands."""
 
     count = 0
 
@@ -42,7 +42,7 @@ def count_of(counter: Counter) -> int:
 
 @contextlib.contextmanager
 def leading_counter(directory: Path) -> Iterator[Coordinator]:
-    """The coordinator of a member that leads alone."""
+    """Yield the coordinator of a single-member cluster."""
     with Cluster(1, machine=Counter, directory=directory) as cluster:
         yield Coordinator(cluster.engines[1])
 

@@ -1,8 +1,8 @@
-"""How true the memory limit is.
+"""Measures the accuracy of the memory limit.
 
-First, how many values of each size fit into the limit, beside redis-server. Then the resident memory of a full cache
-whose value sizes drift while one key in fifty stays in use, against when it first filled. The cache is a group of three
-processes. "Store" is a member's shared memory; "process" also has the interpreter and the recent log.
+First compares with redis-server how many values of each size fit. Then measures the growth in resident memory of a full
+three-member cache, as value sizes drift and one key in fifty stays hot. "Store" is a member's shared memory; "process"
+also includes the interpreter and the recent log.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tenure.engine._network.ports import free_ports
 # Round sizes, and those just below a power of two, which suit Redis's allocator best.
 SIZES = (100, 250, 1000, 1018, 2040, 4090, 10_000, 65_530, 135_000, 262_130, 530_000, 1_048_560, 1_100_000, 4_000_000)
 DRIFTS = ((100, 1000), (1000, 100), (2000, 15_000), (20_000, 1_000_000), (2000, 2000))  # the last is a control
-PARTS = 8  # of the limit; the keys in use are read after each
+PARTS = 8  # the cache is refilled in this many steps; hot keys are read after each
 
 
 def start_group(stack: contextlib.ExitStack, size: int) -> dict[int, redis.Redis]:
@@ -58,13 +58,13 @@ def count_fitting(client: redis.Redis, limit: int, size: int) -> int:
 
 
 def resident_kib(pid: int) -> tuple[int, int]:
-    """Of the store, and of the process."""
+    """Return the resident memory of the store and of the whole process."""
     fields = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
     return int(fields["RssShmem"].split()[0]), int(fields["VmRSS"].split()[0])
 
 
 def drift(group: dict[int, redis.Redis], limit: int, sizes: list[int]) -> list[list[tuple[int, int]]]:
-    """Replace the cache's contents once for each size. Return each member's memory after each."""
+    """Refill the cache with values of each size, and return the members' memory usage after each refill."""
     client, hot, found = next(iter(group.values())), [], []
     client.config_set("maxmemory", limit, "maxmemory-policy", "allkeys-lru")
     for step, size in enumerate(sizes):
@@ -75,8 +75,8 @@ def drift(group: dict[int, redis.Redis], limit: int, sizes: list[int]) -> list[l
             hot += keys[-part * count % 50 :: 50]
             for first in range(0, len(hot), 1000):
                 client.touch(*hot[first : first + 1000])
-                client.object("idletime", hot[first])  # takes the reads before the member's log of them overflows
-        time.sleep(limit / 50e6)  # for a snapshot to end
+                client.object("idletime", hot[first])  # drains the member's access log before it overflows
+        time.sleep(limit / 50e6)  # let any running snapshot finish
         found.append([resident_kib(pid) for pid in group])
     return found
 

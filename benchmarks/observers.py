@@ -1,9 +1,8 @@
-"""Clients that note when they were served: what `failover.py` and `long_log.py` judge a cluster by.
+"""Redis clients that record reply times, for `failover.py` and `long_log.py`.
 
-They speak the Redis protocol to `tenure serve` processes, as any client would, each from a thread of its own and over a
-connection of its own. A `Writer` sends SET to one member and goes to the next one when it is refused or hung up on. A
-`LeaseReader` stays with its member and counts a GET only when that member's `lease_hits` says that this very GET was
-answered under its lease: no other client may read there meanwhile. Instants are of the lease clock.
+Each client has its own thread and connection. A `Writer` sends SET to one member, and moves to the next after an error
+or a disconnect. A `LeaseReader` stays on one member, and counts a GET only if it increments `lease_hits`, so no other
+client may read from that member. Timestamps use the lease clock.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ MEMBER_DOWN_S = 0.2
 
 @dataclass
 class Served:
-    """The calls that were answered, in order."""
+    """Start and end times of successful calls, in order."""
 
     began_ns: list[int] = field(default_factory=list)
     ended_ns: list[int] = field(default_factory=list)
@@ -38,12 +37,12 @@ class Served:
         self.ended_ns.append(now_ns())
 
     def first_after(self, at_ns: int) -> int | None:
-        """When the first one was answered at or after `at_ns`."""
+        """Return the time of the first reply at or after `at_ns`."""
         position = bisect_left(self.ended_ns, at_ns)
         return self.ended_ns[position] if position < len(self.ended_ns) else None
 
     def between(self, from_ns: int, to_ns: int) -> list[int]:
-        """The times of the answers in this interval."""
+        """Return the reply times in this interval."""
         return self.ended_ns[bisect_left(self.ended_ns, from_ns) : bisect_left(self.ended_ns, to_ns)]
 
     def durations_ns(self, from_ns: int, to_ns: int) -> list[int]:
@@ -108,15 +107,15 @@ class Observer:
         raise NotImplementedError
 
     def refused(self) -> None:
-        """The member answered with an error."""
+        """Called after an error reply."""
 
     def gone(self, error: OSError) -> float:
-        """The connection broke, or there is none; how long to wait now."""
+        """Called after a connection error. Returns the retry delay in seconds."""
         return GONE_S
 
 
 class Writer(Observer):
-    """Writes one key after the other, at one member until that refuses."""
+    """Writes keys sequentially, switching to the next member on an error."""
 
     def __init__(
         self, name: str, addresses: list[str], first: int, *, pause_s: float = PAUSE_S, keys: int = 1000, size: int = 64
@@ -148,9 +147,9 @@ class Writer(Observer):
 
 
 class Bulk(Observer):
-    """Writes many keys at a time, as fast as they are taken; `written` counts what was acknowledged.
+    """Writes pipelined batches as fast as possible. `written` counts acknowledged writes.
 
-    The values' sizes differ, `size` is their mean.
+    Value sizes vary around a mean of `size`.
     """
 
     def __init__(self, name: str, address: str, *, keys: int, size: int, batch: int = 64) -> None:
@@ -183,7 +182,7 @@ class Bulk(Observer):
 
 
 class LeaseReader(Observer):
-    """Reads at one member; `served` holds only what was answered under a lease."""
+    """Reads from one member, and records only lease reads in `served`."""
 
     def __init__(self, member: Member, key: bytes = b"key", *, pause_s: float = PAUSE_S) -> None:
         super().__init__(f"reader-{member.id}", pause_s)
@@ -212,7 +211,7 @@ class LeaseReader(Observer):
 
 
 def info(connection: RedisConnection, section: bytes) -> dict[str, str]:
-    """One section of INFO."""
+    """Fetch and parse one section of INFO."""
     text = connection.call(b"INFO", section)
     assert isinstance(text, bytes)
     return dict(line.split(":", 1) for line in text.decode().splitlines() if ":" in line)
@@ -223,7 +222,7 @@ def lease_hits(connection: RedisConnection) -> int:
 
 
 class Panel:
-    """The members' status, fetched on demand. One thread."""
+    """Fetches member status on demand. Not thread-safe."""
 
     def __init__(self, cluster: DemoCluster) -> None:
         self._cluster = cluster
@@ -251,7 +250,7 @@ class Panel:
             self.forget(id)
 
     def whole(self) -> int | None:
-        """The leader, if all members follow one that holds a lease and have applied what it had committed."""
+        """Return the leader if it holds a lease and all members follow it and have caught up; otherwise None."""
         seen = {id: self.look(id) for id in self._cluster.members}
         told = {id: words for id, words in seen.items() if words is not None}
         if len(told) < len(seen) or len({(words["term"], words["leader_id"]) for words in told.values()}) != 1:
@@ -264,7 +263,7 @@ class Panel:
         return None if behind else leader
 
     def await_whole(self, limit_s: float = 30.0) -> int:
-        """The leader, once the cluster is whole."""
+        """Wait until the cluster is healthy, and return the leader."""
         end = time.monotonic() + limit_s
         while (leader := self.whole()) is None:
             if time.monotonic() > end:
@@ -274,7 +273,7 @@ class Panel:
 
 
 def spread(values: list[float]) -> dict[str, float]:
-    """Median, 99th percentile and the largest, which is the 99th of fewer than a hundred."""
+    """Return the count, p50, p99 and maximum. With under 100 values, p99 is the maximum."""
     ordered = sorted(values)
     if not ordered:
         return {"count": 0}

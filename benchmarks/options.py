@@ -1,4 +1,4 @@
-"""`--quick`, which every script of this folder has: the same steps at so small a size that the figures say nothing."""
+"""The shared `--quick` option, which runs a benchmark at a tiny size as a smoke test."""
 
 from __future__ import annotations
 
@@ -20,5 +20,5 @@ def parse(options: argparse.ArgumentParser, **quick_defaults: object) -> argpars
 
 
 def is_quick(docstring: str | None) -> bool:
-    """For a script without other options."""
+    """Parse the command line of a script whose only option is `--quick`."""
     return bool(parser(docstring).parse_args().quick)

@@ -1,7 +1,7 @@
-"""A store in PostgreSQL, beside psycopg on the same server. Run `python benchmarks/postgresql.py [PART ...]`.
+"""Compares the PostgreSQL backend with plain psycopg on the same server.
 
-It starts a server of its own, behind a relay that makes a round trip last 1 ms. A figure is compared with its reference
-in turns, within one run. The parts are the keys of `PARTS`; without an argument, all of them run.
+Starts its own server behind a proxy that gives a 1 ms round trip. Measurements are interleaved with their baselines.
+All parts run by default.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from fence import interleaved
 import tenure
 from tenure._bench.processes import Remote, close_all
 
-sys.path.insert(0, str(ROOT := Path(__file__).resolve().parents[1]))  # the servers are those of the tests
+sys.path.insert(0, str(ROOT := Path(__file__).resolve().parents[1]))  # for importing tests.harness
 from tests.harness.ports import free_port
 from tests.harness.postgresql_server import Server, new_name, url_of
 
@@ -43,7 +43,7 @@ TURNS = 3 if QUICK else 41
 LOAD_S = 0.3 if QUICK else 5.0
 CROWD = 6 if QUICK else 300
 TABLES_BYTES = "SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables WHERE schemaname = %s"
-ONE_WAY_S = 0.0004  # the relay adds the rest
+ONE_WAY_S = 0.0004  # proxy overhead brings the round trip to 1 ms
 
 
 @dataclasses.dataclass
@@ -52,7 +52,7 @@ class Flags:
 
 
 class Instances:
-    """A process with several instances."""
+    """A process that opens the store several times."""
 
     def __init__(self, url: str, count: int) -> None:
         logging.disable(logging.WARNING)
@@ -68,7 +68,7 @@ class Instances:
         in_thread(lambda: [store.get("flags/a", timeout=60) for store in self.stores], 0.2)
 
     def serve(self) -> None:
-        """Each instance reads flags, counts a limit, stands for one role and declares one schedule."""
+        """Make each instance read flags, check a rate limit, join an election and register a schedule."""
 
         async def stand(store: Any) -> None:
             async with store.aio.elected("chief"):
@@ -89,7 +89,7 @@ class Instances:
         in_thread(request, 0.5)
 
     def close(self) -> None:
-        os._exit(0)  # its threads go on for ever
+        os._exit(0)  # the background threads never stop
 
 
 class Updaters:
@@ -303,7 +303,7 @@ def opening(server: Server, url: str) -> None:
 
 
 def processor_s(first: int) -> float:
-    """Of a process and all its children, also those that have ended."""
+    """Return the CPU time of a process and its children, including exited ones."""
     ticks = 0
     for pid in [first, *Path(f"/proc/{first}/task/{first}/children").read_text().split()]:
         with contextlib.suppress(OSError):
@@ -312,7 +312,7 @@ def processor_s(first: int) -> float:
 
 
 def crowd(server: Server, url: str) -> None:
-    """If the server and the instances take all cores together, the figure is too low."""
+    """Measure server CPU usage with many instances. Underestimates it if all cores are busy."""
 
     def totals() -> list[float]:
         statements = sum(together(three, "statements"))
@@ -325,7 +325,7 @@ def crowd(server: Server, url: str) -> None:
 
     with processes(Instances, named(server.url), *[CROWD // 3] * 3) as three:
         together(three, "serve")
-        time.sleep(12 * LOAD_S)  # until the waiters poll slowly, and the limits have their credit
+        time.sleep(12 * LOAD_S)  # wait for polling to back off and for rate limits to reserve credit
         before = totals()
         time.sleep(6 * LOAD_S)
         seconds, statements, server_s, instances_s = (now - then for now, then in zip(totals(), before, strict=True))
@@ -334,7 +334,7 @@ def crowd(server: Server, url: str) -> None:
 
 
 def growth(server: Server, url: str) -> None:
-    """At the rate for which the store is meant, so that autovacuum has its turns."""
+    """Measure table growth at the store's intended write rate, which gives autovacuum time to run."""
     writes, sizes = 300 if QUICK else 100_000, []
     with tenure.open(store_url := named(server.url)) as store, tenure.open(store_url) as other:
         began = time.monotonic()

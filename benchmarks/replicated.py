@@ -1,4 +1,4 @@
-"""What `Replicated.call` costs against `dispatch` of the same machine written by hand, and beside PySyncObj.
+"""Compares `Replicated.call` with `dispatch` on an equivalent hand-written state machine, and with PySyncObj.
 
 Run `python benchmarks/replicated.py`; `pip install pysyncobj` adds that library. Each group has three processes, and
 the callers are threads of its leader. The rounds alternate, and the one with the median ratio is shown. The goal for
@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING
 
 import options
 
-from tenure._bench import timing  # processes with a former release import this script too, and lack some names
+from tenure._bench import timing  # import the module: this script also runs on older releases that lack some names
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine, State
 from tenure.engine._network.ports import free_ports
@@ -45,7 +45,7 @@ from tenure.replicated import Replicated, command
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    Measure = Callable[[int, float], float]  # given the callers and the seconds
+    Measure = Callable[[int, float], float]  # (callers, seconds) -> rate
 
 GOAL = 1.2
 CALLERS = (1, 64)
@@ -79,7 +79,7 @@ class Stock:
 
 
 class StockByHand(Stock):
-    """As docs/state-machines.md writes a machine: commands in JSON. It repeats nothing."""
+    """A hand-written state machine with JSON commands, as in docs/state-machines.md. No retries."""
 
     def apply(self, batch):
         return [b"%d" % self.add(*json.loads(one.data)) for one in batch]
@@ -114,7 +114,7 @@ def with_dataclasses(id, members, directory):
 def peer(settings, id, members, directory):
     import pysyncobj
 
-    logging.disable()  # it warns of resent entries at such short ticks
+    logging.disable()  # PySyncObj warns about resent entries with ticks this short
 
     class PeerStock(pysyncobj.SyncObj):
         def __init__(self):
@@ -146,7 +146,7 @@ def run_calls(call: Callable[[], object], callers: int, seconds: float) -> tuple
 
 
 def serve(kind, id, members, directory, pipe) -> None:
-    """A member. It answers None with its processor time. Only a leader runs a load."""
+    """Run a member. On request, it reports its CPU time (for None) or, if it is the leader, runs a workload."""
     with kind(id, members, f"{directory}/{id}") as (call, leads):
         while True:
             load = pipe.recv()
@@ -155,7 +155,7 @@ def serve(kind, id, members, directory, pipe) -> None:
 
 @contextlib.contextmanager
 def group(kind, *, by_processor: bool = False) -> Iterator[Measure]:
-    """Start three members. Yields a function that measures the calls a second, or for each second of processor time."""
+    """Start three members, and yield a function that measures calls per wall-clock or CPU second."""
     context = multiprocessing.get_context("spawn")
     members = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
     pipes, processes = [], []
@@ -194,7 +194,7 @@ def group(kind, *, by_processor: bool = False) -> Iterator[Measure]:
 
 
 def compare(first: Measure, second: Measure, callers: int, rounds: int, seconds: float) -> tuple[float, float, float]:
-    """Return both rates of the round with the median ratio, and that ratio of the first to the second."""
+    """Return both rates and their ratio (first / second) for the median round."""
     one, other = timing.median_round((first(callers, seconds), second(callers, seconds)) for _ in range(rounds))
     return one, other, one / other
 
@@ -222,7 +222,7 @@ class Accounts:
 
 
 class Pauses:
-    """The longest time between two events."""
+    """Tracks the longest gap between events."""
 
     def __init__(self) -> None:
         self.longest_s, self._last_s = 0.0, time.perf_counter()
@@ -233,7 +233,7 @@ class Pauses:
 
 
 def time_snapshots(machine, spent_s: list[float]) -> None:
-    """Record the processor time of writing snapshots, and of loading them where this release does that."""
+    """Record the CPU time spent writing snapshots and, if this release does so, test-loading them."""
 
     def timed(function):
         def run(*arguments):
@@ -298,7 +298,7 @@ def measure_snapshots(entries: int, snapshots: int) -> dict[str, float]:
 
 @contextlib.contextmanager
 def importing_from(folder: str | None) -> Iterator[None]:
-    """Processes that start meanwhile get their tenure from `folder`."""
+    """Make processes spawned in this block import tenure from `folder`."""
     usual = sys.path[:]
     sys.path[:0] = [folder] if folder else []
     try:
@@ -378,7 +378,7 @@ def main() -> None:
                 )
         if importlib.util.find_spec("pysyncobj") is None:
             return
-        # Its members poll. So they run one setting at a time, and take processor time from `call`, too.
+        # PySyncObj's polling uses CPU time, which also slows `call`, so run one configuration at a time.
         for name, settings in list(PEER_SETTINGS.items())[: 1 if is_quick else None]:
             with group(partial(peer, settings)) as measure:
                 for callers in CALLERS:

@@ -1,7 +1,7 @@
-"""Redis clients: a member's leader against redis-server, and what parsing costs by itself.
+"""Compares a tenure leader with redis-server, and measures RESP parsing on its own.
 
-Rounds are interleaved, so that whatever else the machine does falls on both sides; what counts is the median of the
-ratios. Every GET on the member's side is counted as a lease hit, or the run says that it was not.
+Rounds are interleaved so that noise affects both sides, and the median ratio is reported. The output includes lease
+hits and misses, to show whether every GET was a lease read.
 
     python benchmarks/resp.py [--members 3] [--rounds 5] [--fsync] [--io-threads N]
 """
@@ -31,7 +31,7 @@ CASES = {
 
 
 def member(arguments: dict) -> None:
-    """One member as a process of its own: prints its Redis port, then answers queries."""
+    """Run a member in this process: print its Redis port, then answer status queries."""
     from tenure.config import Config
     from tenure.coordinator import KeyValueMachine
     from tenure.engine import NativeEngine
@@ -81,7 +81,7 @@ def requests_per_second(port: int, arguments: list[str], requests: float) -> flo
 
 
 def parse_cost() -> float:
-    """Nanoseconds for one GET in a run of many, Python's share included."""
+    """Return the nanoseconds to parse one pipelined GET, including Python overhead."""
     from tenure._dev.resp_driver import RequestParser
 
     data = b"*2\r\n$3\r\nGET\r\n$16\r\nkey:000000012345\r\n" * 1000

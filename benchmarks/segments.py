@@ -1,9 +1,8 @@
-"""What a sync costs in a preallocated segment, in one that was written before, and in the log, which zeroes ahead.
+"""Compares sync latency in a preallocated file, a previously written file, and the log, which zeroes blocks in advance.
 
-A file system keeps preallocated blocks as "not written yet"; the first sync of each must also change that, in its
-journal. The two references are one `pwrite` and one `fdatasync` at the end of a file of either kind, called from Python
-as the log is. Rounds of all three are interleaved, medians and means compared. Run
-`python benchmarks/segments.py [--directory DIR]`; the directory decides which disk is measured.
+File systems mark preallocated blocks as unwritten, so the first sync of each block also needs a journal update. Both
+baselines call `pwrite` and `fdatasync` once per batch. All three are driven from Python in interleaved rounds.
+Use `--directory` to choose the disk.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from tenure._storage.wal import WriteAheadLog
 CLUSTER = b"zeros are ahead!"
 SEGMENT_BYTES = 1 << 26
 SIZES = {"256 B": 256, "4 KiB": 4096, "16 KiB": 16_384, "60 KiB": 61_440}
-OVERHEAD_BYTES = 64 + 16 + 16  # of a batch, a record and an entry
+OVERHEAD_BYTES = 64 + 16 + 16  # batch, record and entry headers
 
 
 class Candidate(Protocol):
@@ -32,14 +31,14 @@ class Candidate(Protocol):
 
 
 class Log:
-    """The log itself: a batch of one entry."""
+    """Writes single-entry batches to the write-ahead log."""
 
     def __init__(self, folder: Path, size: int) -> None:
         self.log = WriteAheadLog(folder, CLUSTER, 1, segment_bytes=SEGMENT_BYTES)
         self.data, self.index = bytes(size - OVERHEAD_BYTES), 0
 
     def flush(self) -> int:
-        """Nanoseconds of one flush."""
+        """Flush one batch and return the elapsed nanoseconds."""
         self.index += 1
         self.log.add(1, entries=[(1, self.index, self.data)])
         begin = time.perf_counter_ns()
@@ -48,7 +47,7 @@ class Log:
 
 
 class Bare:
-    """One write and one sync in a file of the segment's size."""
+    """Baseline: a plain write and sync in a segment-sized file."""
 
     def __init__(self, path: Path, size: int, *, written: bool) -> None:
         self.fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -60,7 +59,6 @@ class Bare:
         self.data, self.at = b"x" * size, 0
 
     def flush(self) -> int:
-        """Nanoseconds of one write and its sync."""
         begin = time.perf_counter_ns()
         os.pwrite(self.fd, self.data, self.at)
         os.fdatasync(self.fd)
@@ -70,7 +68,6 @@ class Bare:
 
 
 def main() -> None:
-    """Measure and print."""
     parser = options.parser(__doc__)
     parser.add_argument("--directory", help="where to write; the default is the directory for temporary files")
     parser.add_argument("--rounds", type=int, default=600)

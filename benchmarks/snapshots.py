@@ -1,8 +1,8 @@
-"""What snapshots cost and what they bound: `python benchmarks/snapshots.py [writes]`.
+"""Measures how well snapshots limit log growth, and how they affect write latency.
 
-First, many writes to three members with the defaults: how far the entries in memory, the segments of the log and the
-snapshot files grow. Then the latency of one caller's writes to one member that holds many keys, in turns with a dump
-always running and with none at all: the difference is what the loop loses to the snapshot thread.
+The first part writes to three members and reports the peak number of in-memory entries, log segments and snapshot
+files. The second compares sequential write latency on a large single-member store with continuous snapshots and
+with none.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The processor time of a process that opens a store, writes a key and ends, against one that imports asyncio and ssl.
+"""Compares the CPU time of a process that opens a store and writes a key with one that imports asyncio and ssl.
 
-Run `python benchmarks/start.py`. The processes alternate, and the pair with the median ratio is shown. The goal is
-2. Both find their bytecode cached, as after `pip install`. `python -X importtime` shows where the time goes.
+Runs are interleaved, and the pair with the median ratio is shown. The target ratio is 2. Both use cached bytecode, as
+after `pip install`. Use `python -X importtime` for a breakdown.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def processor_ms(program: str) -> float:
 
 def main() -> None:
     rounds = 1 if options.is_quick(__doc__) else 21
-    processor_ms(PROGRAM)  # writes the bytecode
+    processor_ms(PROGRAM)  # warm the bytecode cache
     own, reference = median_round((processor_ms(PROGRAM), processor_ms(REFERENCE)) for _ in range(rounds))
     ratio = own / reference
     print(f"{REFERENCE:22} {reference:6.1f} ms")

@@ -1,8 +1,7 @@
-"""A live cluster under pytest-benchmark: lease reads beside ReadIndex, `get` beside both, and writes.
+"""Benchmarks lease reads, ReadIndex, `get` and writes on a live cluster with pytest-benchmark.
 
-Run `make microbenchmarks`. One member is in this process, the other two are processes of their own. `tenure bench`
-measures the same in alternating rounds and judges it; this file is for studying one operation, comparing runs and
-profiling.
+Run `make microbenchmarks`. One member runs in this process and two in subprocesses. Use this file to profile one
+operation or to compare runs; `tenure bench` checks the same operations against their targets.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ PAYLOAD = 64
 KEY, VALUE = b"flag", b"v" * PAYLOAD
 LIMIT_S = 30
 RATIO_ROUNDS = 101
-# Without a warm-up, a slow first call makes pytest-benchmark time single calls, and its own timer with them.
+# Without a warm-up, a slow first call makes pytest-benchmark time calls individually, which adds timer overhead.
 READS = pytest.mark.benchmark(group="reads", warmup=True, warmup_iterations=200)
 LISTINGS = pytest.mark.benchmark(group="listings")
 LISTED = {b"listed/%04d" % number: VALUE for number in range(1000)}
@@ -35,7 +34,7 @@ LISTED = {b"listed/%04d" % number: VALUE for number in range(1000)}
 
 @contextlib.contextmanager
 def three_members(folder, **options):
-    """Member 1, and the processes of the others. `options` are for member 1."""
+    """Yield member 1 and the other members' processes. `options` apply to member 1."""
     cluster_id = os.urandom(16)
     with reserved_ports(3) as ports:
         addresses = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
@@ -59,14 +58,14 @@ def members(tmp_path_factory):
 
 
 def arrange(members, *, leads: bool) -> LiveMember:
-    """Hand leadership over until member 1 has the wanted role, under a leader with a lease."""
+    """Transfer leadership until member 1 has the requested role and the leader holds a lease."""
     local, others = members
     deadline = time.monotonic() + LIMIT_S
     while time.monotonic() < deadline:
         if local.leads():
             if leads:
                 return local
-            with contextlib.suppress(TenureError):  # an election came first
+            with contextlib.suppress(TenureError):  # leadership may have just changed
                 local.hand_over(2)
         for other in others:
             if other.call("leads"):

@@ -1,6 +1,6 @@
-"""The lease check alone, beside the clock call that users would compare it with.
+"""Benchmarks the lease check against `time.monotonic_ns()`.
 
-`tests/integration/bench/test_scripts.py` has the bounds on their ratio, which only `make bench` judges.
+The limits on their ratio are in `tests/integration/bench/test_scripts.py`, and only `make bench` enforces them.
 """
 
 from __future__ import annotations

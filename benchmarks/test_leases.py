@@ -1,4 +1,4 @@
-"""The rows of `tenure bench --leases` that have one caller, under pytest-benchmark. Run `make microbenchmarks`.
+"""The single-caller cases of `tenure bench --leases`, for pytest-benchmark. Run `make microbenchmarks`.
 
 Each round is a single call. The JSON file has the percentiles, the quorum rounds and the measured round trip of each
 case in its `extra_info`. The leaders are in this process, so a `GetItem` shares the GIL with its client.
@@ -25,7 +25,7 @@ MAX_CALLS = 10_000
 
 
 class Local:
-    """Takes the place of a `Remote`, with an object of this process."""
+    """An in-process substitute for `Remote`."""
 
     def __init__(self, name, factory, *arguments):
         self.served = factory(*arguments)

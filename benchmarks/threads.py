@@ -1,8 +1,8 @@
-"""The rate of `get` in two threads against one. With free-threaded Python, the goal is 1.8 times.
+"""Compares `get` throughput with two threads and with one. The target speedup on free-threaded Python is 1.8.
 
-All threads call `store.get` of one store, a global variable as in a service. Each thread has a core of its own.
-The first row shares nothing, and so shows what the machine allows. Under a GIL, every ratio is about 1.
-Any other process takes a core from the two threads, so the best of many short, alternating rounds are compared.
+The threads share one global store, as in a service, and are pinned to separate cores. The first row shares no data,
+so it shows the best possible speedup. With the GIL, every ratio is about 1. To reduce noise from other processes,
+the best of many short, interleaved rounds is used.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ import tenure
 HOLDER = "import sys, tenure; store = tenure.open(sys.argv[1], shared=True); print(flush=True); sys.stdin.read()"
 VALUE = b"v" * 64
 GET = "for key in keys: store.get(key)"
-# Each thread makes its own keys, as it does from a request.
+# Each thread creates its own keys, as a request handler would.
 OWN_KEYS = "keys = [f'user:{number}' for number in range(1000)]"
 
 
@@ -35,7 +35,7 @@ class Flags:
 
 
 def rate(statement: str, names: dict[str, object], threads: int, passes: int) -> float:
-    """Passes a second of all threads together, from the first start to the last end."""
+    """Return the combined passes per second of all threads."""
     cores, barrier = sorted(os.sched_getaffinity(0)), threading.Barrier(threads)
 
     def run(number: int) -> tuple[float, float]:

@@ -1,8 +1,7 @@
-"""What a flush of the write-ahead log costs, against the bare system calls it cannot do without.
+"""Compares a write-ahead log flush with the underlying system calls.
 
-The reference is a loop of one `pwrite` of the same number of bytes into a preallocated file and one `fdatasync`, called
-from Python as the log is. Rounds of all candidates are interleaved, and medians compared. Run
-`python benchmarks/wal.py [--directory DIR]`; the directory decides which disk is measured.
+The baseline is one `pwrite` of the same size to a preallocated file, plus one `fdatasync`. Both are driven from Python
+in interleaved rounds, and medians are compared. Use `--directory` to choose the disk.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ SHAPES = {"1 entry of 64 B": (1, 64), "20 entries of 64 B": (20, 64), "64 entrie
 
 
 class Candidate:
-    """The log itself, with or without sync."""
+    """Writes to the write-ahead log, with or without sync."""
 
     def __init__(self, folder, count, size, *, sync):
         self.log = WriteAheadLog(folder, CLUSTER, 1, segment_bytes=1 << 26, sync=sync)
@@ -42,7 +41,7 @@ class Candidate:
 
 
 class Bare:
-    """One write, and one sync where wanted, at the end of a preallocated file."""
+    """Baseline: a plain write to a preallocated file, with an optional sync."""
 
     def __init__(self, path, size, *, sync):
         self.fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)

@@ -1,11 +1,11 @@
-"""What watchers cost, and how soon they have a change. Run `python benchmarks/watches.py [PART ...]`.
+"""Measures the overhead and notification latency of watches.
 
-delay      from the beginning of a write until its watcher has it, against a write. Writes of other keys come between.
-unrelated  writes that nobody watches, in a process with a watcher, against the same without one.
-crowd      one more watcher, closing one, and one change: beside 5,000 watchers, against beside 500.
+delay      time from the start of a write to its notification, relative to write latency, amid writes to other keys
+unrelated  writes to unwatched keys, with and without a watcher in the process
+crowd      adding, notifying and closing a watcher, with 5,000 other watchers and with 500
 
-Each group has three members, and this process writes and watches. It has the leader, is attached to the leader's
-process, or is connected to it.
+Each group has three members. This process both writes and watches. It either runs the leader, attaches to the leader's
+process, or connects to it.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ now_ns = time.perf_counter_ns
 
 
 def serve(pipe: Any, directory: Path, arguments: dict[str, Any]) -> None:
-    """When asked, hand the leadership to member 1."""
-    logging.disable(logging.WARNING)  # members that wait for each other
+    """Run a member that transfers leadership to member 1 on request."""
+    logging.disable(logging.WARNING)  # silence warnings about peers that have not started yet
     with tenure.open(directory, **arguments) as store, contextlib.suppress(EOFError):
         while True:
             pipe.send(None)
@@ -52,7 +52,7 @@ def serve(pipe: Any, directory: Path, arguments: dict[str, Any]) -> None:
 
 @contextlib.contextmanager
 def opened(way: str) -> Iterator[Any]:
-    """Member 1 leads."""
+    """Start a cluster led by member 1, and yield that member's store."""
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         members = free_addresses([1, 2, 3, 4])
@@ -90,7 +90,7 @@ def report(way: str, name: str, value_ns: float, reference_ns: float, goal: floa
 
 
 # ---------------------------------------------------------------------------------------------------------------- delay
-# Each kind yields a function that waits for the change to a number, and returns the instant at which it had arrived.
+# Each watcher below yields a function that waits for a given value and returns its arrival time.
 
 
 @contextlib.contextmanager
@@ -145,7 +145,7 @@ def as_settings(store: Any) -> Iterator[Callable[[int], int]]:
 
 def delay(way: str, store: Any, quick: bool) -> None:
     def write(key: str, number: int) -> int:
-        """Like a write of another process: `store.set` would wait for this one's settings."""
+        """Write directly to the backend, since `store.set` would wait for the local settings to update."""
         began = now_ns()
         store._backend.send(commands.set(key, b"%d" % number, None, None), None)
         return began
@@ -168,7 +168,7 @@ def delay(way: str, store: Any, quick: bool) -> None:
 
 
 def other_python_threads() -> tuple[int, int]:
-    """Their processor time and sleeps so far. Each sleep ends by taking the GIL. Native threads have other names."""
+    """Return the CPU time and wakeup count of other Python threads. Native threads are excluded by name."""
     own_name, used_ns, sleeps = Path("/proc/thread-self/comm").read_text(), 0, 0
     for task in Path("/proc/self/task").iterdir():
         with contextlib.suppress(OSError):
@@ -210,7 +210,7 @@ def unrelated(way: str, store: Any, quick: bool) -> None:
 
 
 def catch_up() -> None:
-    """Wait until the background thread has done what it was given, and the steps that follow from it."""
+    """Wait for the background thread to finish its queued work and any follow-up callbacks."""
 
     async def steps() -> None:
         for _ in range(4):
@@ -258,7 +258,7 @@ def crowd(way: str, store: Any, quick: bool) -> None:
         report(way, f"{name} in a crowd", median(found[sizes[1], name]), median(found[sizes[0], name]))
 
 
-PARTS = {"unrelated": unrelated, "crowd": crowd, "delay": delay}  # `delay` is last, since its settings never end
+PARTS = {"unrelated": unrelated, "crowd": crowd, "delay": delay}  # `delay` is last: its settings watcher never stops
 WAYS = ["member", "attached", "connected"]
 
 

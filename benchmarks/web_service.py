@@ -1,7 +1,7 @@
-"""Requests a second of a gunicorn service (three instances, four workers each), with and without a flag read in each.
+"""Measures gunicorn throughput (three instances, four workers each) with and without a flag read per request.
 
-Run `python benchmarks/web_service.py`; it needs gunicorn and wrk. The routes take turns, and all instances are loaded
-at once. The goal: with `reads="everywhere"`, a plain read costs at most 3 % of the requests.
+Needs gunicorn and wrk. Routes are measured alternately, with all instances under load at once. The target is that a
+plain read costs at most 3% of throughput with `reads="everywhere"`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # the service is that of the fault tests
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))  # for importing the fault tests' web service
 
 import options
 from tests.faults.web_service import WORKERS, web_service
@@ -23,7 +23,7 @@ ROUTES = {"/plain": "no read", "/flag": "get(max_age=0.5)", "/exact": "get()"}
 
 
 def requests_per_s(url: str) -> float:
-    """Load one instance for a second."""
+    """Run wrk against one instance for a second."""
     command = ["wrk", "--threads=1", f"--connections={WORKERS}", "--duration=1s", url]
     report = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     rate = re.search(r"Requests/sec:\s*([\d.]+)", report)

@@ -1,7 +1,7 @@
-"""The rows of `failover.py` about worker processes: what the end of a worker, or of the keeper, costs the others.
+"""Measures how long other workers stall when a worker or the keeper process exits. Used by `failover.py`.
 
-Three members have one worker each, and member 1 is shared, with `keeper=True`. A pause is the longest time in which a
-worker, which writes and reads every 5 ms, got no answer.
+Three members have one worker each, and member 1 is shared, with `keeper=True`. Workers write and read every 5 ms,
+and report the longest gap between replies.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LIMIT_S = 20.0
 
 
 class Worker:
-    """One process of a service. It lives in a `Remote`."""
+    """A service's worker process, run in a `Remote`."""
 
     def __init__(self, directory: str, member_id: int, members: dict[int, str]) -> None:
         sharing: dict[str, Any] = {"shared": True, "keeper": True} if member_id == 1 else {}
@@ -49,7 +49,7 @@ class Worker:
         return self.store.engine.wait_for_leader()
 
     def hand_over(self) -> None:
-        with contextlib.suppress(tenure.TenureError):  # the caller checks who leads
+        with contextlib.suppress(tenure.TenureError):  # the caller verifies the transfer
             self.store.engine.transfer_leadership(1)
 
     def begin_probing(self) -> None:
@@ -85,7 +85,7 @@ class Worker:
 
 
 class Service:
-    """The three machines."""
+    """A service on three simulated machines."""
 
     def __init__(self, directory: Path, members: dict[int, str], stack: contextlib.ExitStack) -> None:
         self._directory, self._members, self._stack = directory, members, stack
@@ -101,7 +101,7 @@ class Service:
         return worker
 
     def _end_keeper(self) -> None:
-        """It would wait for further workers, in a directory that is about to be removed."""
+        """Kill the keeper, which would otherwise keep waiting for new workers."""
         if self._keeper:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._keeper, signal.SIGKILL)
@@ -123,7 +123,7 @@ class Service:
         return max(self.workers[id].call("longest_pause_ms") for id in ids)
 
     def turn(self) -> Iterator[tuple[str, float]]:
-        """Measure each row once. In the first turn, the worker that is killed is the one that started the keeper."""
+        """Run each scenario once. The first round kills the worker that started the keeper."""
         yield "worker killed", self.pause_ms(lambda: os.kill(self.first.pid, signal.SIGKILL))
         leaving = self.start(1)
         leaving.call("leader")
@@ -141,7 +141,7 @@ class Service:
 
 
 def measure(turns: int, directory: Path) -> dict[str, list[dict[str, float]]]:
-    """The turns of each row, in the form of `failover.measure`."""
+    """Run each scenario `turns` times. The result has the same format as in `failover.measure`."""
     found: dict[str, list[dict[str, float]]] = {kind: [] for kind in GOALS}
     with reserved_ports(3) as ports, contextlib.ExitStack() as stack:
         service = Service(directory, {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}, stack)

@@ -1,7 +1,7 @@
-# Alert rules for tenure. Name this file under `rule_files` in prometheus.yml.
+# Alert rules for tenure. List this file under `rule_files` in prometheus.yml.
 #
-# They expect one Prometheus job for each store. Its targets are the members' admin addresses, or the processes of a
-# service that has registered `tenure.prometheus.Collector`. What all targets report alike raises one alert for the job.
+# The rules expect one Prometheus job per store. Its targets are the members' admin addresses, or the processes of a
+# service that has registered `tenure.prometheus.Collector`. Store-wide conditions raise one alert per job.
 groups:
   - name: tenure-service
     rules:

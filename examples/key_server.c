@@ -1,9 +1,9 @@
 // A small HTTP server in C that answers `GET /KEY` from a tenure store. docs/c-interface.md says how to build and run it.
 //
-// Its threads read the store's memory without the GIL, so they go on answering while Python computes. Only when the
-// memory cannot answer does a thread take the GIL and call `store.get`. The header `Answered-By` says which way it took.
+// Its threads read the store's memory without the GIL, so they keep serving while Python is busy. If a local read is not
+// possible, a thread takes the GIL and calls `store.get`. The `Answered-By` header shows which path was used.
 //
-// It is an example: one request for each connection, keys as they stand in the URL, no password.
+// For simplicity, there is no keep-alive, URL decoding or authentication.
 #include <Python.h>
 
 #include <errno.h>
@@ -39,7 +39,7 @@ static int reserve(Buffer* buffer, size_t size) {
     return 1;
 }
 
-// The size of the value, TENURE_MISSING or TENURE_ASK. Needs no GIL.
+// Returns the value's size, TENURE_MISSING or TENURE_ASK. Does not need the GIL.
 static int64_t read_from_memory(const Server* server, const char* key, size_t key_size, Buffer* value) {
     const int64_t max_age_ns = (int64_t)(server->max_age_s * 1e9);
     for (;;) {  // the value may grow again before the next read
@@ -49,7 +49,7 @@ static int64_t read_from_memory(const Server* server, const char* key, size_t ke
     }
 }
 
-// The size of the value, TENURE_MISSING or FAILED. Waits for the GIL, and then for the group.
+// Returns the value's size, TENURE_MISSING or FAILED. May block on the GIL and on the cluster.
 static int64_t ask_python(const Server* server, const char* key, size_t key_size, Buffer* value) {
     PyGILState_STATE gil = PyGILState_Ensure();
     PyObject* get = PyObject_GetAttrString(server->store, "get");
@@ -119,7 +119,7 @@ static void* accept_clients(void* argument) {
         int client = accept(server->listener, NULL, NULL);
         if (client < 0) {
             if (errno == EINVAL || errno == EBADF || errno == ENOTSOCK) break;  // the listener was shut down
-            usleep(10000);                                                      // a lack of descriptors passes
+            usleep(10000);                                                      // retry transient errors such as EMFILE
             continue;
         }
         setsockopt(client, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout);

@@ -1,12 +1,12 @@
-# Wheels for every release and for every change that touches how they are built. All are made from the source
-# distribution, so that what is tested is what others would build. The top-level `wheels.yml` links here.
+# Builds wheels for releases and for packaging changes. They are built from the sdist, so that the sdist is tested too.
+# The top-level `wheels.yml` links to this file.
 name: wheels
 
 on:
   workflow_dispatch:
   push:
     tags: ["v*"]
-  pull_request: # tests.yml compiles a change in cython/
+  pull_request: # tests.yml covers changes in cython/
     paths: ["pyproject.toml", "setup.py", "MANIFEST.in", ".github/workflows/wheels.yml"]
 
 permissions:
@@ -81,7 +81,7 @@ jobs:
           - { build: cp314t, libc: musllinux }
           - { build: cp315t, libc: musllinux }
         include:
-          - build: cp312 # one wheel for all of these
+          - build: cp312 # one abi3 wheel covers these versions
             interpreters: "cp{312,313,314,315}"
     steps:
       - uses: actions/download-artifact@v8
@@ -104,7 +104,7 @@ jobs:
           path: wheelhouse/*.whl
           if-no-files-found: error
 
-  # A job uploads its wheel only after its tests have passed. So one job that fails withholds only its own wheel.
+  # Wheels are uploaded only after their tests pass, so a failed job need not block the release of the others.
   release:
     name: attach to the release on GitHub
     if: ${{ !cancelled() && startsWith(github.ref, 'refs/tags/v') && needs.sdist.result == 'success' }}
@@ -128,7 +128,7 @@ jobs:
             gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$early" --notes "CHANGELOG.md has the changes."
           gh release upload "$GITHUB_REF_NAME" dist/* --clobber
 
-  # "Publishing" in CONTRIBUTING.md says how to turn this on.
+  # To enable this job, see "Publishing" in CONTRIBUTING.md.
   publish:
     name: publish on PyPI
     if: vars.PUBLISH_PYPI == 'true' && startsWith(github.ref, 'refs/tags/v')
@@ -137,7 +137,7 @@ jobs:
     timeout-minutes: 10
     environment: release
     permissions:
-      id-token: write # trusted publishing: no password is kept anywhere
+      id-token: write # required for trusted publishing
     steps:
       - uses: actions/download-artifact@v8
         with:

@@ -24,7 +24,7 @@ from tenure._bench.results import number
 
 
 def run_with_one_retry(comparison) -> list[comparisons.Row]:
-    """A stall of the machine can cost any of the systems its leader. That should not waste the other results."""
+    """Retry a failed comparison once, since a machine stall can make any system lose its leader."""
     try:
         return list(comparison())
     except ClusterFailed as error:

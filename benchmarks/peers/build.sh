@@ -1,5 +1,5 @@
 #!/bin/bash
-# Builds the members of hashicorp/raft and cowsql's raft in build/peers. It needs Debian 12 or 13, and g++.
+# Builds the hashicorp/raft and cowsql benchmark programs in build/peers. Requires Debian 12 or 13 and g++.
 # The libraries and Go come from Debian 13's packages. They are only unpacked, so nothing is installed and root is not needed.
 set -euo pipefail
 
@@ -12,7 +12,7 @@ packages=(
     golang-1.24-{go,src}
     golang-github-hashicorp-{raft,raft-boltdb}-dev
     golang-github-syndtr-goleveldb-dev
-    # What those Go libraries import:
+    # Dependencies of the Go libraries above:
     golang-github-hashicorp-{go-hclog,go-msgpack,go-immutable-radix,golang-lru}-dev
     golang-github-{armon-go-metrics,boltdb-bolt,fatih-color,golang-snappy,mattn-go-isatty,mattn-go-colorable}-dev
     golang-golang-x-sys-dev

@@ -10,7 +10,7 @@ form "VERB COUNT SECONDS" from its standard input, and answers each with one lin
     write       Let COUNT callers make durable writes for SECONDS, and answer with the fields of a `Measurement`.
     read        Do the same with linearizable reads.
 
-Some members have more variants of `write` and `read`. Keys have 16 bytes and come in no order. Values have 100 bytes.
+Some members have more variants of `write` and `read`. Keys are 16 bytes long and unordered. Values are 100 bytes long.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from benchmarks.peers.systems import BUILD, COWSQL, MEMBER_COMMANDS
 
 HOST = "127.0.0.1"
 SIZE = 3
-HOT_KEYS = 1000  # the keys that the loads use
+HOT_KEYS = 1000  # number of keys in the workloads
 TIMEOUT_S = 60
-SETS_PER_CLIENT_SECOND = 600  # an estimate, because redis-benchmark takes a count and no duration
+SETS_PER_CLIENT_SECOND = 600  # used to convert a duration to a request count for redis-benchmark
 
 
 class ClusterFailed(Exception):
@@ -121,19 +121,19 @@ class Cluster:
         return Measurement(*self.ask(self.leader(), verb, callers, seconds))
 
     def snapshot_a_follower(self, keys: int) -> int:
-        """Let a follower take a snapshot once it has all keys, and return its index."""
+        """Make a follower take a snapshot once it has all keys, and return its index."""
         leader = self.leader()
         follower = (leader + 1) % SIZE
         self.ask(follower, "holds", keys)
         self.send(follower, "snapshot")
         self.ask(leader, "write", 1, 0.2)  # cowsql takes a snapshot only after it has applied an entry
         self.receive(follower)
-        if self.system == COWSQL:  # which writes the file in the background
+        if self.system == COWSQL:  # cowsql writes snapshots in the background
             self.wait_for("the snapshot", lambda: list(self.folder.glob(f"{follower}/snapshot-*[0-9]")))
         return follower
 
     def restart(self, index: int, keys: int) -> float:
-        """Kill a member, and return the seconds that its next process needs until it has all keys."""
+        """Kill and restart a member, and return the seconds it takes to recover all keys."""
         self.kill(index)
         began = time.monotonic()
         self.members[index] = self.start(index)

@@ -1,4 +1,4 @@
-"""The loads under which the systems are compared. Each comparison starts its own clusters, and yields rows."""
+"""The benchmark workloads. Each comparison starts its own clusters and yields result rows."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from benchmarks.peers.systems import COWSQL, HASHICORP, MEMBER_COMMANDS, REDIS, 
 @dataclass(frozen=True)
 class Load:
     callers: int
-    seconds: float  # for each system in each round
-    rows: dict[str, dict[str, str]]  # by the name of a row, the verb that each system runs
+    seconds: float  # per system and round
+    rows: dict[str, dict[str, str]]  # row name -> system -> command
 
 
 @dataclass(frozen=True)
 class Row:
-    """A result. The dictionaries have a list for each system, with one value for each round."""
+    """A result row. Each dict maps a system to its per-round values."""
 
     name: str
     unit: str
@@ -66,7 +66,7 @@ REDIS_SET = Load(callers=50, seconds=0.6, rows={"Redis `SET` by 50 clients": {TE
 
 
 def alternate(candidates, rounds: int, measure) -> dict:
-    """Measure each candidate once in every round. Every second round has the opposite order."""
+    """Measure each candidate once per round, reversing the order in every other round."""
     results = {candidate: [] for candidate in candidates}
     for number in range(rounds):
         for candidate in reversed(results) if number % 2 else results:
@@ -75,7 +75,7 @@ def alternate(candidates, rounds: int, measure) -> dict:
 
 
 def compare(clusters: dict[str, Cluster], load: Load, unit: str, rounds: int) -> Iterator[Row]:
-    """Rows in which a system runs the same verb share that system's measurements."""
+    """Run a workload and yield its rows. Rows with the same system and command share measurements."""
 
     def measure(candidate):
         system, verb = candidate
@@ -118,8 +118,8 @@ def reads(rounds: int) -> Iterator[Row]:
 def redis_set(rounds: int) -> Iterator[Row]:
     with ServedCluster(TENURE) as ours, RedisWithReplicas(REDIS) as theirs:
         for cluster in (ours, theirs):
-            cluster.measure("set", REDIS_SET.callers, 0.2)  # to warm up
-        time.sleep(1)  # a new replica of Redis first rewrites its append-only file
+            cluster.measure("set", REDIS_SET.callers, 0.2)  # warm-up
+        time.sleep(1)  # wait for new Redis replicas to rewrite their append-only files
         for cluster in (ours, theirs):
             check_syncs(cluster, "set")
         yield from compare({TENURE: ours, REDIS: theirs}, REDIS_SET, "requests/s", rounds)

@@ -44,7 +44,7 @@ constexpr unsigned ENTRIES_PER_SNAPSHOT = 10000;
 
 raft node;
 
-// Ends the process on any error, so that a failed call never counts as a fast one.
+// Exits on any error, so that a failed call never counts as a fast one.
 void check(int status) {
     if (status != 0) {
         std::cerr << "cowsql: " << raft_strerror(status) << ": " << raft_errmsg(&node) << std::endl;
@@ -135,11 +135,11 @@ void wait_until(const std::function<bool()>& condition) {
     while (!test_on_loop(condition)) usleep(2000);
 }
 
-// ---- The loads.
+// ---- Workloads.
 
 struct Load {
     double deadline_s = 0;
-    size_t callers = 0;  // that are still running
+    size_t callers = 0;  // number still running
     size_t next_key = 0;
     std::vector<double> timings;
 } load;
@@ -207,7 +207,7 @@ double percentile(std::vector<double>& timings, size_t percent) {
     return *position;
 }
 
-// Returns the number of calls, the seconds that they took together, and their p50 and p99.
+// Returns the call count, the elapsed seconds, and the p50 and p99 latencies.
 std::string measure(const std::string& verb, size_t callers, double seconds) {
     double began_s = now_s();
     load.deadline_s = began_s + seconds;
@@ -234,9 +234,9 @@ std::string measure(const std::string& verb, size_t callers, double seconds) {
     return answer.str();
 }
 
-// ---- The commands, and the start.
+// ---- Commands and startup.
 
-// Lowers the threshold, so that the next entry causes a snapshot, and waits for that.
+// Lowers the threshold so that the next entry triggers a snapshot, and waits for it.
 void force_snapshot() {
     run_on_loop([] {
         took_snapshot = false;

@@ -83,7 +83,7 @@ func (m member) read(number int) {
 	}
 }
 
-// measure returns the number of calls, the seconds that they took together, and their p50 and p99.
+// measure returns the call count, the elapsed seconds, and the p50 and p99 latencies.
 func measure(callers int, seconds float64, call func(number int)) string {
 	began := time.Now()
 	results := make(chan []float64)

@@ -15,7 +15,7 @@ LOAD_S = 0.4
 
 
 class NotSynced(Exception):
-    """A system could not be shown to sync every write."""
+    """Raised if a system does not appear to sync every write."""
 
 
 @contextlib.contextmanager
@@ -32,7 +32,7 @@ def traced(pid: int, file: Path):
 
 
 def are_enough(syncs: list[int], writes: int, durable_copies: int) -> bool:
-    """Whether these counts, one for each member, allow every write of a lone caller to be on enough disks.
+    """Return whether the per-member sync counts suffice for each sequential write to be on enough disks.
 
     The counts are added up, because a member that falls behind syncs several writes at once, and the followers may take
     turns in completing the majority.

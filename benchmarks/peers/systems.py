@@ -1,4 +1,4 @@
-"""The systems that are compared: what they need, how they are built and started, and their versions."""
+"""Prerequisites, build steps, commands and versions of the compared systems."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NEEDED_PROGRAMS = ("g++", "strace", "redis-server", "redis-cli", "redis-benchmar
 
 
 def unmet_need() -> str:
-    """Why the comparison cannot run on this machine. The string is empty if it can."""
+    """Return why the comparison cannot run on this machine, or an empty string if it can."""
     try:
         is_debian = platform.freedesktop_os_release()["ID"] == "debian"
     except OSError:

@@ -22,7 +22,7 @@ VALUE = b"v" * 100
 
 
 def call_of(store, verb: str):
-    """The function that a caller repeats. It takes a key."""
+    """Return the operation to benchmark, as a function of a key."""
     aio, coordinator = store.aio, store.coordinator  # looked up once, outside the measured calls
 
     def read_index(key):
@@ -81,7 +81,7 @@ def measure(store, verb: str, callers: int, seconds: float) -> tuple[float, ...]
         with ThreadPoolExecutor(callers) as pool:
             others = pool.map(run_thread, range(1, callers))
             run_thread(0)
-            list(others)  # raises what a thread raised
+            list(others)  # propagate exceptions from the threads
     elapsed = perf_counter() - began
     timings.sort()
     timed = len(timings)

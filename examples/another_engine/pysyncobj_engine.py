@@ -1,4 +1,4 @@
-"""`PySyncObjEngine`: tenure's protocol `Engine`, implemented with the Raft library PySyncObj.
+"""An implementation of tenure's `Engine` protocol on top of the Raft library PySyncObj.
 
 It is not a `LeaseProvider`, because PySyncObj's followers vote for another member at any time. README.md has the
 details. So every read commits an empty command, which proves that this member is up to date.
@@ -29,8 +29,8 @@ logger = logging.getLogger(__name__)
 TIMEOUT_S = 10.0  # the default for every call
 READ_ATTEMPT_S = 1.0  # after this time, a read assumes that its command was lost
 TICK_S = 0.01
-ROLES = (State.FOLLOWER, State.CANDIDATE, State.LEADER)  # by PySyncObj's numbers
-# After these failures a command can never be applied, so sending it again is safe. After any other, it still may be.
+ROLES = (State.FOLLOWER, State.CANDIDATE, State.LEADER)  # indexed by PySyncObj's state number
+# These failures guarantee that the command will never be applied, so only they are safe to retry.
 NOT_APPLIED = {FAIL_REASON.QUEUE_FULL, FAIL_REASON.MISSING_LEADER, FAIL_REASON.NOT_LEADER, FAIL_REASON.DISCARDED}
 
 
@@ -61,18 +61,18 @@ class MachineConsumer(SyncObjConsumer):
 
 
 class PySyncObjEngine:
-    """One member. Any thread may call it, but only its own thread changes PySyncObj's state.
+    """A cluster member. Thread-safe: all changes to PySyncObj's state happen on a dedicated thread.
 
     Attributes:
         member_id: this member's id.
         state_machine: the machine that the commands are applied to.
-        lock: is held while the machine changes. Take it after `lease_read()`, and read the machine under it.
+        lock: held while the machine changes. Acquire it after `lease_read()` to read the machine.
     """
 
     def __init__(
         self, machine: SnapshotMachine, directory: str | Path, member_id: int, members: Mapping[int, str], **conf: Any
     ) -> None:
-        """Start the member. `members` maps ids to addresses, and `conf` has further arguments of `SyncObjConf`."""
+        """Start the member. `members` maps ids to addresses, and `conf` is passed to `SyncObjConf`."""
         self.member_id, self.state_machine, self.lock = member_id, machine, threading.Lock()
         self._members = dict(members)
         self._ids = {address: id for id, address in members.items()}
@@ -88,7 +88,7 @@ class PySyncObjEngine:
         )
         self._consumer = MachineConsumer(machine, self.lock)
         self._raft = SyncObj(members[member_id], members.values(), settings, consumers=[self._consumer])
-        self._report = self._raft.getStatus()  # replaced after each tick, so that its fields belong together
+        self._report = self._raft.getStatus()  # replaced whole after each tick, so readers see consistent fields
         self._failure: str | None = None
         self._is_closed = False
         self._steps: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
@@ -112,15 +112,15 @@ class PySyncObjEngine:
         return self._commit(bytes(data), deadline_after(timeout), forward=forward)
 
     def linearizable_read(self, *, timeout: float | None = None) -> int:
-        """Commit an empty command. Once that is applied here, so is every write that was acknowledged before."""
+        """Commit an empty command, which ensures that all previously acknowledged writes are applied locally."""
         deadline = deadline_after(timeout)
         while time.monotonic() < deadline:
-            with contextlib.suppress(errors.OutcomeUnknown, errors.Timeout):  # an empty command may be repeated
+            with contextlib.suppress(errors.OutcomeUnknown, errors.Timeout):  # an empty command is safe to retry
                 return self._commit(b"", min(deadline, deadline_after(READ_ATTEMPT_S))).index
         raise errors.Timeout("no quorum confirmed the read in time")
 
     def verify_leader(self, *, timeout: float | None = None) -> None:
-        """Confirm that this member led in one term from before a commit until after it."""
+        """Confirm leadership by committing an entry and checking that the term is unchanged."""
         deadline, term = deadline_after(timeout), self._leading_term()
         self.linearizable_read(timeout=deadline - time.monotonic())
         if self._raft.raftCurrentTerm != term:
@@ -173,7 +173,7 @@ class PySyncObjEngine:
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Stop the member. With `graceful`, a leader first tries to hand leadership over."""
         if graceful:
-            with contextlib.suppress(errors.Refused):  # the others can also elect a leader by themselves
+            with contextlib.suppress(errors.Refused):  # fall back to a normal election
                 self.transfer_leadership(timeout=1.0 if timeout is None else timeout)
         self._is_closed = True
         self._stopped.result()
@@ -185,7 +185,7 @@ class PySyncObjEngine:
                     self._steps.get()()
                 self._raft.doTick(TICK_S)
                 self._report = self._raft.getStatus()
-        except Exception as error:  # the machine may be half changed, so this member must not go on
+        except Exception as error:  # the state machine may be inconsistent, so stop the member
             logger.exception("member %d has failed", self.member_id)
             self._failure = repr(error)
         finally:
@@ -207,7 +207,7 @@ class PySyncObjEngine:
             time.sleep(TICK_S)
 
     def _call(self, method: Callable[..., None], deadline: float) -> tuple[Any, int]:
-        """Have the member's thread call a method of PySyncObj, and wait for its result and its `FAIL_REASON`."""
+        """Call a PySyncObj method on the member's thread, and return its result and `FAIL_REASON`."""
         answer: Future[tuple[Any, int]] = Future()
         self._steps.put(partial(method, callback=lambda *outcome: answer.set_result(outcome)))
         wait([answer, self._stopped], min(deadline - time.monotonic(), threading.TIMEOUT_MAX), "FIRST_COMPLETED")
@@ -232,5 +232,5 @@ class PySyncObjEngine:
 
 
 def deadline_after(timeout: float | None) -> float:
-    """Return the instant at which a call that begins now must end."""
+    """Convert a timeout to a monotonic deadline."""
     return time.monotonic() + (TIMEOUT_S if timeout is None else timeout)

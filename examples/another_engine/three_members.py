@@ -1,4 +1,4 @@
-"""Runs tenure's coordinator over three members of PySyncObj. The arguments are their addresses."""
+"""Runs tenure's coordinator on a three-member PySyncObj cluster. The arguments are the members' addresses."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ class Register:
         return [self.value]
 
     def restore(self, pieces: Iterable[bytes]) -> None:
-        """Take the value from a snapshot."""
+        """Restore the value from a snapshot."""
         self.value = b"".join(pieces)
 
 
 def write(coordinator: Coordinator, value: bytes) -> None:
-    """Set the value. An election can lose the answer, but this program has one writer, so it can try again."""
+    """Set the value, retrying once if the outcome is unknown. This is safe because there is only one writer."""
     with contextlib.suppress(OutcomeUnknown):
         coordinator.dispatch(value)
         return
@@ -47,7 +47,7 @@ def write(coordinator: Coordinator, value: bytes) -> None:
 
 def read(coordinator: Coordinator) -> bytes:
     """Return the current value, on any member."""
-    coordinator.lease_read()  # asks a quorum, since this engine offers no lease
+    coordinator.lease_read()  # falls back to a quorum read: this engine has no leases
     with coordinator.engine.lock:
         return coordinator.engine.state_machine.value
 

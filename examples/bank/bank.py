@@ -5,7 +5,7 @@ from tenure.replicated import command
 
 
 class Declined(Refused):
-    """The bank does not make this transfer."""
+    """Raised when the bank rejects a transfer."""
 
 
 class Bank:
@@ -23,7 +23,7 @@ class Bank:
     @command
     def transfer(self, payer: str, payee: str, cents: int) -> int:
         """Move money, and return the payee's new balance."""
-        # A refusal must come before the first change.
+        # Validate before changing any state.
         if payee not in self.balances:
             raise Declined(f"{payee} has no account")
         if self.balances.get(payer, 0) < cents:

@@ -21,7 +21,7 @@ Reply = tuple[HTTPStatus, dict[str, Any]]
 
 
 def get(bank: Replicated[Bank], path: str) -> Reply:
-    """Answer from this member's memory. `read` makes that safe, and returns the function's result."""
+    """Handle a GET request with a linearizable read from this member's memory."""
     if path == "/accounts":
         return HTTPStatus.OK, bank.read(lambda state: dict(state.balances))
     name = unquote(path.removeprefix("/accounts/"))
@@ -30,7 +30,7 @@ def get(bank: Replicated[Bank], path: str) -> Reply:
 
 
 def post(bank: Replicated[Bank], path: str, body: bytes) -> Reply:
-    """Check the request, since a command that raises an exception costs a rollback. Then replicate it."""
+    """Validate the request, then replicate it. Validating first avoids the rollback after a failed command."""
     fields = {"/deposits": ["payee"], "/transfers": ["payer", "payee"]}.get(path)
     if fields is None:
         return HTTPStatus.NOT_FOUND, {"error": "post to /deposits or /transfers"}
@@ -47,7 +47,7 @@ def post(bank: Replicated[Bank], path: str, body: bytes) -> Reply:
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Turns requests into calls, and tenure's errors into statuses."""
+    """Handles requests and maps tenure's errors to HTTP status codes."""
 
     bank: Replicated[Bank]
     timeout = 10

@@ -1,4 +1,4 @@
-"""Start three members of the bank on this machine, each in a process of its own. Ctrl-C stops them."""
+"""Start three members of the bank as local processes. Ctrl-C stops them."""
 
 import argparse
 import signal
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def main() -> None:
-    """Run the members until all have ended."""
+    """Run the members until they all exit."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--http", nargs=3, default=["8001", "8002", "8003"], metavar="PORT")
     parser.add_argument("--peers", nargs=3, default=["7101", "7102", "7103"], metavar="PORT")
@@ -22,7 +22,7 @@ def main() -> None:
     try:
         for number, port in enumerate(given.http, 1):
             own = ["--id", str(number), "--http", port, "--directory", str(given.directory / str(number))]
-            # In a group of its own, a member gets only the one signal below, and can shut down in order.
+            # Use a separate process group, so that a member gets only our SIGTERM and can shut down cleanly.
             members.append(member := subprocess.Popen([*service, *own], process_group=0))
             sys.stdout.write(f"member {number} is process {member.pid}: http://127.0.0.1:{port}/accounts\n")
         sys.stdout.flush()

@@ -1,4 +1,4 @@
-"""A shop whose state is in tenure. `TENURE_URL` says where: in a directory, on several members, or in PostgreSQL."""
+"""A shop that keeps its state in tenure. `TENURE_URL` selects a directory, a cluster or PostgreSQL."""
 
 import math
 import os
@@ -15,7 +15,7 @@ import tenure
 
 @dataclass(frozen=True)
 class Flags:
-    """Each field follows the key `flags/NAME`."""
+    """Feature flags, kept in sync with the `flags/NAME` keys."""
 
     is_open: bool = True
     orders_per_minute: int = 10
@@ -28,12 +28,12 @@ app = FastAPI(title="Shop")
 
 @app.exception_handler(tenure.errors.Timeout)
 async def unavailable(request: Request, error: Exception) -> JSONResponse:
-    """After a `Timeout` nothing was changed, so the client may try again."""
+    """Reply with 503. A `Timeout` means that nothing changed, so the client can retry."""
     return JSONResponse({"detail": "try again"}, 503, {"Retry-After": "1"})
 
 
 async def limited(request: Request) -> None:
-    """Count a request against its client's limit, which all instances share."""
+    """Enforce a per-client rate limit across all instances."""
     client = request.client.host if request.client else "unknown"
     decision = await store.aio.limit(f"orders/{client}", flags.orders_per_minute, per=60)
     if not decision:
@@ -42,14 +42,14 @@ async def limited(request: Request) -> None:
 
 @app.get("/ready")
 async def ready() -> JSONResponse:
-    """For the load balancer."""
+    """Readiness check for the load balancer."""
     is_ready = await store.aio.is_ready()
     return JSONResponse(is_ready, 200 if is_ready else 503)
 
 
 @app.get("/stock/{item}")
 async def stock(item: str) -> int:
-    """How many are left."""
+    """Return the number of items in stock."""
     return int(await store.aio.get(f"stock/{item}", b"0"))
 
 
@@ -61,13 +61,13 @@ async def restock(item: str, count: Annotated[int, Query(gt=0, le=1_000_000)]) -
 
 @app.post("/coupons/{code}", status_code=204)
 async def issue_coupon(code: str) -> None:
-    """A coupon is valid once, within a day."""
+    """Issue a single-use coupon that expires after a day."""
     await store.aio.set(f"coupons/{code}", b"", ex=timedelta(days=1))
 
 
 @app.post("/orders/{item}", dependencies=[Depends(limited)])
 async def order(item: str, coupon: str | None = None) -> int:
-    """Take one item, and return the order's number. The stock, the coupon and the number change together."""
+    """Order one item and return the order number. The stock, coupon and counter are updated atomically."""
     if not flags.is_open:
         raise HTTPException(503, "the shop is closed")
 
@@ -89,5 +89,5 @@ async def order(item: str, coupon: str | None = None) -> int:
 
 @store.every("03:00", name="report")
 def report(run: tenure.Run) -> None:
-    """One process of all instances writes the night's report."""
+    """Write the nightly report. Runs in only one process across all instances."""
     store.json[f"reports/{run.due:%Y-%m-%d}"] = {"orders": int(store.get("orders", b"0"))}

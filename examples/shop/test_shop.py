@@ -1,4 +1,4 @@
-"""`pytest.ini` puts these tests into the sandbox: each has an empty store in memory, and `data/` is never opened."""
+"""`pytest.ini` enables the sandbox, so each test gets an empty in-memory store and `data/` is never opened."""
 
 from datetime import timedelta
 
@@ -41,18 +41,18 @@ def test_a_coupon_is_valid_once_and_for_a_day(client, tenure_sandbox):
     assert client.post("/orders/tea?coupon=late").status_code == 410
 
 
-def test_each_night_has_a_report(client, tenure_sandbox):
+def test_report_is_written_every_night(client, tenure_sandbox):
     client.post("/orders/tea")
     tenure_sandbox.advance(timedelta(days=2))
     assert [report for _, report in store.json.items("reports/")] == [{"orders": 1}] * 2
 
 
-def test_the_report_can_be_made_now(tenure_sandbox):
+def test_report_job_can_be_run_on_demand(tenure_sandbox):
     tenure_sandbox.run_job("report")
     assert [report for _, report in store.json.items("reports/")] == [{"orders": 0}]
 
 
-def test_an_outage_sells_nothing(client, tenure_sandbox):
+def test_orders_fail_with_503_during_an_outage(client, tenure_sandbox):
     with tenure_sandbox.unavailable():
         assert client.post("/orders/tea").status_code == 503
         assert client.get("/ready").status_code == 503

@@ -1,4 +1,4 @@
-"""Django's commands for this site."""
+"""Django's command-line utility."""
 
 import os
 

@@ -1,1 +1,1 @@
-"""The project."""
+"""Django project configuration."""

@@ -1,4 +1,4 @@
-"""Settings. `TENURE_URL` says where the state is: in a directory, on several members, or in PostgreSQL."""
+"""Django settings. `TENURE_URL` selects a directory, a cluster or PostgreSQL."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The site's paths."""
+"""URL configuration."""
 
 from django.urls import path
 from pages import views

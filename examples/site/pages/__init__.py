@@ -1,1 +1,1 @@
-"""The only app of the site."""
+"""The site's only app."""

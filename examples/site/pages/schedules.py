@@ -1,4 +1,4 @@
-"""Servers import this module by themselves. One process of all instances makes each run."""
+"""Scheduled jobs, imported automatically by servers. Each run happens in only one process."""
 
 import tenure
 from tenure.django import store
@@ -6,5 +6,5 @@ from tenure.django import store
 
 @store.every("00:00", name="close the day")
 def close_the_day(run: tenure.Run) -> None:
-    """Note how many visits the site had until this midnight."""
+    """Record the total visit count at midnight."""
     store[f"days/{run.due:%Y-%m-%d}"] = store.get("visits", b"0")

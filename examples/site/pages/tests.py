@@ -16,14 +16,14 @@ class Home(SimpleTestCase):
         self.assertContains(self.client.get("/"), "visit 2 of the site, and 2 of yours")
         self.assertContains(self.client_class().get("/"), "visit 3 of the site, and 1 of yours")
 
-    def test_a_session_outlasts_the_cache_but_not_its_age(self):
+    def test_session_survives_cache_clear_until_it_expires(self):
         self.client.get("/")
         cache.clear()
         self.assertContains(self.client.get("/"), "2 of yours")
         sandbox().advance(settings.SESSION_COOKIE_AGE)
         self.assertContains(self.client.get("/"), "1 of yours")
 
-    def test_the_banner_follows_its_flag(self):
+    def test_banner_shows_the_flag_value(self):
         sandbox().override(flags, banner="Closed on Monday")
         self.assertContains(self.client.get("/"), "Closed on Monday\nvisit 1 of")
 
@@ -34,12 +34,12 @@ class Home(SimpleTestCase):
 
 
 class Statistics(SimpleTestCase):
-    def test_each_midnight_closes_a_day(self):
+    def test_visit_count_is_recorded_every_midnight(self):
         self.assertContains(self.client.get("/"), "Welcome\nvisit 1 of")
         sandbox().advance(timedelta(days=3))
         assert list(self.client.get("/statistics").json().values()) == [1, 1, 1]
 
-    def test_they_are_cached_for_a_minute(self):
+    def test_statistics_are_cached_for_a_minute(self):
         assert self.client.get("/statistics").json() == {}
         sandbox().run_job("close the day")
         assert self.client.get("/statistics").json() == {}

@@ -1,4 +1,4 @@
-"""The pages. They are plain text, so the banner needs no escaping."""
+"""Views. Responses are plain text, so the banner needs no escaping."""
 
 from dataclasses import dataclass
 
@@ -10,7 +10,7 @@ from tenure.django import store
 
 @dataclass(frozen=True)
 class Flags:
-    """Each field follows the key `flags/NAME`."""
+    """Feature flags, kept in sync with the `flags/NAME` keys."""
 
     banner: str = "Welcome"
 
@@ -26,7 +26,7 @@ def home(request: HttpRequest) -> HttpResponse:
 
 
 def statistics(request: HttpRequest) -> JsonResponse:
-    """Show the visits of each day. All instances share the answer for a minute."""
+    """Show the daily visit totals, cached for a minute across all instances."""
 
     def days() -> dict[str, int]:
         return {key.decode().removeprefix("days/"): int(count) for key, count in store.items("days/")}
@@ -35,5 +35,5 @@ def statistics(request: HttpRequest) -> JsonResponse:
 
 
 def ready(request: HttpRequest) -> HttpResponse:
-    """For the load balancer."""
+    """Readiness check for the load balancer."""
     return HttpResponse(status=200 if store.is_ready() else 503)
