@@ -2,9 +2,9 @@
 
 This machine's Python 3.11 cross-compiles the wheel from the source distribution, and installs it. Then conda-forge's
 Python 3.11 for aarch64 runs cibuildwheel's test commands under qemu-user. Its `sys.executable` is a script that
-starts the emulator, so tests can start Python although the kernel cannot.
+starts the emulator, so tests can spawn Python even though the kernel cannot run aarch64 binaries.
 
-The emulator keeps this machine's order of memory accesses. So on x86-64, no test shows that a barrier is missing.
+QEMU uses the host's memory ordering, so a run on x86-64 cannot detect missing barriers.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ TARGET = "aarch64-linux-gnu"
 CROSS_COMPILER = f"{TARGET}-g++"
 PLATFORMS = ("linux_aarch64", "manylinux2014_aarch64", "manylinux_2_28_aarch64")
 LEFT_OUT = (
-    # These compile and start a program for this machine.
+    # These compile and run a program for the host architecture.
     "core/test_writer.py",
-    # Its conversions come too near their time limit.
+    # Too close to its timeout under emulation.
     "engine/test_first_store.py::test_a_command_that_is_killed_goes_on_when_it_is_called_again",
-    # These compare with this machine's Redis. aarch64 fuses multiplication and addition, has a wider `long double`,
-    # and gives 0/0 another sign.
+    # These compare with the host's Redis. aarch64 uses fused multiply-add, has a wider `long double`,
+    # and gives 0/0 a different sign.
     "redis_commands/test_collections.py::test_replies_are_those_of_a_real_server",
     "redis_commands/test_geo.py::test_replies_are_those_of_a_real_server",
     "redis_commands/test_strings.py::test_replies_are_those_of_a_real_server",
     "redis_commands/test_scripts.py::test_a_number_is_encoded_the_same_way",
-    # The emulator ignores MADV_REMOVE, so no page is returned.
+    # QEMU ignores MADV_REMOVE, so pages are never released.
     "store/test_compaction.py::test_free_pages_are_returned_without_a_move_and_used_again",
     "store/test_compaction.py::test_small_survivors_are_moved_in_steps_and_keep_their_versions",
     "store/test_compaction.py::test_an_open_snapshot_keeps_its_state_and_pauses_the_moves",
@@ -48,7 +48,7 @@ def python_for_aarch64() -> Path:
 
 
 def cross_compiling(prefix: Path) -> dict[str, str]:
-    """The variables with which setuptools builds for the interpreter in `prefix`."""
+    """Return the environment for cross-compiling against the interpreter in `prefix`."""
     compiler = f"ccache {CROSS_COMPILER}" if shutil.which("ccache") else CROSS_COMPILER
     # setup.py adds -fsigned-char only when it runs on aarch64.
     flags = shlex.join(["-DNDEBUG", "-fwrapv", "-fsigned-char", f"-I{prefix / 'include' / 'python3.11'}"])
@@ -63,7 +63,7 @@ def cross_compiling(prefix: Path) -> dict[str, str]:
 
 def emulate(venv: Path, prefix: Path, qemu: Path) -> None:
     """Replace the interpreter of a virtual environment by the emulated one."""
-    # The default processor authenticates pointers, which is slow to emulate.
+    # QEMU's default CPU uses pointer authentication, which is slow to emulate.
     emulator = shlex.join([str(qemu), "-cpu", "neoverse-n1", "-L", f"/usr/{TARGET}"])
     interpreter = shlex.quote(str(prefix / "bin" / "python3.11"))
     for script in list(venv.glob("bin/python*")):
@@ -75,7 +75,7 @@ def emulate(venv: Path, prefix: Path, qemu: Path) -> None:
 
 
 def check(home: Path) -> None:
-    """Build and install with this machine's interpreter, for its speed, and then test with the emulated one."""
+    """Build and install with the faster native interpreter, then test with the emulated one."""
     native, prefix, qemu = locate(python("3.11")), python_for_aarch64(), locate(QEMU)
     said, source, venv = settings("cp311"), source_distribution(home), home / "venv"
     packages = venv / "lib" / "python3.11" / "site-packages"

@@ -1,8 +1,7 @@
 """Finds import cycles among compiled files (`cimport`, their own `.pxd`) and Python modules.
 
-`make lint` runs it. Every import counts, also one inside a function or only for annotations. The files that one module
-includes do not import each other, so there a file needs the one that defines a name it uses. To understand one file of
-a cycle, a reader has to know them all.
+`make lint` runs this check. All imports count, including function-level and typing-only ones. Files included in the
+same module have no imports between them, so their dependencies are derived from the names they use and define.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ def python_name(path: Path, root: Path) -> str:
 
 
 def python_imports(path: Path) -> Iterator[str]:
-    """Dotted names that a Python file imports, wherever it does; `from a import b` gives `a.b`."""
+    """Yield the dotted names imported anywhere in a file; `from a import b` gives `a.b`."""
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.Import):
             yield from (name.name for name in node.names)

@@ -1,7 +1,7 @@
-"""Runs both examples as a developer on macOS or Windows does: their tests, and then their servers on `memory://`.
+"""Runs the shop and site examples as on macOS or Windows: first their tests, then their servers on `memory://`.
 
-The workflow runs this file there, and `tests/package/test_client_wheel.py` runs it on Linux. It uses the installed
-tenure, and nothing of the harness, which needs Linux.
+CI runs this on those systems, and `tests/package/test_client_wheel.py` runs it on Linux. It uses the installed tenure
+and avoids the test harness, which needs Linux.
 """
 
 import contextlib
@@ -27,7 +27,7 @@ def ask(port, method, path):
 
 @contextlib.contextmanager
 def serving(folder, *arguments):
-    """Yield the port of a server that is ready. It must say once that it keeps nothing."""
+    """Start a server and yield its port. Check that it warns once that data is not persisted."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
     command, log = [sys.executable, *arguments, str(port)], folder / "log"

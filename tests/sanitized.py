@@ -1,13 +1,12 @@
 """Runs tests against the instrumented copies of the compiled modules. `python -m tests.sanitized thread tests/unit`
 
-`make tsan` and `make asan` build the copies and come here. Each folder of tests is a run of its own, so that a crash in
-one leaves the others. A sanitizer writes what it finds into a file for each process, and the files are checked at the
-end: a report of any process fails the run, even if a test killed that process or never read its exit status.
+`make tsan` and `make asan` build the modules and run this script. Each test folder runs separately, so that a crash
+does not affect the others. Sanitizers write one report file per process. Any report fails the run, even if a test
+killed that process or ignored its exit status.
 
-A test proves nothing about a process that runs other modules than the instrumented ones. So the processes that descend
-from the run are inspected while it lasts, and one with a compiled module of ours from elsewhere fails the run too.
+Descendant processes are also monitored. The run fails if one of them loads an uninstrumented tenure module.
 
-Exit status: 66 after a report or such a process, else that of the first run of pytest that failed.
+The exit status is 66 in both cases, and otherwise the status of the first failed pytest run.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ MAPPED = re.compile(r"\s(/.+\.so)$", re.MULTILINE)
 MODULES = tuple(f"/{name.replace('.', '/')}{sysconfig.get_config_var('EXT_SUFFIX')}" for name in compiled_modules())
 SUMMARY = re.compile(r"^(?:SUMMARY: .*|.*runtime error: .*|.*FATAL: .*)$", re.MULTILINE)
 PROCESS = re.compile(r"^==\d+==|\(pid=\d+\)", re.MULTILINE)
-# With `address`, each of the two libraries has a report file, but the second one's setting goes to the first one.
+# When ASan is loaded, UBSan's report path option is applied to ASan instead, so set the path directly.
 TELL_UBSAN = """
 #include <dlfcn.h>
 #include <stdlib.h>
@@ -50,7 +49,7 @@ __attribute__((constructor)) static void tell(void) {
 """
 
 
-# The C library frees an ended thread's variables on another thread, under a lock that the sanitizer does not see.
+# glibc frees an exited thread's TLS from another thread, under a lock that TSan cannot see.
 EXCUSED = "race:_dl_deallocate_tls\n"
 
 
@@ -59,10 +58,10 @@ def ask_gcc(option: str) -> str:
 
 
 def libraries_for_forks() -> Path | None:
-    """A folder with AddressSanitizer's libraries of gcc 15 or later, if the compiler's own are older.
+    """Return a folder with the ASan runtime from gcc 15 or later, if the compiler's own is older.
 
-    An older one lets `fork` copy its allocator while another thread has locked it, and the child then hangs. From gcc
-    12 on, the libraries have the same interface.
+    With older runtimes, a child hangs if it is forked while another thread holds the allocator lock. The runtimes are
+    compatible from gcc 12 on.
     """
     if not 12 <= int(ask_gcc("-dumpversion").partition(".")[0]) < 15:
         return None
@@ -77,7 +76,7 @@ def libraries_for_forks() -> Path | None:
 
 
 def preloaded(sanitizer: str, build: Path, libraries: Path | None) -> list[str]:
-    """The sanitizer's libraries, in the order that they ask for, and what tells the second where to report."""
+    """Return the libraries to preload, in order, including the shim that sets UBSan's report path."""
     found = [
         str(libraries / name) if libraries else ask_gcc(f"-print-file-name={name}") for name in LIBRARIES[sanitizer]
     ]
@@ -90,27 +89,27 @@ def preloaded(sanitizer: str, build: Path, libraries: Path | None) -> list[str]:
 
 
 def environment(sanitizer: str, build: Path, reports: Path, libraries: Path | None = None) -> dict[str, str]:
-    """The environment of every process of the run. Instrumented modules come first, whatever the working directory."""
+    """Return the environment for test processes, with the instrumented modules first on the path."""
     log = f"log_path={reports / 'report'}"
     excused = build / "suppressions"
     excused.write_text(EXCUSED)
     options = {
         "thread": {
-            # If a module's thread-local variables begin 16 bytes into a page, gcc's sanitizer takes the bytes before
-            # them for their size and address, and can die of it. They come from `malloc`, so it knows them anyway.
+            # If a module's TLS block starts 16 bytes into a page, gcc's TSan misreads the preceding bytes as a header
+            # and can crash. The interceptor is unnecessary, since these blocks come from `malloc`.
             "TSAN_OPTIONS": (
                 f"exitcode={REPORTED} {log} suppressions={excused} die_after_fork=0 intercept_tls_get_addr=0"
             ),
         },
         "address": {
-            # Python does not free its own memory at exit. A request for too much memory gets null, as elsewhere.
+            # Python does not free its memory at exit. Oversized allocations must return null, as they do without ASan.
             # Lua measures its depth by the addresses of local variables, so these must stay on the real stack.
             "ASAN_OPTIONS": (
                 f"detect_leaks=0 allocator_may_return_null=1 detect_stack_use_after_return=0 exitcode={REPORTED} {log}"
             ),
             "UBSAN_OPTIONS": f"print_stacktrace=1 exitcode={REPORTED}",
             "UBSAN_REPORTS": f"{reports / 'undefined'}",
-            # also check Python's own allocations, where its allocator can be chosen
+            # also check Python's own allocations, if the build allows it
             **({} if sysconfig.get_config_var("Py_GIL_DISABLED") else {"PYTHONMALLOC": "malloc"}),
         },
     }[sanitizer]
@@ -125,12 +124,12 @@ def environment(sanitizer: str, build: Path, reports: Path, libraries: Path | No
 
 
 def ancestry() -> dict[int, int]:
-    """The parent of every process."""
+    """Map each pid to its parent's pid."""
     parents = {}
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
             with contextlib.suppress(OSError):
-                # after the name, which may contain anything: state, parent, ...
+                # The name may contain any character. It is followed by the state and the parent's pid.
                 parents[int(entry.name)] = int((entry / "stat").read_text().rpartition(")")[2].split()[1])
     return parents
 

@@ -1,15 +1,14 @@
 """Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.11 python3.13 client ...`
 
-From the source distribution of this checkout it builds the wheel of each interpreter, or takes one that it has built
-from the same sources and that fits. It installs that into an empty environment outside the checkout, and runs
-cibuildwheel's test commands from pyproject.toml there. Then it uses the wheel as the manual says: the benchmarks, the
-example server, and awaited calls. What differs from the workflow is the machine: its C library decides on which others
-a wheel runs.
+Builds a wheel for each interpreter from this checkout's sdist, or reuses a compatible one from the same sources.
+Installs it in a fresh environment outside the checkout, and runs cibuildwheel's test commands from pyproject.toml,
+followed by the benchmarks, the example server and asyncio tests. Unlike in the workflow, the wheels depend on this
+machine's C library.
 
-A wheel for the stable ABI fits the interpreter that built it and later ones, so name the oldest first.
+An abi3 wheel supports the interpreter that built it and later ones, so list the oldest first.
 
-`client` is the wheel without compiled modules. It must reach a member of this checkout, and then the tests of such
-installations run. The wheels stay in `dist/`.
+`client` builds the pure-Python wheel, connects it to a member from this checkout, and runs the client-only tests.
+All wheels are saved in `dist/`.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ BUILD_INPUTS = ("cython", "src/tenure", "setup.py", "pyproject.toml", "README.md
 
 
 def settings(interpreter: str = "cp311") -> dict[str, Any]:
-    """The settings of cibuildwheel for an interpreter, which it names like "cp312" or "cp314t"."""
+    """Return the cibuildwheel settings for an interpreter tag such as "cp312" or "cp314t"."""
     found = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]
     for override in found.pop("overrides"):
         if fnmatchcase(f"{interpreter}-manylinux_{platform.machine()}", override["select"]):
@@ -56,16 +55,16 @@ def settings(interpreter: str = "cp311") -> dict[str, Any]:
 
 
 def shell_command(commands: list[str], source: Path) -> str:
-    """A list of cibuildwheel's commands, joined as it joins them."""
+    """Join a list of commands the way cibuildwheel does."""
     return " && ".join(commands).replace("{package}", str(source))
 
 
 class Environment:
-    """A new virtual environment, in which commands see nothing of the checkout."""
+    """A fresh virtual environment, isolated from the checkout."""
 
     def __init__(self, python: str, home: Path, **variables: str) -> None:
         self.home = home
-        self.working_folder = home / "empty"  # as in cibuildwheel, the sources are not below it
+        self.working_folder = home / "empty"  # run outside the source tree, as cibuildwheel does
         self.working_folder.mkdir()
         self.variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"} | variables
         self.run(python, "-m", "venv", home / "venv")
@@ -80,7 +79,7 @@ class Environment:
 
 
 def source_distribution(folder: Path) -> Path:
-    """Build it and unpack it; returns the folder with the sources."""
+    """Build and unpack the sdist, and return its directory."""
     command = [sys.executable, "-m", "build", "--sdist", "--no-isolation", "--outdir", folder, ROOT]
     with one_at_a_time(SDIST_LOCK):
         subprocess.run(command, check=True, env=os.environ | same_version(), stdout=subprocess.DEVNULL)
@@ -99,17 +98,17 @@ def digest_of(source: Path) -> str:
 
 
 def fitting_wheel(folder: Path, interpreter: str) -> Path | None:
-    """The wheel of the oldest interpreter that is not newer than this one. The client's wheel fits all."""
+    """Return the compatible wheel with the oldest interpreter tag, if any."""
     wheels = sorted((wheel.name.split("-")[2], wheel) for wheel in folder.glob("*.whl"))
     return next((wheel for tag, wheel in wheels if tag == "py3" or tag <= interpreter), None)
 
 
 def wheel_for(kind: str, interpreter: str, source: Path, environment: Environment) -> Path:
-    """Build the wheel with the environment's pip, unless these sources have one of this kind that fits."""
+    """Return a compatible cached wheel for these sources, or build one with pip."""
     folder = BUILT / f"{kind}-{digest_of(source)}"
     with one_at_a_time(BUILT / f"{kind}.lock"):
         if fitting_wheel(folder, interpreter) is None:
-            # The tests must find nothing that a build leaves.
+            # Build in a copy, so that tests cannot pick up build artifacts.
             copy = shutil.copytree(source, environment.home / "building")
             environment.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
     wheel = fitting_wheel(folder, interpreter)
@@ -140,7 +139,7 @@ def check_wheel(python: str, source: Path, home: Path) -> Path:
 
 
 def check_client(source: Path, home: Path) -> Path:
-    """Build the wheel without compiled modules, and use it beside a member of this checkout."""
+    """Build the client-only wheel, and test it against a member from this checkout."""
     environment = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
     wheel = wheel_for("client", "", source, environment)
     assert wheel.name.endswith("-py3-none-any.whl"), wheel

@@ -1,4 +1,4 @@
-"""How much memory the C library has handed out to this process."""
+"""Reports this process's malloc usage."""
 
 import ctypes
 
@@ -11,7 +11,7 @@ class Mallinfo(ctypes.Structure):
 
 
 def in_use() -> int:
-    """Bytes that were allocated and not freed: in arenas, and mapped by themselves."""
+    """Return the bytes currently allocated, in arenas and through mmap."""
     libc = ctypes.CDLL(None)
     libc.mallinfo2.restype = Mallinfo
     now = libc.mallinfo2()

@@ -1,7 +1,7 @@
-"""The runner of all campaigns: a workload runs while faults come one after the other, and a checker checks its history.
+"""Runs fault-injection campaigns: injects faults one at a time under a workload, then checks the recorded history.
 
-The first round has each fault in the given order, so a short run has all kinds. Later rounds are shuffled. A seed
-decides the faults and the clients' choices, but not how they interleave.
+The first round injects every fault in order, so that short runs cover them all. Later rounds are shuffled. The seed
+determines the faults and the clients' choices, but not how they interleave.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
 
 @dataclass
 class Report:
-    """What happened in a run.
+    """The results of a run.
 
     Attributes:
-        faults: how often each came, by the name of its method.
-        notes: further lines for the reader.
-        wrong: errors, whatever the machine's speed.
-        slow: bounds on time that were missed. The command fails for them, and a test only under `--speed`.
+        faults: injection counts by method name.
+        notes: extra lines to print.
+        wrong: correctness errors.
+        slow: missed time limits. These always fail the command, but fail a test only with `--speed`.
     """
 
     seed: int
@@ -61,7 +61,7 @@ class Campaign(abc.ABC):
 
     Attributes:
         folder: for histories and logs.
-        stack: ends the servers and processes, after the checker.
+        stack: stops the servers and processes after the check.
         over: set when the last fault has ended, or a background thread has failed.
     """
 
@@ -79,7 +79,7 @@ class Campaign(abc.ABC):
 
     @abc.abstractmethod
     def faults(self) -> list[Callable[[], object]]:
-        """The methods of one round. Each causes a fault and undoes it; it returns False if it had to do nothing."""
+        """Return the faults of one round. Each injects and reverts a fault, or returns False if skipped."""
 
     @abc.abstractmethod
     def recover(self) -> None:
@@ -87,15 +87,15 @@ class Campaign(abc.ABC):
 
     @abc.abstractmethod
     def count(self) -> int:
-        """How many operations the workload has done."""
+        """Return the number of operations so far."""
 
     @abc.abstractmethod
     def finish(self) -> None:
-        """End the workload, so that its histories are complete."""
+        """Stop the workload, so that its histories are complete."""
 
     @abc.abstractmethod
     def check(self) -> Iterable[str | None]:
-        """Check the histories, and count their operations in the report. Each text is an error."""
+        """Check the histories, add operation counts to the report, and yield error messages."""
 
     def in_background(self, work: Callable[..., object], *arguments: object) -> None:
         """Run `work` in a thread. It must return once `over` is set. An exception ends the run."""
@@ -135,7 +135,7 @@ class Campaign(abc.ABC):
         return self.report
 
     def _schedule(self) -> Iterator[tuple[int, Callable[[], object]]]:
-        """Yield each fault with the number of the rounds before it."""
+        """Yield (completed rounds, fault) pairs indefinitely."""
         for number in itertools.count():
             faults = self.faults()
             if number:
@@ -146,13 +146,13 @@ class Campaign(abc.ABC):
     def _reporting_errors(self) -> Iterator[None]:
         try:
             yield
-        except Exception:  # noqa: BLE001 - the report has it
+        except Exception:  # noqa: BLE001 - recorded in the report
             self.report.wrong.append(traceback.format_exc())
             self.over.set()
 
 
 def parser_for(package: str, description: str) -> argparse.ArgumentParser:
-    """A command line with the options of all campaigns."""
+    """Return a parser with the common campaign options."""
     parser = argparse.ArgumentParser(prog=f"python -m {package}", description=description)
     parser.add_argument("--seed", type=int, default=1, help="what the clients' choices and the faults are drawn from")
     parser.add_argument("--keep", type=Path, help="copy histories and logs there")

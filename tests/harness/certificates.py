@@ -1,4 +1,4 @@
-"""Certificates for tests, made with the `openssl` command as an operator would make them."""
+"""Generates test certificates with the `openssl` command."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Authority:
     def _make(
         self, name: str, kind: tuple[str, ...], signer: tuple[str, ...], extensions: tuple[str, ...]
     ) -> Certificate:
-        """Write a request, and sign it. OpenSSL 1.1.1, which the images for wheels have, cannot do both in one step."""
+        """Create and sign a CSR. OpenSSL 1.1.1, used in the wheel build images, cannot do both in one step."""
         certificate, key, request, listed = (
             str(self.directory / f"{name}.{end}") for end in ("crt", "key", "csr", "ext")
         )

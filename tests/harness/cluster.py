@@ -1,6 +1,4 @@
-"""What every cluster of the tests can do. `local_cluster.py` runs the members in this process, `process_cluster.py` as
-processes.
-"""
+"""The base class of test clusters. See `local_cluster.py` (in-process) and `process_cluster.py` (subprocesses)."""
 
 from __future__ import annotations
 
@@ -13,23 +11,21 @@ from tests.harness.waiting import wait_until
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
-FIRST_PAUSE_S = 0.05  # between campaigns
+FIRST_PAUSE_S = 0.05  # delay between election attempts
 LAST_PAUSE_S = 3.0
 
 
 class MemberState(NamedTuple):
-    """What the harness needs to know about a member."""
-
     term: int
     leader: int | None
-    is_serving: bool  # it leads, and answers reads and writes at once
+    is_serving: bool  # is the leader and ready for reads and writes
     last_index: int
     applied_index: int
-    state_hash: object  # of the state at `applied_index`, if that equals `last_index`
+    state_hash: object  # valid only if `applied_index` equals `last_index`
 
 
 class Cluster(abc.ABC):
-    """Members by id, from 1. A context manager."""
+    """A cluster whose member ids start at 1. Use as a context manager."""
 
     @abc.abstractmethod
     def running(self) -> Collection[int]:
@@ -41,30 +37,30 @@ class Cluster(abc.ABC):
 
     @abc.abstractmethod
     def stop(self, id: int) -> object:
-        """Stop a member gracefully. A leader hands over."""
+        """Stop a member gracefully, transferring leadership if needed."""
 
     @abc.abstractmethod
     def kill(self, id: int) -> None:
-        """Stop a member at once."""
+        """Stop a member abruptly."""
 
     @abc.abstractmethod
     def campaign(self, id: int) -> None:
-        """Have a member stand for election now."""
+        """Make a member start an election."""
 
     @abc.abstractmethod
     def state(self, id: int) -> MemberState | None:
-        """None if the member does not answer."""
+        """Return the member's state, or None if it does not respond."""
 
     @abc.abstractmethod
     def describe(self) -> str:
-        """The members' status, for a failure's message."""
+        """Return the members' status for use in failure messages."""
 
     @abc.abstractmethod
     def close(self) -> None:
         """Kill all members."""
 
     def leader_id(self, *, among: Iterable[int] | None = None, above_term: int = 0) -> int:
-        """Wait until the leader of the highest term that any of these members knows is serving."""
+        """Wait until the leader of the highest term among these members is serving, and return its id."""
         ids = None if among is None else list(among)
 
         def serving() -> int | None:
@@ -85,9 +81,9 @@ class Cluster(abc.ABC):
         return [id for id in self.running() if id != leader]
 
     def elect(self, id: int | None = None) -> int:
-        """Get a leader without waiting for an election timeout. The members' promises must still run out.
+        """Elect a leader without waiting for an election timeout. Lease promises must still expire first.
 
-        The candidate is `id`, or else the member with the longest log. Returns the leader, which may be another one.
+        The candidate is `id`, or else the member with the longest log. Returns the winner, which may differ.
         """
         next_campaign, pause_s = 0.0, FIRST_PAUSE_S
 
@@ -98,11 +94,11 @@ class Cluster(abc.ABC):
                 return True
             if states and time.monotonic() >= next_campaign:
                 candidate = id or max(states, key=lambda other: states[other].last_index)
-                # A member gives no vote while it believes in a leader. A campaign of its own ends that belief.
+                # Members that still follow a stopped leader refuse to vote. Campaigning clears their leader.
                 believers = [other for other, state in states.items() if state.leader not in (None, *states)]
                 for other in dict.fromkeys([*believers, candidate]):
                     self.campaign(other)
-                # A new campaign discards the votes for the last one, which wait for disks. So the pauses grow.
+                # Back off, because a new election discards votes that are still being synced to disk.
                 next_campaign, pause_s = time.monotonic() + pause_s, min(1.4 * pause_s, LAST_PAUSE_S)
             return False
 

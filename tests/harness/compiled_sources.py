@@ -1,7 +1,7 @@
 """Reads the sources of the compiled core to find its modules and their dependencies.
 
 `conftest.py` uses it to find modules that are older than their sources. The import contract uses it too. It matches
-text with a few patterns, so it sees every `cimport` and every quoted include of ours, wherever they are.
+text with regular expressions, so it sees every `cimport` and quoted include of a project file.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-SDIST_LOCK = ROOT / "build" / "sdist.lock"  # a source distribution is put together in the checkout
+SDIST_LOCK = ROOT / "build" / "sdist.lock"  # sdist builds write to the checkout
 SOURCES = ROOT / "cython"
 PACKAGES = ROOT / "src"
 
@@ -30,7 +30,7 @@ HOST_COPIES = {
 
 
 def original_of(name: str) -> str:
-    """A dotted name, with a copied module in it replaced by its original."""
+    """Map a dotted name in a copied module to the original name."""
     for copy, original in {"tenure._dev.proof.raft": "tenure._raft", **HOST_COPIES}.items():
         name = name.replace(copy, original)
     return name
@@ -42,7 +42,7 @@ def module_name(source: Path, root: Path = SOURCES) -> str:
 
 @functools.cache
 def parts_of(source: Path) -> list[Path]:
-    """The files that a module is joined from, in their order: those of its `.pxd`, and then those of its `.pyx`."""
+    """Return a module's included files in order: first from its `.pxd`, then from its `.pyx`."""
     tables = filter(Path.exists, (source.with_suffix(".pxd"), source.with_suffix(".pyx")))
     return [source.with_name(name) for table in tables for name in PART.findall(table.read_text())]
 
@@ -61,9 +61,9 @@ def compiled_modules() -> dict[str, Path]:
 
 
 def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str]:
-    """Dotted names of ours that a source imports or cimports; `from a import b` gives `a.b`.
+    """Yield the tenure names that a source imports or cimports; `from a import b` gives `a.b`.
 
-    `when_compiled`: only cimports, since other imports are resolved at run time.
+    With `when_compiled`, yield only cimports, since other imports are resolved at run time.
     """
     text = source.read_text()
     for package, compiled, names in FROM_IMPORT.findall(text):
@@ -81,9 +81,9 @@ def imported_names(source: Path, *, when_compiled: bool = False) -> Iterator[str
                 yield words[0]
 
 
-@functools.cache  # many modules name the same files
+@functools.cache  # many modules share dependencies
 def named_in(source: Path) -> frozenset[Path]:
-    """The files of ours that `source` itself cimports or includes."""
+    """Return the project files that `source` directly cimports or includes."""
     text = source.read_text()
     found = [*(SOURCES / name for name in INCLUDE.findall(text)), *map(source.with_name, PART.findall(text))]
     if source.suffix == ".pyx":
@@ -97,7 +97,7 @@ def named_in(source: Path) -> frozenset[Path]:
 
 
 def dependencies(source: Path) -> set[Path]:
-    """Every file of ours that goes into the compilation of `source`, itself included."""
+    """Return `source` and all project files that it transitively depends on."""
     found: set[Path] = set()
     fresh = {source} if source.exists() else set()
     while fresh:
@@ -117,23 +117,23 @@ def built_module(name: str, package_folder: Path) -> Path | None:
 
 
 def problem_with(name: str, source: Path, package_folder: Path) -> str | None:
-    """Why the module `name` must be rebuilt before it is tested: it is missing, or older than one of its sources."""
+    """Return why the module must be rebuilt (missing or stale), or None if it is up to date."""
     built = built_module(name, package_folder)
     if built is None:
         return f"{name} is not built for this interpreter"
     if package_folder != PACKAGES / "tenure":
-        return None  # an installed or instrumented copy: its age says nothing about these sources
+        return None  # the mtime of an installed or instrumented copy is meaningless
     built_ns = built.stat().st_mtime_ns
-    # A copy of the host's code has stand-ins for what its original takes from other folders.
+    # Copies of host modules use stubs for their dependencies in other folders.
     inputs = (path for path in dependencies(source) if name not in HOST_COPIES or path.parent == source.parent)
     newer = sorted(str(path.relative_to(ROOT)) for path in inputs if path.stat().st_mtime_ns > built_ns)
     return f"{name} is older than {', '.join(newer)}" if newer else None
 
 
 def same_version() -> dict[str, str]:
-    """The variable that keeps a run of `setup.py` in this checkout from changing the package's version.
+    """Return an environment variable that pins the package version for `setup.py`.
 
-    After a commit it would write a new one. Processes that start later in the test run would then be of another build.
+    Otherwise, a build after a commit would change the version in the middle of the test run.
     """
     from tenure import __version__
 

@@ -1,7 +1,7 @@
 """Reads which top-level names a Cython file binds, and which it uses.
 
-The files of a folder share one namespace, so these names say which of them clash, and which file needs which.
-Cython's own parser would take ten seconds for our sources. This reads them by statement, in a fraction of that.
+Files in a folder share one namespace, so these names reveal clashes and dependencies between files.
+This uses a simple statement scanner, because Cython's parser would take ten seconds on our sources.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ COMMENT_OR_STRING = re.compile(
 )
 INNERMOST_BRACKETS = re.compile(r"\([^()\[\]{}]*\)|\[[^()\[\]{}]*\]|\{[^()\[\]{}]*\}")
 WORD = re.compile(r"[A-Za-z_]\w*")
-USED_WORD = re.compile(r"(?<![\w.])[A-Za-z_]\w*\b(?!=[^=])")  # neither an attribute nor a keyword of a call
+USED_WORD = re.compile(r"(?<![\w.])[A-Za-z_]\w*\b(?!=[^=])")  # excludes attributes and keyword arguments
 FROM_IMPORT = re.compile(r"from ([\w.]+) c?import (.*)")
 PLAIN_IMPORT = re.compile(r"c?import ([\w.]+)(?: as (\w+))?")
 TYPE = re.compile(r"(?:c(?:type|p)?def )?(?:public |packed )*(struct|union|cppclass|enum|class|fused)\b ?(\w*)")
@@ -42,7 +42,7 @@ class Statement:
 
 
 def without_text(found: re.Match[str]) -> str:
-    """Of an f-string, the expressions stay."""
+    """Strip a comment or string, keeping names used in f-strings."""
     expressions = re.findall(r"{([^{}]*)}", found[2]) if "f" in (found[1] or "") else ()
     return " ".join(USED_WORD.findall(COMMENT_OR_STRING.sub("", " ".join(expressions))))
 
@@ -66,14 +66,14 @@ def statements(source: Path) -> list[Statement]:
 
 
 def listed(text: str) -> list[str]:
-    """The items between the commas. What stands in brackets is left out, and `(` marks where parentheses were."""
+    """Split at top-level commas. Bracketed text is dropped, and `(` marks where parentheses were."""
     while (flat := INNERMOST_BRACKETS.sub(lambda found: "\0" if found[0][0] == "(" else " ", text)) != text:
         text = flat
     return text.replace("\0", "(").split(",")
 
 
 def declared_by(text: str) -> list[str]:
-    """The functions, variables or parameters of a C declaration: each is the last word before its details."""
+    """Return the function, variable or parameter names in a C declaration."""
     if pointer := FUNCTION_POINTER.match(text):
         return [pointer[1]]
     text = re.sub(r"^(c(?:p|type)?def (?:inline )?)\([^()]*\)", r"\1tuple", text)
@@ -109,13 +109,13 @@ def defined_by(statement: Statement, *, is_declaration: bool = False) -> Iterato
 
 @functools.cache
 def defined_names(source: Path) -> frozenset[str]:
-    """What the file itself defines, or declares as `extern`."""
+    """Return the names that the file defines or declares `extern`."""
     return frozenset(name for statement in statements(source) for name in defined_by(statement))
 
 
 @functools.cache
 def imports(source: Path) -> dict[str, tuple[str, str]]:
-    """For each name that the file imports or cimports: the module, and its name there. A whole module has none."""
+    """Map each imported or cimported name to (module, original name). The latter is empty for a module."""
     found = {}
     for statement in statements(source):
         if names := FROM_IMPORT.match(statement.text):
@@ -148,7 +148,7 @@ def local_names(block: Statement) -> Iterator[str]:
 
 @functools.cache
 def used_names(source: Path) -> frozenset[str]:
-    """The words that the file's code expects at the top level, and its keywords."""
+    """Return the global names and language keywords that the file uses."""
     found: set[str] = set()
     for block in statements(source):
         if not FROM_IMPORT.match(block.text) and not PLAIN_IMPORT.match(block.text):

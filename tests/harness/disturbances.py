@@ -1,9 +1,9 @@
-"""`--disturb` makes bad luck repeatable: a test that depends on a quiet machine fails under it.
+"""`--disturb` injects periodic stalls to expose tests that only pass on an idle machine.
 
 - `--disturb=freeze` stops the run's processes for 0.7 s after each second.
 - `--disturb=disk` stalls `fdatasync` for 0.7 s in every two seconds.
 
-A test whose subject is time itself opts out with `@pytest.mark.undisturbed("the reason")`.
+Tests of timing behaviour opt out with `@pytest.mark.undisturbed("the reason")`.
 
 This is a pytest plugin; `conftest.py` registers it.
 """
@@ -20,7 +20,7 @@ import pytest
 from tests.harness.preloading import preload
 
 HERE = Path(__file__).parent
-MARK = "DISTURBED_RUN"  # no name that begins with TENURE_, since tests remove those
+MARK = "DISTURBED_RUN"  # no TENURE_ prefix, since tests unset those variables
 
 
 def add_option(parser: pytest.Parser) -> None:
@@ -56,7 +56,7 @@ def stall_the_disk(config: pytest.Config) -> None:
 def start_freezer(config: pytest.Config) -> None:
     os.environ[MARK] = pid = str(os.getpid())
     command = [sys.executable, "-P", HERE / "freezer.py", pid, f"{MARK}={pid}"]
-    # In a session of its own, Ctrl-C cannot end it while processes are stopped.
+    # Use a new session so that Ctrl-C cannot kill the freezer while processes are stopped.
     freezer = subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True)
     config.add_cleanup(freezer.communicate)
 

@@ -1,4 +1,4 @@
-"""DynamoDB's operations without a network: requests and answers as plain JSON."""
+"""Runs DynamoDB operations in-process, with plain JSON requests and responses."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.harness.memory_space import MemorySpace
 from tenure.adapters.dynamodb.http import Clients, Connection
 from tenure.adapters.dynamodb.service import Reply, Service
 
-# For clients over HTTP.
+# For HTTP clients.
 CREDENTIALS = {"region_name": "us-east-1", "aws_access_key_id": "AKID", "aws_secret_access_key": "secret"}
 THINGS = {
     "TableName": "things",
@@ -26,7 +26,7 @@ THINGS = {
 }
 
 
-ID = re.compile(rb"(date|x-amzn-requestid): [\w ,:]+\r\n")  # and the date, which also varies
+ID = re.compile(rb"(date|x-amzn-requestid): [\w ,:]+\r\n")  # headers that vary between responses
 
 
 class Wire:
@@ -55,7 +55,7 @@ class LeavesAll:
 
 
 class Refusal(Exception):
-    """An error as a client gets it."""
+    """A DynamoDB error response."""
 
     def __init__(self, status: int, body: dict) -> None:
         self.status = status
@@ -93,7 +93,7 @@ class Database:
         return self.loop.run_until_complete(work)
 
     def both_ways(self, front, data: bytes) -> tuple[bytes | None, bytes]:
-        """The answers of a `Front`'s compiled fast path and of its general path, without request ids."""
+        """Return the responses of the compiled fast path and the general path, without request ids."""
 
         async def ask():
             short = front.point_reads.answer(data)
@@ -128,7 +128,7 @@ class Database:
         )
 
     def put(self, table="things", **item):
-        """An item of strings (str), numbers (int) and values in wire format (dict)."""
+        """Put an item. Attributes may be str, int, or a dict in wire format."""
         return self("PutItem", TableName=table, Item=values(item))
 
     def get(self, table="things", **key):

@@ -1,4 +1,4 @@
-"""The top-level names of the files that one extension module includes: what each means, and which file needs which."""
+"""Finds name clashes and dependencies among the files included in one extension module."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.harness.cython_names import defined_names, imports, used_names
 
 @functools.cache
 def origin(module: str, name: str, root: Path) -> str:
-    """Where an imported name is defined. A module may pass on what it has cimported."""
+    """Return where an imported name is defined, following re-exports."""
     source = root.joinpath(*original_of(module).split(".")).with_suffix(".pyx")
     files = list(filter(Path.exists, (source.with_suffix(".pxd"), source, *parts_of(source))))
     for path in files:
@@ -26,8 +26,8 @@ def origin(module: str, name: str, root: Path) -> str:
 
 
 def clashes(source: Path, root: Path = SOURCES) -> list[str]:
-    """A sentence for each name with several meanings in this module. Cython would silently choose one of them."""
-    files: dict[str, dict[str, str]] = defaultdict(dict)  # for each name and each of its meanings, a file that has it
+    """Describe each name with conflicting definitions in this module. Cython would silently pick one."""
+    files: dict[str, dict[str, str]] = defaultdict(dict)  # name -> definition -> a file that binds it
     for path in parts_of(source):
         file = str(path.relative_to(root))
         for name in defined_names(path):
@@ -46,7 +46,7 @@ def clashes(source: Path, root: Path = SOURCES) -> list[str]:
 
 
 def needs_among(parts: list[Path]) -> dict[Path, set[Path]]:
-    """For each file, the others that define a name which it uses. A prototype counts as the definition."""
+    """Map each file to the files that define the names it uses. A prototype counts as a definition."""
     homes = {name: path for path in reversed(parts) for name in defined_names(path)}
     return {
         path: {homes[name] for name in used_names(path) & homes.keys() if homes[name].stem != path.stem}

@@ -1,4 +1,4 @@
-"""Runs one test with the blocking form of a call, and again with its awaited form."""
+"""Parametrizes a test over the blocking and asyncio APIs."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def blocking(target: Any) -> Any:
 
 
 class Awaited:
-    """Offers the calls of `target.aio` as blocking calls. Each runs in a new event loop."""
+    """Wraps the methods of `target.aio` as blocking calls, each in a new event loop."""
 
     def __init__(self, target: Any) -> None:
         self._aio = target.aio
@@ -28,5 +28,5 @@ class Awaited:
         return lambda *arguments, **options: asyncio.run(call(*arguments, **options))
 
 
-# The test takes the argument `form`, and writes `form(engine).propose(b"a")`.
+# Usage: accept a `form` argument and call `form(engine).propose(b"a")`.
 both_forms = pytest.mark.parametrize("form", [blocking, Awaited], ids=["blocking", "awaited"])

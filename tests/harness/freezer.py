@@ -1,7 +1,7 @@
-"""Stops the processes of a run for 0.7 s after each second, until its input ends: `python freezer.py PID MARK`.
+"""Pauses a test run's processes for 0.7 s after each second, until stdin closes: `python freezer.py PID MARK`.
 
-They are the descendants of PID, and the daemons that have MARK in their environment. A process that a test has stopped
-stays stopped. PID itself is spared, since a shell would take it for a suspended job.
+Affects the descendants of PID, and daemons with MARK in their environment. A process stopped by a test stays stopped.
+PID itself keeps running, because a shell would treat it as a suspended job.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ STOP_BIT = 1 << (signal.SIGSTOP - 1)
 
 
 def processes_of(root: int, mark: bytes) -> list[int]:
-    """Parents come before their children."""
+    """Return the pids to pause, parents first."""
     children: dict[int, list[int]] = {}
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
@@ -45,7 +45,7 @@ def is_stopping(pid: int) -> bool:
 
 
 def freeze_once(root: int, mark: bytes) -> None:
-    """Parents stop first and continue last, so that no test sends a signal in between."""
+    """Pause the processes once. Parents stop first and resume last, so tests cannot signal in between."""
     frozen = []
     try:
         for pid in processes_of(root, mark):

@@ -1,6 +1,6 @@
-"""Reads the generated C++ of a compiled module and tells which Python API a function calls.
+"""Finds the Python C API calls in a function's generated C++.
 
-"Runs without the GIL" and "builds nothing but its result" are promises about generated code, so tests check that code:
+Tests use this to check that a function runs without the GIL, or allocates only its result:
 
     body = function_body(generated_file("tenure._core.fence"), "Fence.try_lease_read")
     assert python_calls(body) <= {"__Pyx_PyLong_From_int64_t"}
@@ -16,7 +16,7 @@ from tests.harness.compiled_sources import ROOT, compiled_modules
 
 GENERATED = ROOT / "build" / "cython" / "cpp"
 
-# Expand to nothing, or to counting a reference, without a call: no allocation, no lookup, no GIL hand-over.
+# No-ops and reference counting macros: these do not allocate, look up names or release the GIL.
 HARMLESS = frozenset(
     [
         "__Pyx_RefNannyDeclarations",
@@ -54,7 +54,7 @@ def generated_file(name: str) -> Path:
     raise FileNotFoundError(f"no generated C++ of {name} under {GENERATED}: build in place first")
 
 
-@functools.lru_cache(maxsize=2)  # a file has megabytes, and a test asks for several of its functions
+@functools.lru_cache(maxsize=2)  # the files are large and read repeatedly
 def code_of(path: Path) -> str:
     return COMMENT_OR_STRING.sub(" ", path.read_text())
 
@@ -68,7 +68,7 @@ def function_body(path: Path, name: str) -> str:
     *classes, function = name.split(".")
     parts = path.with_suffix("").parts
     module = parts[len(parts) - 1 - parts[::-1].index("tenure") :]
-    # Cython mangles a name as length and text of each package and class, with a running number before a method's name
+    # Cython prefixes each package and class name with its length, and each method name with a counter.
     mangled = "".join(f"{len(part)}{part}_" for part in (*module, *classes))
     return _definition(path, rf"__pyx_(?:pf|f)_{mangled}\d*{re.escape(function)}")
 
@@ -86,7 +86,7 @@ def inline_callees(path: Path, body: str) -> dict[str, str]:
 
 
 def inline_functions_in_use(path: Path) -> set[str]:
-    """The mangled names of the inline functions that a module uses. It also defines all others of its `.pxd` files."""
+    """Return the mangled names of the inline functions that a module uses, rather than merely defines."""
     other_code = INLINE.sub("", INLINE_DEFINITION.sub("", code_of(path)))
     return set(inline_callees(path, other_code))
 
@@ -97,7 +97,7 @@ def _definition(path: Path, name: str) -> str:
     bodies = []
     for head in re.finditer(rf"{name}\s*\(", text):
         if not text.startswith("static ", text.rfind("\n", 0, head.start()) + 1):
-            continue  # a call
+            continue  # a call, not a definition
         parameters_end = _matching(text, head.end() - 1, "()")
         rest = re.compile(r"\s*(noexcept)?\s*\{").match(text, parameters_end + 1)
         if rest:
@@ -126,5 +126,5 @@ def hot_part(body: str) -> str:
 
 
 def python_calls(body: str) -> set[str]:
-    """Python API functions and Cython helpers that the code calls, other than counting references."""
+    """Return the Python API functions and Cython helpers called, ignoring reference counting."""
     return set(CALL.findall(body)) - HARMLESS

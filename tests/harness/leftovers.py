@@ -1,8 +1,7 @@
-"""At the end of each file, closes the stores that its tests have left open, and ends their processes.
+"""Closes leaked stores and kills leaked processes after each test file.
 
-A leftover process slows later tests, may hold a port that they need, and keeps the run from ending. So it fails the
-file's last test. Servers that the whole run shares may stay. A shared store that stayed open would start its keeper
-again, and so fail every later file.
+A leaked process slows later tests, may hold their ports, and blocks exit, so it fails the file's last test.
+Session-wide servers are exempt. A shared store left open would restart its keeper process and fail every later file.
 
 This is a pytest plugin; `conftest.py` registers it.
 """
@@ -23,21 +22,21 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 SHARED = ("redis-server", "multiprocessing.resource_tracker", "tenure-tests-shared")
-LASTING = ("tenure.django", "tenure._memory", "tenure.testing")  # their stores have neither a process nor a port
+LASTING = ("tenure.django", "tenure._memory", "tenure.testing")  # these stores own no process or port
 GRACE_S = 5.0  # time for a process to exit by itself
 
-opened: list[Callable[[], Any]] = []  # each returns a store, or None once that was collected
+opened: list[Callable[[], Any]] = []  # each returns a store, or None once garbage-collected
 
 
 @pytest.fixture(scope="session", autouse=True)
 def _note_opened_stores() -> Iterator[None]:
-    from tenure.store import Store  # not before the check for stale modules
+    from tenure.store import Store  # import after the stale-module check
 
     own = Store._own
 
     def own_and_note(store, backend):
         own(store, backend)
-        if type(store).__module__.startswith("tenure._shared"):  # its member would outlive the store
+        if type(store).__module__.startswith("tenure._shared"):  # if collected, it would leak its member
             opened.append(lambda: store)
         elif not type(store).__module__.startswith(LASTING):
             opened.append(weakref.ref(store))
@@ -55,7 +54,7 @@ def close_stores() -> None:
 
 
 def children() -> dict[int, str]:
-    """The command lines of this process's running children. That of a child in the middle of `exec` is empty."""
+    """Map running child pids to their command lines, which are empty during `exec`."""
     found = {}
     for listing in Path("/proc/self/task").glob("*/children"):
         with contextlib.suppress(OSError):

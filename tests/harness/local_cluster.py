@@ -1,4 +1,4 @@
-"""Members of one cluster in this process: real sockets, real directories, real syncs."""
+"""An in-process cluster that uses real sockets, directories and fsync."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ CLUSTER_ID = "test"
 
 
 class LocalCluster(tenure.testing.Cluster, Cluster):
-    """The users' test cluster, with the interface of the harness.
+    """Adapts `tenure.testing.Cluster` to the harness's `Cluster` interface.
 
     Attributes:
-        config: the settings of the members that start from now on.
-        machine: makes the state machines of the members that start from now on.
+        config: the settings for subsequently started members.
+        machine: the state machine factory for subsequently started members.
         machines: the state machine that each member was last started with.
     """
 
@@ -59,10 +59,10 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
 
         Args:
             network: puts proxies between the members. The caller closes it.
-            is_elected: False returns at once, and leaves the first election to the members.
-            engine_arguments: for each `NativeEngine`, such as `io_threads`, `redis_password` or `front_ends`.
+            is_elected: if False, return immediately without forcing an election.
+            engine_arguments: passed to each `NativeEngine`, such as `io_threads`, `redis_password` or `front_ends`.
 
-        The others are those of `tenure.testing.Cluster`.
+        See `tenure.testing.Cluster` for the other arguments.
         """
         if network is not None:
             with warnings.catch_warnings(action="ignore", category=UnsafeConfigWarning):
@@ -84,7 +84,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         return sorted(id for id, engine in self.engines.copy().items() if engine.state is not State.CLOSED)
 
     def start(self, id: int, **engine_arguments: Any) -> NativeEngine:
-        """The arguments replace those of the cluster, for this start."""
+        """Start a member. `engine_arguments` override the defaults for this start only."""
         assert id not in self.running(), f"member {id} is already running"
         machine = engine_arguments.pop("state_machine", None)
         machine = self.machine() if machine is None else machine
@@ -109,7 +109,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         self.stop(id, graceful=False)
 
     def start_all(self) -> None:
-        """Start the founders that are not running. `elect` gets them a leader."""
+        """Start any initial members that are stopped, without forcing an election."""
         for id in sorted(self.addresses.keys() - self.running()):
             self.start(id)
 
@@ -141,7 +141,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         return [self.engines[id] for id in self.follower_ids()]
 
     def describe(self) -> str:
-        """Members log through `logging`, which pytest shows by itself."""
+        """Return the members' status. pytest already captures their logs."""
         return "\n".join(f"---- member {id}: {self.engines[id].status()}" for id in self.running())
 
     def close(self) -> None:

@@ -19,9 +19,9 @@ class NoAnswerError(Exception):
 
 
 class Connection:
-    """One connection to one member; used by one thread at a time. A context manager.
+    """A connection to one member. Not thread-safe. Use as a context manager.
 
-    It waits longer for an answer than the member's calls wait by default.
+    Its reply timeout is longer than the member's default call timeout.
     """
 
     def __init__(self, port: int, timeout_s: float = HANG_S) -> None:

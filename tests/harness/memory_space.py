@@ -1,4 +1,4 @@
-"""An ordered in-memory `Space` for tests, which has conflicts like a replicated one.
+"""An ordered in-memory `Space` that simulates the write conflicts of a replicated one.
 
 A write runs on a snapshot and then lets other tasks run. It commits only if nothing that it read has changed. Otherwise
 it runs again.
@@ -75,7 +75,7 @@ class MemorySpace:
     leads = True
 
     def __init__(self, *, hurried: bool = False) -> None:
-        """`hurried`: nothing happens between a write and its commit, so there are no conflicts."""
+        """With `hurried`, writes commit without yielding, so they never conflict."""
         self.state = SortedDict()
         self.version = 0
         self.changes: deque[tuple[int, frozenset[bytes]]] = deque(maxlen=10_000)
@@ -95,7 +95,7 @@ class MemorySpace:
             answer = error = None
             try:
                 answer = function(writer)
-            except Exception as raised:  # noqa: BLE001 - told to the caller below
+            except Exception as raised:  # noqa: BLE001 - re-raised below
                 error = raised
             if not self.hurried:
                 await asyncio.sleep(0)

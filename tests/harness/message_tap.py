@@ -15,7 +15,7 @@ TYPE_AND_ROUND = struct.Struct("<B63xQ")  # at the same offsets in every version
 
 
 class MessageTap:
-    """For unencrypted links with little traffic, where each chunk consists of whole frames.
+    """A message filter for unencrypted, low-traffic links, where each chunk contains whole frames.
 
     Attributes:
         holds: the types of messages to hold back, such as "MsgHeartbeat".

@@ -1,8 +1,8 @@
-/* Host names that a test sets, for one process: loaded before libc (LD_PRELOAD).
+/* An LD_PRELOAD library that lets a test define host names.
 
-   The file that OWN_HOSTS_FILE names has an address and a name on each line. Each lookup reads it anew and keeps
-   nothing, so any number of threads may look up names. Debian's libnss-wrapper crashes or hangs if they do.
-   No name server is ever asked. */
+   Each line of $OWN_HOSTS_FILE has an address and a name. Every lookup rereads the file and keeps no state, so
+   concurrent lookups are safe. (They make Debian's libnss-wrapper crash or hang.)
+   DNS is never queried. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>

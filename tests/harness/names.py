@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from tests.harness.preloading import preload
 
-HOSTS = "OWN_HOSTS_FILE"  # tenure warns of unknown names that begin with TENURE_, and tests remove them
+HOSTS = "OWN_HOSTS_FILE"  # no TENURE_ prefix: tenure warns about unknown variables, and tests unset them
 
 
 class Names:

@@ -1,12 +1,11 @@
-"""A real kernel network between members: each has a network namespace, and a bridge in another one joins them.
+"""A kernel network with one namespace per member, connected by a bridge in a separate namespace.
 
-What is cut is lost, silently and in one direction if asked: the sender's neighbour table names an address that no host
-has, so the packets die on the bridge, acknowledgements of TCP included. All addresses are resolved in advance, so ARP
-cannot undo a cut or spoil a measurement. Nothing but the names of the namespaces is visible outside, and what a killed
-test left behind goes when the next one begins.
+Cutting a link silently drops its packets in one direction, including TCP ACKs, by pointing the sender's neighbour
+entry at an unused MAC address. All entries are static, so ARP cannot undo a cut or affect a measurement. Only the
+namespace names are visible on the host. Namespaces leaked by a killed run are deleted by the next one.
 
-It needs root, `ip` and a kernel that has namespaces and virtual pairs; `available` tries. A link is slowed by netem,
-which not every kernel has: `can_slow` tries that.
+Requires root, `ip`, and kernel support for namespaces and veth (see `available`). Slowing a link also requires netem
+(see `can_slow`).
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ def sweep() -> None:
 
 @functools.cache
 def available() -> bool:
-    """Whether such a network can be made here."""
+    """Return whether network namespaces work here."""
     if os.geteuid() != 0 or shutil.which("ip") is None:
         return False
     try:
@@ -133,7 +132,7 @@ class Namespaces:
                 run("ip", "-n", self.name(sender), "-batch", "-", script="\n".join(lines) + "\n")
 
     def cut(self, *pairs: tuple[int, int]) -> None:
-        """From now on whatever `sender` sends to `receiver` is lost."""
+        """Drop all packets on these (sender, receiver) links."""
         self.route(set(pairs) - self.severed, whole=False)
         self.severed.update(pairs)
 
@@ -144,7 +143,7 @@ class Namespaces:
         self.severed -= healed
 
     def move(self, id: int, host: str) -> None:
-        """Give the member another address on the same network. Packets for the old one are lost without an answer."""
+        """Change the member's IP address. Packets to the old address are silently dropped."""
         lines = ["address flush dev eth0", f"address add {host}/24 dev eth0"]
         run("ip", "-n", self.name(id), "-batch", "-", script="\n".join(lines) + "\n")
 

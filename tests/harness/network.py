@@ -1,6 +1,6 @@
-"""A network between members that can be cut and slowed: one proxy for each member that dials and each that listens.
+"""A network whose links can be cut and slowed, using one proxy per ordered pair of members.
 
-`netns.py` has the same interface with the kernel's own network.
+`netns.py` implements the same interface with network namespaces.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Network:
-    """A context manager. A pair is (sender, receiver), whichever of them has dialled.
+    """A context manager. Links are (sender, receiver) pairs, regardless of which side connected.
 
     Members need `tells_address=False`. Otherwise they learn each other's own addresses, and bypass the proxies.
     """
@@ -26,9 +26,9 @@ class Network:
     def __init__(self, *, buffer_bytes: int | None = None) -> None:
         self.directions: defaultdict[tuple[int, int], Direction] = defaultdict(Direction)
         self._proxies: dict[tuple[int, int], Proxy] = {}
-        self._taken_down: dict[tuple[int, int], tuple[int, ...]] = {}  # the targets of such proxies
+        self._taken_down: dict[tuple[int, int], tuple[int, ...]] = {}  # saved targets of disabled proxies
         self._buffer_bytes = buffer_bytes
-        self._lock = threading.Lock()  # members start at once, and a pair's two proxies must share their directions
+        self._lock = threading.Lock()  # members start concurrently, and both proxies of a pair must share `directions`
 
     def __enter__(self) -> Self:
         return self
@@ -41,7 +41,7 @@ class Network:
             self._proxies.popitem()[1].close()
 
     def seen_from(self, dialler: int, addresses: Mapping[int, str]) -> dict[int, str]:
-        """The addresses that this member must be given, so that it reaches the others through proxies."""
+        """Return the address table that routes this member's connections through proxies."""
         with self._lock:
             for target, address in addresses.items():
                 if target != dialler and (dialler, target) not in self._proxies:
@@ -54,21 +54,21 @@ class Network:
         return {id: own if id == dialler else self._proxies[dialler, id].address for id, own in addresses.items()}
 
     def links_of(self, id: int) -> list[tuple[int, int]]:
-        """The pairs between a member and all others, both ways."""
+        """Return all links to and from a member."""
         return [pair for pair in list(self.directions) if id in pair]
 
     def cut(self, *pairs: tuple[int, int]) -> None:
-        """From now on nothing that the sender sends reaches the receiver."""
+        """Block all traffic on these links."""
         for pair in pairs:
             self.directions[pair].cut()
 
     def heal(self, *pairs: tuple[int, int]) -> None:
-        """Deliver what was kept back on these links, or on all links if none are given."""
+        """Unblock these links (default: all) and deliver the buffered data."""
         for pair in pairs or list(self.directions):
             self.directions[pair].heal()
 
     def drop(self, *pairs: tuple[int, int]) -> None:
-        """End the connections that the first of each pair has made to the second. What was kept back is lost."""
+        """Close the connections from the first member of each pair to the second, discarding buffered data."""
         for pair in pairs:
             self._proxies[pair].hang_up()
 
@@ -84,7 +84,7 @@ class Network:
             self._proxies[pair].point(*targets)
 
     def silence(self, *pairs: tuple[int, int]) -> None:
-        """The connections that the first of each pair has made stay open, but carry nothing. New ones work."""
+        """Blackhole the existing connections opened by the first member of each pair. New connections work."""
         for pair in pairs:
             self._proxies[pair].silence()
 

@@ -1,7 +1,7 @@
-"""Ports for the servers of tests.
+"""Allocates ports for test servers.
 
-A port that is free now may be taken before its server starts, or while that server is down. So these ports lie below
-those of outgoing connections and those that tenure chooses itself, and all test processes draw them from one counter.
+A free port could be taken before its server starts, or while the server is down. To avoid that, all test processes
+share one counter, over a range below both the ephemeral ports and the ports that tenure picks itself.
 """
 
 from __future__ import annotations

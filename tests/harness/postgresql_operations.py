@@ -1,4 +1,4 @@
-"""What administrators do to a store's database: four kinds of restore, and a move by logical replication.
+"""Database administration scenarios: four kinds of restore, and migration by logical replication.
 
 Each kind of restore is a context manager. It saves the store on entry, and puts that state back on exit.
 """
@@ -14,7 +14,7 @@ TABLES = ("log", "pieces", "posts", "snapshots")
 
 
 def end_sessions(server):
-    """End all connections to the database `app`, but those of the superuser."""
+    """Terminate all non-superuser connections to the `app` database."""
     text = "SELECT pid FROM pg_stat_activity WHERE datname = 'app' AND usename <> 'postgres'"
     pids = [pid for (pid,) in server.sql(text, database="postgres")]
     ending = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY (%s)"
@@ -46,14 +46,14 @@ def data_after_truncate(server, schema):
 
 
 def data_after_delete(server, schema):
-    """The tables keep their files."""
+    """Restore after DELETE, which keeps the tables' files."""
     names = [f"{schema}.{table}" for table in TABLES]
     return data_only(server, schema, f"LOCK {', '.join(names)};" + "".join(f"DELETE FROM {name};" for name in names))
 
 
 @contextlib.contextmanager
 def template(server, _):
-    """The tables keep their OIDs."""
+    """Restore from a template database, which keeps table OIDs."""
     server.sql("ALTER DATABASE app ALLOW_CONNECTIONS false", database="postgres")
     end_sessions(server)
     server.sql("CREATE DATABASE saved TEMPLATE app OWNER app", database="postgres")
@@ -74,7 +74,7 @@ def copy_database(source, target, *options):
 
 
 def subscribe(blue, green):
-    """Have `green` follow all tables of `blue`, whose `wal_level` is logical."""
+    """Subscribe `green` to all tables of `blue`, which needs `wal_level=logical`."""
     copy_database(blue, green, "--schema-only")
     blue.sql("CREATE PUBLICATION move FOR ALL TABLES")
     source = f"host=127.0.0.1 port={blue.port} user=postgres dbname=app"
@@ -82,7 +82,7 @@ def subscribe(blue, green):
 
 
 def await_subscriber(blue, green, *tables):
-    """Wait until these tables have as many rows on both sides."""
+    """Wait until the tables' row counts match on both servers."""
     wait_until(lambda: green.sql("SELECT bool_and(srsubstate IN ('s', 'r')) FROM pg_subscription_rel") == [(True,)])
     for query in (f"SELECT count(*) FROM {table}" for table in tables):
         wait_until(lambda query=query: green.sql(query) == blue.sql(query), "the subscriber catches up")

@@ -1,6 +1,6 @@
-"""A proxy in front of PostgreSQL, which loses or delays chosen statements.
+"""A PostgreSQL proxy that drops or delays selected statements.
 
-Run as `python -m tests.harness.postgresql_proxy PORT TARGET DELAY_S`, it delays without sharing a GIL with its clients.
+To avoid sharing the GIL with clients, run it as `python -m tests.harness.postgresql_proxy PORT TARGET DELAY_S`.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 Fault = Literal["lose", "unheard", "deaf"] | float
-LARGE_BYTES = 4096  # more parts may follow such a chunk
-GAP_MS = 2  # between the parts of one message
-EXECUTED_S = 0.5  # a late statement's connection ends with its reply, or after this time
+LARGE_BYTES = 4096  # a larger chunk may be an incomplete message
+GAP_MS = 2  # how long to wait for the rest of a message
+EXECUTED_S = 0.5  # how long to wait for a delayed statement's reply before disconnecting
 
 
 class PostgresqlProxy(Proxy):
-    """A proxy for one server at a time. `point` is what a failover does to the server's name.
+    """A proxy for one server at a time. Use `point` to simulate a DNS failover.
 
     Attributes:
-        fault: is given each Query message, and returns None or what happens to it:
-            "lose": its connection ends before it arrives; "unheard": after it has arrived, without the reply;
-            a number: its connection ends, and it arrives so many seconds later;
-            "deaf": it arrives, but nobody reads the reply any more.
+        fault: called with each Query message. Returns None or the fault to inject:
+            "lose": disconnect and drop the query; "unheard": disconnect, but deliver the query;
+            a number: disconnect, and deliver the query that many seconds later;
+            "deaf": deliver the query, but stop reading replies.
     """
 
     def __init__(self, target: int, delay_s: float = 0.0, port: int = 0) -> None:
@@ -41,13 +41,13 @@ class PostgresqlProxy(Proxy):
         self.url = url_of(self.port)
 
     def once(self, fault: Fault, word: bytes = b"exchange_1") -> threading.Event:
-        """Have one fault happen to the next statement that has this word. Returns an event that is set then."""
+        """Inject a fault into the next statement containing `word`. Returns an event that signals it."""
         happened = threading.Event()
         self.fault = lambda query: fault if word in query and not happened.is_set() and not happened.set() else None
         return happened
 
     def chunks(self, source: socket.socket) -> Iterator[bytes]:
-        """With a delay, a large message is one chunk. Each part would wait by itself, which limits the bandwidth."""
+        """Coalesce the parts of a large message, since delaying each part would limit the bandwidth."""
         readable = select.poll()
         readable.register(source, select.POLLIN)
         for chunk in super().chunks(source):

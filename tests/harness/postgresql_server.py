@@ -1,6 +1,6 @@
 """Real PostgreSQL servers and PgBouncers for tests, on loopback. Each has a database `app` that the role `app` owns.
 
-`TENURE_POSTGRESQL` names the program `postgres`, beside its tools; by default it is Debian's newest.
+Set `TENURE_POSTGRESQL` to the path of `postgres`. The default is the newest installed Debian version.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.harness.waiting import wait_until
 
 HOW = "install PostgreSQL and PgBouncer (apt-get install postgresql pgbouncer), or set TENURE_POSTGRESQL"
 PASSWORD = "s3cret-of-app"
-SHARED = "tenure-tests-shared"  # in the command line of the server that all tests of a process use
+SHARED = "tenure-tests-shared"  # marks the shared server's command line
 SETTINGS = {
     "listen_addresses": "127.0.0.1",
     "unix_socket_directories": "",
@@ -50,14 +50,14 @@ def programs() -> Path:
 
 
 def unprivileged(*command):
-    """PostgreSQL refuses to run as root. Its processes end with the thread that has started them."""
+    """Wrap a command to drop root, which PostgreSQL refuses, and to exit with the parent thread."""
     user = pwd.getpwnam("nobody")
     change = [f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups"] if os.getuid() == 0 else []
     return ["setpriv", *change, "--pdeathsig=QUIT", *map(str, command)]
 
 
 def environment():
-    return {"PATH": os.environ["PATH"], "LC_ALL": "C"}  # without a sanitizer's library
+    return {"PATH": os.environ["PATH"], "LC_ALL": "C"}  # omits the sanitizer's LD_PRELOAD
 
 
 def new_folder(parent=None) -> Path:
@@ -88,7 +88,7 @@ def await_answer(url, process):
 
 @functools.cache
 def empty_data() -> Path:
-    """What `initdb` makes. Copying it takes a fraction of the time."""
+    """Run `initdb` once, and return a data directory for servers to copy."""
     initdb, folder, pid = programs() / "initdb", new_folder(), os.getpid()
     atexit.register(lambda: os.getpid() == pid and shutil.rmtree(folder, ignore_errors=True))
     run(initdb, "-D", folder / "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync")
@@ -129,7 +129,7 @@ class Server:
         await_answer(url_of(self.port, "postgres", "postgres"), self.process)
 
     def crash(self):
-        """Stop it without a checkpoint."""
+        """Stop the server without a checkpoint."""
         if self.process is not None:
             with self.process:
                 self.process.stop(signal.SIGQUIT)
@@ -150,7 +150,7 @@ class Server:
             return cursor.fetchall() if cursor.description is not None else None
 
     def statement_texts(self):
-        """What `pg_stat_statements` has of the statements that the superuser did not send."""
+        """Return the non-superuser queries in `pg_stat_statements`."""
         self.sql("CREATE EXTENSION IF NOT EXISTS pg_stat_statements", database="postgres")
         query = "SELECT query FROM pg_stat_statements WHERE userid <> 'postgres'::regrole"
         return [text for (text,) in self.sql(query, database="postgres")]
@@ -172,7 +172,7 @@ class Server:
 
 @functools.cache
 def shared_server() -> Server:
-    """One for all tests of this process that leave it intact. Each of them uses a store of its own."""
+    """Return the server shared by this process's non-destructive tests. Each uses its own store."""
     server, pid = Server(cluster_name=SHARED, fsync="off", max_connections=200), os.getpid()
     atexit.register(lambda: os.getpid() == pid and server.close())
     return server

@@ -1,4 +1,4 @@
-"""Compiles the C files of the harness into libraries that a process loads before libc."""
+"""Compiles the harness's C files into LD_PRELOAD libraries."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from pathlib import Path
 
 
 def preload(name: str, folder: Path) -> dict[str, str]:
-    """Compile `name`.c into the folder, unless that was done. Returns the environment variable that loads it."""
+    """Compile `name`.c into `folder` if needed, and return the LD_PRELOAD setting for it."""
     source, library = Path(__file__).with_name(f"{name}.c"), folder / f"{name}.so"
     if not library.exists():
         folder.mkdir(parents=True, exist_ok=True)
-        plain = os.environ | {"LD_PRELOAD": ""}  # no sanitizer in a compiler
+        plain = os.environ | {"LD_PRELOAD": ""}  # do not preload a sanitizer into gcc
         subprocess.run(["gcc", "-O1", "-shared", "-fPIC", "-o", library, source, "-ldl"], env=plain, check=True)
-    libraries = (os.environ.get("LD_PRELOAD"), str(library))  # a sanitizer's must come first
+    libraries = (os.environ.get("LD_PRELOAD"), str(library))  # a sanitizer runtime must come first
     return {"LD_PRELOAD": ":".join(filter(None, libraries))}

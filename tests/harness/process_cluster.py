@@ -1,4 +1,4 @@
-"""Members of one cluster as processes, which a test can start, kill, freeze, resume and cut off.
+"""A cluster of subprocesses that tests can start, kill, freeze, resume and partition.
 
 A cluster owns the processes, their directories and logs, and the network between them. Use it from the test's main
 thread: a member dies with the thread that started it.
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 PROGRAM = Path(__file__).with_name("member_process.py")
 LIFETIME_S = 1800
 POWER_LOSS = {"TENURE_STORAGE_FAULTS": "hold_unsynced"}  # an `environment` in which a kill loses unsynced writes
-TEMPORARY_REFUSALS = {  # of a membership change
+TEMPORARY_REFUSALS = {  # retryable errors of a membership change
     *("not_leader", "change_in_progress", "learner_behind", "would_lose_quorum"),
     *("proposal_refused", "overloaded", "timeout"),
 }
@@ -64,7 +64,7 @@ class MemberProcess(Process):
 
 
 class MemberProcesses(Cluster):
-    """What `ProcessCluster` and `ServedCluster` have in common. Entering the `with` block starts the members.
+    """The base class of `ProcessCluster` and `ServedCluster`. Entering the `with` block starts the members.
 
     Attributes:
         members: the ids that belong to the cluster, whether they run or not.
@@ -115,7 +115,7 @@ class MemberProcesses(Cluster):
         return sorted(self._running)
 
     def others(self, *ids: int) -> tuple[int, ...]:
-        """All members but these."""
+        """Return all members except `ids`."""
         return tuple(id for id in self.members if id not in ids)
 
     def spawn(self, id: int) -> MemberProcess:
@@ -131,7 +131,7 @@ class MemberProcesses(Cluster):
         return self.processes[id]
 
     def start_all(self, ids: Iterable[int] | None = None) -> None:
-        """Start these members, or all, side by side."""
+        """Start these members (default: all) concurrently."""
         for id, process in {id: self.spawn(id) for id in ids or self.members}.items():
             process.wait_ready()
             self._running.add(id)
@@ -156,24 +156,24 @@ class MemberProcesses(Cluster):
         self._running.add(id)
 
     def leaders(self, among: Iterable[int] | None = None) -> dict[int, int]:
-        """The members that believe that they lead, with their terms."""
+        """Map each member that considers itself leader to its term."""
         return {id: state.term for id, state in self._states(among).items() if state.leader == id}
 
     def describe(self) -> str:
-        """The processes show their logs themselves."""
+        """Return the members' states. `Process.describe` adds their logs."""
         return "\n".join(f"---- member {id}: {state}" for id, state in self._states().items())
 
 
 class ProcessCluster(MemberProcesses):
-    """Members that run `member_process.py`, which takes the requests of tests. Each also serves Redis clients.
+    """Members that run `member_process.py`, serving both test requests and Redis clients.
 
-    The attributes apply to the members that start from now on.
+    Changes to the attributes take effect when a member next starts.
 
     Attributes:
-        config: the settings. Unless it says otherwise, there is no trial period after an upgrade.
+        config: the settings. By default, there is no trial period after an upgrade.
         addresses: for each member, the addresses of all members that it is given.
         packages: for each member, where it imports tenure from.
-        identities: the member ids of processes whose key differs from theirs.
+        identities: member id overrides, by process key.
     """
 
     def __init__(
@@ -194,10 +194,10 @@ class ProcessCluster(MemberProcesses):
 
         Args:
             machine: "FILE:CLASS" of a state machine in Python, in place of the key-value store and its Redis clients.
-            io_threads: that serve Redis clients.
+            io_threads: the number of Redis I/O threads.
             network: "proxy" or "netns", so that links can be cut and slowed.
             wall_clocks: gives each member a wall clock that the test can set, in `clocks`.
-            lifetime_s: after which a member's process ends itself.
+            lifetime_s: seconds until a member's process exits by itself.
         """
         super().__init__(folder, size)
         self.config, self.machine, self.io_threads, self.lifetime_s = config, machine, io_threads, lifetime_s
@@ -210,7 +210,7 @@ class ProcessCluster(MemberProcesses):
         self.redis_ports = {id: free_port() for id in self.members}
         self.network: Network | Namespaces | None = None
         self._founders = self.members
-        self._settings: dict[str, Any] = {}  # that the network needs
+        self._settings: dict[str, Any] = {}  # overrides required by the network
         self._connections: dict[int, Connection] = {}
         own = free_addresses(self.members)
         if network == "netns":
@@ -268,7 +268,7 @@ class ProcessCluster(MemberProcesses):
         super().kill(id)
 
     def add(self, id: int) -> None:
-        """Start a member that the group does not know yet. It joins by a `change`."""
+        """Start a new member. Call `change` to add it to the group."""
         self.addresses[id] = next(iter(self.addresses.values())) | free_addresses([id])
         self.directories[id] = self.folder / f"member-{id}"
         self.members = (*self.members, id)
@@ -291,7 +291,7 @@ class ProcessCluster(MemberProcesses):
     # ---- requests
 
     def port(self, id: int) -> int:
-        """Where a `Connection` reaches the member; 0, which refuses, while the member starts."""
+        """Return the member's control port, or 0 (connection refused) while it is starting."""
         return self.processes[id].ready.get("port", 0) if id in self.processes else 0
 
     def connect(self, id: int) -> Connection:
@@ -325,7 +325,7 @@ class ProcessCluster(MemberProcesses):
         return MemberState(
             status["term"],
             id if leads else status["leader"] if status["leader"] != id else None,
-            leads and status.get("is_serving", status["lease_ns"] > 0),  # the first release's program lacks it
+            leads and status.get("is_serving", status["lease_ns"] > 0),  # missing in the first release
             max(status["last"], status["applied_after"]),
             status["applied"],
             status["state_hash"],
@@ -352,9 +352,9 @@ class ProcessCluster(MemberProcesses):
         wait_until(lambda: (self.status(id) or {}).get("applied", -1) >= index, f"member {id} has caught up")
 
     def change(self, *changes: dict[str, Any]) -> dict[str, Any]:
-        """Change the group through its leader, retrying temporary refusals. Returns the voters and learners.
+        """Change the membership through the leader, retrying transient errors. Returns the voters and learners.
 
-        Changes are dictionaries of `change`, `id` and `address`. A change whose outcome is not known is looked up.
+        Each change is a dict with `change`, `id` and `address`. Unknown outcomes are resolved by querying the leader.
         """
         roles = {"ADD_LEARNER": "learners", "DEMOTE": "learners", "REMOVE": None}
         goal = {one["id"]: roles.get(one["change"], "voters") for one in changes}

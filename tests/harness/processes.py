@@ -1,4 +1,4 @@
-"""How a test starts and ends a process."""
+"""Subprocess helpers for tests."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ import tenure
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-PACKAGES = Path(tenure.__file__).resolve().parents[1]  # so that other processes run the modules that the test runs
+PACKAGES = Path(tenure.__file__).resolve().parents[1]  # lets subprocesses import the same build as the test
 TENURE = [sys.executable, "-m", "tenure.cli"]
 
 
 class Process(subprocess.Popen):
-    """A `Popen` that is killed at the end of its `with` block, together with its group if it began a session."""
+    """A `Popen` that is killed when its `with` block exits, along with its group if it is a session leader."""
 
     def __init__(self, command: Sequence[object], *, log: Path | None = None, **options: Any) -> None:
-        """`log` is appended whatever output `options` do not redirect. A wait that gives up prints its end."""
+        """Append output to `log`, unless `options` redirect it. A `wait_until` timeout prints the log's tail."""
         self.log = log
         self.leads_group = bool(options.get("start_new_session"))
         with log.open("ab") if log else contextlib.nullcontext() as stream:
@@ -64,7 +64,7 @@ class Process(subprocess.Popen):
         self.send_signal(signal.SIGCONT)
 
     def read_line(self) -> Any:
-        """The next line of the standard output. Fails with the log if the process has ended."""
+        """Read a line from stdout. On EOF, fail and show the log."""
         assert self.stdout is not None
         line = self.stdout.readline()
         assert line, f"the output has ended\n{self.describe()}"
@@ -82,7 +82,7 @@ def freeze(pid: int) -> None:
 
 
 def tail(log: Path | None, lines: int = 30) -> str:
-    """The end of a log."""
+    """Return the last lines of a log."""
     if log is None or not log.exists():
         return "(no log)"
     return "\n".join(log.read_text(errors="replace").splitlines()[-lines:])

@@ -1,7 +1,7 @@
-"""The proxy of all tests: it forwards TCP connections, and cuts, silences, delays, throttles, records or changes them.
+"""A TCP proxy that can block, blackhole, delay, throttle, record or modify traffic.
 
-It knows no protocol. A subclass that does overrides `read_requests` or `read_replies`. Each connection has two threads
-in the test's process, and all settings may be changed at any time.
+Protocol-aware subclasses override `read_requests` or `read_replies`. Each connection uses two threads in the test's
+process. All settings can be changed at any time.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ HOST = "127.0.0.1"
 
 
 class Direction:
-    """What happens to the bytes that flow one way, on all connections.
+    """Fault settings for one direction of traffic, shared by all connections.
 
     Attributes:
         delay_s: how long each chunk is kept. Bytes that arrive meanwhile form the next chunk.
@@ -41,16 +41,16 @@ class Direction:
         self._changed = threading.Condition()
 
     def cut(self) -> None:
-        """Keep all bytes back, as TCP does over a network that loses packets."""
+        """Hold back all data, as TCP does during packet loss."""
         self._is_cut = True
 
     def heal(self) -> None:
-        """Deliver what was kept back."""
+        """Resume forwarding, including held data."""
         self._is_cut = False
         self.wake()
 
     def hurry(self) -> None:
-        """Remove the delay and the limit, also for the chunks that are waiting."""
+        """Remove the delay and bandwidth limit, even for pending chunks."""
         self.delay_s, self.bytes_per_s = 0.0, None
         self.wake()
 
@@ -72,16 +72,16 @@ class Direction:
 
 
 class Connection:
-    """A client's socket, and the proxy's own to the server."""
+    """The client and server sockets of a proxied connection."""
 
     def __init__(self, client: socket.socket, server: socket.socket, directions: tuple[Direction, Direction]) -> None:
         self.client, self.server = client, server
         self.ended = threading.Event()
-        self.is_silent = False  # it takes all bytes, and passes on neither them nor its end
+        self.is_silent = False  # if set, discard all data and do not propagate EOF
         self._directions = directions
 
     def hang_up(self) -> None:
-        """End both sides. What was kept back is lost."""
+        """Shut down both sockets, discarding held data."""
         self.ended.set()
         shut_down(self.client)
         shut_down(self.server)
@@ -93,10 +93,10 @@ class Proxy:
     """Serves until it is closed. A context manager.
 
     Attributes:
-        targets: the ports of the servers. They get new connections in turn, and one that refuses is skipped.
-        requests: the direction from the clients to the servers.
-        replies: the direction back.
-        connections: all that were accepted, including those that have ended.
+        targets: the server ports, used round-robin. A port that refuses connections is skipped.
+        requests: the client-to-server direction.
+        replies: the server-to-client direction.
+        connections: all accepted connections, including closed ones.
     """
 
     def __init__(
@@ -113,7 +113,7 @@ class Proxy:
         self.connections: list[Connection] = []
         self._buffer_bytes = buffer_bytes
         self._turns = itertools.count()
-        self._lock = threading.Lock()  # so that `point` misses no connection to the former targets
+        self._lock = threading.Lock()  # keeps `point` from racing with new connections
         self._threads: list[threading.Thread] = []
         self._listener = self._new_socket()
         self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -138,28 +138,28 @@ class Proxy:
             thread.join()
 
     def hang_up(self) -> None:
-        """End the present connections. Later ones are forwarded."""
+        """Close existing connections. New ones are still forwarded."""
         for connection in self.connections.copy():
             if not connection.ended.is_set():
                 connection.hang_up()
 
     def silence(self) -> None:
-        """Keep the present connections open until `hang_up`, but carry nothing more. Later ones are forwarded."""
+        """Discard all data on existing connections, but keep them open until `hang_up`. New ones still work."""
         for connection in self.connections.copy():
             connection.is_silent = True
 
     def point(self, *targets: int) -> None:
-        """End the present connections, and lead later ones to other servers. Without any, they are closed at once."""
+        """Close existing connections and route new ones to `targets`. With no targets, close new ones too."""
         with self._lock:
             self.targets = targets
             self.hang_up()
 
     def read_requests(self, connection: Connection) -> Iterator[bytes]:
-        """Yield what the server gets. The connection ends when this returns."""
+        """Yield the data to send to the server. Returning closes the connection."""
         return self.chunks(connection.client)
 
     def read_replies(self, connection: Connection) -> Iterator[bytes]:
-        """Yield what the client gets. The connection ends when this returns."""
+        """Yield the data to send to the client. Returning closes the connection."""
         return self.chunks(connection.server)
 
     def chunks(self, source: socket.socket) -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""A Redis command has five seconds, and a script four. `Config` sets neither, and a stalled test must reach neither."""
+"""Raises the fixed timeouts of Redis commands (5 s) and scripts (4 s), so that stalls do not fail tests."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from tenure._redis.scripting.script_runs import limit_scripts
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_script_limits = [(4000, 1000)]  # the product's own, then those of the open blocks
+_script_limits = [(4000, 1000)]  # a stack, with the defaults at the bottom
 
 
 @contextlib.contextmanager
 def long_time_limits(*, script_ms: int = round(HANG_S * 1000), busy_after_ms: int | None = None) -> Iterator[None]:
-    """Applies to the members that start in this process during the block, and to all scripts that run in it.
+    """Raise the limits for in-process members started in this block, and for all scripts run in it.
 
-    `busy_after_ms` is when other clients get BUSY. None: only once the script's time is up.
+    Other clients get BUSY after `busy_after_ms`, which defaults to the script timeout.
     """
     _script_limits.append((script_ms, busy_after_ms or script_ms))
     limit_scripts(*_script_limits[-1])

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class RedisServer(Process):
-    """A server that accepts connections, and saves nothing by itself. `options` replace these settings."""
+    """Starts a server without persistence and waits until it is ready. `options` override the defaults."""
 
     def __init__(self, directory: Path, *options: object, program: str = "redis-server") -> None:
         self.port = free_port()
@@ -24,7 +24,7 @@ class RedisServer(Process):
         (log := directory / "log").write_text("")
         environment = os.environ | {
             "LD_PRELOAD": ""
-        }  # it forks for a dump, which a sanitizer's library may not survive
+        }  # Redis forks to save a dump, which can break a preloaded sanitizer
         super().__init__(command, log=log, cwd=directory, env=environment)
         try:
             wait_until(lambda: "Ready to accept" in log.read_text() or self.poll() is not None, "the server starts")

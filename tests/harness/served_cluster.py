@@ -1,4 +1,4 @@
-"""Members that run `tenure serve` from one settings file, as an operator sets them up."""
+"""A cluster of `tenure serve` processes that share one settings file."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 
 
 class ServedCluster(MemberProcesses):
-    """The founders elect their first leader at once. Later elections need a handover or an election timeout.
+    """A cluster that elects its first leader immediately. Later elections need a transfer or a timeout.
 
     Attributes:
-        file: the settings of the founders.
-        arguments: of `tenure serve`, for each member.
+        file: the initial members' settings file.
+        arguments: each member's `tenure serve` arguments.
     """
 
     def __init__(
@@ -52,7 +52,7 @@ class ServedCluster(MemberProcesses):
         self.file.write_text("\n".join(lines) + "\n")
 
     def port(self, id: int, listener: str) -> int:
-        """The port of "peer", "admin" or a front end, also for a member that is yet to join."""
+        """Return the port for "peer", "admin" or a front end, allocating it on first use."""
         if (id, listener) not in self._ports:
             self._ports[id, listener] = free_port()
         return self._ports[id, listener]
@@ -62,7 +62,7 @@ class ServedCluster(MemberProcesses):
 
     def launch(self, id: int) -> MemberProcess:
         environment = os.environ | {"PYTHONPATH": str(PACKAGES)}
-        command = [*TENURE, "serve", *self.arguments[id], "--until-input-ends"]  # so it ends with this process
+        command = [*TENURE, "serve", *self.arguments[id], "--until-input-ends"]  # exit when this process does
         return MemberProcess(command, log=self.log(id), env=environment)
 
     def status(self, id: int) -> dict[str, Any] | None:
@@ -72,7 +72,7 @@ class ServedCluster(MemberProcesses):
             return None
 
     def state(self, id: int) -> MemberState | None:
-        """A report reads the hash after the indexes, so a second one must show that the log has not grown since."""
+        """Query twice: the status reads the hash after the indexes, so the log may have grown in between."""
         first, second = self.status(id), self.status(id)
         if not (first and second and "term" in first and "term" in second):
             return None
@@ -87,7 +87,7 @@ class ServedCluster(MemberProcesses):
         )
 
     def campaign(self, id: int) -> None:
-        """No command starts an election, so `elect` waits for a timeout."""
+        """Do nothing. `tenure serve` cannot force an election, so `elect` waits for one."""
 
 
 def toml(values: Mapping[str, Any]) -> list[str]:

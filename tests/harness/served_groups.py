@@ -23,11 +23,11 @@ ACCESS_KEY, SECRET_KEY = "AKIATEST", "a-secret-for-the-tests-of-groups"
 
 
 class ServedGroups(ServedCluster):
-    """The ids count through all groups. Of the waits of `Cluster`, only those that take `among` make sense here.
+    """A multi-group cluster with globally unique member ids. Use only the `Cluster` waits that take `among`.
 
     Attributes:
         groups: the ids of each group.
-        changes: settings of single members by id, which `write` puts over the usual ones.
+        changes: per-member setting overrides, applied by `write`.
     """
 
     def __init__(
@@ -39,7 +39,7 @@ class ServedGroups(ServedCluster):
         front_ends: Sequence[str] = ("redis",),
         settings: Mapping[str, str] | None = None,
     ) -> None:
-        """With one size, the store has no groups."""
+        """If `sizes` has one element, the store is not sharded."""
         super().__init__(folder, sum(sizes), config=config, front_ends=front_ends, settings=settings)
         ids = iter(self.members)
         self.groups = [tuple(itertools.islice(ids, size)) for size in sizes]
@@ -91,7 +91,7 @@ class ServedGroups(ServedCluster):
         return next(name for number in itertools.count() if self.group_of(name := f"{stem}{number}") == group)
 
     def addresses(self, groups: Iterable[Iterable[int]] | None = None) -> str:
-        """As `tenure.connect` takes them."""
+        """Return the addresses in `tenure.connect` format."""
         return "+".join(",".join(self.address(id, "redis") for id in ids) for ids in groups or self.groups)
 
     def connect(self, **options: Any) -> tenure.Store:
@@ -104,7 +104,7 @@ class ServedGroups(ServedCluster):
         return f"redis://{self.address(id, 'redis')}"
 
     def sdk(self, id: int, service: str = "dynamodb", *, attempts: int = 1, timeout_s: float = HANG_S) -> Any:
-        """A client of boto3 for one member."""
+        """Return a boto3 client for one member."""
         import boto3
         from botocore.config import Config
 
@@ -116,7 +116,7 @@ class ServedGroups(ServedCluster):
 
 
 def create_table(client: Any, name: str, **more: Any) -> dict[str, Any]:
-    """A table whose key is the text `id`."""
+    """Create a table with the string key `id`."""
     return client.create_table(
         TableName=name,
         KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],

@@ -1,4 +1,4 @@
-"""Skips the tests that need something which this machine lacks, and ends a run with one line for each reason.
+"""Skips tests with missing prerequisites, and prints one summary line per skip reason.
 
 This is also a pytest plugin; `conftest.py` registers it.
 """
@@ -12,7 +12,7 @@ from typing import NoReturn
 
 import pytest
 
-# The package of Debian and Ubuntu that has each program.
+# Maps each program to its Debian/Ubuntu package.
 PACKAGES = {
     "mount": "mount",
     "openssl": "openssl",

@@ -1,9 +1,9 @@
-"""Bounds on time, rate and memory. Only `make bench` checks them, since they need a quiet machine.
+"""Performance assertions on time, throughput and memory. Only `make bench` enforces them, on an idle machine.
 
-A test that states such a bound has one of two marks:
+A test with such bounds must have one of two marks:
 
-- `speed`: it also checks results. `make test-system` runs it for those, and ignores its bounds.
-- `figures`: it only measures. No other command runs it.
+- `speed`: the test also checks correctness, so `make test-system` runs it with the bounds ignored.
+- `figures`: the test only measures performance, so only `make bench` runs it.
 
 `--speed` runs the tests with these marks, and checks their bounds.
 
@@ -19,16 +19,16 @@ import pytest
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-_bounds: list[tuple[bool, str]] = []  # of the running test: whether each holds, and what happened otherwise
+_bounds: list[tuple[bool, str]] = []  # (passed, failure message) for the current test
 
 
 def fast_enough(condition: object, otherwise: str) -> None:
-    """State a bound. The test goes on, so a missed bound cannot hide a wrong result."""
+    """Record a performance check. Failure is deferred so that it cannot hide a wrong result."""
     _bounds.append((bool(condition), otherwise))
 
 
 def took_less(took_s: float, limit_s: float) -> None:
-    """State an upper bound on elapsed time."""
+    """Record a check that `took_s` is below `limit_s`."""
     fast_enough(took_s < limit_s, f"it took {took_s:.4g} s, and the limit is {limit_s:g} s")
 
 

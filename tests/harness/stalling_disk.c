@@ -1,4 +1,4 @@
-/* Preloaded by `--disturb=disk`: a sync that begins in the first 0.7 s of every two seconds waits for their end. */
+/* Preloaded by `--disturb=disk`: blocks fdatasync during the first 0.7 s of every two seconds. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <sys/syscall.h>

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from tests.harness.waiting import wait_until
 
-EXITING = 0x4  # PF_EXITING, among the kernel's flags of a thread
+EXITING = 0x4  # the kernel's PF_EXITING task flag
 
 
 class Thread(NamedTuple):
@@ -30,14 +30,14 @@ def threads_of(process: int | str = "self") -> list[Thread]:
 
 
 def sleeps_of(thread_id: int) -> int | None:
-    """How often a thread of any process has gone to sleep. None unless it is asleep now."""
+    """Return a thread's voluntary context switch count, or None if it is not sleeping."""
     lines = Path(f"/proc/{thread_id}/task/{thread_id}/status").read_text().splitlines()
     status = dict(line.split(":\t", 1) for line in lines if ":\t" in line)
     return int(status["voluntary_ctxt_switches"]) if status["State"].startswith("S") else None
 
 
 def wait_until_asleep(*thread_ids: int) -> None:
-    """Wait until each thread has slept through one pause of this one. A thread that only waits for the GIL does not."""
+    """Wait until each thread stays asleep between two polls, which excludes threads waiting for the GIL."""
     before: dict[int, int | None] = {}
     pending = set(thread_ids)
 

@@ -10,8 +10,8 @@ from tests.harness.waiting import HANG_S
 
 from tenure.config import Config, UnsafeConfigWarning
 
-# A stall of five seconds changes no leader and ends no lease. The harness starts the first election. A leader that
-# stops gracefully still hands over at once.
+# Leaders and leases survive a five-second stall. The harness triggers the first election, and a graceful stop still
+# transfers leadership immediately.
 STABLE = Config(
     heartbeat_s=0.05,
     election_timeout_s=10.0,
@@ -22,15 +22,15 @@ STABLE = Config(
 )
 # For tests that need an election. Any stall may cause another one, so they must accept further elections.
 FAILOVER = dataclasses.replace(STABLE, election_timeout_s=0.5, shutdown_timeout_s=2.0)
-# For tests that kill the leader or restart all members, and then call `elect`, which must wait for the promises.
-# A stall may end a lease, but changes no leader.
+# For tests that kill the leader or restart all members, then call `elect`, which waits for lease promises to expire.
+# A stall may expire a lease, but does not change the leader.
 SHORT_PROMISES = dataclasses.replace(STABLE, promise_s=0.3)
-# For tests that must fail if something waits for an election timeout. A leader without a quorum leads on.
+# For tests that must not rely on an election timeout. A leader that loses quorum does not step down.
 NO_ELECTIONS = dataclasses.replace(STABLE, election_timeout_s=3600.0)
 
 
 def without_sync(config: Config) -> Config:
-    """The same without `fdatasync`, for tests that write much and cut no power."""
+    """Return `config` with fsync off, for write-heavy tests without power loss."""
     with warnings.catch_warnings(action="ignore", category=UnsafeConfigWarning):
         return dataclasses.replace(config, fsync="never")
 

@@ -1,4 +1,4 @@
-"""Names the state of the sources by a hash, with git or without it."""
+"""Computes a hash that identifies the source tree, with or without git."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SOURCES = ("cython/**/*.pyx", "cython/**/*.pxd", "cython/**/*.hpp", "src/**/*.py
 
 
 def git(root: Path, *arguments: str) -> bytes | None:
-    """What git prints. None without git, or if `root` is not the top of a checkout that has a commit."""
+    """Return git's output, or None if git is missing or `root` is not a repository root with a commit."""
     if not (root / ".git").exists():  # an unpacked source distribution may lie inside another checkout
         return None
     try:
@@ -35,7 +35,7 @@ def committed_tree(root: Path = ROOT) -> str:
 
 
 def working_tree(root: Path = ROOT) -> str:
-    """The beginning of `committed_tree`. If anything is not committed, `+` and a hash of those changes follow."""
+    """Return the abbreviated `committed_tree`, followed by `+` and a hash if there are uncommitted changes."""
     name = committed_tree(root)[:12]
     changes = git(root, "diff", "--binary", "HEAD") or b""
     untracked = (git(root, "ls-files", "-z", "--others", "--exclude-standard") or b"").decode().split("\0")[:-1]

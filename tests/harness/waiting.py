@@ -1,4 +1,4 @@
-"""How a test waits: for an event, and with one generous limit that only a hang reaches."""
+"""Polling helpers, with a generous timeout that is only meant to catch hangs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-SLOWDOWN = 5 if "TENURE_SANITIZED" in os.environ else 1  # how much more time an instrumented build gets
+SLOWDOWN = 5 if "TENURE_SANITIZED" in os.environ else 1  # timeout multiplier for sanitizer builds
 HANG_S = 60.0 if SLOWDOWN == 1 else 200.0  # also the timeout for calls that are expected to succeed
 FIRST_STEP_S = 0.001
 LAST_STEP_S = 0.02
@@ -26,7 +26,7 @@ class Described(Protocol):
         """The status and the last lines of the logs."""
 
 
-# The clusters and processes that are running. A wait that gives up describes them.
+# Running clusters and processes, described in timeout messages.
 running: weakref.WeakSet[Described] = weakref.WeakSet()
 
 
@@ -40,10 +40,10 @@ def wait_until(
     """Call `condition` until its result is true, and return that result.
 
     Args:
-        condition: is called at least once.
-        what: goes into the message of a failure.
-        ignoring: errors of `condition` that count as false.
-        timeout_s: only for work that may need more than `HANG_S`.
+        condition: called at least once.
+        what: a description for the timeout message.
+        ignoring: exceptions to treat as a false result.
+        timeout_s: override only if `HANG_S` may be too short.
     """
     __tracebackhide__ = True
     last_error = None
@@ -58,7 +58,7 @@ def wait_until(
 
 
 async def wait_until_async(condition: Callable[[], T | None], what: str = "") -> T:
-    """`wait_until` that lets the event loop run."""
+    """Async version of `wait_until`."""
     __tracebackhide__ = True
     for pause_s in pauses(HANG_S):
         if found := condition():
@@ -71,7 +71,7 @@ def collect_garbage() -> None:
     """Run a full collection. `gc.collect` alone does nothing while another thread is inside a collection."""
 
     def collect() -> int:
-        cycle: list[object] = []  # so that a collection that has run returns more than 0
+        cycle: list[object] = []  # ensures that a real collection returns a nonzero count
         cycle.append(cycle)
         del cycle
         return gc.collect()
@@ -80,7 +80,7 @@ def collect_garbage() -> None:
 
 
 def pauses(timeout_s: float) -> Iterator[float]:
-    """Growing pauses until the timeout. The last one follows it, so a stalled process still checks once more."""
+    """Yield increasing delays until the timeout, then one more, so that a stalled process gets a final check."""
     end = time.monotonic() + timeout_s
     pause_s = FIRST_STEP_S
     while time.monotonic() < end:
@@ -94,6 +94,6 @@ def given_up(what: str, timeout_s: float, last_error: str | None) -> AssertionEr
     if last_error is not None:
         lines.append(f"the last error was {last_error}")
     for one in list(running):
-        with contextlib.suppress(Exception):  # it may be closing, and must not hide the wait's failure
+        with contextlib.suppress(Exception):  # an error here must not mask the timeout
             lines.append(one.describe())
     return AssertionError("\n".join(lines))

@@ -1,8 +1,8 @@
-/* A wall clock that a test sets, for one process: loaded before libc (LD_PRELOAD).
+/* An LD_PRELOAD library that lets a test adjust the wall clock.
 
-   The first eight bytes of the file that TENURE_FAULTS_WALL_CLOCK names say by how many nanoseconds the wall clock is
-   wrong. Every other clock is right, as after `date -s` or a step of NTP. The next eight bytes say for how long the
-   machine seems to have been suspended, which CLOCK_BOOTTIME counts and CLOCK_MONOTONIC does not. */
+   The first eight bytes of the file $TENURE_FAULTS_WALL_CLOCK hold the wall clock offset in nanoseconds. Other clocks
+   are unaffected, as with `date -s` or an NTP step. The next eight bytes hold the simulated suspend time, which
+   CLOCK_BOOTTIME includes and CLOCK_MONOTONIC does not. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -18,7 +18,7 @@
 
 typedef int (*Reader)(clockid_t, struct timespec *);
 
-static _Atomic int64_t right[2]; /* for a process without such a file */
+static _Atomic int64_t right[2]; /* zero offsets, if there is no file */
 static _Atomic int64_t *wrong_by = right;
 static Reader of_libc;
 

@@ -1,4 +1,4 @@
-"""Wall clocks that a test sets, each for one member; see `wall_clock.c`."""
+"""Adjustable per-member wall clocks; see `wall_clock.c`."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ class WallClock:
         return self._preload | {"TENURE_FAULTS_WALL_CLOCK": str(self.file)}
 
     def set(self, offset_s: float) -> None:
-        """Be wrong by this many seconds from now on."""
+        """Set the clock's offset from real time."""
         self.offset_s = offset_s
         with self.file.open("r+b", buffering=0) as stream:
             stream.write(struct.pack("=q", int(offset_s * 1e9)))
 
     def set_suspended(self, total_s: float) -> None:
-        """Advance the lease clock, as if the machine had been suspended for this long in all."""
+        """Advance the lease clock to simulate a total suspend time of `total_s`."""
         with self.file.open("r+b", buffering=0) as stream:
             os.pwrite(stream.fileno(), struct.pack("=q", int(total_s * 1e9)), 8)

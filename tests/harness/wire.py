@@ -1,4 +1,4 @@
-"""A client that shows replies as they are on the wire: `Error` for errors, `Status` for simple strings."""
+"""A minimal RESP client that preserves reply types: `Error` for errors, `Status` for simple strings."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def parse(commands: str) -> list[list[str]]:
 
 class Wire:
     def __init__(self, port: int, timeout_s: float | None = None) -> None:
-        """`timeout_s` is for a test that expects no reply. An instrumented build gets more."""
+        """Set `timeout_s` if no reply is expected. It is scaled up for sanitizer builds."""
         self.socket = socket.create_connection(("127.0.0.1", port), timeout_s * SLOWDOWN if timeout_s else HANG_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.file = self.socket.makefile("rb")
@@ -62,7 +62,7 @@ class Wire:
         self.socket.close()
 
     def confirmed(self) -> Wire:
-        """Have the member confirm the sign-in now. Otherwise the first command needs a leader for that."""
+        """Confirm authentication now, so that the first real command does not need a leader for it."""
         assert isinstance(reply := self.call("WAIT", 0, 0), int), reply
         return self
 
@@ -74,11 +74,11 @@ class Wire:
         return self.reply()
 
     def run(self, commands: str) -> list[object]:
-        """The replies to commands that are separated by semicolons, each sent after the reply before it."""
+        """Run semicolon-separated commands one at a time, and return their replies."""
         return [self.call(*words) for words in parse(commands)]
 
     def pipeline(self, commands: str) -> None:
-        """Sends such commands at once, and reads nothing."""
+        """Send semicolon-separated commands without reading replies."""
         self.send(b"".join(encode(*words) for words in parse(commands)))
 
     def until(self, last: object) -> list[object]:

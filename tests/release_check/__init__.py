@@ -1,1 +1,1 @@
-"""`make release-check`: all that CI leaves out, in parts that run one at a time or side by side."""
+"""`make release-check`: the checks that CI omits, split into independent parts."""

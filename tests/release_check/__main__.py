@@ -1,4 +1,4 @@
-"""Runs parts of the release check, all by default, and prints the table of all parts. `table` only prints it.
+"""Runs the given parts of the release check (default: all) and prints a summary. `table` prints only the summary.
 
 Different parts may run at the same time. Logs and results are kept in build/release-check, so the table also shows
 what earlier runs found. The exit status is 1 if any step has failed on this tree.
@@ -19,7 +19,7 @@ from tests.release_check.table import outcome_for, table
 
 
 def check(folder: Path, known: dict[str, list[Step]], chosen: list[str]) -> int:
-    """Run the chosen parts to their end, whatever fails, and return the exit status."""
+    """Run the chosen parts, continuing after failures, and return the exit status."""
     for part in chosen:
         (folder / part).mkdir(parents=True, exist_ok=True)
         with one_at_a_time(folder / part / "lock"):

@@ -1,8 +1,8 @@
 """Finds the interpreters and servers that the release check needs, and installs those that are missing.
 
-A program on PATH is taken if it runs there and is the right version: a name alone may be a stub of a version manager.
-Otherwise micromamba installs it from conda-forge into an environment of its own below `build/programs`, or below the
-folder that TENURE_PROGRAMS names. What must be compiled for this interpreter comes from pip, into such an environment.
+A program on PATH is used only if it runs and has the right version, since it could be a version manager's shim.
+Otherwise, micromamba installs it from conda-forge into a separate environment under TENURE_PROGRAMS (default:
+`build/programs`). Programs that must be compiled for this interpreter are installed with pip instead.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from tests.harness.file_lock import one_at_a_time
 from tests.harness.tree import ROOT
 
-# The wheels are compiled against the headers, and tested in environments that pip fills.
+# Building and testing wheels requires Python's headers and pip.
 DESCRIBE_PYTHON = """
 import ensurepip, os, sys, sysconfig
 assert os.path.exists(os.path.join(sysconfig.get_path("include"), "Python.h"))
@@ -28,16 +28,16 @@ INSTALL_S = 900
 
 
 class Missing(Exception):
-    """A program cannot be had on this machine. The message says why."""
+    """A program is unavailable and cannot be installed."""
 
 
 @dataclass(frozen=True)
 class Program:
-    name: str  # also of its environment
+    name: str  # also the environment's name
     command: str
     package: str
-    arguments: tuple[str, ...]  # that make it print its version
-    version: str  # a pattern for what it prints
+    arguments: tuple[str, ...]  # arguments that print the version
+    version: str  # regex for the version output
     from_pip: bool = False
 
     def runs_at(self, path: str | Path) -> bool:
@@ -56,9 +56,9 @@ def python(version: str) -> Program:
 REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"^Redis server v=8\.")
 VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
 POSTGRESQL = Program("postgresql", "postgres", "postgresql", ("--version",), r"PostgreSQL\) (1[89]|[2-9]\d)")
-# Debian 12's QEMU 7.2 runs out of memory over the address space that stores reserve.
+# Debian 12's QEMU 7.2 runs out of memory when a store reserves its address space.
 QEMU = Program("qemu", "qemu-execve-aarch64", "qemu-execve-aarch64>=10", ("--version",), r"version [1-9]\d\.")
-# The module runs only under the Python that it was built for. Without the system's Apache, pip compiles one, too.
+# mod_wsgi is tied to the Python it was built for. If Apache is missing, pip builds that too.
 MOD_WSGI = Program(
     f"mod_wsgi-{sys.implementation.cache_tag}",
     "mod_wsgi-express",
@@ -76,7 +76,7 @@ def programs_folder() -> Path:
 
 
 def locate(program: Program) -> Path:
-    """The path of a copy that runs. Raises `Missing` if there is none and none can be installed."""
+    """Return the program's path, installing it if needed. Raises `Missing` on failure."""
     if (found := shutil.which(program.command)) and program.runs_at(found):
         return Path(found)
     folder = programs_folder()

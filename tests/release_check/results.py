@@ -1,4 +1,4 @@
-"""The result of a step: read from pytest's output, and kept in a file beside the log."""
+"""Parses a step's result from pytest's output, and stores it next to the log."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ class Result:
     tree: str
     outcome: str
     seconds: float = 0.0
-    counts: dict[str, int] = field(default_factory=dict)  # by pytest's words: passed, failed, skipped, ...
+    counts: dict[str, int] = field(default_factory=dict)  # by pytest outcome: passed, failed, skipped, ...
     notes: list[str] = field(default_factory=list)
 
     def save(self, path: Path) -> None:
-        """Replace the file at once, since a part in another shell may be reading it."""
+        """Write the file atomically, since a concurrent run may be reading it."""
         draft = path.with_suffix(".new")
         draft.write_text(json.dumps(asdict(self), indent=1) + "\n")
         draft.replace(path)

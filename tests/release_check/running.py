@@ -1,4 +1,4 @@
-"""Runs one step, and keeps its log and its result."""
+"""Runs one step and saves its log and result."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.release_check.results import SKIPPED, UNFINISHED, Result, result_of
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-# With one of these, a step would run fewer tests than its row says.
+# These variables are unset because they could silently exclude tests.
 NARROWING = ("PYTEST_ADDOPTS", "SANITIZED_TESTS", "TENURE_ONLY", "TENURE_REDIS_SERVERS")
 
 
@@ -29,7 +29,7 @@ def result_file(folder: Path, part: str, step: Step) -> Path:
 
 
 def run_logged(command: Sequence[str], environment: dict[str, str], log: Path) -> int:
-    """Run a command, and copy what it prints to the terminal and to the end of the log."""
+    """Run a command, printing its output and appending it to the log."""
     with (
         log.open("ab", buffering=0) as file,
         subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as child,
@@ -46,7 +46,7 @@ def run_step(folder: Path, part: str, step: Step) -> None:
     file = result_file(folder, part, step)
     log = file.with_suffix(".log")
     tree, began = working_tree(), time.monotonic()
-    Result(tree, UNFINISHED, notes=["it is running, or was interrupted"]).save(file)  # an old result must not stand in
+    Result(tree, UNFINISHED, notes=["it is running, or was interrupted"]).save(file)  # overwrite any stale result
     log.write_text("")
     try:
         if step.unmet_need:

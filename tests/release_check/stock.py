@@ -1,7 +1,7 @@
 """Runs the README's two commands on a minimal Debian that has only the README's packages. It needs root.
 
-An ordinary user runs them in a fresh clone of the last commit. The system lives below build/stock, and is kept after a
-failure. It gets the mirror, name resolution, proxies and certificates of this host, and none of its folders.
+An unprivileged user runs them in a fresh clone of HEAD. The chroot is in build/stock, and is kept after a failure.
+It inherits the host's mirror, DNS, proxy and certificate settings, but shares no directories.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ CERTIFICATES = "etc/host-certificates.crt"
 INHERITED = re.compile(r"(https?|no)_proxy|PIP_(DEFAULT_)?TIMEOUT|TENURE_JOBS", re.IGNORECASE)
 MOUNTS = Path("/proc/self/mountinfo")
 
-# The host never sees a mount of these namespaces. All their mounts and processes end with the command.
+# Private namespaces hide the mounts from the host, and clean up mounts and processes on exit.
 ISOLATED = ("unshare", "--mount", "--propagation=private", "--pid", "--kill-child", "--mount-proc")
-# The shell stays as process 1, since tests wait for orphans to be reaped.
+# Keep the shell as PID 1, since tests wait for orphans to be reaped.
 ENTER = """
 mount --bind "$0" "$0"
 mount -t proc proc "$0/proc"
@@ -45,7 +45,7 @@ def chosen_release() -> str:
 
 
 def unmet_need() -> str:
-    """Why this cannot run here, or nothing."""
+    """Return the missing prerequisite, or an empty string."""
     if os.geteuid() != 0:
         return "only root can run debootstrap"
     return "" if shutil.which("debootstrap") else "debootstrap is not installed: apt install debootstrap"
@@ -57,7 +57,7 @@ def packages_of_the_readme() -> list[str]:
 
 
 def host_mirror() -> list[str]:
-    """The host's mirror of Debian, as an argument. If it has none, debootstrap uses its default."""
+    """Return the host's Debian mirror as an argument list, or [] for debootstrap's default."""
     if not shutil.which("apt-get"):
         return []
     query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
@@ -91,7 +91,7 @@ def create(root: Path, suite: str) -> None:
     """Install the system and the README's packages, and give the user a clone."""
     subprocess.run([*ISOLATED, "debootstrap", "--variant=minbase", suite, root, *host_mirror()], check=True)
     for name in ("etc/hosts", "etc/resolv.conf"):
-        (root / name).unlink(missing_ok=True)  # an absolute link would lead to a file of the host
+        (root / name).unlink(missing_ok=True)  # an absolute symlink would point into the host
         shutil.copyfile(Path("/", name), root / name)
     if certificates := pip_setting("cert") or ssl.get_default_verify_paths().cafile:
         shutil.copyfile(certificates, root / CERTIFICATES)
@@ -106,7 +106,7 @@ def create(root: Path, suite: str) -> None:
 
 
 def remove(root: Path) -> None:
-    """Delete the system, unless something is mounted in it. `rm` alone would not recognize a bind mount."""
+    """Delete the chroot unless it contains a mount point. `rm` alone would not detect a bind mount."""
     for line in MOUNTS.read_text(errors="surrogateescape").splitlines():
         point = Path(re.sub(r"\\([0-7]{3})", lambda escape: chr(int(escape[1], 8)), line.split(" ")[4]))
         if point.is_relative_to(root.resolve()):
@@ -123,7 +123,7 @@ def main() -> None:
         raise SystemExit(need)
     root = ROOT / "build" / "stock" / f"debian-{arguments.release}"
     os.umask(0o022)  # the user must be able to read what is copied in
-    root.parent.mkdir(mode=0o700, parents=True, exist_ok=True)  # keeps the host's users from its setuid programs
+    root.parent.mkdir(mode=0o700, parents=True, exist_ok=True)  # hide the chroot's setuid programs from host users
     with one_at_a_time(root.with_suffix(".lock")):
         try:
             if arguments.run:

@@ -1,4 +1,4 @@
-"""The table that ends a release check: what ran, and what was skipped and why."""
+"""Formats the release check's summary table."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ MAX_NOTES = 25
 
 
 def outcome_for(tree: str, result: Result | None) -> str:
-    """A result says nothing about another tree than its own."""
+    """Return the outcome, disregarding results from other source trees."""
     if result is None:
         return NOT_RUN
     return result.outcome if result.tree == tree else OTHER_TREE
@@ -37,7 +37,7 @@ def conclusion(outcomes: set[str]) -> str:
 
 
 def table(tree: str, results: dict[tuple[str, str], Result | None]) -> str:
-    """As Markdown, so that it can be pasted into release notes. `results` are by part and step."""
+    """Format `results`, keyed by (part, step), as Markdown for the release notes."""
     rows = [HEADINGS, *((*names, *cells(tree, result)) for names, result in results.items())]
     widths = [max(len(row[column]) for row in rows) for column in range(len(HEADINGS) - 1)] + [0]
     rows.insert(1, tuple("-" * max(width, 3) for width in widths))

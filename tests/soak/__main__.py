@@ -1,20 +1,19 @@
-"""A long run under load: memory, descriptors, threads and the log stay as they are. `python -m tests.soak --minutes 30`
+"""Soak test for memory, descriptor, thread and disk leaks. `python -m tests.soak --minutes 30`
 
-Three members as three processes with the default settings. Four connections, spread over leader and followers,
-pipeline a mix of reads, writes, expiring keys and deletions over a bounded set of keys at a limited rate, strings for
-the most part and every other type besides, some by a script; another client connects, asks and leaves again all the
-time; the leader exercises its Python engine besides. Every ten seconds each process is measured from outside.
+Runs three member processes with default settings. Four rate-limited connections, spread over the members, pipeline
+reads, writes, TTLs and deletes on a bounded key set. Most keys are strings, but the other types and scripts are covered
+too. Another client keeps reconnecting, and the leader also uses its Python API. Usage is sampled every ten seconds.
 
-Steady state is what the second third shows. In the last third no figure may be above it:
+The middle third of the run is the baseline. Every metric must satisfy:
 
     max(last third) <= max(second third) * (1 + ALLOWED) + slack
 
-except for threads, of which the admin endpoint starts some for each request: there the minimum counts.
+Thread counts use the minimum instead, because the admin endpoint starts threads for each request.
 
-Memory climbs for a while, ever more slowly (`docs/internals/design/0004-memory-in-the-long-run.md` says why): its
-slope in each quarter of the run is shown.
+Memory grows at first and then levels off (see `docs/internals/design/0004-memory-in-the-long-run.md`), so the report
+shows its growth rate in each quarter of the run.
 
-Ends with exit status 1 when one is, when a request fails, or when the members' states differ at the end.
+Exits with status 1 if a metric grows, a request fails, or the members' final states differ.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ SLACK = {"rss_kib": 4096, "descriptors": 2, "threads": 0, "disk_kib": 70_000}
 
 @dataclass
 class Load:
-    """What the clients did."""
+    """Client counters and errors."""
 
     requests: int = 0
     connections: int = 0
@@ -63,7 +62,7 @@ class Load:
 
 
 def fill_collections(pipe: Any, random_: random.Random) -> None:
-    """Each stays below some hundred elements."""
+    """Queue a random update that keeps each collection to a few hundred elements."""
     kind = random_.choice(["hash", "list", "set", "sorted", "stream", "count", "script"])
     key = f"{kind}:{random_.randrange(COLLECTIONS)}"
     value = random_.randbytes(random_.randrange(8, 64))
@@ -150,7 +149,7 @@ def measure(member: Member, folder: Path) -> dict[str, int]:
 
 
 def complaints_about(samples: list[dict[str, Any]]) -> list[str]:
-    """Describe each figure that grew."""
+    """Describe each metric that grew."""
     third = len(samples) // 3
     if third < 3:
         return ["too short a run to tell"]
@@ -166,7 +165,7 @@ def complaints_about(samples: list[dict[str, Any]]) -> list[str]:
 
 
 def slopes(samples: list[dict[str, Any]], id: int) -> list[float]:
-    """KiB of memory that a minute added, in each quarter of the run."""
+    """Return the memory growth in KiB per minute for each quarter of the run."""
     found = []
     for quarter in range(4):
         part = samples[len(samples) * quarter // 4 : len(samples) * (quarter + 1) // 4]

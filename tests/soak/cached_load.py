@@ -1,7 +1,7 @@
-"""The campaigns' load on `store.cached`, and its checker. All processes call and invalidate the same few keys.
+"""A `store.cached` workload and its checker. All processes call and invalidate the same few keys.
 
-A result is the instant at which its computation began. The processes share one monotonic clock. Former releases run
-this load too.
+Each cached value is the start time of its computation, on the shared monotonic clock. This module must also run on
+older releases.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ import time
 import tenure
 
 KEYS = 3
-INVALIDATIONS = 0.2  # of the steps
-WHOLE_INVALIDATIONS = 0.1  # of those
-THREADS = 2  # the waiters of a process share their polls
+INVALIDATIONS = 0.2  # fraction of steps that invalidate
+WHOLE_INVALIDATIONS = 0.1  # fraction of invalidations that cover all keys
+THREADS = 2  # exercises polling shared between waiters in one process
 PAUSE_S = 0.05
 
 
 class Caller:
-    """Each line of its diary is one write, so a kill leaves no half."""
+    """Makes random calls, logging each in a single write so that a kill leaves no partial line."""
 
     def __init__(self, store, folder, name):
         self.path, self.chance = folder / f"cached-{name}.jsonl", random.Random(name)
@@ -82,7 +82,7 @@ def running(store, folder, name):
 
 
 def check_cached(folder, counts, restores=()):
-    """Return what is wrong, and add the operations to `counts`. Invalidations during `restores` were undone."""
+    """Return any violations, and update `counts`. Ignores invalidations that `restores` rolled back."""
     notes = [json.loads(line) for path in folder.glob("cached-*.jsonl") for line in path.read_bytes().split(b"\n")[:-1]]
     complaints = sorted({f"a cached function has raised {note['error']}" for note in notes if "error" in note})
     invalidations = collections.defaultdict(list)

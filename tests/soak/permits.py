@@ -1,7 +1,7 @@
-"""A campaign's load on a semaphore and a lock whose holders are revoked, and its checker.
+"""A semaphore and lock workload with revocations, and its checker.
 
-A holder notes each instant at which it was sure to hold, so a kill loses nothing. `lost` never clears, so it was sure
-between its first note and its last.
+Holders log a timestamp each time they confirm ownership, so a kill loses no records. Since `lost` is never cleared,
+ownership was continuous between the first and last timestamp.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ PAUSE_S = 0.2
 
 
 def use_permits(store, folder, name, is_over, revoked_share=0.15):
-    """Hold one or the other again and again. A holder that revokes itself then hangs until it learns of it."""
+    """Repeatedly acquire the semaphore or the lock. Sometimes self-revoke, and hold on until `lost` is set."""
     chance = random.Random(name)
     objects = {
         "semaphore": store.semaphore("revocable", SIZES["semaphore"], ttl=TTL_S, timeout=2),
@@ -54,9 +54,9 @@ def use_permits(store, folder, name, is_over, revoked_share=0.15):
 
 
 async def use_in_bursts(store, folder, name, is_over, is_former):
-    """Gather tasks at a semaphore again and again. Some give up soon, and some are cancelled.
+    """Run bursts of tasks that contend for a semaphore. Some time out, and some are cancelled.
 
-    Only a former release may raise `NotLeader`: 39ca597c does so during a change of leader.
+    Only an older release may raise `NotLeader`: 39ca597c does so during a leader change.
     """
     chance, kind = random.Random(name), "crowded semaphore"
 
@@ -85,7 +85,7 @@ async def use_in_bursts(store, folder, name, is_over, is_former):
 
 
 def check_permits(folder, counts, restores=()):
-    """Return what is wrong, and add to `counts`. A restore in the intervals `restores` may undo a revocation."""
+    """Return any violations, and update `counts`. Revocations may be rolled back during `restores`."""
     instants, revoked = defaultdict(list), {}
     for diary in folder.glob("*.permits"):
         for event, kind, token, at_ns, name in map(json.loads, diary.read_bytes().split(b"\n")[:-1]):

@@ -1,7 +1,7 @@
-"""The bank on three processes, through power cuts, broken connections, snapshots and a rolling upgrade.
+"""Tests the bank example on three processes under power loss, broken connections, snapshots and a rolling upgrade.
 
-The upgrade adds a command and declares an exception. Every member makes transfers, of which some raise, and reads sums
-all the time. The faults follow the count of transfers, not the clock.
+The upgrade adds a command and declares an exception. Every member continuously makes transfers, some of which raise,
+and reads the total balance. Faults are scheduled by transfer count rather than by time.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ CONFIG = dataclasses.replace(FAILOVER, snapshot_every=300, tells_address=False)
 
 
 class Campaign(contextlib.AbstractContextManager):
-    """`events` has the members' outcomes by kind, each with its member's id in front."""
+    """One test run. `events` maps each kind of outcome to (member id, *details) tuples."""
 
     def __init__(
         self, folder: Path, *, seed: int, deduplicates: bool = True, former: Path = PACKAGES, miscounting: int = 0
     ) -> None:
-        """`former` has the tenure of the members that are not upgraded yet. Member `miscounting` answers wrongly."""
+        """Members import tenure from `former` until upgraded. Member `miscounting` returns wrong results."""
         self.former, self.miscounting = former, miscounting
         self.folder, self.chance, self.deduplicates = folder, random.Random(seed), deduplicates
         self.addresses, self.network = free_addresses(IDS), Network()
@@ -67,14 +67,14 @@ class Campaign(contextlib.AbstractContextManager):
         )  # fmt: skip
 
     def done(self, *ids: int) -> int:
-        """Read the new events. Returns how many transfers these members have had acknowledged."""
+        """Read new events, and return the number of transfers acknowledged to these members."""
         for id in IDS:
             with (self.folder / f"events-{id}").open("rb") as file:
                 file.seek(self._offsets[id])
                 for line in file:
                     if line.endswith(b"\n"):
                         self._offsets[id] += len(line)
-                        with contextlib.suppress(ValueError):  # a kill has cut it at the end of a page
+                        with contextlib.suppress(ValueError):  # a kill can truncate a line at a page boundary
                             kind, *details = json.loads(line)
                             self.events[kind].append((id, *details))
                             self._done[id] += kind == "done"
@@ -104,7 +104,7 @@ class Campaign(contextlib.AbstractContextManager):
         self.kill(self.leader())
 
     def cut_power(self) -> None:
-        """All members lose what they have not synced, perhaps behind commands that raise."""
+        """Kill all members and discard unsynced writes, possibly just after commands that raised."""
         for member in self.members.values():
             member.kill()
         for id in IDS:
@@ -114,7 +114,7 @@ class Campaign(contextlib.AbstractContextManager):
             self.advance(10, id)
 
     def leave_behind(self) -> None:
-        """The member returns after its leader has compacted the log."""
+        """Keep a follower down until the leader has compacted its log."""
         self.kill(self.chance.choice(self.others(self.leader())), absent_for=2 * CONFIG.snapshot_every)
 
     def lose_answers(self) -> None:
@@ -135,14 +135,14 @@ class Campaign(contextlib.AbstractContextManager):
         id = self.leader() if self.leader() in old else old[0]
         self.members[id].stop()
         self.upgraded.add(id)
-        self.kill(id)  # the others first decide the failing commands that it has left, which new code may not skip
+        self.kill(id)  # let the others resolve its pending failed commands first; upgraded code may not skip them
         kind = "audit" if len(self.upgraded) == len(IDS) else "unavailable"
         wait_until(lambda: self.done() and self.events[kind], f"the new command ends as {kind}")
 
     # ------------------------------------------------------------------------------------------------------ the run
 
     def run(self, transfers: int, faults: list[str]) -> list[str]:
-        """Spread the faults over at least so many acknowledged transfers. Returns what is wrong."""
+        """Inject the faults over at least `transfers` acknowledged transfers, and return any violations."""
         for id in IDS:
             self.start(id)
         for id in IDS:

@@ -29,17 +29,17 @@ ACCOUNTS = "abcdefgh"
 OPENING_CENTS = 1000
 CALLERS = 6
 RAISING_SHARE = 0.05
-bias = 0  # a planted difference between members
+bias = 0  # nonzero to make this member diverge on purpose
 
 
 def order_of(ticket: str) -> tuple[str, str, int]:
-    """The transfer that a ticket stands for."""
+    """Derive a transfer's payer, payee and amount from its ticket."""
     chance = random.Random(ticket)
     return *chance.sample(ACCOUNTS, 2), chance.randrange(1, 300)
 
 
 def error_of(ticket: str) -> type[Exception] | None:
-    """What the transfer raises: a `KeyError` before its first change, or a `ZeroDivisionError` after it."""
+    """Choose the transfer's error, if any: `KeyError` before it changes state, or `ZeroDivisionError` after."""
     chance = random.Random(f"error {ticket}")
     return chance.choice([KeyError, ZeroDivisionError]) if chance.random() < RAISING_SHARE else None
 
@@ -79,7 +79,7 @@ class Upgraded(Audited):
 
 
 def next_request() -> str:
-    """It polls. Another thread may take `SIGTERM`, and a main thread that is blocked would never run the handler."""
+    """Poll stdin for a line. A blocking read would never run the handler if another thread received SIGTERM."""
     while not select.select([sys.stdin], [], [], 0.1)[0]:
         pass
     return sys.stdin.readline()
@@ -89,7 +89,7 @@ def main(given: dict) -> None:
     globals()["bias"] = given["bias"]
     if faults := os.environ.get("TENURE_STORAGE_FAULTS"):
         file_faults.configure(faults)
-    if given["is_upgraded"]:  # release 3dd9f532 does not know the argument
+    if given["is_upgraded"]:  # release 3dd9f532 does not support `raises`
         command(raises=KeyError)(Audited.order)
     if not given["deduplicates"]:
         AnswerTable.find = lambda *_: None

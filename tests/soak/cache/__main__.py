@@ -1,8 +1,8 @@
-"""Django's cache and its sessions with twice as many entries as fit. `python -m tests.soak.cache`
+"""Tests Django's cache and sessions with a working set twice the memory limit. `python -m tests.soak.cache`
 
-Three members in three processes and a redis-server have the same memory limit and policy, and get the same requests:
-pages and sessions, drawn by Zipf's law, and stored after a miss. The group's clients speak to a follower. Beside the
-cache, the group holds flags and a lock. The exit status is 1 unless
+A three-process cluster and a redis-server have the same memory limit and eviction policy. Both get the same
+Zipf-distributed requests for pages and sessions, which are stored on a miss. The cluster's clients connect to a
+follower. The cluster also stores flags and a lock. The exit status is 1 unless
 
     no write is refused, no flag and no lock is lost, the members are equal, their memory is flat,
     and the hit rate is at most 3 points below that of redis-server.
@@ -33,11 +33,11 @@ from .site import Site, configure
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ENTRY_BYTES = 3800  # of a page or a session; with its key, both servers take about 4 KiB for it
+ENTRY_BYTES = 3800  # size of a page or session; about 4 KiB per entry on both servers
 FLAGS = {f"flag:{n}": b"on" for n in range(100)}
 POINTS = 3.0
-GROWTH = 1.1  # of the peak of resident memory, from the first half of the run to the second
-SETTLED_MINUTES = 5  # in a shorter run, the log has not been through its cycle of snapshots
+GROWTH = 1.1  # allowed ratio of peak RSS in the second half of the run to the first
+SETTLED_MINUTES = 5  # shorter runs do not complete a snapshot cycle
 
 
 def zipf(entries: int, seed: int) -> Iterator[int]:
@@ -49,7 +49,7 @@ def zipf(entries: int, seed: int) -> Iterator[int]:
 
 
 def run(sites: list[Site], members: list[redis.Redis], entries: int, options: argparse.Namespace) -> list[list[int]]:
-    """Returns the largest resident memory and the largest store among the members, about once a second."""
+    """Run the workload, sampling the members' highest RSS and store size about once a second."""
     for entry in random.Random(options.seed).sample(range(entries), entries):
         for site in sites:
             site.store(entry)
@@ -83,7 +83,7 @@ def failures(directory: Path, options: argparse.Namespace) -> Iterator[str]:
     config = replace(STABLE, max_memory_bytes=limit, eviction_policy=options.policy)
     with contextlib.ExitStack() as stack:
         theirs = stack.enter_context(redis_server("redis-server", directory / "redis"))
-        # Its limit also covers what an empty server takes.
+        # Redis counts its baseline memory against the limit.
         empty = theirs("INFO memory")["used_memory"]
         theirs(f"CONFIG SET maxmemory-policy {options.policy} maxmemory {limit + empty}")
         cluster = stack.enter_context(ServedCluster(directory, config=config))
@@ -95,7 +95,7 @@ def failures(directory: Path, options: argparse.Namespace) -> Iterator[str]:
         store.set_many(FLAGS)
         configure({"tenure": follower, "redis-server": f"127.0.0.1:{theirs.port}"})
         sites = [Site(name, ENTRY_BYTES) for name in ("tenure", "redis-server")]
-        with store.lock("migration", ttl=60):  # leaving it raises if it was lost
+        with store.lock("migration", ttl=60):  # raises on exit if the lock was lost
             memory = run(sites, members, entries, options)
         for site in sites:
             print(

@@ -1,7 +1,7 @@
-"""What GET and SET cost at the memory limit, relative to a store without one. `python -m tests.soak.cache.costs`
+"""Compares GET and SET on a full store and on one with no memory limit. `python -m tests.soak.cache.costs`
 
-Each figure is the median of rounds that alternate between the two stores, by the processor time of this process. The
-members run in it, and redis-benchmark does not. Every SET adds a key, so at the limit it also evicts one.
+Reports the median CPU time ratio over interleaved rounds, counting the members but not redis-benchmark. Every SET adds
+a key, so on the full store it also evicts one.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 LIMIT = 16 << 20
-KEYS = 20_000  # that are read
+KEYS = 20_000  # number of keys read
 NEW = ("-t", "set", "-d", "200", "-r", "1000000000")
 KNOWN = ("-d", "200", "-r", str(KEYS))
 

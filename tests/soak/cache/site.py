@@ -9,7 +9,7 @@ from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import caches
 
 TTL_S = 3600
-SESSION_EVERY = 4  # of the entries
+SESSION_EVERY = 4  # every fourth entry is a session
 
 
 def configure(addresses: dict[str, str]) -> None:
@@ -50,7 +50,7 @@ class Site:
             self.hits += 1
 
     def store(self, entry: int) -> None:
-        """Render the page, or log in."""
+        """Cache a page or create a session."""
         try:
             if entry % SESSION_EVERY:
                 self._cache.set(f"page:{entry}", self._content(entry), TTL_S)
@@ -67,5 +67,5 @@ class Site:
 
     def _session(self, key: str | None) -> SessionStore:
         session = SessionStore(key)
-        session._cache = self._cache  # a setting could name only one of the servers
+        session._cache = self._cache  # SESSION_CACHE_ALIAS can name only one server
         return session

@@ -1,17 +1,16 @@
-"""Every fault at once: three real members, clients of every kind, and a check of every answer that they got.
+"""Combines faults against three member processes and several kinds of client, and checks every reply.
 
-Leaders are killed, stopped and started again, sometimes with another member, so that there is no majority. All the
-while the wall clocks of single members step forwards and backwards by seconds to an hour. Meanwhile
+Leaders are killed, paused and restarted, sometimes together with a follower so that quorum is lost. Individual members'
+wall clocks jump forwards and backwards by up to an hour. The workloads are:
 
-- clients in the members' processes write, read and count, with time limits shorter than an election, some from asyncio
-  callers that give up;
-- others send pipelines over the port of the Redis clients;
-- workers that were forked after `tenure.connect` want the same keys and locks (`workers.py`);
-- keys are given TTLs, and are read until they are gone.
+- in-process reads, writes and increments, with timeouts shorter than an election and some asyncio cancellations;
+- Redis pipelines;
+- workers forked after `tenure.connect`, which contend for keys and locks (`workers.py`);
+- keys with TTLs, which are polled until they expire.
 
-At the end there must be one order of all operations that explains every answer, with nothing lost, nothing twice and
-nothing refused that happened; no lock had two holders, nor stood empty while clients waited for it; keys expired when
-they should; and the members' states are equal. A search that finds no answer in time is a failure too.
+The history must be linearizable, with no lost or duplicated writes and no rejected write taking effect. No lock may
+have two holders or stay free while clients wait. Keys must expire on time, and the members' states must match.
+An inconclusive linearizability check also counts as a failure.
 """
 
 from __future__ import annotations
@@ -54,20 +53,20 @@ if TYPE_CHECKING:
 
 WORKERS = 4
 OFFSETS_S = (-3600.0, -60.0, -3.0, 3.0, 15.0, 600.0, 3600.0)
-CALM_S = 2.5  # at the end, without faults
+CALM_S = 2.5  # fault-free period at the end
 REDIS_LIMIT_S = 5.0
 WRITES_BETWEEN_FAULTS = 100
 
 
 class EveryFault(Campaign):
-    """`reads` is the members' setting. All processes end themselves after `lifetime_s`."""
+    """The combined campaign. `reads` sets `Config.reads`. All processes exit after `lifetime_s`."""
 
     def __init__(self, folder: Path, seed: int, *, reads: str = "lease", lifetime_s: int = LIFETIME_S) -> None:
         super().__init__(folder, seed)
         self.config, self.lifetime_s = replace(SLOW_FAILOVER, reads=reads), lifetime_s
         self.expiring_keys: list[ExpiringKey] = []
         self.holdings: list[Holding] = []
-        self.counted: dict[Path, tuple[int, int]] = {}  # of a history: bytes read, lines in them
+        self.counted: dict[Path, tuple[int, int]] = {}  # history file -> (bytes read, lines read)
         self.calm_ns = (0, 0)
 
     def start(self) -> None:
@@ -93,7 +92,7 @@ class EveryFault(Campaign):
     # ---- clients
 
     def let_keys_end(self, source: random.Random) -> None:
-        """Give a key a TTL, and read it until it must be gone."""
+        """Repeatedly set a key with a TTL, and poll it until it should have expired."""
         while not self.over.is_set():
             ttl_s = source.uniform(0.5, 2.5)
             expiring = ExpiringKey(f"expiring/{source.random():.9f}", ttl_s, time.monotonic_ns(), 0)
@@ -110,7 +109,7 @@ class EveryFault(Campaign):
             self.expiring_keys.append(expiring)
 
     def redis(self, source: random.Random, *words: str | int) -> Any:
-        """The reply of some member; an exception where there is none, or an error."""
+        """Send a command to a random member. Errors are returned, not raised."""
         try:
             with Wire(source.choice(list(self.cluster.redis_ports.values())), 2.0) as wire:
                 reply = wire.call(*words)
@@ -119,7 +118,7 @@ class EveryFault(Campaign):
         return RuntimeError(reply) if isinstance(reply, Error) else reply
 
     def hold_in_members(self, source: random.Random) -> None:
-        """Hold a lock in a member's process, which may be paused or die with it."""
+        """Hold a lock inside member processes, so that faults also hit the holder."""
         while not self.over.is_set():
             member = source.choice(self.cluster.members)
             seconds = source.choice(HOLD_S)
@@ -137,7 +136,7 @@ class EveryFault(Campaign):
     # ---- faults
 
     def step_a_clock(self) -> None:
-        """One wall clock is wrong from now on, and the others are right."""
+        """Skew one random member's wall clock and reset the others."""
         wrong = self.random.choice(self.cluster.members)
         for id, clock in self.cluster.clocks.items():
             clock.set(self.random.choice(OFFSETS_S) if id == wrong else 0.0)
@@ -152,7 +151,7 @@ class EveryFault(Campaign):
     def leaders_frozen(self) -> None:
         leader = self.cluster.leader_id()
         self.cluster.freeze(leader)
-        if self.random.random() < 0.8:  # otherwise it may be back before any member has missed it
+        if self.random.random() < 0.8:  # usually wait for a new leader; sometimes resume sooner
             self.cluster.leader_id()
         time.sleep(self.random.uniform(0.2, 1.5))
         self.cluster.resume(leader)
@@ -178,7 +177,7 @@ class EveryFault(Campaign):
         self.load.wait_for_writes(self.random.randint(WRITES_BETWEEN_FAULTS, 3 * WRITES_BETWEEN_FAULTS))
 
     def count(self) -> int:
-        """How many operations were asked for so far."""
+        """Return the number of operations issued so far."""
         for path in self.folder.glob("workers-*.jsonl"):
             read, lines = self.counted.get(path, (0, 0))
             with path.open("rb") as stream:
@@ -188,10 +187,10 @@ class EveryFault(Campaign):
         of_workers = sum(lines for _, lines in self.counted.values())
         return len(self.book.operations) + len(self.pipelines.history) + of_workers
 
-    # ---- the whole
+    # ---- shutdown and checks
 
     def workers_have_started(self) -> bool:
-        """Whether the children and their parent have opened their files. If the parent has died, a checker says why."""
+        """Return whether all workers have opened their files, or their parent has died (reported later)."""
         return len(list(self.folder.glob("holdings-*.jsonl"))) > WORKERS or self.workers.poll() is not None
 
     def short_holdings(self) -> int:
@@ -227,7 +226,7 @@ class EveryFault(Campaign):
             self.report.slow.append(f"the lock {SHORT} was free for {idle_s:.1f} s without a fault, though many waited")
 
     def check_workers(self) -> str | None:
-        """They end when they are told to, and have had no answer that makes no sense. Faults may cost them locks."""
+        """Check that the workers exited cleanly and logged nothing but lost locks."""
         lines = (self.folder / "workers.log").read_text().splitlines()
         lines = [line for line in lines if "was lost while in use" not in line]
         if self.workers.returncode == 0 and not lines:
@@ -237,7 +236,7 @@ class EveryFault(Campaign):
         )
 
     def check_values(self) -> str | None:
-        """Values, counters and keys that only one may have."""
+        """Check that the members converge and the history is linearizable."""
         read_all(self.cluster, self.book)
         self.cluster.converge()
         return wrong_with(self.book.operations)

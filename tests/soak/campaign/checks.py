@@ -1,7 +1,7 @@
-"""Checks a lock's holders, and when keys expired: what clients saw, and what is wrong with it.
+"""Checks lock exclusivity and key expiry times as observed by clients.
 
-All clocks here are the one of the machine that no test sets (`time.monotonic_ns`). The group may count time by another
-machine's clock, whose rate may differ by an eighth: what should last d lasts from 7/9 d to 9/7 d.
+Timestamps come from `time.monotonic_ns`, which tests never adjust. The group may use another machine's clock, and
+clock rates may be off by an eighth, so a duration d may last from 7/9 d to 9/7 d.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 LEAST, MOST = 7 / 9, 9 / 7
-LATE_S = 1.0  # until a removal is replicated, on a busy machine
+LATE_S = 1.0  # allowance for replicating an expiry on a busy machine
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Holding:
-    """A client had the lock at both instants, by what it was told."""
+    """An interval during which a client believed it held a lock."""
 
     took_ns: int
     held_ns: int
@@ -26,7 +26,7 @@ class Holding:
 
 @dataclass(slots=True)
 class ExpiringKey:
-    """A key that got a TTL between two instants, and its reads: (call time, answer time, whether it was found)."""
+    """A key set with a TTL between `call_ns` and `ret_ns`. Reads are (call time, reply time, found)."""
 
     key: str
     ttl_s: float
@@ -36,7 +36,7 @@ class ExpiringKey:
 
 
 def check_holdings(holdings: list[Holding]) -> str | None:
-    """The fault in the history of the locks' holders, or None."""
+    """Describe overlapping holders or non-increasing tokens, or return None."""
     for lock in sorted({one.lock for one in holdings}):
         longest: Holding | None = None
         for one in sorted(one for one in holdings if one.lock == lock):
@@ -50,7 +50,7 @@ def check_holdings(holdings: list[Holding]) -> str | None:
 
 
 def longest_idle_s(holdings: list[Holding], lock: str, begin_ns: int, end_ns: int) -> float:
-    """How long the lock was free between two instants, although clients wanted it all the time."""
+    """Return the longest time that the contended lock was free in this interval."""
     within = sorted(one for one in holdings if one.lock == lock and one.held_ns >= begin_ns and one.took_ns <= end_ns)
     edges = [(begin_ns, begin_ns), *((one.took_ns, one.held_ns) for one in within), (end_ns, end_ns)]
     return max(later[0] - earlier[1] for earlier, later in pairwise(edges)) / 1e9

@@ -1,10 +1,10 @@
-"""Worker processes that were forked after `tenure.connect`, as gunicorn's `--preload` or Celery's pool makes them.
+"""Worker processes forked after `tenure.connect`, as with gunicorn's `--preload` or Celery's pool.
 
-Run as a module by `campaign.py`, never by hand, with FOLDER ADDRESSES SEED COUNT LIFETIME as its arguments. They
-end once FOLDER has a file named `over`. Each records its requests and answers (`workers-N.jsonl`, a history) and
-when it held a lock (`holdings-N.jsonl`). What makes no sense at all goes to the standard error stream.
+Started by `campaign.py` with the arguments FOLDER ADDRESSES SEED COUNT LIFETIME. Workers exit once FOLDER/over exists.
+Each records its operations in `workers-N.jsonl` and its lock intervals in `holdings-N.jsonl`. Unexpected errors go
+to stderr.
 
-The last worker asks from asyncio, and its callers give up at random instants; so do some that wait for a lock.
+The last worker uses asyncio, and randomly cancels calls and lock waits.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ from tenure.sim.history import HistoryWriter, Operation
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-EPOCH_S = 2.0  # then new keys, to keep the checker's search short
+EPOCH_S = 2.0  # switch to new keys this often, to keep the checker's search short
 CALL_S = (0.2, 8.0)
-CALLERS = 6  # of the last worker
-SHORT, LONG = "short", "long"  # the locks
+CALLERS = 6  # tasks in the asyncio worker
+SHORT, LONG = "short", "long"  # lock names
 TTL_S = 3.0
-HOLD_S = (0.5, 2.0, 3.5)  # the long one; what is held for longer than its TTL has to be renewed
+HOLD_S = (0.5, 2.0, 3.5)  # hold times for LONG; the last exceeds the TTL to force a renewal
 
 
 class Diary:
@@ -60,7 +60,7 @@ class Diary:
         out = out if status == "ok" else None
         self.history.write(Operation(self.name, op, key, value, out, call_ns, ret_ns, status))
         if next(self.numbers) % 100 == 99:
-            self.history.flush()  # how many there are is counted meanwhile
+            self.history.flush()  # the campaign counts lines while running
 
     def note_holding(self, lock: str, token: int, took_ns: int, held_ns: int) -> None:
         print(json.dumps([took_ns, held_ns, token, lock, self.name]), file=self.holdings)
@@ -71,10 +71,10 @@ class Diary:
 
 
 def choose(source: random.Random, name: str, number: int) -> tuple[str, str, Any, str, tuple[Any, ...]]:
-    """An operation, its key and value as the history has them, and the call that does it with its arguments."""
+    """Pick a random operation. Returns (op, key, value) for the history, then the method name and arguments."""
     epoch = int(time.monotonic() / EPOCH_S)
     kind = source.random()
-    if kind < 0.35:  # all workers want the same few keys, and each key is for one of them
+    if kind < 0.35:  # workers race to create the same keys; only one may win each
         value = f"{name}.{number}"
         key = f"workers/{epoch}/only-{source.randrange(100)}"
         return "cas", key, (None, value), "set_if_absent", (value.encode(),)
@@ -91,7 +91,7 @@ def plain(out: Any) -> Any:
 
 
 def ask(store: Any, diary: Diary, source: random.Random) -> None:
-    """One worker's calls, one after the other."""
+    """Run random operations until the campaign ends."""
     for number in itertools.count():
         if diary.is_over():
             return
@@ -103,7 +103,7 @@ def ask(store: Any, diary: Diary, source: random.Random) -> None:
             status = "fail"
         except TenureError:
             status = "unknown"
-        except Exception as error:  # noqa: BLE001 - such as the answer to another worker's question
+        except Exception as error:  # noqa: BLE001 - e.g. a reply meant for another worker
             status = strange(call, key, error)
         diary.note(op, key, value, call_ns, plain(out), status)
 
@@ -115,7 +115,7 @@ def strange(call: str, key: str, error: Exception) -> str:
 
 
 def want(store: Any, diary: Diary, source: random.Random, lock: str) -> None:
-    """Get the lock again and again, to hold it for a while."""
+    """Repeatedly acquire the lock and hold it for a random time."""
     while not diary.is_over():
         seconds = source.choice([0.002, 0.01]) if lock == SHORT else source.choice(HOLD_S)
         try:
@@ -128,7 +128,7 @@ def want(store: Any, diary: Diary, source: random.Random, lock: str) -> None:
 
 
 async def give_up(store: Any, diary: Diary, source: random.Random, caller: int) -> None:
-    """A caller that does not always wait for its answer."""
+    """Run random async operations, cancelling some of them."""
     name = f"{diary.name}-{caller}"
     for number in itertools.count():
         if diary.is_over():
@@ -196,7 +196,7 @@ def main() -> int:
     folder, addresses, seed, count, lifetime_s = Path(sys.argv[1]), sys.argv[2], *map(int, sys.argv[3:])
     die_with_the_parent(lifetime_s)
     store = tenure.connect(addresses)
-    store.increment("workers/began", timeout=60)  # so that there is a connection that the children must not share
+    store.increment("workers/began", timeout=60)  # open a connection, which the children must not reuse
     children = []
     for number in range(count):
         child = os.fork()
@@ -204,12 +204,12 @@ def main() -> int:
             try:
                 die_with_the_parent(lifetime_s)
                 work(store, folder, number, seed, in_asyncio=number == count - 1)
-            except BaseException:  # noqa: BLE001 - it must not return into the parent's code
+            except BaseException:  # noqa: BLE001 - a forked child must never return
                 traceback.print_exc()
                 os._exit(1)
             os._exit(0)
         children.append(child)
-    work(store, folder, count, seed, in_asyncio=False)  # the parent continues as well
+    work(store, folder, count, seed, in_asyncio=False)  # the parent is a worker too
     return int(sum(os.waitpid(child, 0)[1] for child in children) != 0)
 
 

@@ -1,4 +1,4 @@
-"""Compares a drawn class on real processes with the plain object, after each call and each fault."""
+"""Compares a randomly generated replicated class with an unreplicated instance, after each call and fault."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class Campaign(contextlib.AbstractContextManager):
             self.compare("call", *draw_call(self.chance, self.program), ids=[self.any_member()])
 
     def alarms(self) -> list[str]:
-        """What the members have logged about answers that differ."""
+        """Return the log lines that report diverging results."""
         logs = [(self.folder / f"log-{id}").read_text() for id in self.addresses]
         return [
             line

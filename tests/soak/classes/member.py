@@ -1,4 +1,4 @@
-"""Runs a drawn program as one member, or as the plain object, and answers requests on its standard input."""
+"""Runs a generated class, replicated or not, and answers requests on stdin."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def fields_of(value: object) -> list[str]:
 
 
 def described(value: object, seen: dict[int, int]) -> object:
-    """Classes, values, and which mutable objects are shared. A later version's field counts only if it is wrong."""
+    """Describe a value's types, contents and aliasing. Fields added by later versions appear only if wrong."""
     if isinstance(value, enum.Enum | int | str | None):
         return repr(value)
     if isinstance(value, set | frozenset):
@@ -93,7 +93,7 @@ def main(given: dict) -> None:
             call(*arguments)
 
     def leave_failing(name: str) -> None:
-        """Returns when the calls are in the log."""
+        """Start five failing calls and wait until they are in the log."""
         goal = member.engine.status().last_index + 5
         for _ in range(5):
             threading.Thread(target=fail_in_background, args=(name, "a", 1, "fails", 0.1), daemon=True).start()

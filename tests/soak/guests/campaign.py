@@ -1,4 +1,4 @@
-"""Three machines with four gunicorn workers each, under mistyped flags, alarms, stopped members, reloads and restarts.
+"""Tests three machines of four gunicorn workers under invalid flags, SIGALRM, paused members, reloads and restarts.
 
 No process may hang or exit by itself. A flag must arrive within `ARRIVAL_S` of its acknowledged write, in every process
 whose member follows the leader; on a slow machine, it must still arrive before the next fault.
@@ -26,8 +26,8 @@ from tests.soak.guests.machine import WORKERS, Machine
 
 ARRIVAL_S = 0.1
 FLAGS_BETWEEN_FAULTS = 5
-SETTLED_S = 1.0  # after which a new member's processes have attached to it
-# The first is how the stacks of a hung worker begin.
+SETTLED_S = 1.0  # time for workers to attach to a new member
+# The first pattern matches faulthandler's dump of a hung worker.
 CRASH = re.compile(
     r"Timeout \(0:|WORKER TIMEOUT|Fatal Python error|Worker failed to boot|was sent SIG(?!TERM|HUP)|exited with code"
 )
@@ -38,12 +38,12 @@ class Guests(Campaign):
         super().__init__(folder, seed)
         self.machines = []
         self.longest_request_s = 0.0
-        self.writes = []  # the serial, when it was acknowledged, and the machines that followed the leader
-        self.committed = 0  # by the leader, before the previous write
-        self.answers = collections.Counter()  # that no call was refused in, by process
+        self.writes = []  # (serial, acknowledgement time, machines following the leader)
+        self.committed = 0  # the leader's commit index before the previous write
+        self.answers = collections.Counter()  # pid -> number of fully successful requests
 
     def ask(self, machine, *call):
-        """Returns None if the machine is being stopped or reloaded, and has not answered."""
+        """Send a request. Returns None if it fails because the machine is stopping or reloading."""
         workers, begun = machine.workers, time.monotonic()
         try:
             answer = machine.ask(*call) if workers or machine.mains[-1].returncode is None else None
@@ -90,7 +90,7 @@ class Guests(Campaign):
     # ---------------------------------------------------------------------------------------------------------- faults
 
     def mistyped_flags(self):
-        """The typo stays through the next faults, so that new workers meet it."""
+        """Write an invalid flag value, and leave it in place so that new workers see it."""
         for value in (self.random.randrange(2, 100), self.random.choice(["many", None, [], 1.5])):
             wait_until(lambda value=value: self.ask(self.random.choice(self.machines), "write", "size", value)["at"])
 
@@ -107,7 +107,7 @@ class Guests(Campaign):
         machine.renew(machine.reload)
 
     def staggered_starts(self):
-        """The first machine must serve without a majority."""
+        """Stop all machines, then start them one by one. The first must serve without a quorum."""
         for machine in self.machines:
             machine.check_workers()
             machine.workers = set()
@@ -123,7 +123,7 @@ class Guests(Campaign):
     def faults(self):
         return [self.mistyped_flags, self.stopped_members, self.reloads, self.staggered_starts]
 
-    # ------------------------------------------------------------------------------------------------------- the whole
+    # ------------------------------------------------------------------------------------------------------- lifecycle
 
     def start(self):
         members, admins = free_addresses([1, 2, 3]), free_addresses([1, 2, 3])
@@ -149,7 +149,7 @@ class Guests(Campaign):
         return self.report.operations["alarms"]
 
     def finish(self):
-        """Whatever the alarms have interrupted, every call must work again in every worker."""
+        """Check that every call still works in every worker after the SIGALRM interruptions."""
         self.answers.clear()
         with ThreadPoolExecutor(WORKERS) as pool:
             for machine in self.machines:
@@ -163,7 +163,7 @@ class Guests(Campaign):
             machine.stop()
 
     def check(self):
-        """Hangs, exits and lost flags were found on the way. This adds the delays."""
+        """Check flag propagation delays. Hangs, exits and lost flags are detected during the run."""
         delays = sorted(delay_s for machine in self.machines for delay_s in delays_s(machine, self.writes))
         events = [one["event"] for machine in self.machines for one in machine.diary()]
         self.report.operations.update({"arrivals of flags": len(delays), "scheduled runs": events.count("run")})
@@ -179,14 +179,14 @@ class Guests(Campaign):
         return []
 
     def search_logs(self):
-        """Also after a failure, which the stacks of a hung worker may explain."""
+        """Report crashes and hangs found in the logs. Runs even after a failure."""
         for machine in self.machines:
             if machine.mains and (found := CRASH.search(log := machine.log.read_text(errors="replace"))):
                 self.report.wrong.append(f"the log of machine {machine.id} says: {log[found.start() :][:6000]}")
 
 
 def delays_s(machine, writes):
-    """Yield how long each write took to reach each worker that ran from before it until it was overdue."""
+    """Yield each write's delay to each worker that was running from before the write until its deadline."""
     by_process = collections.defaultdict(list)
     for one in machine.diary():
         by_process[one["pid"]].append(one)

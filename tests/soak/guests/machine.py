@@ -17,7 +17,7 @@ COMMAND = f"{{python}} -m gunicorn service:wsgi -c hooks.py -b 127.0.0.1:{{port}
 
 
 class Machine(WebServer):
-    """The second one imports the application before it forks.
+    """A gunicorn server. Machine 2 uses `--preload`.
 
     Attributes:
         workers: the processes that must be running; empty while the campaign replaces them.
@@ -44,7 +44,7 @@ class Machine(WebServer):
         return {one["pid"] for one in self.diary() if one["event"] == "flag" and one["serial"] >= serial}
 
     def renew(self, how):
-        """Start or reload it, and wait until the new workers have begun and the old ones have gone."""
+        """Start or reload the server, and wait until new workers have replaced the old ones."""
         before, old, self.workers = self.begun(), self.workers, set()
         how()
         wait_until(lambda: len(self.begun() - before) >= WORKERS and not any(map(is_running, old)))
@@ -56,7 +56,7 @@ class Machine(WebServer):
         assert not gone, f"the workers {gone} of machine {self.id} have exited"
 
     def status(self):
-        """Its member's, or None."""
+        """Return the member's status, or None if it is unreachable."""
         try:
             return ask_status(self.admin, timeout=0.3)
         except (TenureError, OSError):

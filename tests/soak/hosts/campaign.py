@@ -1,11 +1,11 @@
-"""The faults of hosts: three machines whose workers share a member, and a check of every answer that they got.
+"""Injects host-level faults into three machines whose workers share a member, and checks every reply.
 
-All workers were forked without Python's hooks. Some are attached. The others are connected through relays that keep
-writes back, pass them on without their answers, and deliver them again later. Meanwhile disks fill up and are freed,
-holders are killed, services are reloaded, and members lose their disks.
+All workers are forked without Python's fork hooks. Some attach to the shared store. Others connect through proxies that
+delay writes, drop their replies and deliver duplicates. The faults are full disks, killed member processes, service
+reloads and lost disks.
 
-Nobody helps a member back. After each fault, and at the end, all three must serve again by themselves. One order of all
-operations must explain every answer, no lock may have had two holders, and the members' states must be equal.
+All three members must recover from each fault without intervention. The history must be linearizable, no lock may have
+two holders, and the members' states must match.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ ANSWERS_BETWEEN_FAULTS = 200
 
 
 class FaultsOfHosts(Campaign):
-    """`reads` is the members' setting. All processes end themselves after `lifetime_s`.
+    """The host fault campaign. `reads` sets `Config.reads`. All processes exit after `lifetime_s`.
 
-    With `former`, the folder from which another release is imported, further connected workers run that release.
+    If `former` is the import path of an older release, additional connected workers run that release.
     """
 
     def __init__(
@@ -79,7 +79,7 @@ class FaultsOfHosts(Campaign):
         self.in_background(self.deliver_late_copies)
 
     def deliver_late_copies(self) -> None:
-        """Each goes to any member, after a random delay, and perhaps once more later."""
+        """Deliver held writes to random members after random delays, sometimes repeatedly."""
         late: list[list[bytes]] = []
         while not self.over.wait(0.02):
             for relay in self.relays:
@@ -98,7 +98,7 @@ class FaultsOfHosts(Campaign):
         machine = self.random.choice(self.machines)
 
         def has_failed() -> bool:
-            machine.fill_disk()  # again, since a snapshot frees room
+            machine.fill_disk()  # refill, since a snapshot frees space
             return machine.ask().get("failure") == "disk_full"
 
         wait_until(has_failed, "a member fails for its full disk")
@@ -112,7 +112,7 @@ class FaultsOfHosts(Campaign):
         self.random.choice(self.machines).reload()
 
     def members_replaced(self) -> bool:
-        """The founders in turn, and then a replacement, until an operator would have to ask for the next."""
+        """Wipe the machines' disks round-robin, up to the daily limit on automatic replacements."""
         count = self.report.faults["members replaced"]
         if count == MAX_A_DAY:
             return False
@@ -143,7 +143,7 @@ class FaultsOfHosts(Campaign):
         wait_until(lambda: self.count() >= goal, "the workers get answers")
         wait_until(lambda: self.report.faults["late copies"] > copies, "a late copy is delivered")
 
-    # ---- the whole
+    # ---- shutdown and checks
 
     def count(self) -> int:
         return sum(path.read_bytes().count(b'"ok"') for path in self.folder.glob("workers-*.jsonl"))

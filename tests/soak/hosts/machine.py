@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 DISK_BYTES = 32 << 20
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-# The C library's fork would skip the hooks too. But beside a thread that waits for the GIL, it makes the child hang.
+# libc's fork would also skip the hooks, but the child hangs if another thread is waiting for the GIL.
 WITHOUT_FORK_HOOKS = """
 import os, runpy, warnings
 warnings.filterwarnings("ignore", ".*multi-threaded", DeprecationWarning)
@@ -49,14 +49,14 @@ def launch(folder: Path, packages: Path = PACKAGES, **given: Any) -> Process:
 
 
 def finish(folder: Path, name: str, service: Process) -> None:
-    """End a service in good order, so that its histories are complete."""
+    """Stop a service gracefully, so that its histories are complete."""
     (folder / f"over-{name}").touch()
     service.communicate(timeout=HANG_S)
     assert service.returncode == 0, f"the service {name} has failed\n{service.describe()}"
 
 
 class Machine:
-    """Mounting its disk needs root."""
+    """A simulated machine with a tmpfs disk. Requires root."""
 
     def __init__(self, folder: Path, **given: Any) -> None:
         self.folder, self.given = folder, given
@@ -77,7 +77,6 @@ class Machine:
         return process
 
     def start(self) -> None:
-        """With the same arguments every time."""
         self.starts += 1
         self.holder = self.launch("holder")
         self.holder.read_line()
@@ -90,7 +89,7 @@ class Machine:
         wait_until(lambda: not keepers(self.directory))
 
     def reload(self) -> None:
-        """New workers begin before the old ones end."""
+        """Start new workers, then stop the old ones."""
         name, old = self.name, self.service
         self.starts += 1
         self.service = self.launch("attached")
@@ -98,7 +97,7 @@ class Machine:
         finish(self.folder, name, old)
 
     def kill_holder(self) -> None:
-        wait_until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))  # they start the next one
+        wait_until(lambda: list(self.folder.glob(f"workers-{self.name}.*")))  # workers are needed to restart the member
         if self.holder.poll() is None:
             self.holder.end()
         else:
@@ -118,7 +117,7 @@ class Machine:
         self.start()
 
     def ask(self, path: str = "status") -> dict[str, Any]:
-        """The admin endpoint's answer; empty while no process holds the member."""
+        """Query the admin endpoint. Returns {} if the member is not running."""
         try:
             with DIRECT.open(f"http://{self.given['admin']}/{path}", timeout=5) as reply:
                 return json.load(reply)

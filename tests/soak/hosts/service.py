@@ -1,10 +1,10 @@
 """The processes of a service. `campaign.py` runs this module, with one JSON object as its argument.
 
     holder      opens the shared store first, and makes no calls, so that it may be killed
-    attached    attaches, and forks workers; no fork hook runs, since `machine.launch` lets none be registered
+    attached    attaches and forks workers; `machine.launch` disables the fork hooks
     connected   connects through relays that delay and duplicate writes, and forks workers in the same way
 
-Workers record their calls, and end once a file named after their service says so.
+Workers record their calls, and exit once the file `over-SERVICE` exists.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 WORKERS = 2
 CONFIG = {"max_message_bytes": 64 << 10, "max_frame_bytes": 1 << 20, "segment_bytes": 256 << 10, "snapshot_every": 3000}
-CALLS_PER_SESSION = 3  # a later write of the same session would refuse every late copy
+CALLS_PER_SESSION = 3  # keep sessions short: after a newer write, a session rejects every late duplicate
 PAUSE_S = 0.002
 AFTER_ERROR_S = 0.05
 
@@ -44,7 +44,7 @@ class ServiceDiary(Diary):
 
 
 def choose(source: random.Random, name: str, number: int) -> tuple[str, str, Any, str, tuple[Any, ...]]:
-    """Like `choose` of the other campaign. All workers create, delete and read the same few keys."""
+    """Like `campaign.workers.choose`, but all workers create, delete and read the same few keys."""
     epoch, kind, value = int(time.monotonic() / EPOCH_S), source.random(), f"{name}.{number}"
     if kind < 0.25:
         return "incr", f"{epoch}/count-{source.randrange(3)}", 1, "increment", ()
@@ -65,7 +65,7 @@ def ask_once(store: Any, diary: Diary, source: random.Random, number: int) -> No
         status = "fail"
     except TenureError:
         status = "unknown"
-    except Exception as error:  # noqa: BLE001 - such as the answer to another worker's question
+    except Exception as error:  # noqa: BLE001 - e.g. a reply meant for another worker
         status = strange(call, key, error)
     diary.note(op, key, value, call_ns, plain(out), status)
     time.sleep(PAUSE_S if status == "ok" else AFTER_ERROR_S)
@@ -91,7 +91,7 @@ def work_attached(store: Any, diary: Diary, source: random.Random) -> None:
 
 
 class Patient:
-    """A store that pauses before each lock, since a failed member refuses at once."""
+    """Sleeps before each lock attempt, to avoid spinning while the member is down."""
 
     def __init__(self, store: Any) -> None:
         self._store = store
@@ -102,7 +102,7 @@ class Patient:
 
 
 def work_connected(inherited: Any, addresses: list[str], diary: Diary, source: random.Random) -> None:
-    """Half of the calls use the parent's store, and the others short sessions."""
+    """Alternate between the inherited store and short-lived connections."""
     numbers = itertools.count()
     while not diary.is_over():
         source.shuffle(addresses)
@@ -126,7 +126,7 @@ def fork_workers(given: dict[str, Any], store: Any, work: Callable[[Diary, rando
                 ):
                     work(diary, random.Random(f"{given['seed']}.{name}"))
                 status = 0
-            except BaseException:  # noqa: BLE001 - it must not return into the parent's code
+            except BaseException:  # noqa: BLE001 - a forked child must never return
                 traceback.print_exc()
             os._exit(status)
         children.append(child)
@@ -151,7 +151,7 @@ def main(given: dict[str, Any]) -> int:
     assert Path(tenure.__file__).resolve().is_relative_to(Path(given["packages"]).resolve()), "it runs another build"
     if given["role"] == "connected":
         with tenure.connect(given["relays"], timeout=60) as remote:
-            remote.increment("began")  # so that there is a session and a connection that the children must not share
+            remote.increment("began")  # open a session and a connection, which the children must not reuse
             return fork_workers(
                 given, remote, lambda diary, source: work_connected(remote, given["relays"], diary, source)
             )

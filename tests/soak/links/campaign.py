@@ -1,8 +1,8 @@
-"""Links between three real members stay down, go silent or are slow, in one direction or in both.
+"""Takes down, blackholes and throttles the links between three member processes, in one or both directions.
 
-The clients and checks are those of `tests.soak.resets`, and one more client writes large values. Two results depend on
-the machine's speed, and count as slow. A job that is pushed a second after a link closed, or ten seconds after it fell
-silent, must reach a consumer that is still there. A large value on a slow link must cause no election.
+Extends `tests.soak.resets` with a client that writes large values, and two timing checks, reported in `Report.slow`.
+A job pushed one second after a link closes, or ten seconds after it is blackholed, must reach a connected consumer.
+A large value on a slow link must not cause an election.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class FaultyLinks(BrokenConnections):
     # ---- faults
 
     def choose_link(self) -> tuple[int, int]:
-        """The leader and a follower, which more often than not runs another build if there is one."""
+        """Return the leader and a random follower, preferring one that runs an older build."""
         followers = self.cluster.follower_ids()
         (leader,) = self.cluster.others(*followers)
         return leader, self.random.choice([*followers, *(id for id in followers if id in self.former)])
@@ -63,7 +63,7 @@ class FaultyLinks(BrokenConnections):
     def push_job_after(
         self, fault: Callable[..., None], wait_s: float, direction: str, leader: int, follower: int
     ) -> None:
-        """The first consumer in line is at the follower. It leaves if the follower cannot tell the leader so."""
+        """Check job delivery during a fault. The follower's consumer disconnects if its link to the leader is cut."""
         key, ports = f"awaited/{next(self.numbers)}", self.cluster.redis_ports
         with Wire(ports[follower]) as first, Wire(ports[leader]) as second, Wire(ports[leader]) as producer:
             present = [first, second]
@@ -89,13 +89,13 @@ class FaultyLinks(BrokenConnections):
     def silent(self, direction: str) -> None:
         leader, follower = self.choose_link()
         self.push_job_after(self.cluster.network.silence, 10.0, direction, leader, follower)
-        if self.former.keys() & {leader, follower}:  # replacing a connection may need both ends
+        if self.former.keys() & {leader, follower}:  # automatic reconnection may need the new build on both ends
             self.cluster.network.drop(*pairs_of(direction, leader, follower))
         with Wire(self.cluster.redis_ports[follower]) as wire:
             wait_until(lambda: not isinstance(wire.call("SET", "serves", 1), Error), "the follower serves again")
 
     def slow(self, direction: str) -> None:
-        """The other follower's link is slow too, or the leader would not miss its quorum."""
+        """Throttle both followers' links, since one fast follower would preserve the quorum."""
         leader, follower = self.choose_link()
         links = [
             self.cluster.network.directions[pair] for pair in pairs_of(direction, leader, *self.cluster.others(leader))
@@ -104,7 +104,7 @@ class FaultyLinks(BrokenConnections):
         for link in links:
             link.bytes_per_s = SLOW_BYTES_PER_S
         with Wire(self.cluster.redis_ports[leader if direction == "from the leader" else follower]) as wire:
-            wire.call("SET", "slow", bytes(SLOW_VALUE_BYTES))  # it may exceed the limit on a command's time
+            wire.call("SET", "slow", bytes(SLOW_VALUE_BYTES))  # this command may time out
             for link in links:
                 link.hurry()
             wire.call("DEL", "slow")

@@ -1,9 +1,9 @@
-"""Faults against a store in PostgreSQL: `python -m tests.soak.postgresql --operations 100000 --seed 1`.
+"""Fault injection for the PostgreSQL backend: `python -m tests.soak.postgresql --operations 100000 --seed 1`.
 
 Eight instances read, write, count and lock. They are killed and frozen. The server crashes, its synchronous standby is
 promoted, and statements and replies are lost or late. An administrator rebuilds, restores and moves the database,
 makes it read-only, and rotates the password. An application uses the same server, which has two connections for each
-instance. Every answer must be explained, no token may be given twice, and no statement of the application may fail.
+instance. The history must be linearizable, lock tokens must be unique, and no application query may fail.
 """
 
 from __future__ import annotations

@@ -7,14 +7,14 @@ import threading
 
 import psycopg
 
-CONNECTIONS = 2  # the server may not have released the last one yet
+CONNECTIONS = 2  # the server may not have released the previous connection yet
 
 
 class Application:
-    """It inserts five orders a second.
+    """Inserts five orders per second.
 
     Attributes:
-        errors: of statements that no fault of the campaign explains.
+        errors: query failures that no injected fault explains.
     """
 
     def __init__(self, campaign):
@@ -23,7 +23,7 @@ class Application:
 
     @contextlib.contextmanager
     def paused(self):
-        """For faults that take the database or its connections from the application, too."""
+        """Pause the application during a fault that would make its queries fail."""
         with self._turn:
             yield
 

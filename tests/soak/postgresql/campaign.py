@@ -1,4 +1,4 @@
-"""Runs the instances and the servers of a campaign, and its faults."""
+"""Runs the PostgreSQL campaign's instances and servers, and injects faults."""
 
 from __future__ import annotations
 
@@ -52,13 +52,13 @@ class FaultsOfPostgresql(Campaign):
 
     def add_standby(self):
         self.standby = self.stack.enter_context(Server(self.primary, **SETTINGS))
-        self.primary.set("synchronous_standby_names", "walreceiver")  # and no subscriber
+        self.primary.set("synchronous_standby_names", "walreceiver")  # excludes logical subscribers
         self.await_standby()
 
     def await_standby(self):
-        """Afterwards it has all that an instance has seen or will see."""
+        """Wait until the standby is synchronous and has caught up."""
         wait_until(lambda: self.primary.sql(IN_STEP, "0/0"))
-        time.sleep(0.5)  # each session has read the setting by then
+        time.sleep(0.5)  # let every session reload the setting
         ((written,),) = self.primary.sql("SELECT pg_current_wal_lsn()")
         wait_until(lambda: self.primary.sql(IN_STEP, written))
 
@@ -104,14 +104,14 @@ class FaultsOfPostgresql(Campaign):
             self.report.faults["lost or late messages"] += 1
             return self.random.choice(("lose", "unheard", "unheard", 0.05, 0.2, 1.0, 2.5))
 
-        with self.application.paused():  # the proxy keeps the connections of late statements
+        with self.application.paused():  # delayed statements use up connection slots
             self.network.fault = fault
             time.sleep(3)
             self.network.fault = lambda _: None
             self.primary.sql("SELECT pg_sleep(3)")
 
     def rebuilds(self):
-        """The lock stands for the time that large tables would take."""
+        """Run VACUUM FULL or REINDEX, first holding a lock to simulate large tables."""
         tables = ", ".join(f"{SCHEMA}.{table}" for table in self.random.sample(operations.TABLES, 4))
         self.primary.sql(f"LOCK {tables}; SELECT pg_sleep({self.random.choice((1, 12)) if self.has_had_round else 1})")
         self.primary.sql(self.random.choice((f"VACUUM FULL {tables}", f"REINDEX SCHEMA {SCHEMA}")))
@@ -123,7 +123,7 @@ class FaultsOfPostgresql(Campaign):
                 stack.enter_context(self.application.paused())
             with kind(self.primary, SCHEMA):
                 self.recover()
-        # A copy may answer from memory until its lease ends.
+        # Instances may serve pre-restore data from memory until their leases expire.
         self.undone.append((began_ns, time.monotonic_ns() + 10**9))
         self.report.faults[f"restores by {kind.__name__}"] += 1
 
@@ -144,7 +144,7 @@ class FaultsOfPostgresql(Campaign):
         self.network.hang_up()
 
     def moves(self):
-        """Blue-green, by logical replication. The name leads to the subscriber once, too early."""
+        """Do a blue-green migration by logical replication, including one premature switch."""
         blue, green = self.primary, self.stack.enter_context(Server(**SETTINGS))
         green.sql(f"ALTER ROLE guarded PASSWORD '{self.password.read_text()}'")
         operations.subscribe(blue, green)
@@ -161,7 +161,7 @@ class FaultsOfPostgresql(Campaign):
         self.add_standby()
 
     def faults(self):
-        """After the first round, instances suffer twice as often as servers."""
+        """Return a round's faults. Later rounds have more kills, freezes and restores."""
         self.has_had_round = bool(self.report.faults)
         of_instances = [self.kills, self.freezes] * (2 if self.has_had_round else 1)
         of_administrators = [self.rebuilds, self.read_only_times, self.rotations, self.moves, self.restores]
@@ -172,7 +172,7 @@ class FaultsOfPostgresql(Campaign):
         most = ANSWERS_BETWEEN_FAULTS * (5 if self.has_had_round else 1)  # CI runs only the first round
         goal = self.count() + self.random.randint(ANSWERS_BETWEEN_FAULTS, most)
         wait_until(lambda: self.count() >= goal, "the instances get answers", timeout_s=2 * HANG_S)
-        self.statement_texts.update(self.primary.statement_texts())  # the next fault may erase these two
+        self.statement_texts.update(self.primary.statement_texts())  # the next fault may erase the statistics and log
         self.logs[self.primary.port] = self.primary.log.read_text(errors="replace")
 
     def count(self):

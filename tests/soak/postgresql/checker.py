@@ -1,4 +1,4 @@
-"""Checks the diaries of a campaign."""
+"""Checks the instances' recorded histories."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from tests.soak.permits import check_permits
 from tenure.sim import linearizability
 from tenure.sim.history import Operation
 
-NOTICED_NS = 30 * 10**9  # after a restore, by when each instance has noticed it
+NOTICED_NS = 30 * 10**9  # time allowed for every instance to detect a restore
 
 
 def check_diaries(folder, counts: collections.Counter, restores=()) -> list[str]:
-    """Return what is wrong, and add the operations to `counts`. Writes in the intervals `restores` were undone."""
+    """Return any violations, and update `counts`. Writes during `restores` were rolled back."""
     complaints, calls, holds, losses = [], {}, [], []
     for diary in folder.glob("*.diary"):
         for note in map(json.loads, diary.read_bytes().split(b"\n")[:-1]):
@@ -59,7 +59,7 @@ def check_diaries(folder, counts: collections.Counter, restores=()) -> list[str]
 
 
 def without_undone_keys(history, began_ns, ended_ns):
-    """A key that may have been written in the interval is checked only up to its beginning."""
+    """Truncate at `began_ns` the history of each key that may have been written in the interval."""
     undone = {
         one.key
         for one in history

@@ -1,4 +1,4 @@
-"""One instance of the campaign. Its diary has a line before each call and one after it, so a kill loses nothing."""
+"""A workload process. Logs each call before and after it runs, so that a kill loses no history."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from tenure._postgresql import maintenance, session, tables
 from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Unauthorized
 
 TTL_S = 1.5
-KEYS_S = 5  # after which all clients take new keys, so that unknown outcomes do not pile up on one
-FLAG_WRITES = 0.004  # each one keeps the readers from memory for two seconds
+KEYS_S = 5  # switch to new keys this often, so that unknown outcomes do not accumulate
+FLAG_WRITES = 0.004  # kept rare: each write disables local reads for two seconds
 
 
 class Client:
@@ -74,7 +74,7 @@ class Client:
             self.call("incr", key, 1, lambda **limit: store.increment(key, **limit))
 
     def use_lock(self):
-        """It notes instants at which it was sure to hold the lock."""
+        """Acquire the lock, and log the times at which it is known to be held."""
         try:
             with self.store.lock("door", ttl=TTL_S, timeout=self.chance.choice((0, 0.3, 2))) as held:
                 for _ in range(self.chance.choice((1, 3, 30))):
@@ -98,7 +98,7 @@ class Client:
 
 
 def open_store(url):
-    """During a restore or a rotation, `open` raises, and a supervisor would start the process again."""
+    """Retry `open`, as a supervisor would: it fails during a restore or password rotation."""
     for _ in range(300):
         with contextlib.suppress(InvalidArgument, Unauthorized):
             return tenure.open(url, read_mostly=["flags/"], failover_pause_s=TTL_S, create=False)
@@ -107,7 +107,7 @@ def open_store(url):
 
 
 def main(url, path, name):
-    tables.KEPT_MS, maintenance.SNAPSHOT_BYTES = 1500, 200_000  # so that frozen instances meet cuts
+    tables.KEPT_MS, maintenance.SNAPSHOT_BYTES = 1500, 200_000  # truncate the log while instances are frozen
     session.RENEWAL_S = 7
     store = open_store(url)
     diary = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)

@@ -1,4 +1,4 @@
-"""Searches what a server has recorded of the instances' statements for stored values, which travel in base64."""
+"""Checks that stored values, which are sent as base64, do not leak into the server's log or statistics."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import base64
 import re
 
 KEY = re.compile(rb"(plain|count|flags)/\d")
-MAX_ENTRIES = 100  # the statements, with each of their timeouts and types of numbers
-# The manual's exceptions: the session was terminated or lost its connection, or the schema has just been dropped.
+MAX_ENTRIES = 100  # allows for variants of each statement with different timeouts and numeric types
+# Documented exceptions: the session was terminated or lost its connection, or the schema has just been dropped.
 EXCUSED = re.compile(
     r"FATAL:|terminating connection|canceling the wait|could not send data to client"
     r"|(schema|function|relation) .* does not exist"

@@ -1,22 +1,16 @@
-"""Queues of jobs while the leader is killed every ten seconds. `python -m tests.soak.queues`
+"""Tests job queue libraries while the leader is killed every ten seconds. `python -m tests.soak.queues`
 
-Celery, RQ, Dramatiq, Huey, taskiq and BullMQ, each with its own worker process and a database of its own, on three
-members as three processes. Each gets 5000 jobs, evenly over two minutes; a job writes its number into a file.
+Celery, RQ, Dramatiq, Huey, taskiq and BullMQ each get a worker process and a database on a three-process cluster.
+Each receives 5000 jobs, spread over two minutes. A job writes its number to a file.
 
-Three places for the clients:
+`--at follower`: clients connect to one member, which is never killed and gives up leadership if elected. Every
+acknowledged job must run exactly once, since the follower retries unanswered requests and duplicates are discarded.
+Otherwise, the exit status is 1.
 
-`--at follower`: all speak to one member, which hands leadership over whenever it gets it. The leaders die. Then
+`--at address`: clients connect through a load balancer, and are disconnected when their member dies. Depending on the
+library, an in-flight job may then run late, twice or never, so the results are only reported.
 
-    what ran = what was acknowledged, each job once
-
-since a follower repeats what a dead leader may not have answered, and nothing is carried out twice. The exit status
-is 1 when it is not so.
-
-`--at address`: all speak to an address behind which any living member answers, as behind a load balancer, and lose
-their connections with their member. Each library handles lost connections in its own way, so this is only reported:
-a job that a worker had been given in that moment may run late, twice or never.
-
-`--at redis-server`: for comparison, a single redis-server that writes through, killed and started again.
+`--at redis-server`: for comparison, kills and restarts a single redis-server that syncs every write.
 
 The first run installs the libraries into `build/queues`.
 """

@@ -1,4 +1,4 @@
-"""Runs the libraries and their server, and kills the member that leads."""
+"""Runs the queue libraries and repeatedly kills the leader."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class Queues(Campaign):
-    """Each library of `names` gets `jobs`, evenly over `seconds`. `__main__.py` explains `at`."""
+    """Sends `jobs` jobs to each library in `names`, spread over `seconds`. See `__main__.py` for `at`."""
 
     def __init__(
         self,
@@ -53,11 +53,11 @@ class Queues(Campaign):
         time.sleep(max(0.0, self.kill_every_s - DOWN_S))
 
     def count(self) -> int:
-        """The jobs of the producers that have ended."""
+        """Count the jobs of finished producers."""
         return self.jobs * sum(producer.poll() is not None for producer in self.producers)
 
     def finish(self) -> None:
-        """Wait until all jobs have run, or none has for a long time."""
+        """Wait until all jobs have run or progress stops."""
 
         def ran() -> int:
             return sum(one.numbers("ran").total() for one in self.libraries)
@@ -67,13 +67,13 @@ class Queues(Campaign):
 
         for producer in self.producers:
             producer.wait(self.seconds + HANG_S)
-        with contextlib.suppress(AssertionError):  # the checker names the missing jobs
+        with contextlib.suppress(AssertionError):  # `check` reports missing jobs
             while not all_ran():
                 before = ran()
                 wait_until(lambda before=before: ran() > before or all_ran())
 
     def check(self) -> Iterator[str]:
-        """Only at a follower must each job have been acknowledged, and have run once."""
+        """Report each library's results. Exactly-once execution is required only with `--at follower`."""
         for library in self.libraries:
             added, ran, missing = library.numbers("added"), library.numbers("ran"), library.missing()
             again, failed = ran.total() - len(ran), self.jobs - len(added)

@@ -1,4 +1,4 @@
-"""The libraries, each with a worker and a producer of jobs, in separate processes."""
+"""Runs a worker process and a producer process for each queue library."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ WORKERS = {
 
 
 def install() -> None:
-    """Once."""
+    """Install the libraries on first use."""
     if not (HOME / "ready").exists():
         subprocess.run([sys.executable, "-m", "venv", HOME / "venv"], check=True)
         subprocess.run([COMMANDS / "pip", "install", "--quiet", "-r", PROGRAMS / "requirements.txt"], check=True)
@@ -38,7 +38,7 @@ def install() -> None:
 
 
 def lacking(name: str) -> str | None:
-    """The package that a library needs, unless `install` has run or this interpreter has it."""
+    """Return the name of the library's missing package, or None."""
     if (HOME / "ready").exists():
         return None
     package = {"taskiq": "taskiq_redis"}.get(name, name)

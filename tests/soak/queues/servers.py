@@ -1,4 +1,4 @@
-"""The servers of the clients, and how the one that answers writes is killed and comes back."""
+"""The servers under test: a tenure cluster or a single Redis."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Server(Protocol):
     address: str
 
     def kill(self) -> None:
-        """Kill it, and start it again after a while."""
+        """Kill the leader or primary, and restart it after a delay."""
 
 
 class Group:

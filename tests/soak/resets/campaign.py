@@ -1,8 +1,8 @@
-"""Connections between three real members lose bytes and are reset, under pipelines and a job queue.
+"""Drops data and resets connections between three member processes, under pipelines and a job queue.
 
-Leadership moves from member to member, and leaders are killed. The pipelines' answers must have one order that keeps
-the order of each connection. Each job must be in exactly one place. A worker that was blocked during a reset, and has
-left since, must take nothing.
+Leadership is transferred and leaders are killed. The pipelines' history must be linearizable and preserve each
+connection's order. Each job must be in exactly one list. A worker that was blocked during a reset and has since
+disconnected must not consume a job.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ PAUSE_S = 0.01
 
 
 class BrokenConnections(Campaign):
-    """`former` has the packages of members that run another build. Those serve only the job queue."""
+    """`former` maps members to import paths of older builds. These members serve only the job queue."""
 
     config = SLOW_FAILOVER
 
@@ -39,9 +39,9 @@ class BrokenConnections(Campaign):
         super().__init__(folder, seed)
         self.former, self.lifetime_s = dict(former or {}), lifetime_s
         self.numbers = itertools.count()
-        self.jobs: dict[bytes, set[int]] = {}  # how often each may be stored
-        self.received: dict[str, list[bytes]] = {}  # by each worker's list
-        self.interrupted: set[str] = set()  # the lists of workers whose last command has no answer
+        self.jobs: dict[bytes, set[int]] = {}  # job -> allowed numbers of stored copies
+        self.received: dict[str, list[bytes]] = {}  # worker's list -> jobs received
+        self.interrupted: set[str] = set()  # lists of workers whose last command got no reply
 
     def start(self) -> None:
         cluster = ProcessCluster(self.folder, config=self.config, network="proxy", lifetime_s=self.lifetime_s)
@@ -87,7 +87,7 @@ class BrokenConnections(Campaign):
     # ---- faults
 
     def lose_and_reset(self, *, commands: bool, answers: bool) -> None:
-        """A worker is blocked at the follower meanwhile, and leaves afterwards."""
+        """Drop data and reset a link while a worker is blocked on the follower, then disconnect the worker."""
         leader, network = self.cluster.leader_id(), self.cluster.network
         follower = self.random.choice(self.cluster.others(leader))
         pairs = [(follower, leader)] * commands + [(leader, follower)] * answers
@@ -102,7 +102,7 @@ class BrokenConnections(Campaign):
             self.recover()
             worker.close()
             wait_until(lambda: not wire.call("CLIENT", "LIST", "ID", id), "the follower misses its worker")
-            # An older leader keeps a copy if the message that cancels it is lost, so only this build must pass.
+            # Older leaders keep the blocked command if its cancellation is lost, so skip this check for them.
             if wire.call("RPUSH", key, "job") == 1 and wire.call("LLEN", key) == 0 and not self.former:
                 self.report.wrong.append(f"a job in {key} was popped for a worker that had left")
 
@@ -156,7 +156,7 @@ class BrokenConnections(Campaign):
         self.cluster.converge()
 
     def read_lists(self) -> dict[str, list[bytes]] | None:
-        """All at one instant. None if the member had no leader."""
+        """Read all lists atomically. Returns None if there is no leader."""
         keys = ["jobs", *self.received]
         with Wire(self.cluster.redis_ports[self.cluster.leader_id()]) as wire:
             wire.send(encode("MULTI") + b"".join(encode("LRANGE", key, 0, -1) for key in keys) + encode("EXEC"))

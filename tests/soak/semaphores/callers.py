@@ -1,6 +1,6 @@
-"""A process of the campaign. Its argument is one JSON object, and it answers each line of its input with a line.
+"""A workload process. Takes one JSON argument, and acknowledges each command on stdin with a line.
 
-Former releases run it too, so it uses only public names.
+Uses only the public API, so that it also runs on older releases.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def main(given: dict[str, Any]) -> None:
                 for load in loads:
                     load.join()
             else:
-                with contextlib.suppress(TenureError):  # it may not lead
+                with contextlib.suppress(TenureError):  # this member may not be the leader
                     store.engine.transfer_leadership(timeout=2)
             print(flush=True)
 

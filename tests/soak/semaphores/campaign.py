@@ -1,7 +1,7 @@
-"""Five processes crowd two semaphores and a lock, while they are killed and frozen, and leaders hand over.
+"""Five processes contend for two semaphores and a lock, under kills, freezes and leadership transfers.
 
-Three of them are the members, with `reads="everywhere"`, and two connect. One of each kind may run a former release.
-Nothing may have a holder too many, the lock's tokens must rise, and every process must keep getting permits.
+Three are members with `reads="everywhere"`, and two are remote clients. One of each may run an older release.
+Holder limits must never be exceeded, lock tokens must increase, and no process may starve.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MEMBERS, EVERYONE, FORMER = (1, 2, 3), (1, 2, 3, 4, 5), (3, 5)
 
 
 class Semaphores(Campaign):
-    """`former` is the folder from which another release is imported. All processes end after `lifetime_s`."""
+    """`former` is the import path of an older release. All processes exit after `lifetime_s`."""
 
     def __init__(self, folder: Path, seed: int, *, former: Path | None = None, lifetime_s: int = LIFETIME_S) -> None:
         super().__init__(folder, seed)
@@ -90,10 +90,10 @@ class Semaphores(Campaign):
         before = {name: size_of(name) for name in self.names.values()}
         wait_until(lambda: all(size_of(name) > size for name, size in before.items()), "every process gets a permit")
 
-    # ---- the whole
+    # ---- shutdown and checks
 
     def count(self) -> int:
-        return 0  # its length is given in rounds or seconds
+        return 0  # this campaign is limited by rounds or time instead
 
     def finish(self) -> None:
         for id in EVERYONE:

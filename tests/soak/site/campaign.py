@@ -30,7 +30,7 @@ WAITS = ("TENURE_CALL_TIMEOUT_S", "TENURE_STALL_LIMIT_S")
 
 
 class Site(Campaign):
-    """`is_patient` lengthens the product's timeouts."""
+    """The Django campaign. `is_patient` lengthens tenure's timeouts."""
 
     def __init__(self, folder, seed, *, job_s, max_requests=50, is_patient=False):
         super().__init__(folder, seed)
@@ -38,13 +38,13 @@ class Site(Campaign):
         self.max_requests, self.is_patient = max_requests, is_patient
         self.diary = folder / "diary"
         self.machines = []
-        self.visits = []  # the numbers that the site has answered with
+        self.visits = []  # visit numbers returned by the site
         self.answers = collections.Counter()  # by machine
         self.longest_request_s = 0.0
-        self.stored = {}  # at the end
+        self.stored = {}  # final values read from the store
 
     def browse(self, machine):
-        """One visitor, whose session must count every visit that was answered."""
+        """Simulate a visitor, checking that the session counts every successful request."""
         headers, own, in_doubt = {}, 0, 0
         while not self.over.wait(0.05):
             with machine.balancer:
@@ -59,7 +59,7 @@ class Site(Campaign):
                     status = None
             self.longest_request_s = max(self.longest_request_s, time.monotonic() - begun)
             is_cut = status == 200 and not PAGE.search(body) and (kills % 2 or machine.kills != kills)
-            if status is None or is_cut:  # without a Content-Length, a body that was cut looks complete
+            if status is None or is_cut:  # without Content-Length, a truncated body raises no error
                 self.report.operations["requests in killed workers"] += 1
                 in_doubt += 1
                 continue
@@ -79,7 +79,7 @@ class Site(Campaign):
     def killed_workers(self):
         machine = self.random.choice(self.machines)
         victim = self.random.choice(wait_until(machine.workers))
-        with machine.killing(), contextlib.suppress(ProcessLookupError):  # it was recycled just now
+        with machine.killing(), contextlib.suppress(ProcessLookupError):  # the worker may have just been recycled
             os.kill(victim, signal.SIGKILL)
             wait_until(lambda: not is_running(victim), "the worker dies")
 
@@ -101,7 +101,7 @@ class Site(Campaign):
             self.restarts_after_a_migrate_without_the_volume,
         ]
 
-    # ------------------------------------------------------------------------------------------------------- the whole
+    # ------------------------------------------------------------------------------------------------------- lifecycle
 
     def start(self):
         self.diary.touch()
@@ -120,7 +120,7 @@ class Site(Campaign):
             self.in_background(self.browse, machine)
 
     def recover(self):
-        """Each machine answers as many requests as one worker may."""
+        """Wait until each machine has served another `max_requests` requests."""
         goals = {one: self.answers[one] + self.max_requests for one in self.machines}
         wait_until(
             lambda: self.over.is_set() or all(self.answers[one] >= goal for one, goal in goals.items()),

@@ -1,4 +1,4 @@
-"""One machine of the campaign: the Django example under gunicorn, and `manage.py run_schedules` beside it."""
+"""A simulated machine that runs the Django example under gunicorn, plus `manage.py run_schedules`."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ WORKERS = 2
 
 
 class Machine:
-    """Its server and its command have the same variables, as from one file.
+    """A web server and a scheduler process with the same environment.
 
     Attributes:
-        balancer: held during a request. While `is_in_service` is false, the machine gets none.
-        kills: odd while a worker is being killed.
-        commands: each `run_schedules` that it has started.
+        balancer: a lock held during each request. No requests are sent unless `is_in_service`.
+        kills: a counter that is odd while a worker is being killed.
+        commands: all `run_schedules` processes started so far.
     """
 
     def __init__(self, folder, processes, variables, max_requests):
         self.folder, self.processes, self.port = folder, processes, free_port()
         self.variables = variables | {"DJANGO_SETTINGS_MODULE": "deployed", "TENURE_SCHEDULES": "off"}
-        self.variables["XDG_RUNTIME_DIR"] = str(folder)  # gunicorn's control socket would otherwise be one for all
+        self.variables["XDG_RUNTIME_DIR"] = str(folder)  # give each gunicorn its own control socket
         self.max_requests = max_requests
         self.balancer, self.is_in_service = threading.Lock(), False
         self.kills = 0
@@ -52,7 +52,7 @@ class Machine:
         self.is_in_service = True
 
     def stop(self, job_s):
-        """The command ends first, so that the machine serves while its job finishes."""
+        """Stop the scheduler first, so that the server stays up while the job finishes."""
         self.commands[-1].send_signal(signal.SIGTERM)
         assert self.commands[-1].wait(job_s + HANG_S) == 0, self.commands[-1].describe()
         with self.balancer:
@@ -61,7 +61,7 @@ class Machine:
         wait_until(lambda: not keepers(self.folder), "the keeper ends")
 
     def migrate(self, *, has_volume):
-        """Without the volume, the command has the member's variables and an empty directory."""
+        """Run `manage.py migrate`, with an empty data directory unless `has_volume`."""
         empty = self.folder / "container" / "data"
         empty.mkdir(parents=True)
         variables = self.variables if has_volume else self.variables | {"TENURE_URL": str(empty)}

@@ -1,4 +1,4 @@
-"""gunicorn's settings: each worker notes when it begins and when it ends."""
+"""gunicorn hooks that record when each worker starts and exits."""
 
 import faulthandler
 import sys

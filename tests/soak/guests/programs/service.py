@@ -1,4 +1,4 @@
-"""What the workers of one machine run. `machine.json` in its folder has the arguments of its member."""
+"""The workers' WSGI app. Reads the member's arguments from `machine.json`."""
 
 import contextlib
 import dataclasses
@@ -18,8 +18,8 @@ import tenure
 FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "machine.json").read_text())
 CALL_S = 2.0
-HUNG_S = 25  # longer than all calls of a request in an outage, and shorter than gunicorn waits
-LOOK_S = 0.01  # between two looks at the flags; it counts towards the delay of a flag
+HUNG_S = 25  # longer than a request takes during an outage, but below gunicorn's timeout
+LOOK_S = 0.01  # flag polling interval, which adds to the measured delay
 
 
 @dataclasses.dataclass
@@ -29,7 +29,7 @@ class Flags:
 
 
 class Alarm(BaseException):
-    """Like Ctrl-C, it is caught by no `except Exception`."""
+    """Bypasses `except Exception`, like KeyboardInterrupt."""
 
 
 store = tenure.open(FOLDER / "data", shared=True, members=dict(GIVEN.pop("members")), **GIVEN)
@@ -81,7 +81,7 @@ def ring(*_):
 
 
 def work():
-    """Make every call under an alarm, and then once more without one."""
+    """Make each call with a randomly timed SIGALRM, then again without one."""
     alarms = 0
     signal.signal(signal.SIGALRM, ring)
     for call in CALLS:
@@ -119,7 +119,7 @@ def wsgi(environ, start_response):
     faulthandler.dump_traceback_later(HUNG_S)
     try:
         answer = globals()[call](*arguments)
-    except Exception:  # noqa: BLE001 - the campaign shows it
+    except Exception:  # noqa: BLE001 - reported by the campaign
         answer = {"error": traceback.format_exc()}
     faulthandler.cancel_dump_traceback_later()
     start_response("200 OK", [])

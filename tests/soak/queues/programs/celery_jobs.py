@@ -1,4 +1,4 @@
-"""Celery, with results, and acknowledged when done, as its guide advises for jobs that may run again."""
+"""Celery jobs with stored results and late acknowledgement, as recommended for idempotent tasks."""
 
 import journal
 from celery import Celery

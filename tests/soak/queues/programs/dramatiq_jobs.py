@@ -1,4 +1,4 @@
-"""Dramatiq."""
+"""Dramatiq job and producer."""
 
 import dramatiq
 import journal

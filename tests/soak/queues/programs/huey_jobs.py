@@ -1,4 +1,4 @@
-"""Huey."""
+"""Huey job and producer."""
 
 import journal
 from huey import RedisHuey

@@ -1,4 +1,4 @@
-"""Which jobs were acknowledged, and which ran: a line each, written whole."""
+"""Records which jobs were acknowledged and which ran, one line per job."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def write(name: str, number: int) -> None:
 
 
 def add(enqueue) -> None:
-    """Add as many jobs as the command line says, evenly over its seconds. Failures are reported, not retried."""
+    """Enqueue jobs for the command line `add JOBS SECONDS`. Failures are reported, not retried."""
     jobs, seconds = int(sys.argv[2]), float(sys.argv[3])
     began = time.monotonic()
     for number in range(jobs):
         time.sleep(max(0.0, began + seconds * number / jobs - time.monotonic()))
         try:
             enqueue(number)
-        except Exception as error:  # noqa: BLE001 -- each library has its own
+        except Exception as error:  # noqa: BLE001 -- exception types vary by library
             print("not added:", number, repr(error), flush=True)
         else:
             write("added", number)

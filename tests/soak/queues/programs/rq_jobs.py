@@ -1,4 +1,4 @@
-"""RQ."""
+"""RQ job and producer."""
 
 import journal
 

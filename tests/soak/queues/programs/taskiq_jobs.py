@@ -1,4 +1,4 @@
-"""taskiq, over a stream whose group keeps what was not acknowledged."""
+"""taskiq job and producer, on a Redis stream that retains unacknowledged jobs."""
 
 import asyncio
 

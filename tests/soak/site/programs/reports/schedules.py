@@ -1,4 +1,4 @@
-"""The job ignores `run.stopping`. It notes its beginning and its end in a diary that all machines share."""
+"""A long job that ignores `run.stopping`, and logs its start and end to a shared file."""
 
 import json
 import os
