@@ -35,7 +35,7 @@ from tenure._host.state.compiled cimport (
 )
 from tenure._redis.commands.compiled cimport request_new
 from tenure._store.compiled cimport KeyValueMachine
-from tenure._store.tree.compiled cimport Key
+from tenure._store.tree.compiled cimport Key, literal_key
 
 import tenure._redis.commands.compiled  # no-cython-lint: the command is in the table then
 
@@ -101,7 +101,7 @@ cdef class Commands:
         if self.blobs == NULL:
             raise MemoryError("cannot allocate memory for commands")
         self.count = count
-        arguments[0].bytes, arguments[0].size = b"SET", 3
+        arguments[0] = literal_key(b"SET")
         arguments[1].bytes, arguments[1].size = key, 16
         arguments[2].bytes, arguments[2].size = <char*> value, value_bytes
         with nogil:

@@ -14,6 +14,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcmp, strlen
 from libc.time cimport time as unix_time, time_t
 
+from tenure._core.literals cimport equals_literal
 from tenure._core.vec cimport Vec
 
 import os
@@ -99,7 +100,7 @@ cdef bint read_header(Request* r) noexcept nogil:
     if says(name, b"content-length"):
         return read_length(r, value)
     if says(name, b"x-amz-target"):
-        if r.gets_item or value.size != 25 or memcmp(value.at, b"DynamoDB_20120810.GetItem", 25) != 0:
+        if r.gets_item or not equals_literal(value.at, value.size, b"DynamoDB_20120810.GetItem"):
             return False
         r.gets_item = True
         return True
@@ -164,11 +165,11 @@ cdef bint read_member(Request* r) noexcept nogil:
     cdef Text name
     if not (read_text(r, &name) and takes_sign(r, b":")):
         return False
-    if name.size == 9 and memcmp(name.at, b"TableName", 9) == 0:
+    if equals_literal(name.at, name.size, b"TableName"):
         return r.table.size == 0 and read_text(r, &r.table) and r.table.size > 0
-    if name.size == 3 and memcmp(name.at, b"Key", 3) == 0:
+    if equals_literal(name.at, name.size, b"Key"):
         return read_key(r)
-    if name.size == 14 and memcmp(name.at, b"ConsistentRead", 14) == 0 and r.consistent < 0:
+    if equals_literal(name.at, name.size, b"ConsistentRead") and r.consistent < 0:
         r.consistent = takes(r, b"true")
         return r.consistent or takes(r, b"false")
     return False

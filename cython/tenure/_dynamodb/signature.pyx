@@ -59,7 +59,7 @@ cdef bint add_headers(Sha256* hash, tuple names, const Header* headers, int coun
     cdef bytes name
     for name in names:
         value = only(headers, count, name)
-        if value == NULL or memmem(value.at, value.size, <const char*>b"  ", 2) != NULL:
+        if value == NULL or memmem(value.at, value.size, <const char*>b"  ", strlen(b"  ")) != NULL:
             return False
         add(hash, name)
         add(hash, b":")

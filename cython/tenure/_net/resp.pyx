@@ -12,6 +12,7 @@ from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memchr, strlen
 
+from tenure._core.literals cimport append_literal, put_literal
 from tenure._core.vec cimport Vec
 
 cdef enum:
@@ -318,7 +319,7 @@ cdef enum:
 
 
 cdef inline bint end_line(Vec[char]* out) noexcept nogil:
-    out.put(b"\r\n", 2)
+    put_literal(out, b"\r\n")
     return not out.failed
 
 
@@ -392,8 +393,8 @@ cdef bint emit_bulk(Vec[char]* out, const char* bytes, size_t size) noexcept nog
 
 cdef bint emit_nil(Vec[char]* out, int32_t protocol) noexcept nogil:
     if protocol == 3:
-        return emit_raw(out, b"_\r\n", 3)
-    return emit_raw(out, b"$-1\r\n", 5)
+        return append_literal(out, b"_\r\n")
+    return append_literal(out, b"$-1\r\n")
 
 
 cdef bint emit_array(Vec[char]* out, int64_t count) noexcept nogil:
@@ -411,8 +412,8 @@ cdef bint emit_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nog
 cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil:
     if protocol != 3:
         return emit_bulk(out, bytes, size)
-    if not put_head(out, c"=", <int64_t>size + 4, size + 6):
+    if not put_head(out, c"=", <int64_t>(size + strlen(b"txt:")), size + strlen(b"txt:\r\n")):
         return False
-    out.put(b"txt:", 4)
+    put_literal(out, b"txt:")
     out.put(bytes, size)
     return end_line(out)

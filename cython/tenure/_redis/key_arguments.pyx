@@ -1,17 +1,19 @@
 """Computes the positions of a command's keys, from the command table or, for movable keys, from its arguments."""
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport strcmp, strlen, strncmp
+from libc.string cimport strcmp, strlen
+
+from tenure._core.literals cimport c_string_starts_with
 
 
 cdef uint32_t counted_at(const char* name) noexcept nogil:
     """The position of the key count, for commands that have one; 0 for others."""
     cdef size_t size = strlen(name)
-    if strncmp(name, b"eval", 4) == 0 or strncmp(name, b"fcall", 5) == 0 or strcmp(name, b"blmpop") == 0 or (
+    if c_string_starts_with(name, b"eval") or c_string_starts_with(name, b"fcall") or strcmp(name, b"blmpop") == 0 or (
             strcmp(name, b"bzmpop") == 0):
         return 2
-    if strncmp(name, b"zunion", 6) == 0 or strncmp(name, b"zinter", 6) == 0 or strncmp(name, b"zdiff", 5) == 0:
-        return 2 if strcmp(name + size - 5, b"store") == 0 else 1
+    if c_string_starts_with(name, b"zunion") or c_string_starts_with(name, b"zinter") or c_string_starts_with(name, b"zdiff"):
+        return 2 if strcmp(name + size - strlen(b"store"), b"store") == 0 else 1
     return 1 if strcmp(name, b"lmpop") == 0 or strcmp(name, b"zmpop") == 0 or strcmp(name, b"sintercard") == 0 else 0
 
 

@@ -9,8 +9,9 @@ cimport cython
 from libc.errno cimport EAGAIN, EDQUOT, EIO, ENAMETOOLONG, ENOMEM, ENOSPC, ENOTEMPTY
 from libc.stdint cimport uint8_t, uint64_t
 from libc.stdlib cimport calloc, free
-from libc.string cimport memcmp, memcpy, memset, strcmp, strlen, strncmp
+from libc.string cimport memcmp, memcpy, memset, strcmp, strlen
 
+from tenure._core.literals cimport c_string_starts_with
 from tenure._core.vec cimport Vec
 from tenure._storage.format cimport (
     IDENTITY_HAS_LOG, IDENTITY_HAS_MARK, IDENTITY_VERSION, OLDEST_IDENTITY_VERSION, IdentityFile, file_header_checksum,
@@ -33,7 +34,7 @@ cdef int write_identity(const Directory* directory) noexcept nogil:
     path_join(temporary, directory.path, b"identity.new")
     path_join(final, directory.path, b"identity")
     memset(&identity, 0, sizeof(identity))
-    memcpy(identity.magic, b"tenureID", 8)
+    memcpy(identity.magic, b"tenureID", sizeof(identity.magic))
     identity.version = IDENTITY_VERSION
     memcpy(identity.cluster_id, directory.cluster_id, 16)
     identity.host_id = directory.host_id
@@ -61,7 +62,7 @@ cdef bint is_ours(const char* name) noexcept nogil:
         strcmp(name, b"lock") == 0 or strcmp(name, b"identity.new") == 0 or strcmp(name, b"lost+found") == 0
         or strcmp(name, b"members") == 0 or strcmp(name, b"members.new") == 0   # may be left over after a crash
         or strcmp(name, b"time") == 0 or strcmp(name, b"version") == 0 or strcmp(name, b"version.new") == 0
-        or strcmp(name, b"reached") == 0 or strncmp(name, b".", 1) == 0
+        or strcmp(name, b"reached") == 0 or c_string_starts_with(name, b".")
     )
 
 
@@ -107,7 +108,7 @@ cdef bint load_identity(const char* path, IdentityFile* identity, bint* exists, 
         storage_error_set(error, storage_code_of(result), result, 0, path)
         return False
     if (
-            got < sizeof(IdentityFile) or memcmp(identity.magic, b"tenureID", 8) != 0
+            got < sizeof(IdentityFile) or memcmp(identity.magic, b"tenureID", sizeof(identity.magic)) != 0
             or identity.checksum != file_header_checksum(identity, sizeof(IdentityFile))):
         storage_error_set(error, STORAGE_BAD_DIRECTORY, 0, 0, path)
         error.detail = DETAIL_IDENTITY

@@ -108,7 +108,10 @@ cdef bint read_header(bytes content, SegmentHeader* header):
     if <size_t> len(content) < sizeof(SegmentHeader):
         return False
     memcpy(header, <const char*> content, sizeof(SegmentHeader))
-    return memcmp(header.magic, b"tenureWL", 8) == 0 and header.checksum == file_header_checksum(header, sizeof(SegmentHeader))
+    return (
+        memcmp(header.magic, b"tenureWL", sizeof(header.magic)) == 0
+        and header.checksum == file_header_checksum(header, sizeof(SegmentHeader))
+    )
 
 
 def intact_batches(bytes content not None) -> list[records.Batch]:

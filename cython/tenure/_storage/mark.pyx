@@ -23,7 +23,7 @@ cdef void mark_path(const Directory* directory, char* into) noexcept nogil:
 
 cdef void encode(MarkFile* file, const Directory* directory, uint64_t number) noexcept nogil:
     memset(file, 0, sizeof(MarkFile))
-    memcpy(file.magic, b"tenureRE", 8)
+    memcpy(file.magic, b"tenureRE", sizeof(file.magic))
     file.version = MARK_VERSION
     memcpy(file.cluster_id, directory.cluster_id, 16)
     file.host_id = directory.host_id

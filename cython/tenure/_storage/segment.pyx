@@ -11,9 +11,10 @@ a new block, the following blocks are zero-filled in the same sync, and most lat
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memset, strlen, strncmp
+from libc.string cimport memset, strlen
 
 from tenure._core.crc32c cimport crc32c
+from tenure._core.literals cimport c_string_starts_with
 from tenure._storage.format cimport BATCH_CLOSES, BATCH_MAGIC, BatchHeader, batch_header_checksum
 
 cdef enum:
@@ -37,7 +38,7 @@ cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil:
     """Parse the sequence number from a file name. Returns False if the file is not a segment."""
     cdef size_t i
     cdef uint64_t value = 0
-    if strlen(name) != 24 or strncmp(name, b"wal-", 4) != 0 or strncmp(name + 20, b".log", 4) != 0:
+    if strlen(name) != 24 or not c_string_starts_with(name, b"wal-") or not c_string_starts_with(name + 20, b".log"):
         return False
     for i in range(4, 20):
         if c"0" <= name[i] <= c"9":

@@ -32,7 +32,7 @@ cdef bint head_now(NoteHead* head) noexcept nogil:
     cdef size_t got = 0
     cdef int fd
     memset(head, 0, sizeof(NoteHead))
-    memcpy(head.magic, b"tenureTM", 8)
+    memcpy(head.magic, b"tenureTM", sizeof(head.magic))
     head.version = VERSION
     head.offset_low = <uint32_t>offset_ns
     head.offset_high = <uint32_t>(offset_ns >> 32)

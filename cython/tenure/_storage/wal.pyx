@@ -171,7 +171,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     next.tail = next.synced = sizeof(SegmentHeader)
     next.number = wal.number + (1 if wal.fd >= 0 else 0)    # skip the number of the old segment's closing batch
     header = <SegmentHeader*> image.data
-    memcpy(header.magic, b"tenureWL", 8)
+    memcpy(header.magic, b"tenureWL", sizeof(header.magic))
     header.version = FORMAT_VERSION
     memcpy(header.cluster_id, wal.directory.cluster_id, 16)
     header.host_id = wal.directory.host_id

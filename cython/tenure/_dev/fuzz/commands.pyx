@@ -15,7 +15,7 @@ Pure; any thread.
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport free
-from libc.string cimport memcmp, memcpy, memset, strcmp, strstr
+from libc.string cimport memcmp, memcpy, memset, strcmp, strlen, strstr
 
 from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport (
@@ -76,6 +76,7 @@ cdef size_t vary_header(char* data, size_t size, size_t limit, uint32_t seed) no
 
 cdef bint add_argument(Run* run, Key given, uint32_t serial) noexcept nogil:
     """False: the budget is spent."""
+    cdef size_t marker_size = strlen(b"CHECKSUM")
     cdef char name[24]
     cdef size_t length = 0
     cdef uint64_t sum_
@@ -92,9 +93,9 @@ cdef bint add_argument(Run* run, Key given, uint32_t serial) noexcept nogil:
     if copy == NULL or not run.arguments.push(Key(copy, <uint32_t> length)):
         free(copy)
         return False
-    if length >= 8 and memcmp(copy + length - 8, b"CHECKSUM", 8) == 0:
-        sum_ = checksum(copy, length - 8)
-        memcpy(copy + length - 8, &sum_, 8)
+    if length >= marker_size and memcmp(copy + length - marker_size, b"CHECKSUM", marker_size) == 0:
+        sum_ = checksum(copy, length - marker_size)
+        memcpy(copy + length - marker_size, &sum_, 8)
     return True
 
 
@@ -144,7 +145,7 @@ cdef bint reply_at(const char* data, size_t size, size_t* at) noexcept nogil:
     if number < 0:
         return number == -1 and (mark == c"$" or mark == c"*")
     if mark == c"$" or mark == c"=":
-        if <uint64_t> number + 2 > size - at[0] or memcmp(data + at[0] + number, b"\r\n", 2) != 0:
+        if <uint64_t> number + strlen(b"\r\n") > size - at[0] or memcmp(data + at[0] + number, b"\r\n", strlen(b"\r\n")) != 0:
             return False
         at[0] += <size_t> number + 2
         return True

@@ -13,6 +13,7 @@ from libc.string cimport memset
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.compiled cimport MACHINE_END, MACHINE_OK, StateMachine
 from tenure._core.evaluation cimport HEARD_ALL
+from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.evaluator cimport (
     Evaluator, evaluator_free, evaluator_new, evaluator_propose, evaluator_step, evaluator_tick,
@@ -368,7 +369,7 @@ cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
     cdef int64_t found = 0
     cdef bint done
     memset(&reply, 0, sizeof(reply))
-    done = emit_raw(&reply, b"*3\r\n", 4)
+    done = append_literal(&reply, b"*3\r\n")
     snprintf(text, sizeof(text), b"GET s:%lld", number)
     done = done and say(store, root, &reply, text)
     snprintf(text, sizeof(text), b"HGET h:%lld n", number)

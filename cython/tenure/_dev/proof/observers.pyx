@@ -26,7 +26,7 @@ from tenure._host.state.compiled cimport PHASE_TAKEN, Caller, Completion
 from tenure._store.compiled cimport ANSWER_DONE, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LOCK_GIVE_BACK, LOCK_TAKE
 from tenure._store.state.compiled cimport Store, key_find, value_bytes
 from tenure._store.tree.compiled cimport (
-    Item, Key, Reader, Root, put_bytes, put_number, take_number, versions_pin, versions_unpin,
+    Item, Key, Reader, Root, literal_key, put_bytes, put_number, take_number, versions_pin, versions_unpin,
 )
 from tenure._store.views.compiled cimport (
     JOURNAL_GONE, JOURNAL_READ, SUMMARY, Journal, JournalCode, Record, atomic_write_bytes, journal_read,
@@ -122,9 +122,7 @@ cdef void ask(World* w, Member* m, int32_t holder, Blob* request, int64_t now_ns
 cdef Blob* lock_request(const Holder* mine) noexcept nogil:
     cdef Vec[char] out
     cdef Blob* request = NULL
-    cdef Key name
-    name.bytes = b"one"
-    name.size = 3
+    cdef Key name = literal_key(b"one")
     memset(&out, 0, sizeof(out))
     if out.reserve(128):
         put_number(&out, LANGUAGE_LOCK)

@@ -8,7 +8,7 @@ An interpreter loads a library at its first call of one of the library's functio
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memchr, memcmp, memset
+from libc.string cimport memchr, memcmp, memset, strlen
 
 from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
@@ -31,7 +31,7 @@ from tenure._store.state.compiled cimport (
     walk_first, walk_next, walk_seek,
 )
 from tenure._store.tree.compiled cimport (
-    NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, put_bytes, put_number, take_bytes, take_number,
+    NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, literal_key, put_bytes, put_number, take_bytes, take_number,
 )
 
 cdef enum:
@@ -39,12 +39,8 @@ cdef enum:
     MAX_NAME = 1024
     HAS_DESCRIPTION = 1 << 16   # stored with a function's flags
 
-cdef Key LIBRARIES
-LIBRARIES.bytes = b"libraries"
-LIBRARIES.size = 9
-cdef Key FUNCTIONS
-FUNCTIONS.bytes = b"functions"
-FUNCTIONS.size = 9
+cdef Key LIBRARIES = literal_key(b"libraries")
+cdef Key FUNCTIONS = literal_key(b"functions")
 
 cdef const char* BAD_NAME
 BAD_NAME = (
@@ -146,6 +142,7 @@ cdef Key without_quotes(Key word) noexcept nogil:
 
 cdef bint take_library_heading(Call* c, Key code, Key* name, uint32_t* body) noexcept nogil:
     """Parse a library's first line, `#!lua name=...`. If it is invalid, reply with an error and return False."""
+    cdef size_t prefix_size = strlen(b"name=")
     cdef const char* end
     cdef const char* at
     cdef Key word, engine
@@ -165,13 +162,13 @@ cdef bint take_library_heading(Call* c, Key code, Key* name, uint32_t* body) noe
         word = take_shebang_word(&at, end)
         if engine.bytes == NULL:
             engine = word
-        elif word.size < 5 or not is_word(key_of(word.bytes, 5), b"name="):
+        elif word.size < prefix_size or not is_word(key_of(word.bytes, prefix_size), b"name="):
             return refuse_with_format(c, b"ERR Invalid metadata value given: %.*s", word)
         elif named:
             reply_error(c, b"ERR Invalid metadata value, name argument was given multiple times")
             return False
         else:
-            name[0] = without_quotes(key_of(word.bytes + 5, word.size - 5))
+            name[0] = without_quotes(key_of(word.bytes + prefix_size, word.size - prefix_size))
             named = True
     if not named:
         reply_error(c, b"ERR Library name was not given")

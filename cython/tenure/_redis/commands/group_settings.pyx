@@ -16,7 +16,7 @@ from tenure._store.state.compiled cimport (
     MemorySetting, change_memory_setting, event_flags_read, event_flags_set, expect_eviction, mark_database, policy_name,
     store_follow_settings,
 )
-from tenure._store.tree.compiled cimport OWN_DATABASE, Key
+from tenure._store.tree.compiled cimport OWN_DATABASE, Key, literal_key
 
 cdef enum:
     UNITS = 8
@@ -131,7 +131,7 @@ cdef void configure(Call* c) noexcept nogil:
 
 cdef void set_event_flags(Call* c) noexcept nogil:
     cdef GroupSetting setting
-    if take_group_setting(c, Key(b"notify-keyspace-events", 22), c.arguments[1], &setting) and store_setting(
+    if take_group_setting(c, literal_key(b"notify-keyspace-events"), c.arguments[1], &setting) and store_setting(
             c, &setting, c.arguments[1]):
         reply_ok(c)
 

@@ -2,12 +2,13 @@
 
 from libc.stdint cimport UINT32_MAX, int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
-from libc.string cimport memcmp, memset, strlen
+from libc.string cimport memset, strlen
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_new, blob_release
 from tenure._core.evaluation cimport (
     EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_MALFORMED, EVALUATION_NO_MEMORY, EVALUATION_PAUSED,
 )
+from tenure._core.literals cimport append_literal, equals_literal
 from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport emit_raw
 from tenure._redis.compiled cimport (
@@ -172,7 +173,7 @@ cdef int take_command(Reader* r, Arguments* into, uint32_t* database) noexcept n
 
 
 cdef bint is_mark(Key word) noexcept nogil:
-    return word.size == 9 and memcmp(word.bytes, b"tenure.as", 9) == 0
+    return equals_literal(word.bytes, word.size, b"tenure.as")
 
 
 cdef Key take_command_name(Reader* r, uint64_t* count) noexcept nogil:
@@ -463,9 +464,9 @@ cdef bint answer_while_paused(Store* store, const char* request, uint32_t size, 
     busy = busy_with(&running.c)
     if busy == NULL:
         return False
-    return emit_raw(answer, b"-", 1) and (
+    return append_literal(answer, b"-") and (
         not request[1] & IS_TRANSACTION or emit_raw(answer, ABORTED, strlen(ABORTED))) and emit_raw(
-            answer, busy, strlen(busy)) and emit_raw(answer, b"\r\n", 2)
+            answer, busy, strlen(busy)) and append_literal(answer, b"\r\n")
 
 
 cdef int tell_versions(Store* store, Reader* r, int64_t now_ms, Vec[char]* answer) noexcept nogil:

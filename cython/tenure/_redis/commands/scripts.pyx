@@ -9,7 +9,7 @@ Two hashes in an internal database hold the scripts by their SHA1:
 
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
-from libc.string cimport memchr
+from libc.string cimport memchr, strlen
 
 from tenure._net.compiled cimport emit_error
 from tenure._redis.compiled cimport (
@@ -25,17 +25,13 @@ from tenure._store.state.compiled cimport (
     TYPE_HASH, Element, Walk, drop_element, drop_key, element_find, elements_count, key_find, put_element, walk_element,
     walk_select,
 )
-from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Key
+from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Key, literal_key
 
 cdef enum:
     MAX_EVALUATED = 1000
 
-cdef Key SCRIPTS
-SCRIPTS.bytes = b"scripts"
-SCRIPTS.size = 7
-cdef Key EVALUATED
-EVALUATED.bytes = b"evaluated"
-EVALUATED.size = 9
+cdef Key SCRIPTS = literal_key(b"scripts")
+cdef Key EVALUATED = literal_key(b"evaluated")
 cdef Key NO_NAME
 NO_NAME.bytes = b""
 NO_NAME.size = 0
@@ -123,6 +119,7 @@ cdef bint take_script_heading(Call* c, Key text, uint32_t* flags, uint32_t* body
 
     If the line is invalid, reply with an error and return False.
     """
+    cdef size_t prefix_size = strlen(b"flags=")
     cdef const char* end
     cdef const char* at
     cdef Key word
@@ -143,8 +140,8 @@ cdef bint take_script_heading(Call* c, Key text, uint32_t* flags, uint32_t* body
             first = False
             if not is_word(word, b"#!lua"):
                 return refuse_word(c, b"Unexpected engine in script shebang", word)
-        elif word.size >= 6 and is_word(key_of(word.bytes, 6), b"flags="):
-            if word.size > 6 and not take_flags(c, key_of(word.bytes + 6, word.size - 6), flags):
+        elif word.size >= prefix_size and is_word(key_of(word.bytes, prefix_size), b"flags="):
+            if word.size > prefix_size and not take_flags(c, key_of(word.bytes + prefix_size, word.size - prefix_size), flags):
                 return False
         else:
             return refuse_word(c, b"Unknown lua shebang option", word)

@@ -1,7 +1,9 @@
 """Reads, merges and writes HyperLogLogs in Redis's dense and sparse encodings, and estimates their cardinality."""
 
 from libc.math cimport INFINITY, llround, sqrt
-from libc.string cimport memcmp, memcpy, memset
+from libc.string cimport memcmp, memcpy, memset, strlen
+
+from tenure._core.literals cimport copy_literal
 
 
 cdef extern from *:
@@ -19,7 +21,7 @@ cdef double ALPHA = 0.721347520444481703680     # 1 / (2 ln 2)
 
 
 cdef bint is_sketch(Key value) noexcept nogil:
-    if value.size < SKETCH_HEAD or memcmp(value.bytes, b"HYLL", 4) != 0:
+    if value.size < SKETCH_HEAD or memcmp(value.bytes, b"HYLL", strlen(b"HYLL")) != 0:
         return False
     return value.bytes[4] == 1 or (value.bytes[4] == 0 and value.size == DENSE_BYTES)
 
@@ -143,7 +145,7 @@ cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil:
 cdef void write_head(Vec[char]* into, bint dense) noexcept nogil:
     cdef char head[SKETCH_HEAD]
     memset(head, 0, sizeof(head))
-    memcpy(head, b"HYLL", 4)
+    copy_literal(head, b"HYLL")
     head[4] = 0 if dense else 1
     head[15] = <char>0x80       # marks the cached count as invalid
     into.size = 0

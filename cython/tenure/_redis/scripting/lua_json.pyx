@@ -39,6 +39,10 @@ cdef void put_json(State* L, Interpreter* i, const char* bytes, size_t size) noe
         lua.raise_(L, b"not enough memory")
 
 
+cdef inline void put_json_literal(State* L, Interpreter* i, const char* literal) noexcept nogil:
+    put_json(L, i, literal, strlen(literal))
+
+
 cdef void refuse_to_serialise(State* L, const char* what, const char* why) noexcept nogil:
     lua.raise_(L, b"Cannot serialise %s: %s", what, why)
 
@@ -62,7 +66,7 @@ cdef void put_string(State* L, Interpreter* i) noexcept nogil:
     cdef char escape[8]
     cdef unsigned char letter
     cdef char short_
-    put_json(L, i, b'"', 1)
+    put_json_literal(L, i, b'"')
     for at in range(size):
         letter = <unsigned char>text[at]
         if letter >= 32 and letter != c'"' and letter != c"\\" and letter != c"/" and letter != 127:
@@ -79,7 +83,7 @@ cdef void put_string(State* L, Interpreter* i) noexcept nogil:
             snprintf(escape, sizeof(escape), b"\\u%04x", <int>letter)
             put_json(L, i, escape, 6)
     put_json(L, i, text + clean, size - clean)
-    put_json(L, i, b'"', 1)
+    put_json_literal(L, i, b'"')
 
 
 cdef void put_json_number(State* L, Interpreter* i, int at) noexcept nogil:
@@ -89,7 +93,7 @@ cdef void put_json_number(State* L, Interpreter* i, int at) noexcept nogil:
         if i.json_invalid == 0:
             refuse_to_serialise(L, b"number", b"must not be NaN or Inf")
         if i.json_invalid == 2:
-            put_json(L, i, b"null", 4)
+            put_json_literal(L, i, b"null")
             return
         snprintf(text, sizeof(text), b"%s", b"nan" if isnan(value) else b"inf" if value > 0 else b"-inf")
     elif -1e14 < value < 1e14 and <double><int64_t>value == value and i.json_precision == DEFAULT_PRECISION and value != 0:
@@ -122,40 +126,40 @@ cdef int array_length(State* L, Interpreter* i) noexcept nogil:
 
 cdef void put_array(State* L, Interpreter* i, int depth, int count) noexcept nogil:
     cdef int at
-    put_json(L, i, b"[", 1)
+    put_json_literal(L, i, b"[")
     for at in range(count):
         if at:
-            put_json(L, i, b",", 1)
+            put_json_literal(L, i, b",")
         lua.rawgeti(L, -1, at + 1)
         put_json_value(L, i, depth)
         pop(L, 1)
-    put_json(L, i, b"]", 1)
+    put_json_literal(L, i, b"]")
 
 
 cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
     cdef bint first = True
     cdef int type
-    put_json(L, i, b"{", 1)
+    put_json_literal(L, i, b"{")
     lua.pushnil(L)
     while lua.next(L, -2):
         if not first:
-            put_json(L, i, b",", 1)
+            put_json_literal(L, i, b",")
         first = False
         type = lua.type(L, -2)
         if type == LUA_NUMBER:
-            put_json(L, i, b'"', 1)
+            put_json_literal(L, i, b'"')
             put_json_number(L, i, -2)
-            put_json(L, i, b'":', 2)
+            put_json_literal(L, i, b'":')
         elif type == LUA_STRING:
             lua.pushvalue(L, -2)
             put_string(L, i)
             pop(L, 1)
-            put_json(L, i, b":", 1)
+            put_json_literal(L, i, b":")
         else:
             refuse_to_serialise(L, type_name(type), b"table key must be a number or string")
         put_json_value(L, i, depth)
         pop(L, 1)
-    put_json(L, i, b"}", 1)
+    put_json_literal(L, i, b"}")
 
 
 cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
@@ -168,9 +172,9 @@ cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
         put_json_number(L, i, -1)
     elif type == LUA_BOOLEAN:
         if lua.toboolean(L, -1):
-            put_json(L, i, b"true", 4)
+            put_json_literal(L, i, b"true")
         else:
-            put_json(L, i, b"false", 5)
+            put_json_literal(L, i, b"false")
     elif type == LUA_TABLE:
         depth += 1
         if depth > i.json_depth or not lua.checkstack(L, 4):
@@ -181,7 +185,7 @@ cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
         else:
             put_object(L, i, depth)
     elif type == LUA_NIL or (type == LUA_POINTER and lua.topointer(L, -1) == NULL):
-        put_json(L, i, b"null", 4)
+        put_json_literal(L, i, b"null")
     else:
         refuse_to_serialise(L, type_name(type), b"type not supported")
 
@@ -393,10 +397,10 @@ cdef void read_token(Parse* p) noexcept nogil:
     elif memcmp_word(p.at, b"true") or memcmp_word(p.at, b"false"):
         p.token = TOKEN_BOOLEAN
         p.value = letter == c"t"
-        p.at += 4 if p.value else 5
+        p.at += strlen(b"true") if p.value else strlen(b"false")
     elif memcmp_word(p.at, b"null"):
         p.token = TOKEN_NULL
-        p.at += 4
+        p.at += strlen(b"null")
     elif p.interpreter.json_decode_invalid and is_unusual_number(p.at):
         read_number(p)
     else:

@@ -12,7 +12,7 @@ A repeated item takes the longest match first (`-`: the shortest), and backtrack
 """
 
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport memchr, memcmp
+from libc.string cimport memchr, memcmp, strlen
 
 cdef extern from "<ctype.h>" nogil:
     int isalnum(int letter) noexcept
@@ -351,8 +351,9 @@ cdef double optional_number_at(State* L, int at, double otherwise) noexcept nogi
 
 cdef bint is_plain(const char* pattern, size_t size) noexcept nogil:
     cdef size_t i
+    cdef const char* specials = b"^$*+?.([%-"
     for i in range(size):
-        if memchr(b"^$*+?.([%-", pattern[i], 10) != NULL:
+        if memchr(specials, pattern[i], strlen(specials)) != NULL:
             return False
     return True
 

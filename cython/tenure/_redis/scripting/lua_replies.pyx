@@ -6,6 +6,7 @@ from libc.stdio cimport snprintf
 from libc.stdlib cimport strtod
 from libc.string cimport memchr, strlen
 
+from tenure._core.literals cimport append_literal
 from tenure._net.compiled cimport emit_bulk, emit_error, emit_raw
 from tenure._redis.compiled cimport (
     MAX_REPLY, Call, reply_array, reply_array_around, reply_boolean, reply_float, reply_integer, reply_map_around, reply_nil,
@@ -181,7 +182,7 @@ cdef void reply_line(State* L, Call* c, const char* sign) noexcept nogil:
     cdef const char* text = lua.tolstring(L, -1, &size)
     size = strlen(text)
     begin = c.reply.size + 1
-    if not (c.reply.push(sign[0]) and c.reply.append(text, size) and c.reply.append(b"\r\n", 2)):
+    if not (c.reply.push(sign[0]) and c.reply.append(text, size) and append_literal(c.reply, b"\r\n")):
         c.lost = True
         return
     for i in range(begin, begin + size):
@@ -217,7 +218,7 @@ cdef bint reply_verbatim(State* L, Call* c) noexcept nogil:
         # the size includes the three-letter format and the colon
         snprintf(head, sizeof(head), b"=%zu\r\n%-3.3s:", size + 4, format)
         c.lost = c.lost or not (
-            emit_raw(c.reply, head, strlen(head)) and emit_raw(c.reply, text, size) and emit_raw(c.reply, b"\r\n", 2))
+            emit_raw(c.reply, head, strlen(head)) and emit_raw(c.reply, text, size) and append_literal(c.reply, b"\r\n"))
     pop(L, 1)
     return True
 
@@ -352,7 +353,7 @@ cdef void reply_value(State* L, Call* c, int protocol, int depth) noexcept nogil
     elif type != LUA_TABLE:
         reply_nil(c)
     elif depth >= MAX_REPLY_DEPTH or not lua.checkstack(L, 4):
-        c.lost = c.lost or not emit_error(c.reply, b"ERR reached lua stack limit", 27)
+        c.lost = c.lost or not emit_error(c.reply, b"ERR reached lua stack limit", strlen(b"ERR reached lua stack limit"))
     else:
         look_up(L, interpreter_of(L), 1)        # a table may be returned any number of times, even inside itself
         if not reply_special(L, c, protocol, depth + 1):

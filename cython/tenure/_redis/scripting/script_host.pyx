@@ -4,6 +4,7 @@ from libc.stdint cimport uint32_t
 from libc.stdio cimport snprintf
 from libc.string cimport strlen
 
+from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport emit_error
 from tenure._redis.compiled cimport Call
@@ -71,10 +72,10 @@ cdef void put_raised(State* L, Interpreter* i) noexcept nogil:
             text = lua.tolstring(L, -1, &size)
             put_error_text(&i.text, text, size)
         else:
-            put_error_text(&i.text, b"ERR a table was raised that has no text in `err`", 48)
+            append_literal(&i.text, b"ERR a table was raised that has no text in `err`")
         pop(L, 1)
         return
-    put_error_text(&i.text, b"ERR ", 4)
+    append_literal(&i.text, b"ERR ")
     if type == LUA_STRING or type == LUA_NUMBER:
         text = lua.tolstring(L, -1, &size)
         put_error_text(&i.text, text, size)
@@ -91,12 +92,12 @@ cdef void put_location(State* L, Interpreter* i) noexcept nogil:
     cdef DebugInfo debug
     cdef int level = 1
     cdef char line[32]
-    put_error_text(&i.text, b" script: ", 9)
+    append_literal(&i.text, b" script: ")
     put_error_text(&i.text, i.name.data, i.name.size)
     while lua.getstack(L, level, &debug):
         lua.getinfo(L, b"Sl", &debug)
         if debug.source[0] == c"@":
-            put_error_text(&i.text, b", on ", 5)
+            append_literal(&i.text, b", on ")
             put_error_text(&i.text, debug.source, strlen(debug.source))
             snprintf(line, sizeof(line), b":%d.", debug.line)
             put_error_text(&i.text, line, strlen(line))
@@ -129,9 +130,9 @@ cdef int end_script(State* L) noexcept nogil:
         return 0
     if not i.failed:            # Lua calls no error handler when it is out of memory
         i.text.clear()
-        put_error_text(&i.text, b"ERR Error running script ", 25)
+        append_literal(&i.text, b"ERR Error running script ")
         put_error_text(&i.text, i.name.data, i.name.size)
-        put_error_text(&i.text, b", ", 2)
+        append_literal(&i.text, b", ")
         text = lua.tolstring(L, 2, &size)
         if text != NULL:
             put_error_text(&i.text, text, size)

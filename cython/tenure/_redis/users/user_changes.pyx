@@ -8,6 +8,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.compiled cimport sha256_text
+from tenure._core.literals cimport equals_literal
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_GROWS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_SESSION, FLAG_WRITE, GROUP_SERVER, Call, Command, changed,
@@ -53,7 +54,7 @@ cdef const char* NO_SELECTORS = b"Selectors are not supported here"
 
 
 cdef inline bint is_default(Key name) noexcept nogil:
-    return name.size == 7 and memcmp(name.bytes, b"default", 7) == 0
+    return equals_literal(name.bytes, name.size, b"default")
 
 
 # -------------------------------------------------------------------------------------------------------- lists of words

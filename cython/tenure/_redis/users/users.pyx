@@ -5,6 +5,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memchr, memcmp, memset, strcmp, strlen, strncmp
 
 from tenure._core.compiled cimport sha256_text
+from tenure._core.literals cimport c_string_starts_with
 from tenure._redis.compiled cimport KeyPositions, command_of, is_word, keys_of, pattern_fits
 from tenure._store.state.compiled cimport key_find, value_bytes
 from tenure._store.tree.compiled cimport OWN_DATABASE, Item
@@ -252,7 +253,7 @@ cdef Refusal user_may(
     if u.free:
         return ALLOWED
     # the nested requests of tenure's own clients are not inspected
-    if strncmp(command.name, b"tenure.", 7) == 0 or not may_run(u, command, arguments, count):
+    if c_string_starts_with(command.name, b"tenure.") or not may_run(u, command, arguments, count):
         return REFUSED_COMMAND
     if is_heard or is_told:
         for i in range(1, 2 if is_told else count):
@@ -272,4 +273,4 @@ cdef Refusal user_may(
     at[0] = positions.besides
     if positions.besides and not fits_any(&u.keys, arguments[positions.besides], False):
         return REFUSED_KEY
-    return REFUSED_PATTERN if strncmp(command.name, b"sort", 4) == 0 and reads_any_key(arguments, count) else ALLOWED
+    return REFUSED_PATTERN if c_string_starts_with(command.name, b"sort") and reads_any_key(arguments, count) else ALLOWED

@@ -5,7 +5,8 @@ and short numbers are recognised here. This shortcut accepts only valid JSON, an
 """
 
 from libc.stdint cimport int64_t
-from libc.string cimport memcmp
+
+from tenure._core.literals cimport equals_literal
 
 
 cdef enum:
@@ -37,9 +38,9 @@ cdef object number_in(const char* text, Py_ssize_t size):
 cdef object scalar_in(bytes value):
     cdef const char* text = value       # bytes end with a NUL, so `text[0]` is valid even for an empty value
     cdef Py_ssize_t size = len(value)
-    if size == 4 and memcmp(text, b"true", 4) == 0:
+    if equals_literal(text, size, b"true"):
         return True
-    if size == 5 and memcmp(text, b"false", 5) == 0:
+    if equals_literal(text, size, b"false"):
         return False
     return number_in(text, size)
 

@@ -4,13 +4,13 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset, strchr, strcmp, strlen
 
-from tenure._store.tree.compiled cimport OWN_DATABASE, Item, Reader, keys_equal, reader_of, take_bytes, take_number
+from tenure._store.tree.compiled cimport (
+    OWN_DATABASE, Item, Reader, keys_equal, literal_key, reader_of, take_bytes, take_number,
+)
 
 cdef const char* LETTERS = b"KEg$lshzxetdmn"
 cdef const char* ALL = b"g$lshztxe"                       # the classes of events that the setting's letter A stands for
-cdef Key SETTING_KEY
-SETTING_KEY.bytes = b"notices"
-SETTING_KEY.size = 7
+cdef Key SETTING_KEY = literal_key(b"notices")
 
 
 cdef uint32_t bits_of(const char* letters) noexcept nogil:

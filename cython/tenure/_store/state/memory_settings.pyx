@@ -4,7 +4,9 @@ from libc.stdint cimport UINT64_MAX, uint8_t
 from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.compiled cimport NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, put_number, reader_of, take_number
+from tenure._store.tree.compiled cimport (
+    NUMBER_BYTES, OWN_DATABASE, Item, Key, Reader, put_number, reader_of, take_number, zero_prefixed_key,
+)
 
 cdef enum:
     CLIENTS_DATABASES = (1 << 16) - 1
@@ -15,9 +17,8 @@ cdef struct Record:
     uint64_t started[3]
     uint64_t values[3]
 
-cdef Key RECORD_KEY
-RECORD_KEY.bytes, RECORD_KEY.size = b"\0memory", 7
-cdef Key MARKS_KEY = Key(b"\0caches", 7)
+cdef Key RECORD_KEY = zero_prefixed_key(b"\0memory")
+cdef Key MARKS_KEY = zero_prefixed_key(b"\0caches")
 
 cdef const char* names[8]
 names[:] = [

@@ -17,7 +17,7 @@
 # whether this tree owns the items. `birth` is the version of the state that created the item or node (`versions.pxd`).
 
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
-from libc.string cimport memcmp
+from libc.string cimport memcmp, strlen
 
 cdef enum:
     ENTRIES = 32                # the maximum number of entries in a node
@@ -106,6 +106,15 @@ cdef struct Key:
     uint32_t size
 
 
+cdef inline Key literal_key(const char* literal) noexcept nogil:
+    return Key(literal, <uint32_t>strlen(literal))
+
+
+cdef inline Key zero_prefixed_key(const char* literal) noexcept nogil:
+    """`literal` must begin with a zero byte, and contain no other."""
+    return Key(literal, <uint32_t>(1 + strlen(literal + 1)))
+
+
 cdef inline uint32_t field_ends_of(uint32_t database) noexcept nogil:
     """Return the index in `Root.databases` that stores the hash fields' TTLs for the client database `database`."""
     return DATABASES + database
@@ -173,5 +182,6 @@ cdef inline Key item_key(const Item* item, uint32_t shape) noexcept nogil:
 
 cdef inline uint32_t key_class(const Item* item) noexcept nogil:
     """Return a key's KeyClass bits. `item` must be a key of a database, so that its sort prefix is its expiry."""
-    cdef bint is_reserved = item.key_size >= FRONT_BYTES + 7 and memcmp(item_content(item) + FRONT_BYTES, b"tenure:", 7) == 0
+    cdef bint is_reserved = item.key_size >= FRONT_BYTES + strlen(b"tenure:") and memcmp(
+        item_content(item) + FRONT_BYTES, b"tenure:", strlen(b"tenure:")) == 0
     return ((<const uint64_t*>item_content(item))[0] != 0) * HAS_TTL + is_reserved * IS_RESERVED

@@ -5,6 +5,7 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset, strlen
 
 from tenure._core.compiled cimport clock_wall_ms
+from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport emit_raw, emit_simple
 from tenure._redis.compiled cimport FLAG_ADMIN, Command, command_of
@@ -35,7 +36,7 @@ cdef bint put_quoted(Vec[char]* out, Key argument) noexcept nogil:
     cdef char text[8]
     cdef char one
     cdef uint32_t i
-    cdef bint enough = out.reserve(out.size + argument.size + 3) and emit_raw(out, b" \"", 2)
+    cdef bint enough = out.reserve(out.size + argument.size + 3) and append_literal(out, b" \"")
     for i in range(argument.size):
         one = argument.bytes[i]
         if one == c"\"" or one == c"\\":
@@ -52,7 +53,7 @@ cdef bint put_quoted(Vec[char]* out, Key argument) noexcept nogil:
         else:
             snprintf(text, sizeof(text), b"\\x%02x", <int><unsigned char>one)
         enough = enough and emit_raw(out, text, strlen(text))
-    return enough and emit_raw(out, b"\"", 1)
+    return enough and append_literal(out, b"\"")
 
 
 cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -72,7 +73,7 @@ cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uin
     enough = emit_raw(&line, head, strlen(head))
     for i in range(count):
         enough = enough and put_quoted(&line, arguments[i])
-    if enough and emit_raw(&line, b"\r\n", 2):
+    if enough and append_literal(&line, b"\r\n"):
         monitors_note(s.front.monitors, line.data, line.size)
     line.release()
 

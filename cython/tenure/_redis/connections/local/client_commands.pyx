@@ -17,7 +17,7 @@ from tenure._redis.connections.state.compiled cimport (
     TRACKING_BCAST, TRACKING_BROKEN, UNBLOCK_ERROR, UNBLOCK_TIMEOUT, error, is_word, put_decimal, put_text,
     unknown_subcommand, wrong_arity,
 )
-from tenure._store.tree.compiled cimport Key
+from tenure._store.tree.compiled cimport Key, literal_key
 
 
 cdef bint name_allowed(const Key* name) noexcept nogil:
@@ -251,8 +251,7 @@ cdef bint ask_for_ids(ClientSide* s, Client* c, uint8_t fanout, const Key* ids, 
     cdef uint32_t i
     cdef bint enough
     memset(&filters, 0, sizeof(filters))
-    word.bytes = b"id"
-    word.size = 2
+    word = literal_key(b"id")
     for i in range(count):
         if not resp_integer(ids[i].bytes, ids[i].size, &id) or id <= 0:
             filters.release()
@@ -290,10 +289,10 @@ cdef bint kill_clients(ClientSide* s, Client* c, const Key* arguments, uint32_t 
     cdef int64_t id, age_s
     cdef uint32_t i
     if count == 3:
-        filters[0].bytes, filters[0].size = b"addr", 4
+        filters[0] = literal_key(b"addr")
         filters[1] = arguments[2]
-        filters[2].bytes, filters[2].size = b"skipme", 6
-        filters[3].bytes, filters[3].size = b"no", 2
+        filters[2] = literal_key(b"skipme")
+        filters[3] = literal_key(b"no")
         return send_out(s, c, FANOUT_KILL, 1, filters, 4)
     if count % 2:
         return error(&c.output, b"ERR syntax error")
@@ -327,7 +326,7 @@ cdef bint unblock(ClientSide* s, Client* c, const Key* arguments, uint32_t count
         return error(&c.output, b"ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
     if not resp_integer(arguments[2].bytes, arguments[2].size, &id):
         return error(&c.output, b"ERR value is not an integer or out of range")
-    filters[0].bytes, filters[0].size = b"id", 2
+    filters[0] = literal_key(b"id")
     filters[1] = arguments[2]
     return send_out(s, c, FANOUT_UNBLOCK, how, filters, 2)
 

@@ -3,8 +3,9 @@
 from libc.stdint cimport int32_t, uint32_t
 from libc.string cimport strlen, strncmp
 
+from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
-from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_nil, emit_set, emit_simple
 from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_BLOCKING, FLAG_FAST, FLAG_GROWS, FLAG_MOVABLE_KEYS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_PUBSUB,
     FLAG_READ, FLAG_WHILE_PAUSED, FLAG_WRITE, GROUPS, Command, KeyPositions, arity_fits, command_at, command_of,
@@ -283,5 +284,5 @@ cdef bint command_about_commands(
             enough = enough and (
                 put_document(out, found, protocol) if documents else put_command_info(out, found, protocol, share))
         elif not documents:
-            enough = enough and (emit_nil(out, 3) if protocol == 3 else emit_raw(out, b"*-1\r\n", 5))
+            enough = enough and (emit_nil(out, 3) if protocol == 3 else append_literal(out, b"*-1\r\n"))
     return enough

@@ -8,7 +8,7 @@ WATCH asks the leader for the versions of its keys. These are committed, so no l
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
-from libc.string cimport memset, strcmp
+from libc.string cimport memset, strcmp, strlen
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.vec cimport Vec
@@ -99,7 +99,7 @@ cdef bint defer(ClientSide* s, Transaction* t, const Command* command, const Key
         t.database = <uint32_t>database
     t.defers = True
     t.subscribes = t.subscribes or command.flags & FLAG_PUBSUB != 0
-    return put_reply_part(&t.parts, b"+OK\r\n", 5) and enqueue(s, t, command, arguments, count)
+    return put_reply_part(&t.parts, b"+OK\r\n", strlen(b"+OK\r\n")) and enqueue(s, t, command, arguments, count)
 
 
 cdef bint collect(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil:

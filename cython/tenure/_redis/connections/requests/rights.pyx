@@ -15,6 +15,7 @@ from tenure._redis.connections.state.compiled cimport (
     SESSION_RESET,
 )
 from tenure._redis.users.compiled cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, tell_refusal, user_may
+from tenure._store.tree.compiled cimport literal_key
 
 cdef enum:
     WORD_BYTES = 64
@@ -66,8 +67,7 @@ cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* coun
         return arguments
     words = <Key*>malloc((count[0] + 2) * sizeof(Key))
     if words != NULL:
-        words[0].bytes = b"tenure.as"
-        words[0].size = 9
+        words[0] = literal_key(b"tenure.as")
         words[1] = user.name
         memcpy(words + 2, arguments, count[0] * sizeof(Key))
         count[0] += 2

@@ -5,7 +5,8 @@ from libc.string cimport memcmp
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._net.compiled cimport emit_integer, emit_raw, emit_simple, resp_integer
+from tenure._core.literals cimport append_literal
+from tenure._net.compiled cimport emit_integer, emit_simple, resp_integer
 from tenure._redis.compiled cimport FLAG_FAST, FLAG_NO_MULTI, FLAG_NO_SCRIPT, GROUP_SERVER, command_of, declare_session
 from tenure._redis.connections.state.compiled cimport (
     OP_IS_POLL, OP_IS_WRITE, SESSION_CANCEL, SESSION_POLL, SESSION_QUEUE, Op, OpKind, count_abandoned, error, keeps_up,
@@ -121,7 +122,7 @@ cdef bint tagged_drain(ClientSide* s, Client* c) noexcept nogil:
             c.tagged.data[kept] = op
             kept += 1
             continue
-        enough = enough and emit_raw(&c.output, b">2\r\n", 4) and emit_integer(&c.output, op.tag) and append_reply(
+        enough = enough and append_literal(&c.output, b">2\r\n") and emit_integer(&c.output, op.tag) and append_reply(
             op, &c.output, 3)
         c.held_bytes -= op.held_bytes
         s.tagged_count -= 1
@@ -155,7 +156,7 @@ cdef void tagged_beat(ClientSide* s) noexcept nogil:
     for i in range(s.clients.size):
         c = s.clients.data[i]
         if c != NULL and c.tagged.size and not c.closing:
-            pushed(s, c, keeps_up(c) and emit_raw(&c.output, b">2\r\n:0\r\n_\r\n", 11))
+            pushed(s, c, keeps_up(c) and append_literal(&c.output, b">2\r\n:0\r\n_\r\n"))
 
 
 declare_session(

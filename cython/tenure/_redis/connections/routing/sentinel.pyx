@@ -14,10 +14,11 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy
 from libcpp.atomic cimport memory_order_relaxed
 
+from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._host.state.compiled cimport ROSTER_ADDRESS_BYTES
 from tenure._host.state.gauges cimport gauge_get
-from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_raw, emit_simple, resp_format
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_integer, emit_map, emit_simple, resp_format
 from tenure._raft.types cimport LEADER
 from tenure._redis.connections.state.compiled cimport (
     STANDING_LED, AddressTable, MemberAddress, addresses_in, addresses_leader, addresses_of, bulk_text, error, is_word,
@@ -231,7 +232,7 @@ cdef bint sentinel_command(ClientSide* s, Client* c, const Key* arguments, uint3
         return enough
     if is_word(what, b"get-master-addr-by-name"):
         if leader == NULL:
-            return emit_raw(out, b"_\r\n", 3) if c.protocol == 3 else emit_raw(out, b"*-1\r\n", 5)
+            return append_literal(out, b"_\r\n") if c.protocol == 3 else append_literal(out, b"*-1\r\n")
         return emit_array(out, 2) and bulk_text(out, leader.host) and bulk_number(out, leader.port)
     if is_word(what, b"master"):
         if leader == NULL:
