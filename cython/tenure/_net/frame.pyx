@@ -7,6 +7,12 @@ from tenure._core.crc32c cimport crc32c
 from tenure._net.wire cimport wire_get16, wire_get32, wire_put16, wire_put32
 
 cdef enum:
+    MAGIC_BYTES = 4
+    FRAME_VERSION_OFFSET = 4
+    FRAME_TYPE_OFFSET = 5
+    FRAME_FLAGS_OFFSET = 6
+    FRAME_GROUP_OFFSET = 8
+    FRAME_LENGTH_OFFSET = 12
     CHECKSUM_OFFSET = 16
 
 cdef const char* MAGIC = b"TNRE"
@@ -32,19 +38,19 @@ cdef uint32_t checksum(const char* frame, uint32_t payload_bytes) noexcept nogil
 
 cdef FrameResult frame_parse(const char* data, size_t size, uint64_t max_frame_bytes, Frame* into) noexcept nogil:
     into.bytes = 0
-    if memcmp(data, MAGIC, min(size, <size_t>4)) != 0:
+    if memcmp(data, MAGIC, min(size, <size_t>MAGIC_BYTES)) != 0:
         return FRAME_BAD_MAGIC
     if size < FRAME_HEADER_BYTES:
         return FRAME_INCOMPLETE
-    if <uint8_t>data[4] != FRAME_VERSION:
+    if <uint8_t>data[FRAME_VERSION_OFFSET] != FRAME_VERSION:
         return FRAME_BAD_VERSION
-    into.type = <uint8_t>data[5]
+    into.type = <uint8_t>data[FRAME_TYPE_OFFSET]
     if into.type < FRAME_HELLO or into.type > FRAME_DATA:
         return FRAME_BAD_TYPE
-    if wire_get16(data + 6) != 0:
+    if wire_get16(data + FRAME_FLAGS_OFFSET) != 0:
         return FRAME_BAD_FLAGS
-    into.group = wire_get32(data + 8)
-    into.payload_bytes = wire_get32(data + 12)
+    into.group = wire_get32(data + FRAME_GROUP_OFFSET)
+    into.payload_bytes = wire_get32(data + FRAME_LENGTH_OFFSET)
     into.payload = data + FRAME_HEADER_BYTES
     if <uint64_t>into.payload_bytes + FRAME_HEADER_BYTES > max_frame_bytes:
         return FRAME_BAD_LENGTH
@@ -57,12 +63,12 @@ cdef FrameResult frame_parse(const char* data, size_t size, uint64_t max_frame_b
 
 
 cdef void frame_seal(char* frame, uint8_t type, uint32_t group, uint32_t payload_bytes) noexcept nogil:
-    memcpy(frame, MAGIC, 4)
-    frame[4] = FRAME_VERSION
-    frame[5] = <char>type
-    wire_put16(frame + 6, 0)
-    wire_put32(frame + 8, group)
-    wire_put32(frame + 12, payload_bytes)
+    memcpy(frame, MAGIC, MAGIC_BYTES)
+    frame[FRAME_VERSION_OFFSET] = FRAME_VERSION
+    frame[FRAME_TYPE_OFFSET] = <char>type
+    wire_put16(frame + FRAME_FLAGS_OFFSET, 0)
+    wire_put32(frame + FRAME_GROUP_OFFSET, group)
+    wire_put32(frame + FRAME_LENGTH_OFFSET, payload_bytes)
     wire_put32(frame + CHECKSUM_OFFSET, checksum(frame, payload_bytes))
 
 

@@ -5,6 +5,22 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._net.wire cimport wire_get16, wire_get32, wire_get64, wire_put16, wire_put32, wire_put64
 
+cdef enum:
+    HELLO_VERSION_MAX_OFFSET = 2
+    HELLO_PADDING_OFFSET = 4
+    HELLO_CLUSTER_ID_OFFSET = 8
+    HELLO_FROM_OFFSET = 24
+    HELLO_TO_OFFSET = 32
+    HELLO_START_COUNTER_OFFSET = 40
+    HELLO_NONCE_OFFSET = 48
+
+cdef enum:
+    REFUSED_ALIVE_OFFSET = 4
+    REFUSED_START_COUNTER_OFFSET = 8
+    REFUSED_TERM_OFFSET = 16
+    REFUSED_INDEX_OFFSET = 24
+    REFUSED_GROUP_NONCE_OFFSET = 32
+
 
 cdef uint32_t append_groups(char* frame, uint32_t size, uint32_t groups) noexcept nogil:
     if groups == 0:
@@ -19,37 +35,37 @@ cdef uint32_t groups_after(const char* frame, size_t size, size_t offset) noexce
 
 cdef uint32_t hello_encode(const Hello* hello, char* into) noexcept nogil:
     wire_put16(into, hello.version_min)
-    wire_put16(into + 2, hello.version_max)
-    wire_put32(into + 4, 0)
-    memcpy(into + 8, hello.cluster_id, 16)
-    wire_put64(into + 24, hello.from_)
-    wire_put64(into + 32, hello.to)
-    wire_put64(into + 40, hello.start_counter)
-    wire_put64(into + 48, hello.nonce)
+    wire_put16(into + HELLO_VERSION_MAX_OFFSET, hello.version_max)
+    wire_put32(into + HELLO_PADDING_OFFSET, 0)
+    memcpy(into + HELLO_CLUSTER_ID_OFFSET, hello.cluster_id, sizeof(hello.cluster_id))
+    wire_put64(into + HELLO_FROM_OFFSET, hello.from_)
+    wire_put64(into + HELLO_TO_OFFSET, hello.to)
+    wire_put64(into + HELLO_START_COUNTER_OFFSET, hello.start_counter)
+    wire_put64(into + HELLO_NONCE_OFFSET, hello.nonce)
     return append_groups(into, HELLO_BYTES, hello.groups)
 
 
 cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogil:
-    if size < HELLO_BYTES or wire_get32(data + 4) != 0:
+    if size < HELLO_BYTES or wire_get32(data + HELLO_PADDING_OFFSET) != 0:
         return False
     into.version_min = wire_get16(data)
-    into.version_max = wire_get16(data + 2)
-    memcpy(into.cluster_id, data + 8, 16)
-    into.from_ = wire_get64(data + 24)
-    into.to = wire_get64(data + 32)
-    into.start_counter = wire_get64(data + 40)
-    into.nonce = wire_get64(data + 48)
+    into.version_max = wire_get16(data + HELLO_VERSION_MAX_OFFSET)
+    memcpy(into.cluster_id, data + HELLO_CLUSTER_ID_OFFSET, sizeof(into.cluster_id))
+    into.from_ = wire_get64(data + HELLO_FROM_OFFSET)
+    into.to = wire_get64(data + HELLO_TO_OFFSET)
+    into.start_counter = wire_get64(data + HELLO_START_COUNTER_OFFSET)
+    into.nonce = wire_get64(data + HELLO_NONCE_OFFSET)
     into.groups = groups_after(data, size, HELLO_BYTES)
     return into.version_min <= into.version_max
 
 
 cdef uint32_t refused_encode(const Refused* refused, char* into) noexcept nogil:
     wire_put32(into, refused.code)
-    wire_put32(into + 4, refused.alive)
-    wire_put64(into + 8, refused.start_counter)
-    wire_put64(into + 16, refused.word_term)
-    wire_put64(into + 24, refused.word_index)
-    wire_put64(into + 32, refused.group_nonce)
+    wire_put32(into + REFUSED_ALIVE_OFFSET, refused.alive)
+    wire_put64(into + REFUSED_START_COUNTER_OFFSET, refused.start_counter)
+    wire_put64(into + REFUSED_TERM_OFFSET, refused.word_term)
+    wire_put64(into + REFUSED_INDEX_OFFSET, refused.word_index)
+    wire_put64(into + REFUSED_GROUP_NONCE_OFFSET, refused.group_nonce)
     return append_groups(into, REFUSED_BYTES, refused.groups)
 
 
@@ -61,16 +77,16 @@ cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept 
     memset(known, 0, sizeof(known))
     memcpy(known, data, min(size, sizeof(known)))
     code = wire_get32(known)
-    alive = wire_get32(known + 4)
+    alive = wire_get32(known + REFUSED_ALIVE_OFFSET)
     if code == REFUSAL_NONE or alive > 1:
         return False
     # a later build may have reasons that this one does not know
     into.code = <Refusal>code if code < REFUSAL_CODES else REFUSAL_VERSION
     into.alive = alive
-    into.start_counter = wire_get64(known + 8)
-    into.word_term = wire_get64(known + 16)
-    into.word_index = wire_get64(known + 24)
-    into.group_nonce = wire_get64(known + 32)
+    into.start_counter = wire_get64(known + REFUSED_START_COUNTER_OFFSET)
+    into.word_term = wire_get64(known + REFUSED_TERM_OFFSET)
+    into.word_index = wire_get64(known + REFUSED_INDEX_OFFSET)
+    into.group_nonce = wire_get64(known + REFUSED_GROUP_NONCE_OFFSET)
     into.groups = groups_after(data, size, REFUSED_BYTES)
     return True
 
@@ -78,7 +94,7 @@ cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept 
 cdef Refusal hello_check(const Hello* mine, const Hello* theirs) noexcept nogil:
     if theirs.version_min > mine.version_max or theirs.version_max < mine.version_min:
         return REFUSAL_VERSION
-    if memcmp(theirs.cluster_id, mine.cluster_id, 16) != 0:
+    if memcmp(theirs.cluster_id, mine.cluster_id, sizeof(theirs.cluster_id)) != 0:
         return REFUSAL_CLUSTER
     if theirs.to != mine.from_:
         return REFUSAL_TARGET
