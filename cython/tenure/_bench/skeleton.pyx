@@ -19,6 +19,7 @@ from array import array
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from libc.errno cimport ECONNRESET, EIO, ENOBUFS, ENOMEM
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, memmove, memset
@@ -78,7 +79,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
             if s.log_at + s.write_bytes > s.log_size:
                 s.log_at = 0
             if pwrite(s.log_fd, s.record, s.write_bytes, <long>s.log_at) != <ssize_t>s.write_bytes:
-                s.threads.failed.store(errno or 5, memory_order_relaxed)  # relaxed: the queue below carries the order
+                s.threads.failed.store(errno or EIO, memory_order_relaxed)  # relaxed: the queue below carries the order
             s.log_at += s.write_bytes
         if fdatasync(s.log_fd) != 0:
             s.threads.failed.store(errno, memory_order_relaxed)  # relaxed: as above
@@ -99,7 +100,7 @@ cdef void put_frame(Skeleton* s, Peer* peer, uint32_t kind, uint64_t number) noe
     frame.number = number
     frame.size = s.write_bytes if kind == FRAME_WRITE else s.read_bytes
     if peer.output_size + frame.size > BUFFER_BYTES:
-        fail(s, 105)
+        fail(s, ENOBUFS)
         return
     memcpy(peer.output + peer.output_size, &frame, sizeof(Frame))
     memset(peer.output + peer.output_size + sizeof(Frame), 0x5A, frame.size - sizeof(Frame))
@@ -114,19 +115,19 @@ cdef void flush(Skeleton* s) noexcept nogil:
             continue
         sent = send(s.peers[i].outgoing, s.peers[i].output, s.peers[i].output_size, MSG_NOSIGNAL)
         if sent != <ssize_t>s.peers[i].output_size:
-            fail(s, errno or 11)    # some hundred bytes in an empty socket buffer always fit
+            fail(s, errno or EAGAIN)    # some hundred bytes in an empty socket buffer always fit
         s.peers[i].output_size = 0
 
 
 cdef void hand_to_writer(Skeleton* s, uint64_t number) noexcept nogil:
     cdef Job* job = <Job*>calloc(1, sizeof(Job))
     if job == NULL:
-        fail(s, 12)
+        fail(s, ENOMEM)
         return
     job.number = number
     if queue_push(&s.threads.todo, job) != PUSHED:
         free(job)
-        fail(s, 105)
+        fail(s, ENOBUFS)
         return
     wakeup_notify(&s.threads.writer_wakeup)
 
@@ -167,7 +168,7 @@ cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
             continue
         if count <= 0:
             if count == 0 or errno != EAGAIN:
-                fail(s, 104)
+                fail(s, ECONNRESET)
                 close_quietly(s, peer)
             break
         peer.input_size += count
