@@ -76,7 +76,7 @@ cdef uint64_t next_distinct(uint64_t* state, uint64_t key_space) noexcept nogil:
     mask -= 1
     while True:
         # a full-period linear congruence modulo a power of two (Hull-Dobell: odd increment, multiplier 1 mod 4)
-        state[0] = (state[0] * 6364136223846793005u + 1442695040888963407u) & mask
+        state[0] = (state[0] * 6_364_136_223_846_793_005u + 1_442_695_040_888_963_407u) & mask
         if state[0] < key_space:
             return state[0]
 
@@ -331,7 +331,7 @@ def together(
     """
     cdef Together* t
     cdef bytes kept
-    cdef size_t limit = 1000000
+    cdef size_t limit = 1_000_000
     cdef int64_t elapsed_ns
     cdef uint64_t batches, jobs
     require_running(core)

@@ -52,9 +52,9 @@ cdef enum:
 cdef enum:
     QUEUED = 4096
     MAX_EPOLL = 64
-    TICK_NS = 10000000
-    CALL_LIMIT_NS = 5000000000
-    CHECK_NS = 100000000             # how often a caller checks for a failure
+    TICK_NS = 10_000_000
+    CALL_LIMIT_NS = 5_000_000_000
+    CHECK_NS = 100_000_000           # how often a caller checks for a failure
     WAKEUP_TOKEN = 0                # peer i has the token i + 1
 
 SKELETON_READ = FRAME_READ
@@ -227,7 +227,7 @@ cdef int sleep_ms(Skeleton* s, int64_t next_tick_ns) noexcept nogil:
     if queue_size(&s.threads.submissions) or queue_size(&s.threads.done):
         return 0
     left = next_tick_ns - clock_monotonic_ns()
-    return 0 if left <= 0 else <int>((left + 999999) // 1000000)
+    return 0 if left <= 0 else <int>((left + 999_999) // 1_000_000)
 
 
 cdef void* loop_body(void* argument) noexcept nogil:

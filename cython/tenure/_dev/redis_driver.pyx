@@ -65,8 +65,8 @@ cdef class RedisDriver:
                 raise SystemError("the follower could not apply what the leader evaluated")
         finally:
             blob_release(entry)
-        versions_tidy(self.leader.versions, 10000)
-        versions_tidy(self.follower.versions, 10000)
+        versions_tidy(self.leader.versions, 10_000)
+        versions_tidy(self.follower.versions, 10_000)
         if store_digest(self.leader) != store_digest(self.follower):
             raise SystemError("applying did not come to what evaluating did")
         return 0

@@ -26,8 +26,8 @@ cdef class RequestParser:
     cdef Vec[char] input
     cdef bint authenticated
 
-    def __cinit__(self, *, uint32_t arguments=1048576, uint32_t argument_bytes=536870912,
-                  uint64_t request_bytes=1073741824, bint authenticated=True):
+    def __cinit__(self, *, uint32_t arguments=1_048_576, uint32_t argument_bytes=536_870_912,
+                  uint64_t request_bytes=1_073_741_824, bint authenticated=True):
         memset(&self.parser, 0, sizeof(self.parser))
         memset(&self.input, 0, sizeof(self.input))
         resp_next(&self.parser)

@@ -8,7 +8,7 @@ from tenure._raft.types cimport NO_MEMBER
 cdef enum:
     LIMIT_TIMEOUTS = 10
     # The limit has a floor, because a short election timeout does not make large values transfer any faster.
-    MIN_LIMIT_NS = 10000000000
+    MIN_LIMIT_NS = 10_000_000_000
     # The former leader has the longest log and would win again, so it lets the others campaign for two timeouts first.
     EXTRA_TIMEOUTS = 2
 

@@ -277,7 +277,7 @@ cdef bint waited_for_descriptor(int result) noexcept nogil:
     """Sleep if out of descriptors, and return whether to retry. The failed call had no effect, so no sync is repeated."""
     if (result != EMFILE and result != ENFILE) or stop_of_thread == NULL:
         return False
-    usleep(10000)
+    usleep(10_000)
     return (<atomic[uint32_t]*>stop_of_thread).load(memory_order_relaxed) == 0      # relaxed: only a polled flag
 
 

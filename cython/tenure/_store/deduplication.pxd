@@ -47,10 +47,10 @@ cdef enum:
     HEAD_NAME = 3               # the first byte of a request, which names its format: LANGUAGE_DEDUPLICATED (machine.pxd)
     HEAD_BYTES = 9              # the size of a header's fixed part: the language byte and the session
     MAX_HEAD_BYTES = 29         # the largest header: the language byte, the session, `number` and `below`
-    SESSION_MS = 86400000       # a session's lifetime after its last stored answer
+    SESSION_MS = 86_400_000     # a session's lifetime after its last stored answer
     # How long a client may resend a request that may have been executed. The client measures this time with a clock
     # that keeps running while its machine is suspended.
-    REPEATED_MS = 43200000
+    REPEATED_MS = 43_200_000
 
 cdef inline uint64_t number_in_lane(uint64_t number, uint64_t lane) noexcept nogil:
     """Combine a request's number with its *lane*, the id of a connection whose requests are ordered.

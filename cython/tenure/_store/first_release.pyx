@@ -66,7 +66,7 @@ cdef class EarlierMachine(NativeMachine):
         return end_ms - wall_ms if end_ms else -1 if end_ms == 0 else None
 
     def find_expired(
-            self, int64_t now_ms, *, uint32_t limit=100, int64_t cursor=0, uint32_t steps=10000) -> tuple[int, list[bytes]]:
+            self, int64_t now_ms, *, uint32_t limit=100, int64_t cursor=0, uint32_t steps=10_000) -> tuple[int, list[bytes]]:
         """Return the next cursor (0 at the end), and some keys that have expired by `now_ms`.
 
         The group removes expired keys automatically.

@@ -29,7 +29,7 @@ cdef struct Freshness:
 cdef inline int64_t coarse_wall_ns() noexcept nogil:
     cdef timespec now
     clock_gettime(CLOCK_REALTIME_COARSE, &now)
-    return <int64_t>now.tv_sec * 1000000000 + now.tv_nsec
+    return <int64_t>now.tv_sec * 1_000_000_000 + now.tv_nsec
 
 
 cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:

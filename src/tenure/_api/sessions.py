@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 NUMBERED = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
-REPEATED_S = 43200.0  # how long a write may be resent; members forget their answers after a day
+REPEATED_S = 43_200.0  # how long a write may be resent; members forget their answers after a day
 IN_FLIGHT_S = 10.0  # how long an abandoned request can remain in flight to a member
 
 

@@ -8,9 +8,9 @@ class RequestParser:
     def __init__(
         self,
         *,
-        arguments: int = 1048576,
-        argument_bytes: int = 536870912,
-        request_bytes: int = 1073741824,
+        arguments: int = 1_048_576,
+        argument_bytes: int = 536_870_912,
+        request_bytes: int = 1_073_741_824,
         authenticated: bool = True,
     ) -> None: ...
     def feed(self, data: bytes) -> list[list[bytes]]: ...

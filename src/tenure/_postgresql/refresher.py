@@ -23,7 +23,7 @@ __all__ = ["Refresher", "watched_age_s"]
 
 LEASED_AGE_S = 1.0  # the length of a prefix's read lease
 WATCHED_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
-SHORTEST_S, LONGEST_S = 0.01, 86400.0  # bounds of the poll period
+SHORTEST_S, LONGEST_S = 0.01, 86_400.0  # bounds of the poll period
 LINGER_POLLS, LINGER_S = 10, 10.0  # polling stops this many polls or seconds after the last read, whichever is first
 ATTEMPT_S = 5.0
 RETRY_S = 1.0  # the longest delay after a failed poll

@@ -37,7 +37,7 @@ cdef enum:
     SELF = 1
     MESSAGE_TYPES = 12      # and two of grants, which `fill_message` makes of the last two
     MAX_CORE_STEPS = 400
-    TICK_NS = 10000000
+    TICK_NS = 10_000_000
     NONCE = 77
 
 cdef struct Member:

@@ -8,7 +8,7 @@ from tenure._core.vec cimport Vec
 from tenure._storage.compiled cimport OPEN_CREATE, FileHooks, FileName, OpenHow, file_hooks_install
 
 cdef enum:
-    FIRST_DESCRIPTOR = 1000000      # far from any descriptor of the process
+    FIRST_DESCRIPTOR = 1_000_000    # far from any descriptor of the process
 
 cdef const char* FOLDER = b"/memory"
 cdef MemoryFolder* entered = NULL

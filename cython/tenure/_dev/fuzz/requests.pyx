@@ -33,9 +33,9 @@ cdef struct Outcome:
 
 
 cdef void set_limits(RespLimits* limits, uint8_t choice) noexcept nogil:
-    limits.arguments = 8 if choice & 1 else 1048576
-    limits.argument_bytes = 64 if choice & 2 else 536870912
-    limits.request_bytes = 200 if choice & 4 else 1073741824
+    limits.arguments = 8 if choice & 1 else 1_048_576
+    limits.argument_bytes = 64 if choice & 2 else 536_870_912
+    limits.request_bytes = 200 if choice & 4 else 1_073_741_824
 
 
 cdef const char* check_number(const char* text, size_t size) noexcept nogil:

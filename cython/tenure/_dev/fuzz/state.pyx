@@ -27,7 +27,7 @@ from tenure._store.tree.compiled cimport KEYSPACES, Reader, reader_of, versions_
 
 cdef enum:
     DIGEST_BYTES = 8            # at the end of a dump
-    DAY_MS = 86400000
+    DAY_MS = 86_400_000
 
 cdef KeyValueMachine any_machine = KeyValueMachine()
 cdef const Evaluation* evaluation = any_machine.machine.evaluation      # its functions serve every store
@@ -103,8 +103,8 @@ cdef const char* commit(Pair* pair) noexcept nogil:
     elif store_digest(pair.leader) != store_digest(pair.follower):
         violation = b"applying does not come to what evaluating did"
     blob_release(entry)
-    versions_tidy(pair.leader.versions, 100000)
-    versions_tidy(pair.follower.versions, 100000)
+    versions_tidy(pair.leader.versions, 100_000)
+    versions_tidy(pair.follower.versions, 100_000)
     return violation
 
 
@@ -181,8 +181,8 @@ cdef const char* apply_both(
     elif first != APPLIED and store_digest(one) != before:
         violation = b"an entry that was refused has changed what readers see"
     accepted[0] += first == APPLIED
-    versions_tidy(one.versions, 100000)
-    versions_tidy(other.versions, 100000)
+    versions_tidy(one.versions, 100_000)
+    versions_tidy(other.versions, 100_000)
     free(copy)
     if violation == NULL and first != APPLIED:
         return REFUSED

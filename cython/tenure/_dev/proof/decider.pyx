@@ -42,7 +42,7 @@ from tenure._store.views.compiled cimport Journal, journal_release, journal_reta
 import tenure._redis.commands.compiled  # no-cython-lint: the import registers these requests with the store
 
 cdef enum:
-    SLOW_STEP_NS = 300000           # the cost of a clock reading in a pass that ends early
+    SLOW_STEP_NS = 300_000          # the cost of a clock reading in a pass that ends early
     DUMP_BYTES = 1 << 16
     MAX_STEPS = 1000
     PASSING = 1                     # the database of keys with a TTL
@@ -180,7 +180,7 @@ cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
         enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"XADD x:%lld MAXLEN 8 * n %lld", key, value)
         enough = enough and put_command(&parts, &count, text)
-        snprintf(text, sizeof(text), b"SET e:%lld %lld PX %lld", value % 1000, value, 1 + value * 7919 % 60000)
+        snprintf(text, sizeof(text), b"SET e:%lld %lld PX %lld", value % 1000, value, 1 + value * 7919 % 60_000)
         enough = enough and put_command(&parts, &count, text, PASSING)
     request = transaction_new(2, &watched, 0, &parts, count) if enough else NULL
     parts.release()

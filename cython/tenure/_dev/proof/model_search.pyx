@@ -44,7 +44,7 @@ cdef enum:
     MAX_PACKED = 512
     MAX_ORDERS = 24
 
-cdef size_t MAX_RECORDS = 4294967280
+cdef size_t MAX_RECORDS = 4_294_967_280
 
 cdef struct Order:
     int at[MODEL_MEMBERS]           # the member at each position

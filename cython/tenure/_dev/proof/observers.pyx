@@ -37,7 +37,7 @@ cdef enum:
     HOLDS = 4
     FOR_EVER_MS = 0x10000000000000
     TIMEOUT_MS = 300
-    MAX_HELD_NS = 20000000
+    MAX_HELD_NS = 20_000_000
     MAX_AT_ONCE = 64           # records that a watcher reads in a step
     BANK = 2                    # the bank's database
     ACCOUNTS = 6

@@ -28,7 +28,7 @@ from tenure._dev.proof.world cimport (
 )
 
 cdef enum:
-    LATE_IN_LEASE_NS = 5000000
+    LATE_IN_LEASE_NS = 5_000_000
 
 
 cdef void requests_serve(World* w, Member* m, Event* event) noexcept nogil:

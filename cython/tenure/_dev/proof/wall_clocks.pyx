@@ -12,8 +12,8 @@ from tenure._dev.proof.raft.compiled cimport raft_knows_time, raft_restore_time,
 from tenure._dev.proof.world cimport STREAM_WALL_CLOCKS, VIOLATION_TIME, random_below, random_between, stream_of
 
 cdef enum:
-    SKEW_NS = 70000000          # between the wall clocks of two machines
-    SLACK_NS = 3000000000       # allows for a new leader that last heard from its predecessor some time ago
+    SKEW_NS = 70_000_000        # between the wall clocks of two machines
+    SLACK_NS = 3_000_000_000    # allows for a new leader that last heard from its predecessor some time ago
 
 
 cdef int64_t wall_clock(World* w, Member* m) noexcept nogil:
@@ -33,7 +33,7 @@ cdef void check_time(World* w, const Member* m, int64_t now_ns) noexcept nogil:
     if w.time_seen_ns != 0:
         true_ns = w.now_ns - w.time_seen_true_ns
         passed_ns = time_ns - w.time_seen_ns
-        off_ns = SLACK_NS + true_ns // 1000000 * w.profile.clock_rate_max_ppm
+        off_ns = SLACK_NS + true_ns // 1_000_000 * w.profile.clock_rate_max_ppm
         if not true_ns - off_ns <= passed_ns <= true_ns + off_ns:
             violate(w, VIOLATION_TIME, m, 0, <uint64_t>passed_ns, <uint64_t>true_ns)
             w.time_seen_ns = time_ns

@@ -21,7 +21,7 @@ cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_of
     w.seed = seed
     w.faults_random = stream_of(w, STREAM_FAULTS, 0)
     w.observers_random = stream_of(w, STREAM_OBSERVERS, 0)
-    w.now_ns = 1000000000
+    w.now_ns = 1_000_000_000
     w.count = <int32_t>(profile.members + profile.spares)
     w.monitoring = True
     for i in range(w.count):

@@ -73,9 +73,9 @@ cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
 cdef enum:
     # A reader that stops in the middle of a read must not keep old states in memory forever (hazard A5). So its pin on
     # an outdated state is revoked after STALL_NS, or once the store has grown by STALL_BYTES, whichever comes first.
-    STALL_NS = 100000000
+    STALL_NS = 100_000_000
     STALL_BYTES = 32 << 20
-    SWEEP_NS = 100000000        # the interval between checks for processes that have exited
+    SWEEP_NS = 100_000_000      # the interval between checks for processes that have exited
 
 cdef struct Attachment:
     Attachment* next

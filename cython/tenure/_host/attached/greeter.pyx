@@ -60,7 +60,7 @@ cdef extern from * nogil:
     int watch_forks() noexcept
 
 cdef enum:
-    RETRY_US = 20000            # the delay before accepting again, when out of descriptors or memory
+    RETRY_US = 20_000           # the delay before accepting again, when out of descriptors or memory
 
 cdef struct Greeting:
     int listener

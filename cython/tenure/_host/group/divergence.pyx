@@ -26,7 +26,7 @@ from tenure._raft.types cimport LEADER, OK
 cdef enum:
     VERSION = 1                 # increase when the frame's format or any state machine's hash function changes
     SENT = 64
-    INTERVAL_NS = 1000000000
+    INTERVAL_NS = 1_000_000_000
 
 cdef struct HashesHead:
     uint32_t version

@@ -10,7 +10,7 @@ from tenure._raft.types cimport NO_MEMBER, OK
 cdef enum:
     # Longer than it takes to replace a silent connection, so that a transient fault does not make clients fail over.
     # `engine/_runtime/health.py` mentions this value.
-    UNHEALTHY_NS = 10000000000
+    UNHEALTHY_NS = 10_000_000_000
 
 
 cdef void health_tick(Member* m, int64_t monotonic_ns, int64_t tick_ns) noexcept nogil:

@@ -11,7 +11,7 @@ cdef enum:
     SAMPLED_READS = 256         # the maximum number of records per follower in one `share_reads` call
     # The longest that the host's loop sleeps while the store records reads. Readers do not wake the loop, so it must
     # poll for their records.
-    LONGEST_REST_NS = 50000000
+    LONGEST_REST_NS = 50_000_000
 
 
 cdef inline bint has_store(const Member* m) noexcept nogil:

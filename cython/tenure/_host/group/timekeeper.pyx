@@ -19,13 +19,13 @@ from tenure._storage.compiled cimport time_note_read
 cdef enum:
     # The offset of the group's time from the local clock is saved on disk. It is not rewritten while the saved offset
     # is this close to the current one.
-    NOTED_WITHIN_NS = 5000000
-    NOTE_EVERY_NS = 1000000000      # the minimum interval between two writes of the offset
+    NOTED_WITHIN_NS = 5_000_000
+    NOTE_EVERY_NS = 1_000_000_000   # the minimum interval between two writes of the offset
 
 
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:
     cdef int64_t ahead_ns = 0, now_ns = clock_now_ns()
-    raft_tell_wall(m.raft, clock_wall_ms() * 1000000, now_ns)
+    raft_tell_wall(m.raft, clock_wall_ms() * 1_000_000, now_ns)
     if time_note_read(directory.path, m.group, now_ns, &ahead_ns):
         raft_restore_time(m.raft, ahead_ns)
         m.time.noted_ahead_ns = ahead_ns
@@ -66,7 +66,7 @@ cdef void timekeeper_catch_up(Member* m) noexcept nogil:
 
 
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil:
-    raft_tell_wall(m.raft, clock_wall_ms() * 1000000, now_ns)
+    raft_tell_wall(m.raft, clock_wall_ms() * 1_000_000, now_ns)
     if now_ns <= 0 or not raft_knows_time(m.raft):
         return
     if m.time.told_ahead_ns != m.raft.time.ahead_ns:

@@ -22,7 +22,7 @@ from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 
 cdef enum:
     # How often a member repeats its DATA_HUNG report to its peers: a report can be lost, and a new peer can join.
-    REPORT_EVERY_NS = 1000000000
+    REPORT_EVERY_NS = 1_000_000_000
     # a hung member stands for election again after this many election timeouts without a leader
     PATIENCE = 4
 

@@ -278,7 +278,7 @@ cdef class MachineEdge:
         cdef PushResult result = host_report(self.core.host, s)
         while result == PUSH_FULL:
             with nogil:
-                wakeup_wait(&self.core.host.shared.applies_wakeup, clock_monotonic_ns() + 1000000)
+                wakeup_wait(&self.core.host.shared.applies_wakeup, clock_monotonic_ns() + 1_000_000)
             result = host_report(self.core.host, s)
         if result == PUSH_CLOSED:
             submission_free(s)

@@ -6,15 +6,15 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER
 
 cdef enum:
-    TOLERATED_NS = 100000000    # a shorter lag is normal variation between disks, and is not counted
+    TOLERATED_NS = 100_000_000  # a shorter lag is normal variation between disks, and is not counted
     # The leader hands over once its disk's accumulated lag (`lost_ns`) reaches this value. That much lag costs clients
     # more time than an election would.
-    HAND_OVER_NS = 3000000000
+    HAND_OVER_NS = 3_000_000_000
     # while the disk keeps up, the accumulated lag shrinks by the elapsed time divided by this
     FADES = 8
     # The maximum elapsed time that one call of `disk_lag_successor` counts. A longer gap between calls means a paused
     # process, not a slow disk.
-    LONGEST_GAP_NS = 500000000
+    LONGEST_GAP_NS = 500_000_000
 
 
 cdef uint64_t best_without(const Raft* r) noexcept nogil:

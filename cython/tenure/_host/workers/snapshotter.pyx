@@ -40,7 +40,7 @@ cdef enum:
     MAX_SNAPSHOT_JOBS = 1024
     CHUNK_BYTES = 256 << 10
     # a snapshot file that was opened for peers is closed once no peer has requested it for this long
-    SERVED_FOR_NS = 30000000000
+    SERVED_FOR_NS = 30_000_000_000
 
 cdef struct Served:
     uint32_t group

@@ -399,7 +399,7 @@ cdef void reply_running(Call* c) noexcept nogil:
     for k in range(c.paused_call.count):
         reply_bulk(c, c.paused_call.arguments[k])
     reply_text(c, b"duration_ms")
-    reply_integer(c, (clock_monotonic_ns() - i.began_ns) // 1000000)
+    reply_integer(c, (clock_monotonic_ns() - i.began_ns) // 1_000_000)
 
 
 cdef void stats(Call* c) noexcept nogil:

@@ -29,7 +29,7 @@ cdef struct GroupSetting:
 cdef const char* unit_names[UNITS]
 cdef uint64_t unit_bytes[UNITS]
 unit_names[:] = [b"", b"b", b"k", b"kb", b"m", b"mb", b"g", b"gb"]
-unit_bytes[:] = [1, 1, 1000, 1 << 10, 1000000, 1 << 20, 1000000000, 1 << 30]
+unit_bytes[:] = [1, 1, 1000, 1 << 10, 1_000_000, 1 << 20, 1_000_000_000, 1 << 30]
 
 
 cdef Key take_digits(Key* text) noexcept nogil:

@@ -19,7 +19,7 @@ from tenure._store.state.compiled cimport Element, Walk, walk_back, walk_next, w
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
-    TRIMMED_AT_ONCE = 10000     # the default LIMIT of a trim with `~`
+    TRIMMED_AT_ONCE = 10_000    # the default LIMIT of a trim with `~`
 
 
 # ------------------------------------------------------------------------------------------------------------ trimming

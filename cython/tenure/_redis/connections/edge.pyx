@@ -19,9 +19,9 @@ import tenure._redis.commands.compiled  # no-cython-lint: the import fills the t
 
 DEFAULTS = {
     "max_arguments": 1 << 20, "max_argument_bytes": (32 << 20) + (1 << 16), "max_request_bytes": (64 << 20) + (1 << 17),
-    "max_clients": 10000, "io_threads": 0, "max_pending": 1024, "max_pending_bytes": 8 << 20, "max_output_bytes": 1 << 20,
-    "max_backlog_bytes": 256 << 20, "time_limit_ns": 5000000000, "stranded_after_ns": 2000000000,
-    "stop_grace_ns": 500000000,
+    "max_clients": 10_000, "io_threads": 0, "max_pending": 1024, "max_pending_bytes": 8 << 20, "max_output_bytes": 1 << 20,
+    "max_backlog_bytes": 256 << 20, "time_limit_ns": 5_000_000_000, "stranded_after_ns": 2_000_000_000,
+    "stop_grace_ns": 500_000_000,
 }
 
 

@@ -7,7 +7,7 @@ from libc.stdint cimport int64_t
 cdef enum:
     STEPS = 26
 
-cdef double RADIUS = 6372797.560856     # metres
+cdef double RADIUS = 6_372_797.560856   # metres
 cdef double TOP = 85.05112878
 cdef const char* LETTERS = b"0123456789bcdefghjkmnpqrstuvwxyz"
 

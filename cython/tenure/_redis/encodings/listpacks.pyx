@@ -23,7 +23,7 @@ cdef inline int64_t signed(uint64_t bits, uint32_t width) noexcept nogil:
 
 cdef inline uint32_t size_bytes(uint64_t size) noexcept nogil:
     """The length of the size field that follows an element."""
-    return 1 if size < 128 else 2 if size < 16383 else 3 if size < 2097151 else 4 if size < 268435455 else 5
+    return 1 if size < 128 else 2 if size < 16383 else 3 if size < 2_097_151 else 4 if size < 268_435_455 else 5
 
 
 cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil:

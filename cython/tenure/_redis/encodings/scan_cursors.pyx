@@ -18,7 +18,7 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
 
 cdef enum:
     RANK_BITS = 24
-    LOOKED_AT = 10000           # how many keys are searched on each side of the rank
+    LOOKED_AT = 10_000          # how many keys are searched on each side of the rank
 
 
 cdef inline uint64_t digest_part(Key key) noexcept nogil:

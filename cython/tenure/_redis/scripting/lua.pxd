@@ -10,9 +10,9 @@
 ctypedef void State             # lua_State
 
 cdef enum:
-    LUA_REGISTRY = -10000       # pseudo-indexes
-    LUA_GLOBALS = -10002
-    LUA_UPVALUES = -10002       # upvalue n, counted from 1, is at LUA_UPVALUES - n
+    LUA_REGISTRY = -10_000      # pseudo-indexes
+    LUA_GLOBALS = -10_002
+    LUA_UPVALUES = -10_002      # upvalue n, counted from 1, is at LUA_UPVALUES - n
     LUA_COUNT_HOOK = 8
 
 cdef enum LuaStatus:

@@ -20,7 +20,7 @@ cdef enum:
     SLOTS = 2048                # size of the hash tables `by_text` and `by_sha`
     KEPT_NAMES = 64             # size of the cache of command names
     MAX_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
-    MAX_HELD_NS = 125000000    # the limit for a script that cannot pause: in MULTI, or inside a library function
+    MAX_HELD_NS = 125_000_000  # the limit for a script that cannot pause: in MULTI, or inside a library function
 
 cdef enum ScriptFlags:
     SCRIPT_NO_WRITES = 1 << 0

@@ -15,7 +15,7 @@ from tenure._redis.compiled cimport encode_integer
 
 cdef enum:
     MAX_TEXT = 64 << 20       # bytes of JSON
-    MAX_SETTING = 1000000
+    MAX_SETTING = 1_000_000
     DEFAULT_DEPTH = 1000
     DEFAULT_PRECISION = 14
 

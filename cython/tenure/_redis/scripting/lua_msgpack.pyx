@@ -59,7 +59,7 @@ cdef void put_packed_number(State* L, Interpreter* i, double value) noexcept nog
     cdef float short_ = <float>value
     cdef uint32_t half
     cdef uint64_t full
-    if -9223372036854775808.0 <= value < 9223372036854775808.0 and <double><int64_t>value == value:
+    if -9_223_372_036_854_775_808.0 <= value < 9_223_372_036_854_775_808.0 and <double><int64_t>value == value:
         put_integer(L, i, <int64_t>value)
     elif <double>short_ == value:
         memcpy(&half, &short_, 4)
@@ -87,7 +87,7 @@ cdef bint is_array(State* L, uint64_t* count) noexcept nogil:
     while lua.next(L, -2):
         pop(L, 1)
         key = lua.tonumber(L, -1) if plain and lua.type(L, -1) == LUA_NUMBER else 0
-        plain = plain and 1 <= key < 2147483648.0 and <double><int64_t>key == key
+        plain = plain and 1 <= key < 2_147_483_648.0 and <double><int64_t>key == key
         most = max(most, key)
         count[0] += 1
     return plain and most == <double>count[0]
@@ -292,7 +292,7 @@ cdef int optional_integer_at(State* L, int at, int otherwise) noexcept nogil:
     value = lua.tonumber(L, at)
     if lua.type(L, at) != LUA_NUMBER or isnan(value) or isinf(value):
         lua.argument_error(L, at, b"number expected")
-    return <int>max(-2147483647.0, min(value, 2147483647.0))
+    return <int>max(-2_147_483_647.0, min(value, 2_147_483_647.0))
 
 
 cdef int msgpack_unpack(State* L) noexcept nogil:

@@ -171,7 +171,7 @@ cdef inline int field(State* L, int name) noexcept nogil:
 
 cdef int64_t whole(double value) noexcept nogil:
     """Truncate a number to an integer. NaN and values out of range give INT64_MIN, as in Redis on x86-64."""
-    if isnan(value) or value >= 9223372036854775808.0 or value < -9223372036854775808.0:
+    if isnan(value) or value >= 9_223_372_036_854_775_808.0 or value < -9_223_372_036_854_775_808.0:
         return INT64_MIN
     return <int64_t>value
 

@@ -136,9 +136,9 @@ cdef double number_argument(State* L, int at) noexcept nogil:
 cdef void pack_integer(double value, Format* f, char* into) noexcept nogil:
     cdef uint64_t bits
     cdef size_t i
-    if isnan(value) or value < -9223372036854775808.0 or value >= 18446744073709551616.0:
+    if isnan(value) or value < -9_223_372_036_854_775_808.0 or value >= 18_446_744_073_709_551_616.0:
         bits = <uint64_t>INT64_MIN
-    elif value < 9223372036854775808.0:
+    elif value < 9_223_372_036_854_775_808.0:
         bits = <uint64_t><int64_t>value
     else:
         bits = <uint64_t>value

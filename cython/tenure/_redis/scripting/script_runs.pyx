@@ -14,10 +14,10 @@ from tenure._redis.users.compiled cimport line_of, user_read, users_in
 from tenure._store.state.compiled cimport store_is_full
 
 cdef enum:
-    SLICE_NS = 1000000
+    SLICE_NS = 1_000_000
 
-cdef int64_t limit_ns = 4000000000      # clients wait for 5 s, so they still get the error
-cdef int64_t busy_ns = 1000000000
+cdef int64_t limit_ns = 4_000_000_000   # clients wait for 5 s, so they still get the error
+cdef int64_t busy_ns = 1_000_000_000
 cdef const char* BUSY_SCRIPT
 BUSY_SCRIPT = b"BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 cdef const char* BUSY_FUNCTION
@@ -27,12 +27,12 @@ BUSY_FUNCTION = b"BUSY Redis is busy running a script. You can only call FUNCTIO
 def limit_scripts(int64_t milliseconds, int64_t busy_milliseconds) -> None:
     """Set how long scripts may run, including running ones, and when other clients start to get BUSY."""
     global limit_ns, busy_ns
-    limit_ns = milliseconds * 1000000
-    busy_ns = busy_milliseconds * 1000000
+    limit_ns = milliseconds * 1_000_000
+    busy_ns = busy_milliseconds * 1_000_000
 
 
 cdef int64_t busy_after_ms() noexcept nogil:
-    return busy_ns // 1000000
+    return busy_ns // 1_000_000
 
 
 # ---------------------------------------------------------------------------------------------------------- inside Lua

@@ -8,10 +8,10 @@ from tenure._store.tree.compiled cimport (
 )
 
 cdef enum:
-    IDLE_MS = 600000
+    IDLE_MS = 600_000
     # The idle time after which a nearly full store drops a session's answers. It is still longer than a client takes to
     # retry a request after a failover.
-    IDLE_WHEN_FULL_MS = 10000
+    IDLE_WHEN_FULL_MS = 10_000
     # an answer up to this size takes less memory than its session's record, and is not dropped
     SMALL_ANSWER_BYTES = 64
     SWEPT = 200                     # sessions visited per sweep step

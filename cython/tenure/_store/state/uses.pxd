@@ -43,7 +43,7 @@ cdef struct Uses:
 
 cdef inline uint64_t next_random(uint64_t* state) noexcept nogil:
     """Return a pseudo-random number: the upper bits of a linear congruential generator, whose lower bits are weak."""
-    state[0] = state[0] * 6364136223846793005ULL + 1442695040888963407ULL
+    state[0] = state[0] * 6_364_136_223_846_793_005ULL + 1_442_695_040_888_963_407ULL
     return state[0] >> 24
 
 

@@ -13,7 +13,7 @@ cdef enum:
     HOME_BITS = 26              # bits 0-25 of a hash choose the first slot to probe, and bits 26-31 the shard
     FIRST_FREQUENCY = 5         # a new key's LFU counter; above 0, so that the key outlives keys unused for minutes
     LOG_FACTOR = 10
-    MAX_CORRECTION_MS = 86400000
+    MAX_CORRECTION_MS = 86_400_000
 
 
 # ------------------------------------------------------------------------------------------------------------- stamps
@@ -32,7 +32,7 @@ cdef inline int64_t idle_ms_of(const Uses* u, uint32_t stamp) noexcept nogil:
 
 
 cdef inline uint32_t decayed(const Uses* u, uint32_t frequency, int64_t idle_ms) noexcept nogil:
-    return <uint32_t>max(<int64_t>frequency - (u.now_ms // 60000 - (u.now_ms - idle_ms) // 60000), <int64_t>0)
+    return <uint32_t>max(<int64_t>frequency - (u.now_ms // 60_000 - (u.now_ms - idle_ms) // 60_000), <int64_t>0)
 
 
 cdef uint32_t raised(Uses* u, uint32_t frequency, uint32_t count) noexcept nogil:

@@ -29,7 +29,7 @@ from tenure.errors import Overloaded
 cdef enum:
     # The longest single sleep. A member that dies wakes no waiter, so waiters poll its liveness at this interval
     # (A12 in design 0012).
-    SLICE_NS = 100000000
+    SLICE_NS = 100_000_000
 
 # A reader must have the member's memory layout (A10 in design 0012). The handshake compares the versions of tenure, and
 # this checksum tells apart builds of one version for different ABIs.

@@ -110,8 +110,8 @@ cdef bint put_client(Vec[char]* out, const Client* c) noexcept nogil:
         and put_text(out, b" laddr=") and put_text(out, c.local_address)
         and put_text(out, b" fd=") and put_decimal(out, c.fd)
         and put_text(out, b" name=") and emit_raw(out, c.name, c.name_size)
-        and put_text(out, b" age=") and put_decimal(out, (now_ns - c.since_ns) // 1000000000)
-        and put_text(out, b" idle=") and put_decimal(out, (now_ns - c.last_command_ns) // 1000000000)
+        and put_text(out, b" age=") and put_decimal(out, (now_ns - c.since_ns) // 1_000_000_000)
+        and put_text(out, b" idle=") and put_decimal(out, (now_ns - c.last_command_ns) // 1_000_000_000)
         and put_text(out, b" flags=") and put_client_flags(out, c)
         and put_text(out, b" db=") and put_decimal(out, c.database)
         and put_text(out, b" sub=") and put_decimal(out, subscriptions_to(c, TO_CHANNEL))
@@ -165,7 +165,7 @@ cdef bint is_user(const Client* c, Key name) noexcept nogil:
 cdef bint is_older(const Client* c, Key seconds) noexcept nogil:
     cdef int64_t age_s = 0
     resp_integer(seconds.bytes, seconds.size, &age_s)
-    return (clock_monotonic_ns() - c.since_ns) // 1000000000 >= age_s
+    return (clock_monotonic_ns() - c.since_ns) // 1_000_000_000 >= age_s
 
 
 cdef bint fits(const Client* c, const Op* op) noexcept nogil:

@@ -19,7 +19,7 @@ from tenure._store.tree.compiled cimport Key
 cdef enum:
     FLAGS = 11
     PATTERN_BYTES = 4096
-    MAX_NAMES = 10000           # per request, because a short name may have a description of several KiB
+    MAX_NAMES = 10_000          # per request, because a short name may have a description of several KiB
 
 cdef uint32_t flag_bits[FLAGS]
 cdef const char* flag_names[FLAGS]

@@ -11,7 +11,7 @@ from tenure._redis.connections.state.compiled cimport (
 )
 
 cdef enum:
-    MAX_PAUSE_MS = 1000000000          # eleven days
+    MAX_PAUSE_MS = 1_000_000_000       # eleven days
 
 
 cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
@@ -25,7 +25,7 @@ cdef bint pause(ClientSide* s, Client* c, const Key* arguments, uint32_t count) 
         return error(&c.output, b"ERR timeout is not an integer or out of range")
     if milliseconds < 0:
         return error(&c.output, b"ERR timeout is negative")
-    until_ns = clock_monotonic_ns() + milliseconds * 1000000
+    until_ns = clock_monotonic_ns() + milliseconds * 1_000_000
     # relaxed, here and below: nothing else depends on them, and a concurrent command may or may not wait
     s.front.orders.pauses_reads.store(not writes, memory_order_relaxed)
     s.front.orders.paused_until_ns.store(until_ns, memory_order_relaxed)

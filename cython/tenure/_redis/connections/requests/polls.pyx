@@ -19,8 +19,8 @@ from tenure._store.views.compiled cimport (
 
 cdef enum:
     MAX_TABLE = 1 << 17         # the limit on prefixes across all clients
-    KEPT_NS = 15000000000       # how long a prefix stays after its last poll
-    SWEEP_EVERY_NS = 5000000000
+    KEPT_NS = 15_000_000_000    # how long a prefix stays after its last poll
+    SWEEP_EVERY_NS = 5_000_000_000
     # A poll ends once the journal has grown by this much. That gives its client a recent position, which is also valid for
     # other prefixes and on other members.
     REFRESH_WORDS = JOURNAL_WORDS // 4

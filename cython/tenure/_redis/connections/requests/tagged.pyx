@@ -16,7 +16,7 @@ from tenure._store.tree.compiled cimport key_compare
 from tenure._store.views.compiled cimport WHOLE
 
 cdef enum:
-    BEAT_NS = 500000000
+    BEAT_NS = 500_000_000
     MAX_TAKE_BYTES = 4096
     FIRST_PREFIX = 5            # the index of the first prefix in TENURE.POLL's arguments
 
@@ -86,7 +86,7 @@ cdef bint poll(ClientSide* s, Client* c, const Command* command, int64_t tag, co
         return False
     op.version = <uint64_t>numbers[0]
     op.change = <uint64_t>min(numbers[1], <int64_t>WHOLE)
-    op.deadline_ns = min(numbers[2], <int64_t>MAX_POLL_MS) * 1000000
+    op.deadline_ns = min(numbers[2], <int64_t>MAX_POLL_MS) * 1_000_000
     op_read(op, words + FIRST_PREFIX, count - FIRST_PREFIX)
     c.has_tagged_answers = c.has_tagged_answers or op.answered
     return emit_simple(&c.output, b"OK")
