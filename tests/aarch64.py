@@ -25,17 +25,17 @@ LEFT_OUT = (
     # These compile and run a program for the host architecture.
     "core/test_writer.py",
     # Too close to its timeout under emulation.
-    "engine/test_first_store.py::test_a_command_that_is_killed_goes_on_when_it_is_called_again",
+    "engine/test_first_store.py::test_killed_upgrade_resumes_when_run_again",
     # These compare with the host's Redis. aarch64 uses fused multiply-add, has a wider `long double`,
     # and gives 0/0 a different sign.
-    "redis_commands/test_collections.py::test_replies_are_those_of_a_real_server",
-    "redis_commands/test_geo.py::test_replies_are_those_of_a_real_server",
-    "redis_commands/test_strings.py::test_replies_are_those_of_a_real_server",
-    "redis_commands/test_scripts.py::test_a_number_is_encoded_the_same_way",
+    "redis_commands/test_collections.py::test_random_commands_match_redis",
+    "redis_commands/test_geo.py::test_random_commands_match_redis",
+    "redis_commands/test_strings.py::test_random_commands_match_redis",
+    "redis_commands/test_scripts.py::test_lua_number_arguments_are_formatted_as_in_redis",
     # QEMU ignores MADV_REMOVE, so pages are never released.
-    "store/test_compaction.py::test_free_pages_are_returned_without_a_move_and_used_again",
-    "store/test_compaction.py::test_small_survivors_are_moved_in_steps_and_keep_their_versions",
-    "store/test_compaction.py::test_an_open_snapshot_keeps_its_state_and_pauses_the_moves",
+    "store/test_compaction.py::test_free_pages_are_released_and_reused_without_moving_values",
+    "store/test_compaction.py::test_small_values_are_compacted_incrementally_and_keep_their_versions",
+    "store/test_compaction.py::test_open_snapshot_pauses_compaction_and_stays_intact",
 )
 
 

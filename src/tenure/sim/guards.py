@@ -74,28 +74,28 @@ HAZARDS: dict[str, Elsewhere] = {
         "concerns the handshake between hosts, below the simulated network",
         (
             f"{_HOSTILE}test_h28_a_copied_directory_is_refused_while_the_original_runs",
-            f"{_HOSTILE}test_h28_a_later_start_supersedes_and_the_earlier_one_stays_out",
+            f"{_HOSTILE}test_h28_higher_start_counter_supersedes_the_earlier_process",
         ),
     ),
     "H30": Elsewhere(
         "a Python callback runs seconds after the engine's check",
         "concerns the Python layer of coordinators, which the simulator does not have",
-        (f"{_COORDINATOR}test_h30_no_lease_for_a_member_that_leads_no_more_although_the_callback_is_late",),
+        (f"{_COORDINATOR}test_h30_deposed_leader_gets_no_lease_if_callback_is_late",),
     ),
     "H31": Elsewhere(
         "a forked child reads a copy of the lease word",
         "concerns processes, which the simulator does not have",
-        ("tests/unit/core/test_lease.py::test_h31_a_forked_child_finds_every_lease_closed",),
+        ("tests/unit/core/test_lease.py::test_h31_leases_are_closed_in_a_forked_child",),
     ),
     "H33": Elsewhere(
         "the first member of a group that grew loses its disk and starts a single-member group",
         "undetectable until the two groups meet; the test checks that neither then takes over the other's log",
-        ("tests/unit/raft/test_founding.py::test_h33_a_group_begun_anew_is_another_one",),
+        ("tests/unit/raft/test_founding.py::test_h33_messages_from_a_recreated_group_are_rejected",),
     ),
     "H47": Elsewhere(
         "a holder returns a key that another client saw expire",
         "needs a store whose own clock is behind the log that it has received, which only the unit tests have",
-        ("tests/unit/store/test_received.py::test_h47_time_in_a_received_entry_puts_an_expiry_in_doubt",),
+        ("tests/unit/store/test_received.py::test_h47_unapplied_timestamp_blocks_reads_of_keys_it_would_expire",),
     ),
 }
 _STORE = "tests/unit/store/"
@@ -107,13 +107,13 @@ HAZARDS |= {
         "an atomic write is half undone, or changes the tree and not the log",
         "nothing to switch off: every run with a store compares the members' states at every index. The leader's"
         " state comes from its own writes, and the others' from the log",
-        (f"{_STORE}test_store.py::test_a_follower_that_applies_is_what_the_leader_evaluated",),
+        (f"{_STORE}test_store.py::test_follower_matches_leader_under_random_writes_and_failovers",),
     ),
     "S03": Elsewhere(
         "two atomic writes share a version, and an update is lost",
         "nothing to switch off: the simulated bank workload sends transactions that depend on versions",
         (
-            f"{_STORE}test_transaction.py::test_a_key_that_was_read_and_has_changed_is_a_conflict",
+            f"{_STORE}test_transaction.py::test_transaction_conflicts_only_if_a_key_it_read_changed",
             "tests/integration/coordinator/test_serializability.py",
         ),
     ),
@@ -121,42 +121,42 @@ HAZARDS |= {
         "a large atomic write is partially visible",
         "an atomic write is one entry, however large: in runs with a store, "
         "every read checks three keys that were written together",
-        ("tests/simulation/test_store.py::test_the_leader_decides_in_every_world",),
+        ("tests/simulation/test_store.py::test_store_invariants_hold_in_each_profile",),
     ),
     "S09": Elsewhere(
         "a new kind of effect reaches an old build",
         "needs two different builds: a new kind of effect is written only once all members support it",
         (
-            f"{_BUILDS}test_a_kind_of_change_that_the_former_build_lacks_waits_for_the_last_member",
-            f"{_VERSIONS}test_the_trial_of_an_upgrade_goes_on_through_restarts",
+            f"{_BUILDS}test_new_log_effect_is_not_used_until_all_members_are_upgraded",
+            f"{_VERSIONS}test_upgrade_trial_continues_across_restarts",
         ),
     ),
     "S10": Elsewhere(
         "a key that was reported as expired comes back",
         "needs control over each member's clock, which only the unit tests have",
-        (f"{_STORE}test_time.py::test_an_expired_key_stays_expired_in_a_group",),
+        (f"{_STORE}test_time.py::test_expired_key_never_reappears_despite_clock_skew_and_failover",),
     ),
     "S12": Elsewhere(
         "a blocked request is served twice or lost when leadership moves",
         "the simulator's clients never block on keys",
-        ("tests/integration/redis/test_blocking.py::test_every_element_is_delivered_once_while_leaders_move",),
+        ("tests/integration/redis/test_blocking.py::test_every_element_is_delivered_once_during_leadership_transfers",),
     ),
     "S13": Elsewhere(
         "one wrong evaluation stops the members that hold the right data",
         "nothing evaluates wrongly in the simulator: divergence from the leader is tested with real members",
-        ("tests/integration/engine/test_divergence.py::test_a_follower_whose_state_differs_stops_and_says_so",),
+        ("tests/integration/engine/test_divergence.py::test_diverged_follower_stops_and_logs_the_error",),
     ),
     "S15": Elsewhere(
         "a request that a lost leader executed is reported as refused by its successors",
         "the simulator's clients contact members directly, so no request is forwarded",
-        (f"{_LOST}test_what_is_refused_without_a_leader_was_not_carried_out_by_the_last_one",),
+        (f"{_LOST}test_forwarded_write_that_times_out_without_a_leader_has_unknown_outcome",),
     ),
     "S16": Elsewhere(
         "a retried read sees a later write from its own connection",
         "the simulator's clients have one request in flight at a time",
         (
-            f"{_LOST}test_a_read_between_writes_does_not_show_those_behind_it_when_the_leader_was_lost",
-            f"{_LOST}test_a_read_at_a_leader_has_the_outcome_of_the_write_behind_it",
+            f"{_LOST}test_retried_read_does_not_see_later_writes_of_its_pipeline",
+            f"{_LOST}test_read_on_deposed_leader_succeeds_if_the_following_write_commits",
         ),
     ),
     "S17": Elsewhere(
