@@ -1,6 +1,6 @@
 """The compiled parts of `tenure bench`.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "skeleton.pyx"    # the hops of a quorum round and of a write, without Raft

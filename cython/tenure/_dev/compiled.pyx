@@ -1,6 +1,6 @@
 """Drivers that let tests call compiled code.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "buffer_driver.pyx"       # the network's buffer

@@ -1,6 +1,6 @@
 """The fast path of DynamoDB's GetItem.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "signature.pyx"      # checks Signature Version 4

@@ -1,6 +1,6 @@
 """The fuzz targets.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "kit.pyx"             # helpers of all targets

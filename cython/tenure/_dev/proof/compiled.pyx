@@ -1,6 +1,6 @@
 """The simulator and the linearizability checker.
 
-These files are one extension module. Each comes after those that it needs.
+These files form one extension module, and are included in dependency order.
 """
 
 include "operations.pyx"           # the history of client operations
