@@ -68,12 +68,24 @@ class ServerError(Exception):
     Attributes:
         error: the exception class to raise to callers if an operator must fix the problem; None for an outage.
         state: the SQLSTATE, if the statement is known to have had no effect.
+        is_standby: whether the server is a standby.
+        is_replaced: whether the server is a former primary.
     """
 
-    def __init__(self, text: str, error: Callable[[str], TenureError] | None = None, state: str | None = None) -> None:
+    def __init__(
+        self,
+        text: str,
+        error: Callable[[str], TenureError] | None = None,
+        state: str | None = None,
+        *,
+        is_standby: bool = False,
+        is_replaced: bool = False,
+    ) -> None:
         super().__init__(text)
         self.error = error
         self.state = state
+        self.is_standby = is_standby
+        self.is_replaced = is_replaced
 
     @property
     def is_lasting(self) -> bool:
@@ -112,7 +124,7 @@ def of_connecting(text: str, state: str = "") -> ServerError:
     if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
         return ServerError(f"the server has no free connections ({detail}): use shared=True or a connection pooler")
     if "hot standby mode" in text:
-        return ServerError(STANDBY)
+        return ServerError(STANDBY, is_standby=True)
     return ServerError(f"the server cannot be reached ({detail}): {UNREACHABLE}")
 
 

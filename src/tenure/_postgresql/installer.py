@@ -64,7 +64,7 @@ class Installer:
         """Check that `tables` is connected to a primary on which the store exists or can be created. Read-only."""
         findings = await tables.inspect()
         if findings.is_standby:
-            raise ServerError(STANDBY)
+            raise ServerError(STANDBY, is_standby=True)
         if findings.exists and not findings.has_key:
             raise ServerError(NO_KEY)
         if not findings.exists and self._has_seen_store:
@@ -83,7 +83,7 @@ class Installer:
         try:
             findings = await self.vet(self._tables)
         except ServerError as error:
-            if str(error) == STANDBY:
+            if error.is_standby:
                 self._tables.session.refuse()
             raise
         if findings.is_renamed:  # the functions still refer to the old schema name

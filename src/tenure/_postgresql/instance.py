@@ -28,7 +28,7 @@ from tenure._postgresql.installer import Installer
 from tenure._postgresql.maintenance import Maintenance
 from tenure._postgresql.naps import Nap
 from tenure._postgresql.rows import FORMAT, Unknown
-from tenure._postgresql.servers import REPLACED, Servers
+from tenure._postgresql.servers import Servers
 from tenure._postgresql.switchover import Switchover, check_continuation
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
@@ -332,7 +332,7 @@ class Instance:
         try:
             await self.servers.check(self.tables, server, self.copy.left or self.copy.ledger)
         except ServerError as error:
-            if str(error) == REPLACED:
+            if error.is_replaced:
                 self.tables.session.refuse()
             raise
         self.servers.present = server
@@ -445,7 +445,7 @@ class Instance:
         self._has_reached_end = False
         if reply.outcome == b"standby":
             self.tables.session.refuse()
-            raise ServerError(STANDBY)
+            raise ServerError(STANDBY, is_standby=True)
         if reply.identity != self.servers.present.identity:
             await self._identify_server()
             return False

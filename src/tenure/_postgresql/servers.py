@@ -52,12 +52,12 @@ class Servers:
         is_older_timeline = is_related and 0 < server.timeline < own.epoch.server.timeline
         refusal = (server.identity, own.epoch.first_version)
         if is_older_timeline or self._refused == refusal:
-            raise ServerError(REPLACED)
+            raise ServerError(REPLACED, is_replaced=True)
         if (await tables.tail(own.number, own.hash)).outcome in {b"lost", b"cut"}:
             epoch = await last_epoch(tables)
             if is_same(server, epoch.server) and epoch.first_version < own.epoch.first_version:
                 self._refused = refusal
-                raise ServerError(REPLACED)
+                raise ServerError(REPLACED, is_replaced=True)
 
 
 async def last_epoch(tables: Tables) -> Epoch:
