@@ -178,7 +178,7 @@ def list_lmdb(tmp_path):
 
 
 @LISTINGS
-def test_50_items_on_the_leader(benchmark, listed_store):
+def test_50_items_of_tenure(benchmark, listed_store):
     assert benchmark(lambda: list(listed_store.items(b"listed/", limit=50))) == list(LISTED.items())[:50]
 
 
@@ -188,7 +188,7 @@ def test_50_items_of_lmdb(benchmark, list_lmdb):
 
 
 @LISTINGS
-def test_1000_keys_on_the_leader(benchmark, listed_store):
+def test_1000_keys_of_tenure(benchmark, listed_store):
     assert benchmark(lambda: list(listed_store.keys(b"listed/"))) == list(LISTED)
 
 
