@@ -28,6 +28,8 @@ CALLERS = [
     "table.foreach({1}, f)",
     "table.foreachi({1}, f)",
     "coroutine.wrap(f)()",
+    "load(coroutine.wrap(f))",
+    "string.gsub('x', 'x', coroutine.wrap(f))",
     "coroutine.resume(coroutine.create(f))",
 ]
 TIMED_OUT = "-ERR Script ran for too long and was ended. Nothing of it stays."
@@ -68,6 +70,21 @@ def test_endless_callback_is_stopped_and_the_time_limit_still_works(caller):
 @pytest.mark.parametrize("reader", ["function() return ' ' end", "gcinfo"])
 def test_reader_that_never_ends_is_stopped(reader):
     assert replies_to(f"load({reader})", ENDLESS_LOOP) == [TIMED_OUT] * 2
+
+
+def test_tostring_as_its_own_metamethod_is_stopped():
+    assert replies_to("tostring(setmetatable({}, {__tostring = tostring}))") == [TIMED_OUT]
+
+
+def test_coroutine_inside_a_callback_continues_after_its_time_slice():
+    callback = b"coroutine.wrap(function() for i = 1, 2e6 do end end)"
+    script = b"redis.call('set', 'a', 1) string.gsub('x', 'x', %b) return redis.call('incr', 'a')" % callback
+    assert RedisDriver().call(b"EVAL", script, b"0") == b":2\r\n"
+
+
+def test_error_handler_runs_after_a_stack_overflow():
+    script = "local function f() string.gsub('x', 'x', f) end return select(2, xpcall(f, function() return 7 end))"
+    assert replies_to(script) == [":7"]
 
 
 def test_time_limit_still_works_after_a_library_times_out():
