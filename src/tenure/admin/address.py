@@ -17,6 +17,7 @@ def split_address(address: str) -> tuple[str, int]:
     if "://" in address:
         raise ValueError("expected host:port, not a URL")
     # Addresses go into headers and lines of text, so they must not contain line breaks.
-    if not colon or not host or not host.isprintable() or " " in host or not port.isdecimal() or int(port) > 65535:
+    is_host = host and host.isprintable() and " " not in host and "@" not in host
+    if not colon or not is_host or not port.isdecimal() or int(port) > 65535:
         raise ValueError(f"{without_password(address)!r} is not host:port")
     return host.removeprefix("[").removesuffix("]"), int(port)
