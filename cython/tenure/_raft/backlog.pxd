@@ -6,8 +6,9 @@
 # When `Raft.backlog_step_downs` increases, the host must drop its queued messages. Otherwise the followers keep receiving
 # messages from their former leader and never elect a new one.
 #
-# If the same member is re-elected, it resends the same entries from the start, and is exempt from this check until it has
-# committed them. Otherwise an entry that takes longer than the limit to send would stall the group permanently.
+# If the same member is re-elected before it hears from another leader, it resends the same entries from the start, and is
+# exempt from this check until it has committed them. Otherwise an entry that takes longer than the limit to send would stall
+# the group permanently.
 
 from libc.stdint cimport int64_t
 

@@ -6,7 +6,7 @@
 A grant is *outstanding* until it has expired by the leader's clock. Meanwhile the leader commits no entry that the holder has
 not reported. So the holder has received every entry that any member can apply, store as committed, or return in a quorum
 read. A grant expires within the lease, and the leader neither votes nor releases promises until then, so no other leader can
-commit anything. G is the grant's length, r the bound on the clock rate error, and g the clock's resolution.
+commit anything meanwhile. G is the grant's length, r the bound on the clock rate error, and g the clock's resolution.
 
 A member that lacks committed entries is first given time to catch up: commits wait for it, but it has no grant yet.
 

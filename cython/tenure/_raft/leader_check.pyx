@@ -27,7 +27,8 @@ cdef bint contradicts(const Raft* r, uint64_t index, uint64_t term, uint64_t lea
     if index == 0 or index > r.log.committed:
         return False
     # A snapshot's file can become durable before the term in which its entries were committed. After a crash in between,
-    # a deposed leader may legitimately disagree with the snapshot. So only the leader's committed entries are compared.
+    # a deposed leader may legitimately disagree with the snapshot. So up to the snapshot's index, only the leader's
+    # committed entries are compared.
     if index <= r.log.latest_snapshot.index and index > leader_commit:
         return False
     if index < r.log.offset:

@@ -293,7 +293,7 @@ cdef void file_close(int fd) noexcept nogil:
 
 
 cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil:
-    """Whether the open file was definitely deleted or moved. `inode` caches its inode number, and must start as 0."""
+    """Whether `path` definitely no longer refers to the open file. `inode` caches the file's inode, and must start as 0."""
     cdef const FileHooks* hooks = table()
     return hooks.has_lost_name != NULL and hooks.has_lost_name(fd, path, inode)
 
@@ -415,7 +415,8 @@ cdef int directory_sync_name(const char* path) noexcept nogil:
 cdef int file_lock(const char* path, int* fd) noexcept nogil:
     """Lock the file, or return EWOULDBLOCK if it is already locked.
 
-    Forked children share the lock. It lasts until all copies of the descriptor are closed, or until `file_unlock`.
+    Forked children share the lock. It lasts until all copies of the descriptor are closed, or until `file_unlock`, which
+    releases it for all of these processes and closes the descriptor.
     """
     cdef int result
     fd[0] = posix_open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)

@@ -14,7 +14,7 @@ cdef struct GroupLog:
     bint has_hard
     bint hard_changed           # in the batch under construction
     HardState hard
-    uint64_t durable_commit     # the last commit index that was written together with its entries
+    uint64_t durable_commit     # the commit index of the last hard state written with all preceding entries on disk
     Snapshot* snapshot          # null = none
     uint64_t last_index         # the snapshot's index if there are no entries
     Vec[TermRun] terms          # of the entries above the snapshot

@@ -47,6 +47,6 @@ cdef void pass_to_owner(const char* path) noexcept nogil:
 
 
 def keep_owner(path) -> None:
-    """When running as root, chown a newly created file or directory to the owner of its parent."""
+    """When running as root, chown a newly created file or directory to the data directory's owner."""
     cdef bytes name = os.fsencode(path)
     pass_to_owner(name)

@@ -6,7 +6,7 @@ stale data from an earlier use of the file.
 
 The first write to a preallocated block makes the next sync update the file's metadata as well. So when a small batch reaches
 a new block, the following blocks are zero-filled in the same sync, and most later syncs avoid that cost
-(`benchmarks/segments.py`). Used only by the log thread.
+(`benchmarks/segments.py`). The bytes after the tail remain zero. Used only by the log thread.
 """
 
 from libc.stdint cimport uint32_t, uint64_t

@@ -40,7 +40,7 @@ cdef struct Wal:
     uint64_t synced             # everything below is durable
     uint64_t zeroed             # blocks below this offset have been written at least once; >= tail if known
     uint64_t number             # the next batch's number
-    uint32_t previous           # the seed for the next batch's checksum
+    uint32_t previous           # the last header's checksum, which the next batch stores and uses to seed `body_checksum`
     Vec[GroupLog] groups
     Vec[ClosedSegment] closed   # older segments that are still there, oldest first
     uint64_t oldest_needed      # the first segment that recovery needs

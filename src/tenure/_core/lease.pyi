@@ -2,19 +2,16 @@ from typing import final
 
 @final
 class Lease:
-    """A right to serve reads locally until an instant of the lease clock (`tenure._core.clock.now_ns`).
+    """A right to serve reads locally until a given time on the lease clock (`tenure._core.clock.now_ns`).
 
     Safe to share between threads. A forked child finds every lease closed.
     """
 
     def __init__(self) -> None: ...
     def valid(self) -> bool:
-        """Whether the lease covers this very instant; False when the clock cannot be read."""
+        """Whether the lease is valid now. False if the clock cannot be read."""
     def valid_at(self, now_ns: int) -> bool:
-        """Whether the lease covers `now_ns` (nanoseconds of the lease clock).
-
-        The instant of the expiry is not covered.
-        """
+        """Whether the lease is valid at `now_ns` on the lease clock. The expiry time is exclusive."""
     def extend(self, until_ns: int, generation: int) -> bool:
         """Move the expiry to `until_ns` (nanoseconds, rounded down to 2^20 ns) and return True.
 
@@ -31,7 +28,7 @@ class Lease:
         """The current generation, 1 to 2^24 - 1; 0 once closed."""
     @property
     def expiry_ns(self) -> int:
-        """The instant of the lease clock at which the lease ends, in nanoseconds; 0 without a lease."""
+        """The expiry time on the lease clock, in nanoseconds, or 0 if there is no lease."""
     @property
     def remaining_ns(self) -> int:
-        """Nanoseconds for which the lease still holds; 0 when it does not."""
+        """The remaining lease time in nanoseconds, or 0 if the lease is not valid."""
