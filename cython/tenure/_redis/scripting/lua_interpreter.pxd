@@ -10,7 +10,7 @@
 from libc.stdint cimport int32_t, int64_t, uint16_t, uint32_t, uint64_t, uintptr_t
 
 from tenure._core.vec cimport Vec
-from tenure._redis.compiled cimport Call, Command
+from tenure._redis.compiled cimport Call
 from tenure._redis.users.compiled cimport User
 from tenure._store.tree.compiled cimport Key
 
@@ -18,7 +18,6 @@ cdef enum:
     SHA_BYTES = 40              # a SHA1 in hexadecimal
     KEPT_SCRIPTS = 500
     SLOTS = 2048                # size of the hash tables `by_text` and `by_sha`
-    KEPT_NAMES = 64             # size of the cache of command names
     MAX_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
     MAX_HELD_NS = 125_000_000  # the limit for a script that cannot pause: in MULTI, or inside a library function
 
@@ -47,10 +46,6 @@ cdef enum Outcome:
     OUTCOME_LATE = 3            # the script exceeded its time limit
     OUTCOME_GIVEN_UP = 4        # the script was killed, or its caller gave up
 
-cdef struct Name:
-    const char* text            # an interned string that the state keeps alive, identified by its address
-    const Command* command
-
 cdef struct Interpreter:
     State* main
     State* thread               # the coroutine that scripts run in
@@ -60,7 +55,6 @@ cdef struct Interpreter:
     int32_t globals_reference   # the read-only proxy through which scripts see that table
     int32_t library_reference   # the globals of libraries, which are restricted during FUNCTION LOAD
     int32_t loading_reference   # the function that turns that restriction on and off
-    int32_t kept_names_reference
     Allocate allocate           # Lua's original allocator, which the sandbox calls within its memory limit
     void* allocate_data
     uint64_t used_bytes
@@ -71,7 +65,6 @@ cdef struct Interpreter:
     Vec[Script] scripts
     uint16_t by_text[SLOTS]     # each slot is an index into `scripts` plus one, or 0 if empty
     uint16_t by_sha[SLOTS]
-    Name names[KEPT_NAMES]
     # Settings of cjson, which last as long as a script
     bint json_changed
     int32_t json_depth
