@@ -25,7 +25,7 @@ LEFT_OUT = (
     # These compile and run a program for the host architecture.
     "core/test_writer.py",
     # Too close to its timeout under emulation.
-    "engine/test_first_store.py::test_killed_upgrade_resumes_when_run_again",
+    "engine/test_format_upgrade.py::test_killed_upgrade_resumes_when_run_again",
     # These compare with the host's Redis. aarch64 uses fused multiply-add, has a wider `long double`,
     # and gives 0/0 a different sign.
     "redis_commands/test_collections.py::test_random_commands_match_redis",

@@ -1,7 +1,7 @@
 """A service with an embedded member. It watches, locks and writes, and logs each event as a line of JSON.
 
-`test_observers.py` runs this script. After a restart it resumes from the end of its event log. On SIGTERM it writes a
-final key, and prints "done" once it has seen every member's final key.
+`test_watches_and_locks.py` runs this script. After a restart it resumes from the end of its event log. On SIGTERM
+it writes a final key, and prints "done" once it has seen every member's final key.
 
     {"change": [place, key]}                the watcher received a change
     {"anew": [version, keys]}               the watcher fell too far behind and reread all keys

@@ -95,13 +95,13 @@ HAZARDS: dict[str, Elsewhere] = {
     "H47": Elsewhere(
         "a holder returns a key that another client saw expire",
         "needs a store whose own clock is behind the log that it has received, which only the unit tests have",
-        ("tests/unit/store/test_received.py::test_h47_unapplied_timestamp_blocks_reads_of_keys_it_would_expire",),
+        ("tests/unit/store/test_grant_reads.py::test_h47_unapplied_timestamp_blocks_reads_of_keys_it_would_expire",),
     ),
 }
 _STORE = "tests/unit/store/"
 _BUILDS = "tests/faults/test_mixed_versions.py::"
 _VERSIONS = "tests/integration/engine/test_versions.py::"
-_LOST = "tests/integration/redis/test_lost_leaders.py::"
+_LOST = "tests/integration/redis/test_leader_failure.py::"
 HAZARDS |= {
     "S02": Elsewhere(
         "an atomic write is half undone, or changes the tree and not the log",

@@ -20,7 +20,7 @@ from .servers import OTHER_PROGRAMS, Notes, tenure
 from .test_backup import back_up
 from .test_copying import copy, saved
 from .test_following import follow
-from .test_unfinished import abandon
+from .test_interrupted_import import abandon
 
 
 def dump_of(folder, version, *records):

@@ -1,6 +1,6 @@
 """After a connection reset, a follower retries its clients' commands in order, exactly once, with unchanged meaning.
 
-`tests/simulation/test_repetition.py` checks these rules in simulation. These tests check them on real hosts.
+`tests/simulation/test_retries.py` checks these rules in simulation. These tests check them on real hosts.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 import pytest
 from tests.faults.checks import check_cluster
-from tests.faults.test_stopped_leader import redis_client, redis_reads, replies, request
+from tests.faults.test_paused_leader import redis_client, redis_reads, replies, request
 from tests.faults.unguarded import unguarded_packages
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
