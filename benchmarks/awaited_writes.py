@@ -1,7 +1,7 @@
 """Measures the event loop overhead of async writes, and compares their throughput with Redis (fsync on).
 
-Run `python benchmarks/awaited_writes.py`. 64 tasks write to a group of one. The rounds alternate, and each row shows
-the round with the median ratio.
+Run `python benchmarks/awaited_writes.py`. 64 tasks write to a single-member group. Rounds are interleaved, and each
+row shows the round with the median ratio.
 
 The first rows compare the event loop's CPU time per write with that of a plain future completed in batches. The
 target ratio is 2.5.
@@ -148,7 +148,7 @@ async def compare_rates(rounds: int, seconds: float) -> None:
         writes = {OURS: store.aio.set, **await redis_clients(stack, server.port)}
         rates: dict[str, list[float]] = {name: [] for name in writes}
         for write in writes.values():
-            await rate_of(write, seconds)  # opens the connections
+            await rate_of(write, seconds)  # warm up to open the connections
         for number in range(rounds):
             for name in reversed(writes) if number % 2 else writes:
                 rates[name].append(await rate_of(writes[name], seconds))

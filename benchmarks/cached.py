@@ -1,7 +1,7 @@
 """Compares cache hits in `store.cached` and in `cachetools.cached` with a `TTLCache` and a lock.
 
-The candidates alternate in each round, and the medians are compared. The goal is at most twice the time of `cachetools`
-wherever `get` reads from memory.
+Rounds are interleaved and medians are compared. When `get` reads from local memory, a hit should take at most twice
+as long as with `cachetools`.
 """
 
 from __future__ import annotations

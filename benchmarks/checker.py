@@ -1,4 +1,4 @@
-"""Operations per second of the linearizability checker: `python benchmarks/checker.py [--seconds N]`.
+"""Measures the linearizability checker's throughput: `python benchmarks/checker.py [--seconds N]`.
 
 Histories come from a simulated register under low or high concurrency. "compiled" times only the search, on a buffer
 of integers; "python" adds the string interning in `tenure.sim.check`; "file" adds reading JSON lines. Results are

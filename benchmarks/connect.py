@@ -27,7 +27,7 @@ with tenure.open(sys.argv[1], redis="127.0.0.1:0") as store:
     print(store.engine.redis_address, flush=True)
     sys.stdin.read()
 """
-READS, WRITES = 200, 10  # per round
+READS, WRITES = 200, 10  # operations per round
 
 
 def blocking(call: Callable[[], object], count: int) -> Callable[[], Awaitable[int]]:

@@ -1,8 +1,8 @@
 """Compares Django's `cache.get` on `TenureCache`, `LocMemCache`, and `RedisCache` with a local redis-server.
 
-The candidates alternate in each round, and the medians are compared. Each is called through a proxy like Django's
-`cache`, with a small pickled value. Wherever `get` reads from memory, the goals are a tenth of `RedisCache`'s time and
-0.8 of `LocMemCache`'s. The first table covers other cache methods, with and without the proxy.
+Rounds are interleaved and medians are compared. Each backend is called through a proxy like Django's `cache`, with a
+small pickled value. When `get` reads from local memory, the target latency ratios are 0.1 against `RedisCache` and
+0.8 against `LocMemCache`. The first table covers other cache methods, with and without the proxy.
 """
 
 from __future__ import annotations

@@ -2,9 +2,9 @@
 
     python benchmarks/dynamodb.py [--seconds 3] [--rounds 3] [--items 10000] [--json FILE]
 
-`wrk` sends each the same requests over 50 connections. The first run installs the emulators in `build/peers` with `npm`
-and `pip`. An emulator is skipped if that fails, or with `--quick`. tenure syncs every write to a majority of disks
-before it replies.
+`wrk` sends the same requests to each server over 50 connections. The first run installs the emulators in `build/peers`
+with `npm` and `pip`. An emulator is skipped if installation fails, or with `--quick`. tenure syncs every write to a
+majority of disks before it replies.
 """
 
 from __future__ import annotations
@@ -78,14 +78,14 @@ LOADS["GetItem, one client"] = LOADS["GetItem"]
 
 
 class Peer(NamedTuple):
-    """A server for DynamoDB clients."""
+    """A DynamoDB-compatible server."""
 
     name: str
     port: int
 
 
 class Figure(NamedTuple):
-    """The results of one round of wrk."""
+    """The results of one wrk run."""
 
     rate: float
     p50_ms: float

@@ -105,7 +105,7 @@ class Trial:
             "old": old.id,
             "new": new,
             "term": term,
-            # a Python thread records the election, possibly late
+            # use the earliest time, since a Python thread may record the election late
             "elected_ms": (min(elected_ns, write_ns, read_ns) - at_ns) / 1e6,
             "write_ms": (write_ns - at_ns) / 1e6,
             "lease_read_ms": (read_ns - at_ns) / 1e6,

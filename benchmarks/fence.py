@@ -30,7 +30,7 @@ def interleaved(candidates: dict[str, Callable[[], float]], rounds: int) -> dict
 
 
 def measure(rounds: int = 401, count: int = 2_000) -> dict[str, float]:
-    """Median nanoseconds of each candidate, and the two ratios."""
+    """Return each candidate's median time in ns, and the two ratios."""
     checked = held_fence()
     assert checked.try_lease_read() is not None
     read = checked.try_lease_read

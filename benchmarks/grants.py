@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 QUICK = "--quick" in sys.argv
 TURNS = 3 if QUICK else 101
-READS, WRITES = 4000, 20  # per round
+READS, WRITES = 4000, 20  # operations per round
 KEYS = 1000
 LOAD_S = 0.2 if QUICK else 5.0
 WRITERS, WRITES_A_SECOND = 4, 1000

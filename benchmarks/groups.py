@@ -142,7 +142,7 @@ def compare(label: str, numerator: Callable[[], float], denominator: Callable[[]
 
 
 def show(label: str, ratios: list[float]) -> None:
-    """Print the median of the rounds' ratios, and their range."""
+    """Print the median and range of the per-round ratios."""
     ratios = ratios[1:]  # discard the warm-up round
     print(f"{label:<62} {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True)
 
@@ -294,7 +294,7 @@ def name_in(group: int, groups: int) -> str:
 
 
 def pause_after_kill_s(cluster: DemoCluster) -> float:
-    """The time from killing a leader until redis-py's next write to its group has succeeded."""
+    """Kill a leader, and return the time until redis-py can write to that group again."""
     *_, leader = leaders = leaders_of(cluster)
     key = name_in(leader.group, len(leaders))
     with client_of(cluster) as client:

@@ -1,8 +1,8 @@
-"""Compares random reads among a million keys on a leader, in py-lmdb and in a `dict`.
+"""Compares random reads over a million keys in a tenure leader, py-lmdb and a `dict`.
 
-py-lmdb is fastest with one open transaction, which does not see later writes. With a transaction for each read it sees
-them, as `get` does. Keys are bytes with precomputed hashes. Rounds are interleaved and use different keys, and medians
-are compared. A `dict` returns a reference to the value, while the others copy it.
+py-lmdb is fastest with one long-lived transaction, but needs one transaction per read to see new writes as `get` does.
+Keys are bytes with precomputed hashes. Rounds are interleaved and use different keys, and medians are compared.
+A `dict` returns a reference to the value, while the others copy it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Measures the per-request overhead of a rate limit plus a feature flag. The target is 5 us.
 
-The store is a follower in this process, a store that is shared with a follower in another process, or a connection.
-Each figure is the median of five means over half a second, so it includes the work of the background thread.
-The last case is the worst: each request has a new key, so no two requests share a counter. Its window is short,
-so that the process has held its share of the limit for more than one window, like a long-running worker.
+Covers an in-process follower, a follower shared with another process, and a remote connection. Each result is the
+median of five half-second averages, so it includes the background thread's work. The last case is the worst case:
+every request uses a new key and thus a new counter. It uses a short window so that, like a long-running worker,
+the process has held its share of the limit for more than one window.
 
 Also compares reading a settings field with reading a dataclass field. The target ratio is 2.
 """

@@ -45,8 +45,8 @@ SLACK = {
     "snapshots": 1,
     "entries": 2000,
 }
-# A buffer or a heap that grew during a brief stall keeps its size, so memory rises by a step or two. A leak, however,
-# grows in every part of the run. That is checked in the last two thirds.
+# Split the last two thirds of the run into this many parts. A leak grows in every part, whereas a brief stall only
+# enlarges a buffer or the heap once or twice.
 PARTS = 5
 CREEP_KIB = 64
 # Limits that follow from the design, so no sample may exceed them. Snapshot files: two, plus one being written and one
@@ -127,7 +127,7 @@ def slope(samples: list[dict[str, Any]], id: int) -> float:
 
 
 def long_log(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
-    """Run the first part: the long log."""
+    """Run the `log` benchmark."""
     samples: list[dict[str, Any]] = []
     config = {"snapshot_every": plan.snapshot_every, "segment_bytes": plan.segment_bytes}
     with DemoCluster(directory, rate=None, config=config) as cluster, contextlib.ExitStack() as stack:
@@ -167,7 +167,7 @@ def long_log(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
 
 
 def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
-    """Run the second part: a lagging member catches up."""
+    """Run the `laggard` benchmark."""
     config = {} if plan.laggard_every is None else {"snapshot_every": plan.laggard_every}
     with DemoCluster(directory, rate=None, config=config) as cluster, contextlib.ExitStack() as stack:
         cluster.start()
@@ -217,7 +217,7 @@ def laggard(plan: Plan, directory: Path, say: Any = print) -> dict[str, Any]:
         f"  {'leader, milliseconds':22}{'write p50':>10}{'p99':>8}{'max':>8}"
         f"{'lease read p50':>16}{'p99':>8}{'max':>8}{'calls':>16}"
     )
-    unanswered = dict.fromkeys(("p50", "p99", "max"), math.nan)  # a stall can outlast a short window
+    unanswered = dict.fromkeys(("p50", "p99", "max"), math.nan)  # for a window with no replies
     for row in rows:
         writes, reads = unanswered | row["writes"], unanswered | row["reads"]
         say(

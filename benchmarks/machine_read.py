@@ -1,6 +1,6 @@
 """Compares `Coordinator.read` under a lease with `lease_read()` plus a direct call of the same function.
 
-Run `python benchmarks/machine_read.py`. The rounds alternate, and their medians are compared. The goal is a ratio of 2.
+Run `python benchmarks/machine_read.py`. Rounds are interleaved and medians are compared. The target ratio is 2.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def leading_counter(directory: Path) -> Iterator[Coordinator]:
 
 
 def measure(rounds: int = 201, count: int = 4_000) -> dict[str, float]:
-    """Median nanoseconds of each call, and the ratio."""
+    """Return each call's median time in ns, and the ratio."""
     with tempfile.TemporaryDirectory() as directory, leading_counter(Path(directory)) as coordinator:
         names = {"read": coordinator.read, "lease_read": coordinator.lease_read}
         names |= {"function": count_of, "machine": Counter()}

@@ -1,8 +1,8 @@
 """Measures the accuracy of the memory limit.
 
-First compares with redis-server how many values of each size fit. Then measures the growth in resident memory of a full
+First compares how many values of each size fit in tenure and in redis-server. Then measures RSS growth in a full
 three-member cache, as value sizes drift and one key in fifty stays hot. "Store" is a member's shared memory; "process"
-also includes the interpreter and the recent log.
+also includes the interpreter and recent log entries.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from django_cache import start_redis
 
 from tenure.engine._network.ports import free_ports
 
-# Round sizes, and those just below a power of two, which suit Redis's allocator best.
+# Value sizes: round numbers, and sizes just below a power of two (best for Redis's allocator).
 SIZES = (100, 250, 1000, 1018, 2040, 4090, 10_000, 65_530, 135_000, 262_130, 530_000, 1_048_560, 1_100_000, 4_000_000)
 DRIFTS = ((100, 1000), (1000, 100), (2000, 15_000), (20_000, 1_000_000), (2000, 2000))  # the last is a control
 PARTS = 8  # the cache is refilled in this many steps; hot keys are read after each
 
 
 def start_group(stack: contextlib.ExitStack, size: int) -> dict[int, redis.Redis]:
-    """Return a client for each member by its process id, the leader first."""
+    """Start a group and return its clients keyed by member pid, leader first."""
     folder, ports, clients = stack.enter_context(tempfile.TemporaryDirectory()), free_ports(2 * size), {}
     command = [sys.executable, "-m", "tenure", "serve", "--cluster", "cache", "--set", 'fsync="never"']
     command += [f"--member={n + 1}=127.0.0.1:{ports[size + n]},redis=127.0.0.1:{ports[n]}" for n in range(size)]

@@ -52,7 +52,7 @@ class Served:
 
 
 class Observer:
-    """A thread with a connection that is reopened when it breaks."""
+    """A client thread that reconnects automatically."""
 
     def __init__(self, name: str, pause_s: float) -> None:
         self.served = Served()

@@ -6,14 +6,14 @@ import argparse
 
 
 def parser(docstring: str | None) -> argparse.ArgumentParser:
-    """A parser whose help is the script's docstring."""
+    """Return a parser that uses `docstring` as its help text."""
     made = argparse.ArgumentParser(description=docstring, formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("--quick", action="store_true", help="only show that the script works, in a few seconds")
     return made
 
 
 def parse(options: argparse.ArgumentParser, **quick_defaults: object) -> argparse.Namespace:
-    """Read the command line. With `--quick`, these defaults replace the usual ones."""
+    """Parse the command line, applying `quick_defaults` if `--quick` is given."""
     if options.parse_args().quick:
         options.set_defaults(**quick_defaults)
     return options.parse_args()

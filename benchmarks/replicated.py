@@ -1,18 +1,18 @@
 """Compares `Replicated.call` with `dispatch` on an equivalent hand-written state machine, and with PySyncObj.
 
-Run `python benchmarks/replicated.py`; `pip install pysyncobj` adds that library. Each group has three processes, and
-the callers are threads of its leader. The rounds alternate, and the one with the median ratio is shown. The goal for
-`call` is 1.2 times the time of `dispatch`.
+Run `python benchmarks/replicated.py`. PySyncObj is included if it is installed. Each group has three processes, and
+calls come from threads in the leader's process. Rounds are interleaved, and the round with the median ratio is shown.
+`call` should take at most 1.2 times as long as `dispatch`.
 
-tenure syncs every write to a majority of the disks. PySyncObj keeps its log in memory here, and runs with several
-settings: compare its fastest.
+tenure syncs every write to a majority of disks, while PySyncObj keeps its log in memory here. PySyncObj runs in
+several configurations; compare against the fastest.
 
-It also shows the processor time of a call on all three members, with a string and an integer, and with a dataclass as
-both argument and result. `--beside FOLDER` compares these with the tenure in that folder, such as
+Also reports CPU time per call across all three members, once with string and integer arguments and once with a
+dataclass argument and result. `--beside FOLDER` compares these times with another tenure build, such as
 `build/previous/*/src` after `make mixed`.
 
-`--sizes` measures snapshots instead: one member with 100,000 and 1,000,000 dataclass entries and default settings,
-under steady calls of 64 tasks, with a thread that reads. It takes `--beside`, too.
+`--sizes` measures snapshots instead, on one member with default settings and 100,000 or 1,000,000 dataclass entries,
+while 64 tasks make calls and one thread reads. It also supports `--beside`.
 """
 
 from __future__ import annotations
@@ -131,7 +131,7 @@ def peer(settings, id, members, directory):
 
 
 def run_calls(call: Callable[[], object], callers: int, seconds: float) -> tuple[int, float]:
-    """Return the number of calls, and the seconds that they took."""
+    """Return the call count and the elapsed seconds."""
     began = time.perf_counter()
 
     def repeat(_: int) -> int:

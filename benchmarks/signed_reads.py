@@ -1,8 +1,8 @@
-"""Compares the rate of GetItem on members that check signatures and on members that do not.
+"""Compares GetItem throughput with and without signature verification.
 
     python benchmarks/signed_reads.py
 
-Both groups get the same kind of request, signed by botocore, from `wrk` with 50 connections, in turn.
+`wrk` sends botocore-signed requests over 50 connections, alternating between the two clusters.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ TURNS = 7
 
 
 def prepare(port: int, script: Path) -> None:
-    """Fill a table, and write a script for `wrk` with a signed request for each item."""
+    """Fill a table, and generate a `wrk` script with one signed request per item."""
     url = f"http://127.0.0.1:{port}/"
     client = get_session().create_client(
         "dynamodb", REGION, endpoint_url=url, aws_access_key_id=KEY.access_key, aws_secret_access_key=KEY.secret_key

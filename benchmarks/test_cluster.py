@@ -178,22 +178,22 @@ def list_lmdb(tmp_path):
 
 
 @LISTINGS
-def test_50_items_of_tenure(benchmark, listed_store):
+def test_tenure_list_50_items(benchmark, listed_store):
     assert benchmark(lambda: list(listed_store.items(b"listed/", limit=50))) == list(LISTED.items())[:50]
 
 
 @LISTINGS
-def test_50_items_of_lmdb(benchmark, list_lmdb):
+def test_lmdb_list_50_items(benchmark, list_lmdb):
     assert benchmark(list_lmdb, 50, values=True) == list(LISTED.items())[:50]
 
 
 @LISTINGS
-def test_1000_keys_of_tenure(benchmark, listed_store):
+def test_tenure_list_1000_keys(benchmark, listed_store):
     assert benchmark(lambda: list(listed_store.keys(b"listed/"))) == list(LISTED)
 
 
 @LISTINGS
-def test_1000_keys_of_lmdb(benchmark, list_lmdb):
+def test_lmdb_list_1000_keys(benchmark, list_lmdb):
     assert benchmark(list_lmdb, None, values=False) == list(LISTED)
 
 
@@ -203,7 +203,7 @@ def test_get_with_max_age_on_a_follower(benchmark, follower):
 
 
 @READS
-def test_read_of_a_python_machine(benchmark, tmp_path):
+def test_python_state_machine_read(benchmark, tmp_path):
     class Machine:
         count = 0
 
@@ -220,7 +220,7 @@ def test_clock_reading(benchmark):
 
 
 @READS
-def test_skeleton_of_read_index(benchmark, bare):
+def test_read_index_baseline(benchmark, bare):
     assert len(benchmark(bare.measure, READ, 1)) == 1
 
 
@@ -233,12 +233,12 @@ def test_durable_write(plotted, leader):
 
 
 @pytest.mark.benchmark(group="writes")
-def test_skeleton_of_a_durable_write(benchmark, bare):
+def test_durable_write_baseline(benchmark, bare):
     assert len(benchmark(bare.measure, WRITE, 1)) == 1
 
 
 @pytest.mark.benchmark(group="64 callers that write for 20 ms")
-def test_durable_writes_of_many_callers(benchmark, leader):
+def test_concurrent_durable_writes(benchmark, leader):
     term = leader.engine.status().term
     outcome = benchmark(leader.saturate, 64, 0.02)
     if not leader.leads() or leader.engine.status().term != term:

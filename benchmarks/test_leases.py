@@ -1,7 +1,7 @@
 """The single-caller cases of `tenure bench --leases`, for pytest-benchmark. Run `make microbenchmarks`.
 
-Each round is a single call. The JSON file has the percentiles, the quorum rounds and the measured round trip of each
-case in its `extra_info`. The leaders are in this process, so a `GetItem` shares the GIL with its client.
+Each round is a single call. In the JSON output, `extra_info` holds each case's percentiles, quorum rounds and measured
+round-trip time. The leaders run in this process, so the `GetItem` handler shares the GIL with the client.
 """
 
 from __future__ import annotations
@@ -66,5 +66,5 @@ def test_delayed(benchmark, request, clusters, call, delay_ms, reads):
 
 
 @pytest.mark.benchmark(group=f"{GET}, with a delay between the members")
-def test_what_timing_a_single_call_costs(benchmark):
+def test_timer_overhead(benchmark):
     assert benchmark.pedantic(nothing, rounds=MAX_CALLS) is None

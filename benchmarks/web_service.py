@@ -33,7 +33,7 @@ def requests_per_s(url: str) -> float:
 
 
 def main(rounds: int) -> None:
-    """Print the median of the rounds for each route."""
+    """Print each route's median throughput."""
     rates: dict[str, list[float]] = {route: [] for route in ROUTES}
     with tempfile.TemporaryDirectory() as folder, web_service(Path(folder)) as instances, ThreadPoolExecutor(3) as pool:
         instances[0].ask("/release")

@@ -42,7 +42,7 @@ static int reserve(Buffer* buffer, size_t size) {
 // Returns the value's size, TENURE_MISSING or TENURE_ASK. Does not need the GIL.
 static int64_t read_from_memory(const Server* server, const char* key, size_t key_size, Buffer* value) {
     const int64_t max_age_ns = (int64_t)(server->max_age_s * 1e9);
-    for (;;) {  // the value may grow again before the next read
+    for (;;) {  // loop, since the value can grow between reads
         int64_t size = tenure_fence_try_get(server->handle, key, key_size, max_age_ns, value->bytes, value->capacity);
         if (size < 0 || (size_t)size <= value->capacity) return size;
         if (!reserve(value, (size_t)size)) return TENURE_ASK;
@@ -80,7 +80,7 @@ static void reply(int client, const char* status, const char* way, const char* b
         send(client, body, size, MSG_NOSIGNAL);
 }
 
-// False if the client stalls, hangs up, or sends too much.
+// Reads a request. Returns 0 if the client stalls, disconnects or sends too much.
 static int receive_request(int client, char* request) {
     size_t size = 0;
     do {

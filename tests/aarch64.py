@@ -40,7 +40,7 @@ LEFT_OUT = (
 
 
 def python_for_aarch64() -> Path:
-    """The prefix of conda-forge's interpreter, which is installed on first use."""
+    """Install conda-forge's Python if needed, and return its prefix."""
     prefix = programs_folder() / "python3.11-aarch64"
     if not (prefix / "bin" / "python3.11").exists():
         install("python=3.11", prefix, "--platform", "linux-aarch64", "--no-pyc")

@@ -66,7 +66,7 @@ def reached(start: str, graph: Mapping[str, set[str]]) -> set[str]:
 
 
 def circles(graph: Mapping[str, set[str]]) -> set[frozenset[str]]:
-    """The strongly connected components: the largest sets in which each module reaches all others."""
+    """Return the graph's strongly connected components."""
     reach = {module: reached(module, graph) for module in graph}
     return {
         frozenset(other for other in reach[module] if module in reach[other])

@@ -208,7 +208,7 @@ def main() -> int:
         code = subprocess.run(
             [
                 *(sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--timeout", "300"),
-                *("-o", "faulthandler_timeout=3030"),  # under a sanitizer, the test of sizes has a limit of 3000 s
+                *("-o", "faulthandler_timeout=3030"),  # just above the size test's 3000 s timeout
                 *("-m", "not figures and not uninstrumented", tests, *arguments.pytest_args.split()),
             ],
             cwd=ROOT,

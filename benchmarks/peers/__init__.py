@@ -1,1 +1,1 @@
-"""Compares tenure with hashicorp/raft, cowsql's raft and a Redis that syncs every write. Run `make peers`."""
+"""Compares tenure with hashicorp/raft, cowsql's raft and Redis (fsync on every write). Run `make peers`."""

@@ -1,9 +1,9 @@
-"""Compares tenure with hashicorp/raft, cowsql's raft and a Redis that syncs every write.
+"""Compares tenure with hashicorp/raft, cowsql's raft and Redis (fsync on every write).
 
-Each system runs as three processes on loopback, and the systems alternate in every round. The run fails if one of them
+Each system runs as three processes on loopback, and measurements are interleaved. The run fails if any system
 acknowledges writes without syncing them. The results go to peers.json and peers.png in build/peers.
 
-It needs Debian 12 or 13 with g++, strace, redis-server and redis-tools. docs/internals/benchmarking.md has the method.
+Requires Debian 12 or 13 with g++, strace, redis-server and redis-tools. See docs/internals/benchmarking.md.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def main() -> None:
         parser.error("--rounds, --restarts and --keys must be at least 1")
     if reason := systems.unmet_need():
         sys.exit(reason)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the members are stopped, too
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up the members on SIGTERM
 
     systems.build()
     results = {"versions": systems.versions(), "rows": []}

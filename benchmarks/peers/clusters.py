@@ -1,4 +1,4 @@
-"""Starts three processes of one system, and puts load on their leader.
+"""Starts a three-process cluster and runs workloads against its leader.
 
 The member program of each Raft library takes the arguments FOLDER ID ADDRESS ADDRESS ADDRESS. It reads commands of the
 form "VERB COUNT SECONDS" from its standard input, and answers each with one line of numbers:
@@ -51,7 +51,7 @@ def free_ports(count: int) -> list[int]:
 
 
 class Cluster:
-    """Three members of a Raft library. The callers run inside the leader's process."""
+    """A three-member cluster for one Raft library. Load is generated in the leader's process."""
 
     durable_copies = 2  # how many members must have synced a write before it is acknowledged
 
@@ -142,7 +142,7 @@ class Cluster:
 
 
 class ServedCluster(Cluster):
-    """Three members that serve the Redis protocol. The callers are the clients of redis-benchmark."""
+    """A three-member cluster that is benchmarked with redis-benchmark."""
 
     def command(self, index: int, folder: Path) -> list:
         return [*super().command(index, folder), f"{HOST}:{self.redis_ports[index]}"]

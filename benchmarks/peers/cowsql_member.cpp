@@ -1,4 +1,4 @@
-// A hash map that cowsql's raft replicates. clusters.py describes the arguments and the commands.
+// A hash map replicated with cowsql's raft. See clusters.py for arguments and commands.
 //
 // The main thread runs the library's event loop, and owns the node and the map. A second thread reads the commands.
 // The callers of `write` and `read` are callbacks on the loop. In `write-from-thread`, the second thread hands each
@@ -54,7 +54,7 @@ void check(int status) {
 
 double now_s() { return uv_hrtime() / 1e9; }
 
-// ---- The state machine. Commands and snapshots are sequences of pairs, each a key followed by its value.
+// ---- The state machine. Commands and snapshots are sequences of key-value pairs.
 
 std::unordered_map<std::string, std::string> pairs;
 bool took_snapshot;
@@ -288,7 +288,7 @@ void start_node(const char* folder, int id, char** addresses) {
     raft_configuration_init(&members);
     for (int i = 0; i < 3; i++) check(raft_configuration_add(&members, i + 1, addresses[i], RAFT_VOTER));
     int status = raft_bootstrap(&node, &members);
-    if (status != RAFT_CANTBOOTSTRAP) check(status);  // that status is normal after a restart
+    if (status != RAFT_CANTBOOTSTRAP) check(status);  // RAFT_CANTBOOTSTRAP is normal on restart
 
     raft_set_snapshot_threshold(&node, ENTRIES_PER_SNAPSHOT);
     raft_set_pre_vote(&node, true);

@@ -10,8 +10,8 @@ import (
 	"github.com/syndtr/goleveldb/leveldb/opt"
 )
 
-// levelLog is a raft.LogStore in goleveldb, which syncs once for each batch. The usual raft-boltdb syncs twice.
-// A key is the index of an entry. A value has its term (8 bytes), its type (1 byte) and its data.
+// levelLog is a raft.LogStore backed by goleveldb. It syncs once per batch, whereas raft-boltdb syncs twice.
+// Keys are entry indexes. Values hold the term (8 bytes), type (1 byte) and data.
 type levelLog struct {
 	db *leveldb.DB
 }

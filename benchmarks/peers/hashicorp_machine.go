@@ -14,13 +14,13 @@ const (
 	pairBytes  = keyBytes + valueBytes
 )
 
-// machine is the replicated map. A command is a sequence of pairs, each a key followed by its value.
+// machine is the replicated map. A command is a sequence of key-value pairs.
 type machine struct {
 	sync.RWMutex
 	pairs map[string]string
 }
 
-// snapshot has the number of pairs (8 bytes), followed by the pairs.
+// snapshot is an 8-byte count followed by the key-value pairs.
 type snapshot []byte
 
 func (m *machine) get(key string) string {

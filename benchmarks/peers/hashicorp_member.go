@@ -1,4 +1,4 @@
-// A map that hashicorp/raft replicates. clusters.py describes the arguments and the commands. Callers are goroutines.
+// A map replicated with hashicorp/raft. See clusters.py for arguments and commands. Load comes from goroutines.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Draws the rates of all systems on one logarithmic axis."""
+"""Plots each system's throughput on a log scale."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from statistics import median
 
 from benchmarks.peers.systems import COWSQL, HASHICORP, REDIS, TENURE
 
-STYLES = {  # the colour, the marker, and the distance from the middle of the row
+STYLES = {  # (colour, marker, offset within the row)
     TENURE: ("#0072b2", "o", -0.22),
     HASHICORP: ("#e69f00", "s", 0),
     COWSQL: ("#009e73", "D", 0.22),

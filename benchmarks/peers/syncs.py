@@ -1,4 +1,4 @@
-"""Checks with strace that a system syncs its writes. One that did not would win every comparison unfairly."""
+"""Uses strace to check that each system syncs its writes, so that the comparison is fair."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from benchmarks.peers.clusters import Cluster
 
-SYNC = re.compile(r"\bf(?:data)?sync\(|RWF_DSYNC")  # cowsql passes that flag to io_submit
+SYNC = re.compile(r"\bf(?:data)?sync\(|RWF_DSYNC")  # cowsql uses io_submit with RWF_DSYNC
 LOAD_S = 0.4
 
 
@@ -32,10 +32,10 @@ def traced(pid: int, file: Path):
 
 
 def are_enough(syncs: list[int], writes: int, durable_copies: int) -> bool:
-    """Return whether the per-member sync counts suffice for each sequential write to be on enough disks.
+    """Return whether there were enough syncs to put each sequential write on `durable_copies` disks.
 
-    The counts are added up, because a member that falls behind syncs several writes at once, and the followers may take
-    turns in completing the majority.
+    Counts are summed across members, because a lagging member syncs several writes at once, and the majority can
+    include a different follower for each write.
     """
     return sum(min(count, writes) for count in syncs) >= durable_copies * writes > 0
 

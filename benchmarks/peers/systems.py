@@ -39,7 +39,7 @@ def build() -> None:
 
 
 def versions() -> dict[str, str]:
-    """The upstream versions of the peers, without Debian's revisions."""
+    """Return each peer's version, without the Debian revision."""
     packages = dict(re.findall(r"^(\S+)\t(\S+)-", (BUILD / "versions").read_text(encoding="utf-8"), re.MULTILINE))
     redis = subprocess.check_output(["redis-server", "--version"], text=True)
     return {

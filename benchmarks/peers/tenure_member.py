@@ -1,7 +1,7 @@
-"""A member of tenure with its default settings. clusters.py describes the arguments and the commands.
+"""Runs a tenure member with default settings. See clusters.py for arguments and commands.
 
-An optional last argument is the address for Redis clients. The callers of `write`, `read` and `read-index` are threads.
-With the suffix `-async`, they are asyncio tasks.
+An optional last argument is the Redis listen address. The `write`, `read` and `read-index` workloads use threads,
+and their `-async` variants use asyncio tasks.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def call_of(store, verb: str):
 
 
 def measure(store, verb: str, callers: int, seconds: float) -> tuple[float, ...]:
-    # Imported here, so that the benchmark's own imports do not count towards the time of a restart.
+    # Import lazily to keep these imports out of the measured restart time.
     import asyncio
     from concurrent.futures import ThreadPoolExecutor
 
@@ -68,7 +68,7 @@ def measure(store, verb: str, callers: int, seconds: float) -> tuple[float, ...]
             for key in untimed_keys:
                 await call(key)
             if untimed_keys:
-                await asyncio.sleep(0)  # a lease read never yields to the other tasks
+                await asyncio.sleep(0)  # yield explicitly, since lease reads never do
 
     async def run_tasks():
         await asyncio.gather(*map(run_task, range(callers)))

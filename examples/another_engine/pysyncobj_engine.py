@@ -1,7 +1,7 @@
 """An implementation of tenure's `Engine` protocol on top of the Raft library PySyncObj.
 
-It is not a `LeaseProvider`, because PySyncObj's followers vote for another member at any time. README.md has the
-details. So every read commits an empty command, which proves that this member is up to date.
+The engine is not a `LeaseProvider`, because PySyncObj followers can vote for another member at any time (see
+README.md). Instead, every read commits an empty command to prove that this member is up to date.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ class PySyncObjEngine:
             autoTick=False,
             useFork=False,
             maxBindRetries=1,
-            commandsWaitLeader=False,  # a command that waited for a leader could be applied after its timeout
+            commandsWaitLeader=False,  # otherwise a queued command could be applied after its timeout
             **{"appendEntriesPeriod": 2 * TICK_S, "connectionRetryTime": 0.2, **conf},
         )
         self._consumer = MachineConsumer(machine, self.lock)

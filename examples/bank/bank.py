@@ -9,7 +9,7 @@ class Declined(Refused):
 
 
 class Bank:
-    """Balances in cents."""
+    """Holds account balances, in cents."""
 
     def __init__(self) -> None:
         self.balances: dict[str, int] = {}

@@ -1,4 +1,4 @@
-"""One member of the bank, and its HTTP server. `python service.py --help` lists the arguments."""
+"""Runs one bank replica with an HTTP server. See `python service.py --help`."""
 
 import argparse
 import contextlib

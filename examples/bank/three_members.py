@@ -1,4 +1,4 @@
-"""Start three members of the bank as local processes. Ctrl-C stops them."""
+"""Starts three bank replicas as local processes. Ctrl-C stops them."""
 
 import argparse
 import signal

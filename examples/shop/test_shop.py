@@ -26,14 +26,14 @@ def test_a_flag_closes_the_shop(client, tenure_sandbox):
     assert client.post("/orders/tea").status_code == 503
 
 
-def test_a_client_that_orders_too_fast_has_to_wait(client, tenure_sandbox):
+def test_orders_are_rate_limited(client, tenure_sandbox):
     answers = [client.post("/orders/tea") for _ in range(11)]
     assert [one.status_code for one in answers] == [200] * 10 + [429]
     tenure_sandbox.advance(int(answers[-1].headers["Retry-After"]))
     assert client.post("/orders/tea").status_code == 200
 
 
-def test_a_coupon_is_valid_once_and_for_a_day(client, tenure_sandbox):
+def test_coupon_is_single_use_and_expires_after_a_day(client, tenure_sandbox):
     client.post("/coupons/early")
     client.post("/coupons/late")
     assert [client.post("/orders/tea?coupon=early").status_code for _ in range(2)] == [200, 410]

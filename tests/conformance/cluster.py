@@ -57,7 +57,7 @@ def parse_duration(text: str) -> int:
 
 
 def milliseconds(ns: int) -> str:
-    """Round down, like the lease word."""
+    """Format as milliseconds, rounding down as the lease does."""
     return f"{ns // 1_000_000}ms"
 
 
@@ -179,7 +179,7 @@ class Filter:
 
 
 class Cluster:
-    """Pass `node_type` and `guards_off` to use the proof build with some guards disabled."""
+    """A cluster of Raft cores. `node_type` and `guards_off` select the proof build and disable guards."""
 
     def __init__(self, node_type: type[RawNode] = RawNode, guards_off: int = 0) -> None:
         self.node_type = node_type

@@ -36,7 +36,7 @@ def parse_changes(directive: Directive) -> list[Change]:
 
 
 class MembershipChanges:
-    """The log grows by one entry with every command, whether it changed anything or not."""
+    """Runs `confchange` directives. Each one advances the log index, even if it changes nothing."""
 
     def __init__(self) -> None:
         self.changer = Changer()

@@ -12,7 +12,7 @@ from tenure.sim.text import BadScenario, outcome, read_world
 
 
 class Simulated:
-    """Disables `guards_off` in every run, in addition to the guards that the run disables."""
+    """Runs simulator directives, always disabling the guards in `guards_off`."""
 
     def __init__(self, guards_off: tuple[str, ...] = ()) -> None:
         self.guards_off = guards_off

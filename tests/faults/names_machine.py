@@ -1,4 +1,4 @@
-"""The state machine of `test_python_machines.py`."""
+"""The state machine for `test_python_machines.py`."""
 
 from __future__ import annotations
 

@@ -28,9 +28,9 @@ import tenure
 
 CONFIG = tenure.Config(segment_bytes=1 << 17, max_message_bytes=1 << 16)
 PARTS = ("snapshot", "log")
-FAR_S = 4_000_000_000  # Unix time
+FAR_S = 4_000_000_000  # a far-future Unix time
 CENTURY_S = 36500 * 86400
-BRIEF_S = 20  # outlasts the recording
+BRIEF_S = 20  # a short TTL that still outlasts the recording
 CACHED = {"number": 7, "text": "grüße", "nothing": None, "object": {"day": datetime.date(2030, 1, 2)}}
 PAGE = bytes(range(250)) * 8
 PAGES = 400

@@ -167,7 +167,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: service.over.set())
     print("ready", flush=True)
     print("done" if service.run() else "not all was seen", flush=True)
-    sys.stdin.read()  # the others may still need this member
+    sys.stdin.read()  # stay up while other members need this one
     os._exit(0)
 
 

@@ -33,7 +33,7 @@ def test_twenty_thousand_transfers_stay_consistent_under_faults(tmp_path):
     seed = random.randrange(1 << 32)
     faults = FAULTS * 6 + ["upgrade"] * 3
     random.Random(seed).shuffle(faults)
-    # No power cuts mid-upgrade: one that follows a failed command stops a leader running different code, by design.
+    # Avoid power cuts mid-upgrade: after a failed command, a power cut stops a leader with different code, by design.
     first, *_, last = (position for position, fault in enumerate(faults) if fault == "upgrade")
     faults[first : last + 1] = sorted(faults[first : last + 1], key=lambda fault: fault == "cut_power")
     with Campaign(tmp_path, seed=seed) as campaign:

@@ -255,7 +255,7 @@ def test_sole_voter_with_snapshot_ahead_of_log_recovers_all_writes(tmp_path, kin
         assert load.found_on(1) == load.count
 
 
-def test_sole_voter_fails_to_start_if_any_group_has_a_snapshot_ahead_of_the_log(tmp_path):
+def test_sole_voter_fails_to_start_if_any_snapshot_is_ahead_of_its_log(tmp_path):
     with loaded(tmp_path, "groups", size=1) as (cluster, _):
         cluster.engines[1].groups[2].take_snapshot()
         cluster.stop(1)
@@ -515,7 +515,7 @@ def test_recover_salvages_intact_data_of_a_single_member(tmp_path, kind, harmed,
             cluster.stop(1)
 
 
-def test_a_recovery_still_skips_a_command_that_raised(tmp_path):
+def test_recovery_still_skips_a_failed_command(tmp_path):
     with LocalCluster(1, directory=tmp_path, **KINDS["class"]) as cluster:
         load = Load(cluster)
         with pytest.raises(errors.CommandFailed):
@@ -523,13 +523,13 @@ def test_a_recovery_still_skips_a_command_that_raised(tmp_path):
         load.write(1)
         cluster.kill(1)
         for path in (tmp_path / "1").glob("snap-*"):
-            path.unlink()  # a rollback may have taken one
+            path.unlink()  # a rollback may have created a snapshot
         made = recovery.recover(tmp_path / "1", 1, cluster.addresses[1])
         cluster.start(1, cluster_id=made.cluster_id)
         assert load.found_on(1) == load.count
 
 
-def test_opening_replicated_class_directory_as_store_does_not_report_damage(tmp_path):
+def test_opening_class_directory_as_store_does_not_report_corruption(tmp_path):
     with loaded(tmp_path, "class", size=1) as (cluster, load):
         cluster.stop(1)
         with pytest.raises(errors.CorruptLog, match=r"is intact.*Replicated") as caught:

@@ -13,14 +13,14 @@ from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
 from tests.harness.timing import STABLE
 
-# Append, because a script there would shadow a package that other tests import.
+# Append, so that benchmark scripts do not shadow installed packages.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import failover
 
 SHORTEST_MS = 750  # minimum time left on the followers' no-vote promises at the kill
 LONGEST_MS = 4_000  # allows for one extra election round
-KILLS = 3  # enough that an election may need the vote of a member that was killed with promises outstanding
+KILLS = 3  # enough kills that an election may need a restarted member's vote
 
 
 @pytest.mark.figures

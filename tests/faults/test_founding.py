@@ -120,7 +120,7 @@ def test_members_added_only_in_settings_do_not_bootstrap_a_second_group(
     assert read(cluster, cluster.leader_id(among=(2, 3)), "money") == "100"
 
 
-def test_founder_that_lost_its_disk_stops_its_duplicate_group_and_can_rejoin(
+def test_wiped_founder_stops_its_duplicate_group_and_can_rejoin(
     cluster: ProcessCluster,
 ) -> None:
     everybody = cluster.addresses[1]
@@ -213,7 +213,7 @@ def test_member_rejoins_under_a_new_id_after_each_disk_loss(cluster: ProcessClus
     wait_until(lambda: not any(notices(cluster, id) for id in cluster.members), "nobody complains")
 
 
-def test_without_automatic_replacement_a_lost_member_waits_for_the_operator(tmp_path: Path) -> None:
+def test_wiped_member_waits_for_operator_if_auto_replace_is_off(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path, config=replace(STABLE, replace_lost_members=False)) as cluster:
         leader = cluster.leader_id()
         write(cluster, "k", "v")
@@ -250,9 +250,7 @@ def test_member_restored_from_old_copy_catches_up_before_voting(cluster: Process
     assert read(cluster, cluster.leader_id(among=(restored, behind)), "k") == "new"
 
 
-def test_outdated_directory_copy_cannot_elect_a_leader_missing_acknowledged_writes(
-    cluster: ProcessCluster, tmp_path: Path
-) -> None:
+def test_stale_directory_copy_cannot_elect_an_outdated_leader(cluster: ProcessCluster, tmp_path: Path) -> None:
     """Two processes run on copies of one directory. Then all members that have the write stop, and the copy is left."""
     leader = start_all(cluster)
     copied, behind = cluster.others(leader)

@@ -119,7 +119,7 @@ def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, roun
             list(map(shop.freeze, frozen))
             shop.wait_for_maps()
             all_progress()
-            list(map(shop.resume, frozen))  # they still believe that they lead, and have requests in their sockets
+            list(map(shop.resume, frozen))  # the old leaders resume with requests queued on their sockets
             shop.start(killed)
             all_progress()
     for worker in workers:

@@ -1,4 +1,4 @@
-"""Snapshots leak nothing, in a short run of `benchmarks/long_log.py`, and a lagging member catches up during writes."""
+"""A short run of `benchmarks/long_log.py`: checks for leaks, and for snapshot catch-up under load."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire, encode
 
-# Append, because a script there would shadow a package that other tests import.
+# Append, so that benchmark scripts do not shadow installed packages.
 sys.path.append(str(Path(__file__).resolve().parents[2] / "benchmarks"))
 
 import long_log

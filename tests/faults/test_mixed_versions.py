@@ -224,7 +224,7 @@ def test_mixed_cluster_survives_broken_silent_or_slow_links(tmp_path: Path, seed
 
 
 @pytest.mark.uninstrumented
-def test_leader_cancels_blocking_pop_of_older_follower_on_silent_link(tmp_path: Path, former: Path) -> None:
+def test_silent_link_cancels_blocking_pop_from_older_follower(tmp_path: Path, former: Path) -> None:
     """The follower keeps sending greetings, so the leader must detect the fault from the missing replies."""
     if (former.parent / "cython/tenure/_net/silence.pyx").exists():
         pytest.skip("that build notices silence, and replaces the connection itself")

@@ -186,7 +186,7 @@ def settle_read(
         tally.stale_racing += not unaware
 
 
-def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Book, long: bool) -> None:
+def test_paused_leader_serves_no_stale_read(tmp_path: Path, book: Book, long: bool) -> None:
     rounds = 50 if long else 6
     tally = Tally()
     with ProcessCluster(tmp_path, network="proxy", config=SHORT_PROMISE, io_threads=2) as cluster:
@@ -204,7 +204,7 @@ def test_a_leader_that_was_paused_serves_no_stale_read(tmp_path: Path, book: Boo
 
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
-def test_without_the_expiry_check_stale_reads_are_found(tmp_path: Path, book: Book) -> None:
+def test_paused_leader_serves_stale_reads_without_the_expiry_check(tmp_path: Path, book: Book) -> None:
     """Control test: the same scenario on a build whose leases never expire."""
     packages = unguarded_packages()
     tally = Tally()

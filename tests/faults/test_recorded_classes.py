@@ -71,7 +71,7 @@ class Shop:
 
     @command
     def fail(self):
-        self.left.clear()  # it no longer raises, so only the log's skip entries keep it from running
+        self.left.clear()  # no longer raises, so replay must rely on the log's skip entries
 
 
 @pytest.fixture
@@ -122,7 +122,7 @@ def test_reads_recorded_call_results_and_supported_commands(sample):
             one.call(Shop.sell, None)
 
 
-def test_recorded_initial_state_overrides_the_machines_own(sample):
+def test_recorded_initial_state_overrides_constructor_state(sample):
     class Tally:
         pieces = (b"{}",)
 

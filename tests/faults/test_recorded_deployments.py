@@ -236,7 +236,7 @@ def lines_of(sample, monkeypatch):
 
 
 @pytest.mark.parametrize("name", ["behind-a-failure", "behind-a-snapshot"])
-def test_recorded_code_fingerprint_decides_whether_failing_command_is_skipped(sample, lines_of, name):
+def test_skipping_a_failed_command_depends_on_recorded_fingerprint(sample, lines_of, name):
     meant = sample.contents[name]
     assert lines_of(name, is_changed=True, failing="bad") == meant["with other code"]
     assert lines_of(name, is_changed=True, failing="bad", skip_failing_up_to=1000) == meant["with skip_failing_up_to"]

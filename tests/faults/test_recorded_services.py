@@ -58,7 +58,7 @@ class Shop:
 
 @pytest.fixture
 def sample(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Sample:
-    lengthen(monkeypatch)  # a slow disk would make a free lock look held
+    lengthen(monkeypatch)  # avoid lock timeouts on a slow disk
     return Sample("3757888", tmp_path)
 
 

@@ -110,7 +110,7 @@ def written(op: str, value: Any, out: Any, at: int, status: Any = "ok") -> Opera
         [written("set", "new", None, 1, "fail"), written("get", None, "old", 2), written("cas", ("new", "x"), True, 3)],
     ],
 )
-def test_the_checker_finds_a_refused_write_that_took_effect(refused_and_then: list[Operation]) -> None:
+def test_checker_detects_rejected_write_that_took_effect(refused_and_then: list[Operation]) -> None:
     before = written("set", "old", "OK", 0) if refused_and_then[0].op != "incr" else written("get", None, None, 0)
     assert check([before, *refused_and_then]).verdict is Verdict.VIOLATION
     unknown = [written(one.op, one.value, None, 1, "unknown") for one in refused_and_then[:1]]

@@ -50,12 +50,12 @@ class Upgraded(ProcessCluster):
         return self.first.parent / "tests" / "faults" / "member_process.py" if is_old else super().program(id)
 
     def options(self, id: int) -> dict[str, object]:
-        """Leaves out what the first version did not support."""
+        """Omit options that the first release lacks."""
         old = {"--redis": None, "--config": json.dumps(settings_of(self.config))}
         return super().options(id) | (old if self.packages[id] == self.first else {})
 
     def prepare(self, id: int) -> None:
-        """Do what the manual requires before a member of the first version stops."""
+        """Run the documented pre-upgrade steps on an old member."""
         assert self.ask(id, op="snapshot")["status"] == "ok"
 
     def upgrade(self, id: int) -> None:
@@ -80,7 +80,7 @@ def writes_pause(load: Load, since_ns: int) -> float:
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(900)  # the first round waits for the compiler
+@pytest.mark.timeout(900)  # includes compile time
 @pytest.mark.parametrize("number", range(1, max(ROUNDS, 1) + 1))
 def test_rolling_upgrade_from_first_release_loses_no_write(
     tmp_path: Path, book: Book, seed: int, first: Path, number: int

@@ -46,7 +46,7 @@ def until_closed(task: Callable[[], None]) -> None:
 
 
 def order() -> bytes:
-    """Only the lock keeps two orders from getting the same number."""
+    """Allocate an order number, relying on the lock for uniqueness."""
     with store.lock("orders", ttl=60):
         number = b"%d" % (int(store.get("orders") or 0) + 1)
         store["orders"] = number

@@ -1,4 +1,4 @@
-"""The seeds of the target `redis`: short sessions in which every command succeeds.
+"""Seeds for the `redis` target: short sessions in which every command succeeds.
 
 They use the abbreviations of `_dev/fuzz/commands.pyx`. All names are one byte long, and all counts are 1; the fuzzer
 chooses other sizes. Requests are inline, since a mutation of an array mostly breaks its framing.

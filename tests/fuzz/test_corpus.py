@@ -79,7 +79,7 @@ def test_every_command_has_a_seed(made):
     assert missing == {"SCRIPT KILL", "FUNCTION KILL", "TENURE.CHANGES"}  # these need a paused script or a journal
 
 
-def test_redis_target_has_its_commands_in_a_fresh_process():
+def test_redis_target_registers_commands_in_a_fresh_process():
     program = r"from tenure._dev.fuzz import targets; assert targets.run('redis', bytes(10) + b'SADD s a\n') == 1"
     subprocess.run([sys.executable, "-c", program], check=True)
     assert "tenure._redis.commands.compiled" in modules_under_test()

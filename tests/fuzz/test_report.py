@@ -68,7 +68,7 @@ def test_the_table_has_a_line_for_each_target():
     assert lines[2].endswith("too much memory was held (70000 bytes for an input of 12)")
 
 
-def test_cover_reaches_every_edge_with_few_short_inputs():
+def test_minimized_corpus_covers_every_edge():
     control = "\n".join(
         [
             "4", "0", "/a", "/b", "/c", "/d",
@@ -87,7 +87,7 @@ def folders(tmp_path, monkeypatch):
     return tmp_path / "KEPT" / "resp", tmp_path / "FOUND" / "resp"
 
 
-def test_keep_replaces_only_fuzzer_generated_inputs(folders):
+def test_corpus_update_replaces_only_fuzzer_generated_inputs(folders):
     kept, found = folders
     former, stays = kept / "0123456789abcdef", kept / "fedcba9876543210"
     for path in (kept / "seed-a", kept / "once-a-finding", former, stays, found / "new"):

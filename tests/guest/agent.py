@@ -23,7 +23,7 @@ from tenure.errors import OutcomeUnknown, TenureError, Timeout
 
 RNDRESEEDCRNG = 0x5207  # from linux/random.h
 WRITERS = 4
-MAX_WRITES = 2000  # for each writer between two power cuts
+MAX_WRITES = 2000  # per writer, between power cuts
 VALUE_SLOTS = 10  # a writer reuses this many keys for its values, so that the store stays small
 
 
@@ -46,13 +46,13 @@ class Agent:
     acknowledged: list[int]
 
     def warm_up(self) -> None:
-        """Import all that a member needs, so that the saved boot includes it."""
+        """Preload a member's imports before the VM state is saved."""
         with tenure.open("/tmp/warm-up", config=tenure.Config(segment_bytes=2 << 20, call_timeout_s=600)) as store:
             store.set_many(items_of(0, 0))
             list(store.items())
 
     def become_unique(self, seed: str, now: float) -> None:
-        """Make a copy of the saved boot look like a new boot.
+        """Make a restored VM look freshly booted.
 
         Otherwise every copy would draw the same session ids, and its writes would count as retries of earlier ones.
         """
@@ -64,7 +64,7 @@ class Agent:
         time.clock_settime(time.CLOCK_REALTIME, now)
 
     def mount_disk(self) -> None:
-        """Mount the disk. Its driver is loaded only now, so that the saved boot has cached nothing about it."""
+        """Mount the disk. The driver is loaded late to keep disk data out of the saved VM state."""
         shell("modprobe virtio_blk && mount -t ext4 /dev/vda /data")
 
     def open(self, settings: dict, members: dict[str, str] | None = None) -> None:
@@ -85,7 +85,7 @@ class Agent:
             return None
 
     def stored_writes(self) -> list[int]:
-        """Return each writer's number of stored writes, and check that the store holds exactly their effects."""
+        """Return the stored write count per writer, and check that the store's contents match."""
         stored, expected = dict(self.store.items()), {}
         counts = [int(stored.get(b"count/%d" % writer, 0)) for writer in range(WRITERS)]
         for writer, count in enumerate(counts):
@@ -96,7 +96,7 @@ class Agent:
         return counts
 
     def start_writers(self, counts: list[int]) -> None:
-        """Let each writer continue after its stored writes."""
+        """Resume each writer after its last stored write."""
         self.acknowledged = counts
         for writer in range(WRITERS):
             threading.Thread(target=self._write, args=[writer], daemon=True).start()

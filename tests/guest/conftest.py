@@ -9,7 +9,7 @@ from tests.guest.machine import save_boot
 
 @pytest.fixture(scope="session")
 def image(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder with the guest's kernel, initramfs and saved boot, and the log of its console."""
+    """A folder with the guest's kernel, initramfs, saved VM state and console log."""
     if reason := unmet_need():
         pytest.skip(reason)
     folder = tmp_path_factory.mktemp("guest")

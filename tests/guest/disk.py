@@ -24,10 +24,10 @@ REPLY_MAGIC = 0x67446698
 
 
 class Disk:
-    """Starts with an empty ext4 file system.
+    """A simulated disk, initially an empty ext4 file system.
 
     Attributes:
-        has_stopped: whether the disk has stopped answering, as `stop_after` has requested.
+        has_stopped: whether `stop_after` has taken effect.
     """
 
     def __init__(self, file: Path) -> None:
@@ -52,7 +52,7 @@ class Disk:
                 server.join()
 
     def stop_after(self, flushes: int) -> None:
-        """Complete this many more flushes, and stop answering in the middle of the next one that has data to write."""
+        """Complete `flushes` more flushes, then hang during the next non-empty flush."""
         self._flushes_left = flushes
 
     def lose_cache(self, unit_bytes: int | None) -> None:

@@ -21,7 +21,7 @@ from tests.harness.tree import ROOT
 
 PROGRAMS = {"qemu-system-x86_64": "qemu-system-x86", "socat": "socat", "/sbin/mkfs.ext4": "e2fsprogs"}
 DOWNLOADS = ROOT / "build" / "guest"
-DRIVERS = ("virtio", "failover", "net_failover")  # prefixes of the kernel modules that the guest gets
+DRIVERS = ("virtio", "failover", "net_failover")  # name prefixes of the guest's kernel modules
 UNUSED = shutil.ignore_patterns(
     *("site-packages", "test", "config-*", "distutils", "ensurepip", "idlelib", "lib2to3", "pydoc_data", "tkinter"),
     *("_test*", "_tkinter*", "*.opt-?.pyc", "_bench", "_dev"),

@@ -26,7 +26,7 @@ KERNEL_OPTIONS = "console=ttyS0 quiet panic=-1 mitigations=off no_timer_check cr
 
 
 class GuestError(Exception):
-    """A method of the agent has raised an exception, whose class is named by `kind`."""
+    """An exception raised in the guest agent. `kind` is its class name."""
 
     def __init__(self, kind: str, traceback: str) -> None:
         super().__init__(traceback)
@@ -113,7 +113,7 @@ class Machine:
         return reply["result"]
 
     def pause(self) -> None:
-        """Stop the guest's processor and its clocks."""
+        """Pause the guest's CPU and clocks."""
         self.command("stop")
 
     def resume(self) -> None:
@@ -135,7 +135,7 @@ def save_boot(image: Path) -> None:
 
 @contextlib.contextmanager
 def powered_on(image: Path, *, disk: socket.socket | None = None, forwards: Sequence[str] = ()) -> Iterator[Machine]:
-    """Start a guest from the saved boot. Without a connection to a disk, its files stay in memory."""
+    """Start a guest from the saved VM state. Without `disk`, files are kept in memory."""
     with Machine(image, disk, forwards, "-incoming", f"exec:cat {shlex.quote(str(image / 'memory'))}") as machine:
         machine.wait_for_status("running")
         machine.call("become_unique", secrets.token_hex(), time.time())
@@ -145,7 +145,7 @@ def powered_on(image: Path, *, disk: socket.socket | None = None, forwards: Sequ
 
 
 def forward_members(addresses: dict[int, str], guest_id: int) -> tuple[dict[int, str], list[str]]:
-    """Translate loopback addresses for the guest. Return its addresses, and QEMU's rules that forward them."""
+    """Return the member addresses as seen from the guest, and the QEMU port forwarding rules."""
     translated, forwards = {}, []
     for id, address in addresses.items():
         if id == guest_id:

@@ -54,7 +54,7 @@ class Group:
         wait_until(guest_serves, "the guest leads", ignoring=TenureError, timeout_s=GUEST_HANG_S)
 
     def pauses(self) -> Iterator[str]:
-        """Pause the leader repeatedly, and yield the outcome of its first read after its successor's first write."""
+        """Repeatedly pause the leader, write through its successor, and yield the old leader's read result."""
         for _ in range(MAX_PAUSES):
             self.make_guest_lead()
             began = time.monotonic()
@@ -94,6 +94,6 @@ def test_documented_settings_prevent_stale_reads_after_vm_pause(image, tmp_path,
 
 
 @pytest.mark.parametrize("settings", [{}, {"election_timeout_s": 6}], ids=["defaults", "longer_timeout_alone"])
-def test_control_other_settings_allow_stale_reads(image, tmp_path, settings):
+def test_other_settings_allow_stale_reads_after_vm_pause(image, tmp_path, settings):
     with running_group(image, tmp_path, settings) as group:
         assert "stale" in group.pauses()

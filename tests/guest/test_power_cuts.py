@@ -31,7 +31,7 @@ CUTS = (None, SIZE, 4096, 512) * 3
 
 
 def write_until_the_disk_stops(machine: Machine, disk: Disk, stored: list[int], flushes: int) -> list[int]:
-    """Return each writer's number of acknowledged writes."""
+    """Return the acknowledged write count per writer."""
 
     def all_have_written() -> bool:
         return all(now > before for now, before in zip(machine.call("acknowledged_writes"), stored, strict=True))
@@ -40,7 +40,7 @@ def write_until_the_disk_stops(machine: Machine, disk: Disk, stored: list[int], 
     wait_until(all_have_written, "every writer has written", timeout_s=GUEST_HANG_S)
     disk.stop_after(flushes)
     wait_until(lambda: disk.has_stopped, "the disk stops", timeout_s=GUEST_HANG_S)
-    time.sleep(0.3)  # gives a faulty member the chance to acknowledge what it has not synced
+    time.sleep(0.3)  # give a buggy member time to acknowledge unsynced writes
     return machine.call("acknowledged_writes")
 
 
@@ -63,7 +63,7 @@ def test_no_acknowledged_write_is_lost(image, tmp_path):
     assert list(losses(image, tmp_path, SETTINGS, max_flushes=100)) == [0] * (len(CUTS) + 1)
 
 
-def test_control_a_member_that_never_syncs_loses_writes_or_cannot_start(image, tmp_path):
+def test_power_cut_without_fsync_loses_writes_or_prevents_startup(image, tmp_path):
     lost_writes = losses(image, tmp_path, SETTINGS | {"fsync": "never"}, max_flushes=0)
     assert next(lost_writes) == 0  # the first start must succeed
     try:

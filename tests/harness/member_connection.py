@@ -1,4 +1,4 @@
-"""The client of `member_process.py`."""
+"""A client for `member_process.py`."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ class Names:
         fresh.replace(self._path)
 
     def environment(self) -> dict[str, str]:
-        """The environment variables that give a process these names."""
+        """The environment variables that make a process resolve these host names."""
         return preload("names", self.folder) | {HOSTS: str(self._path)}
 
 

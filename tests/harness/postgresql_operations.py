@@ -46,7 +46,7 @@ def data_after_truncate(server, schema):
 
 
 def data_after_delete(server, schema):
-    """Restore after DELETE, which keeps the tables' files."""
+    """Restore after DELETE, so the table files are reused."""
     names = [f"{schema}.{table}" for table in TABLES]
     return data_only(server, schema, f"LOCK {', '.join(names)};" + "".join(f"DELETE FROM {name};" for name in names))
 

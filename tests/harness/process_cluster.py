@@ -232,7 +232,7 @@ class ProcessCluster(MemberProcesses):
         return {"upgrade_trial_s": 0.001} | settings_of(self.config) | self._settings
 
     def options(self, id: int) -> dict[str, object]:
-        """The options of `member_process.py`. Those that are None are left out."""
+        """Return the options for `member_process.py`. None omits an option."""
         return {
             "--directory": self.directories[id],
             "--id": self.identities.get(id, id),
@@ -298,7 +298,7 @@ class ProcessCluster(MemberProcesses):
         return Connection(self.port(id))
 
     def ask(self, id: int, **request: Any) -> dict[str, Any]:
-        """Send one request of `member_process.py` over a persistent connection."""
+        """Send a control request over a persistent connection."""
         if id not in self._connections:
             self._connections[id] = self.connect(id)
         try:

@@ -90,7 +90,7 @@ class Connection:
 
 
 class Proxy:
-    """Serves until it is closed. A context manager.
+    """A TCP proxy, usable as a context manager.
 
     Attributes:
         targets: the server ports, used round-robin. A port that refuses connections is skipped.

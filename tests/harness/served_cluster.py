@@ -40,7 +40,7 @@ class ServedCluster(MemberProcesses):
         front_ends: Sequence[str] = ("redis",),
         settings: Mapping[str, str] | None = None,
     ) -> None:
-        """`front_ends` are "redis" and "dynamodb". `settings` go to the top of the file."""
+        """`front_ends` may include "redis" and "dynamodb". `settings` become top-level keys in cluster.toml."""
         super().__init__(folder, size)
         self.file = folder / "cluster.toml"
         self.arguments = {id: [str(self.file), "--id", str(id)] for id in self.members}
@@ -72,7 +72,7 @@ class ServedCluster(MemberProcesses):
             return None
 
     def state(self, id: int) -> MemberState | None:
-        """Query twice: the status reads the hash after the indexes, so the log may have grown in between."""
+        """Return the member's state. Queries twice, since the hash and indexes are not read atomically."""
         first, second = self.status(id), self.status(id)
         if not (first and second and "term" in first and "term" in second):
             return None

@@ -23,7 +23,7 @@ PACKAGES = {
 
 
 def is_strict() -> bool:
-    """Whether missing programs and all warnings fail tests. Our CI sets the variable, since it installs everything."""
+    """Whether missing programs and warnings fail tests, as they do in CI."""
     return os.environ.get("STRICT_TESTS") == "1"
 
 
@@ -41,7 +41,7 @@ def installed(program: str) -> str:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """Replace pytest's own list, which repeats a reason for each test function that has it."""
+    """Print each skip reason once, instead of once per test function."""
     skipped = terminalreporter.stats.get("skipped")
     if skipped and terminalreporter.hasopt("s") and config.getoption("fold_skipped"):
         terminalreporter.reportchars = terminalreporter.reportchars.replace("s", "")

@@ -135,7 +135,7 @@ def test_collect_garbage_works_during_a_collection_in_another_thread(monkeypatch
 
 @pytest.fixture
 def proxied():
-    """A proxy, and the client's and the server's end of one connection through it."""
+    """Yield a proxy and both ends of a connection through it."""
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,
         Proxy(listener.getsockname()[1]) as proxy,

@@ -41,7 +41,7 @@ def run_files(folder, first, second):
     )  # fmt: skip
 
 
-def test_a_store_that_is_left_open_is_closed_before_the_next_file(tmp_path):
+def test_leaked_store_is_closed_before_the_next_file(tmp_path):
     ran = run_files(tmp_path, LEAVES_A_STORE, FINDS_IT_CLOSED)
     assert ran.returncode == 0, ran.stdout + ran.stderr
 

@@ -16,7 +16,7 @@ from tests.harness.waiting import HANG_S
 
 DEBIANS = Path("/usr/bin/python3.11")
 SUITE = "tests/integration/store/test_calls.py"
-WAYS = "not (follower or groups or shared)"  # these take longest, and run the same Python code as the others
+WAYS = "not (follower or groups or shared)"  # skip the slowest variants; they run the same Python code
 
 pytestmark = pytest.mark.uninstrumented
 
@@ -63,7 +63,7 @@ def run():
     return run
 
 
-def test_shared_status_and_timeout_in_cancelled_task_work_on_oldest_python(run, tmp_path):
+def test_shared_store_and_async_timeout_work_on_oldest_python(run, tmp_path):
     run("-c", PROGRAM, tmp_path / "data")
 
 

@@ -101,7 +101,7 @@ def test_every_module_compiles_for_aarch64(tmp_path, is_exposed):
     assert complaints(CROSS_COMPILER, flags, sources) == ""
 
 
-def test_aarch64_uses_the_crc_instruction_where_the_processor_has_it(tmp_path):
+def test_aarch64_uses_hardware_crc_if_available(tmp_path):
     require(CROSS_COMPILER, EMULATOR)
     program, source = tmp_path / "check", Path(__file__).with_name("crc32c_check.cpp")
     flags = ["-std=c++17", "-O2", "-march=armv8-a", "-static", "-Wall", "-Werror", "-Wl,--wrap=getauxval"]

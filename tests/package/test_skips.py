@@ -1,4 +1,4 @@
-"""A run ends with one line for each reason to skip. With `STRICT_TESTS=1`, a missing program is a failure."""
+"""Skips are summarized by reason. With `STRICT_TESTS=1`, a missing program is a failure."""
 
 import os
 import subprocess

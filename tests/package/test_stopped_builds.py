@@ -85,7 +85,7 @@ def begun_by_the_next_build(project, stage):
 
 
 @each_stage
-def test_no_module_is_started_after_a_failure(project, stage):
+def test_build_starts_no_more_modules_after_a_failure(project, stage):
     order(project, stage, "bc", "wait")
     order(project, stage, "bc", "fail")
     with building(project) as build:

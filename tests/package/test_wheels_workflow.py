@@ -71,7 +71,7 @@ def test_stock_job_runs_the_readme_commands_with_the_system_python():
 
 
 def test_git_archive_of_a_tag_has_the_tagged_version(tmp_path):
-    """GitHub offers such an archive for each release. It has no `.git`."""
+    """GitHub's release archives have no `.git` directory."""
     checkout, unpacked = tmp_path / "checkout", tmp_path / "unpacked"
     checkout.mkdir()
     for name in (".git_archival.txt", ".gitattributes", "pyproject.toml"):
@@ -131,7 +131,7 @@ def brought_by(names):
 
 
 def test_cibuildwheel_tests_can_be_collected_without_an_in_place_build(tmp_path):
-    """Otherwise no wheel would be published."""
+    """A collection error would block the release."""
     said = settings()
     extras = [Requirement(line) for line in importlib.metadata.requires("tenure")]
     extra = [one.name for one in extras if any(one.marker.evaluate({"extra": name}) for name in said["test-extras"])]

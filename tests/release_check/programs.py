@@ -56,7 +56,7 @@ def python(version: str) -> Program:
 REDIS_8 = Program("redis8", "redis-server", "redis-server=8", ("--version",), r"^Redis server v=8\.")
 VALKEY = Program("valkey", "valkey-server", "valkey-server", ("--version",), r"[Ss]erver v=\d")
 POSTGRESQL = Program("postgresql", "postgres", "postgresql", ("--version",), r"PostgreSQL\) (1[89]|[2-9]\d)")
-# Debian 12's QEMU 7.2 runs out of memory when a store reserves its address space.
+# Require QEMU 10: Debian 12's 7.2 runs out of memory when a store reserves address space.
 QEMU = Program("qemu", "qemu-execve-aarch64", "qemu-execve-aarch64>=10", ("--version",), r"version [1-9]\d\.")
 # mod_wsgi is tied to the Python it was built for. If Apache is missing, pip builds that too.
 MOD_WSGI = Program(

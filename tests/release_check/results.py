@@ -37,7 +37,7 @@ class Result:
 
 
 def result_of(tree: str, status: int, seconds: float, output: str) -> Result:
-    """A step passes if its exit status is 0, no test failed, and at least one passed. It may run pytest repeatedly."""
+    """Parse a step's pytest runs. Success requires exit status 0, no failures and at least one pass."""
     output = COLOUR.sub("", output)
     counts: Counter[str] = Counter()
     for summary in SUMMARY.findall(output):

@@ -100,7 +100,7 @@ def create(root: Path, suite: str) -> None:
     install = ("apt-get", "install", "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0")
     run_inside(root, *install, *packages_of_the_readme(), DEBIAN_FRONTEND="noninteractive")
     run_inside(root, "useradd", "--create-home", "--user-group", USER)
-    # A local clone has hard links, through which `chown` would change the files of this repository.
+    # Use --no-local: with hard links, `chown` would also affect this repository's files.
     subprocess.run(["git", "clone", "--quiet", "--no-local", ROOT, root / CLONE], check=True)
     run_inside(root, "chown", "--recursive", f"{USER}:", f"/{CLONE}")
 

@@ -66,7 +66,7 @@ def test_stale_read_is_a_violation(script: Script, answer: str, verdict: Verdict
 
 
 @pytest.mark.parametrize(("call", "verdict"), [(30, Verdict.LINEARIZABLE), (31, Verdict.VIOLATION)])
-def test_operations_that_share_an_endpoint_are_concurrent(script: Script, call: int, verdict: Verdict) -> None:
+def test_operations_with_touching_intervals_are_concurrent(script: Script, call: int, verdict: Verdict) -> None:
     script.set("1", (0, 10))
     script.set("2", (20, 30))
     script.get("1", (call, 50))

@@ -10,7 +10,7 @@ from tenure.sim.schedule import Fault
 from tenure.sim.simulation import InvariantViolation, Simulation, StaleHistory
 
 SEEDS = range(1, 21)
-# Member 3 lags, so only member 2 has the leader's last entries. It loses them, and the leader is cut off.
+# Member 3 lags, member 2 loses the leader's last entries, and the leader is partitioned away.
 WORST_ORDER = (
     *first_leads(3),
     cut(4900 * MS, 1, 3),

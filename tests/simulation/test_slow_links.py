@@ -87,7 +87,7 @@ def test_leader_with_a_slow_uplink_is_replaced_once_and_commits_resume(leases):
 
 
 @pytest.mark.parametrize("planted", [None, "slow-leader-stays", "backlog-stays"])
-def test_h64_keeping_a_slow_leader_or_its_backlog_violates_liveness(planted):
+def test_h64_disabling_backlog_handling_violates_liveness(planted):
     simulation = Simulation(1, CALM, {planted} - {None}, faults=[*first_leads(3), THROTTLED])
     report = simulation.run(until_ns=BEGIN_NS + 70 * S)
     assert [one.what for one in report.violations] == ["no operation ended well for too long"] * (planted is not None)

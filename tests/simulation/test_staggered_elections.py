@@ -65,7 +65,7 @@ def test_h59_one_voter_cut_off_from_the_leader_causes_no_election(member):
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("promise_ns", [990 * MS, 500 * MS])
 @pytest.mark.parametrize("member", [2, 3])
-def test_h60_vote_request_is_retried_for_a_lagging_voter_that_missed_ticks(member, promise_ns):
+def test_h60_vote_request_is_retried_if_voter_missed_ticks(member, promise_ns):
     behind = Fault(kind="partition", at_ns=DEATH_NS - 30 * MS, member=1, other=member, until_ns=NEVER_NS)
     pause = Fault(kind="pause", at_ns=DEATH_NS + 100 * MS, member=member, value=150 * MS)
     busy = {"think_max_ns": 10 * MS, "writer_think_max_ns": 10 * MS, "read_percent": 0}
@@ -82,7 +82,7 @@ def test_h61_dead_or_lagging_voter_delays_election_by_one_turn(member, state):
 
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("round_trip_ms", [100, 200, 300])
-def test_h62_staggered_elections_are_no_slower_than_random_on_slow_links(round_trip_ms):
+def test_h62_staggering_does_not_delay_elections_on_slow_links(round_trip_ms):
     links = {"delay_min_ns": round_trip_ms * MS * 9 // 20, "delay_max_ns": round_trip_ms * MS * 11 // 20}
     runs = [(failover(seed, **links), failover(seed, turns=False, **links)) for seed in SEEDS]
     with_turns, without = zip(*(pair for pair in runs if pair != (math.inf, math.inf)), strict=True)

@@ -16,7 +16,7 @@ def stop_and_erase_last_batch(cluster):
     segment.write_bytes(data[: damage.batches(data)[-1][0]].ljust(len(data), b"\0"))
 
 
-def test_one_of_three_voters_refuses_to_start():
+def test_lost_log_tail_prevents_startup_with_three_voters():
     with LocalCluster(3) as cluster:
         stop_and_erase_last_batch(cluster)
         with pytest.raises(CorruptLog):

@@ -121,7 +121,7 @@ RULES: dict[str, Callable[[Any, Any], Iterator[str]]] = {
 
 
 def breaks(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
-    """One line for everything of `old` that is missing or stricter in `new`."""
+    """Yield a message for each breaking change from `old` to `new`."""
     for section, before in old.items():
         after = new[section]
         if section == "python":

@@ -11,7 +11,7 @@ from tenure.testing import sandbox
 
 
 class Home(SimpleTestCase):
-    def test_the_site_and_each_session_count_visits(self):
+    def test_visits_are_counted_per_site_and_per_session(self):
         self.client.get("/")
         self.assertContains(self.client.get("/"), "visit 2 of the site, and 2 of yours")
         self.assertContains(self.client_class().get("/"), "visit 3 of the site, and 1 of yours")
@@ -27,7 +27,7 @@ class Home(SimpleTestCase):
         sandbox().override(flags, banner="Closed on Monday")
         self.assertContains(self.client.get("/"), "Closed on Monday\nvisit 1 of")
 
-    def test_an_instance_without_its_store_is_not_ready(self):
+    def test_readiness_check_fails_during_a_store_outage(self):
         with sandbox().unavailable():
             assert self.client.get("/ready").status_code == 503
         assert self.client.get("/ready").status_code == 200

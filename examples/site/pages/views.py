@@ -19,7 +19,7 @@ flags = store.settings("flags/", Flags)
 
 
 def home(request: HttpRequest) -> HttpResponse:
-    """Count the visit, for the site and in the visitor's session."""
+    """Increment the site-wide and per-session visit counts."""
     request.session["visits"] = own = request.session.get("visits", 0) + 1
     text = f"{flags.banner}\nvisit {store.increment('visits')} of the site, and {own} of yours\n"
     return HttpResponse(text, content_type="text/plain; charset=utf-8")

@@ -95,7 +95,7 @@ HAZARDS: dict[str, Elsewhere] = {
     "H47": Elsewhere(
         "a holder returns a key that another client saw expire",
         "needs a store whose own clock is behind the log that it has received, which only the unit tests have",
-        ("tests/unit/store/test_grant_reads.py::test_h47_unapplied_timestamp_blocks_reads_of_keys_it_would_expire",),
+        ("tests/unit/store/test_grant_reads.py::test_h47_unapplied_timestamp_blocks_reads_of_expiring_keys",),
     ),
 }
 _STORE = "tests/unit/store/"

@@ -37,7 +37,7 @@ def kill(child):
 
 
 def kill_in_the_stalled_sync(folder, faults):
-    """Returns the last acknowledged index."""
+    """Kill the writer during a stalled sync, and return its last acknowledged index."""
     with start(folder, 500, faults) as child:
         return max(map(int, iter(child.read_line, "stalled\n")))
 
@@ -62,7 +62,7 @@ def test_acknowledged_batches_survive_and_unsynced_ones_do_not(tmp_path):
 
 
 def test_unsynced_batch_survives_sigkill_without_simulated_power_loss(tmp_path):
-    """The control for the test above: the fault injection loses the batch, not the signal."""
+    """Control for the test above: SIGKILL alone does not lose the batch."""
     folder = tmp_path / "host"
     seen = kill_in_the_stalled_sync(folder, "stall_sync=100:until_told")
     assert recovered(folder) == seen + 1

@@ -92,7 +92,7 @@ def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoint
 
     for id in set(endpoints) - {old}:
         cluster.stop(id, graceful=False)
-    cluster.campaign(old)  # as its election timeout would
+    cluster.campaign(old)  # simulate an election timeout
     expect(page.locator("#summary")).to_contain_text("knows no leader")
     expect(page.locator("#summary")).to_contain_text(f"member {old} cannot reach member")
     expect(page.locator("#lease-now")).to_contain_text("No lease")
@@ -103,7 +103,7 @@ def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoint
 @pytest.mark.parametrize(
     ("cluster", "heading", "title"), [(None, "tenure", "tenure"), ("shop", "tenure shop", "shop · tenure")]
 )
-def test_the_heading_names_the_cluster_unless_it_has_the_default_name(page, tmp_path, cluster, heading, title):
+def test_heading_shows_only_a_non_default_cluster_name(page, tmp_path, cluster, heading, title):
     with tenure.open(tmp_path, cluster=cluster, config=STABLE) as store, tenure.admin.serve(store) as endpoint:
         page.goto(f"http://127.0.0.1:{endpoint.port}/")
         expect(page.locator("#source")).to_contain_text("Served by member 1")

@@ -109,7 +109,7 @@ def test_a_process_counts_its_reads_of_a_shared_store(tmp_path):
         before = reads()
         for _ in range(100):
             store.get("key")
-        assert 100 <= reads() - before <= 104  # each scrape reads, too
+        assert 100 <= reads() - before <= 104  # each scrape also counts as a read
 
 
 @pytest.mark.parametrize(("id", "expected"), [(1, (3, 0)), (2, (0, 3))])

@@ -64,7 +64,7 @@ def test_a_full_store_is_reported_until_it_has_space_again(tmp_path, caplog, by_
         assert ask_status(admin)["notices"] == []
 
 
-def test_the_notice_names_the_group_that_is_full(tmp_path):
+def test_store_full_notice_identifies_the_group(tmp_path):
     known = {"cluster_id": "shop", "member_id": 1, "members": {1: "127.0.0.1:0"}, "config": CONFIG}
     with NativeEngine(KeyValueMachine(), directory=tmp_path, groups=3, **known) as engine:
         fill(ShardedCoordinator.over(engine).groups[2].kv.set)
@@ -72,7 +72,7 @@ def test_the_notice_names_the_group_that_is_full(tmp_path):
         assert "of member 1 in group 2 uses" in notice.message
 
 
-def test_a_full_cache_never_warns_and_counts_its_evictions_without_a_redis_port(tmp_path, caplog):
+def test_full_cache_without_a_redis_port_counts_evictions_and_never_warns(tmp_path, caplog):
     (admin,) = free_addresses("a").values()
     config = replace(STABLE, max_memory_bytes=LIMIT, eviction_policy="allkeys-lru", snapshot_every=20)
     for start in range(3):

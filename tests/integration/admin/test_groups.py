@@ -69,7 +69,7 @@ def registry_of(source):
     return registry
 
 
-def test_transfer_leader_can_spread_drain_and_gather_leaders(hosts):
+def test_transfer_leader_command_rebalances_and_drains_members(hosts):
     printed = run("transfer-leader", "--spread", "--admin", hosts.admins[3])  # member 3 leads no group
     assert sorted(leaders(hosts).values()) == [2, 2, 3]
     assert "member 2 leads 2 of 7 groups" in printed
@@ -87,7 +87,7 @@ def test_transfer_leader_can_spread_drain_and_gather_leaders(hosts):
     assert leaders(hosts) == {2: GROUPS}
 
 
-def test_spread_skips_stopped_members_and_invalid_requests_move_no_leader(hosts):
+def test_leader_spreading_skips_stopped_members_and_rejects_invalid_requests(hosts):
     for request in ({"spread": 1}, {"spread": True, "target": 2}, {"target": 9}):
         assert ask(hosts.endpoints[1], "/v1/transfer-leader", request)[0] == 400
     assert leaders(hosts) == {1: GROUPS}
@@ -145,7 +145,7 @@ def test_host_is_unhealthy_while_any_group_has_no_leader():
             wait_until(is_healthy)
 
 
-def test_the_page_lists_each_key_once_with_the_value_that_get_returns(sharded):
+def test_admin_page_lists_each_key_once_and_agrees_with_get(sharded):
     store, first = sharded.kv, sharded.groups[0].kv
     names = sorted(f"flag/{'x' * (number % 3)}{number}" for number in range(130))
     for name in names:
@@ -163,7 +163,7 @@ def test_the_page_lists_each_key_once_with_the_value_that_get_returns(sharded):
         assert store.get_many(names[:9]) == [b"false"] * 8 + [b"true"]
 
 
-def test_page_manages_locks_jobs_and_settings_in_every_group(sharded):
+def test_admin_page_manages_locks_jobs_and_settings_in_every_group(sharded):
     store = sharded.kv
     name = next(name for name in "abcdefgh" if sharded.group_of(name) is sharded.groups[2])
     assert sharded.group_of("flags/size") is not sharded.groups[2]

@@ -31,7 +31,7 @@ from tenure.coordinator import Coordinator
 from tenure.errors import TenureError
 
 UNHEALTHY_AFTER_S = 10.0
-GREETING_S = 2.0  # link silence is measured from the last byte
+GREETING_S = 2.0  # interval between peer keepalive messages
 
 
 def ask(endpoint, path="/health", method="GET"):
@@ -58,7 +58,7 @@ def served(size, config=NO_ELECTIONS, **options):
         yield cluster, {id: stack.enter_context(tenure.admin.serve(one)) for id, one in cluster.stores.items()}
 
 
-def test_a_follower_without_a_working_link_to_its_leader_is_unhealthy():
+def test_follower_disconnected_from_leader_is_unhealthy():
     """Member 2 cannot connect to the leader, the leader cannot connect to 3, and 4 has lost only another follower."""
     with Network() as network, served(5, network=network) as (cluster, endpoints):
         began = time.monotonic()
@@ -179,7 +179,7 @@ def test_a_member_that_receives_a_snapshot_stays_healthy():
         assert time.monotonic() - began > UNHEALTHY_AFTER_S
 
 
-def test_only_the_leader_answers_health_leader_with_200():
+def test_leader_health_endpoint_returns_200_only_on_the_leader():
     with served(3, redis=True) as (cluster, endpoints):
         wait_until(lambda: ask(endpoints[1], "/health/leader") == (200, {"healthy": True, "leads": True}))
         wait_until(lambda: ask(endpoints[2], "/health/leader") == (503, {"healthy": True, "leads": False}))

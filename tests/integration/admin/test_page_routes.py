@@ -83,7 +83,7 @@ def test_without_a_token_a_non_loopback_endpoint_serves_no_data():
         Page(None, None, host="0.0.0.0", has_token=False, https=False).check_source(headers)
 
 
-def test_the_public_view_of_the_group_has_no_stored_data(store, with_token):
+def test_public_group_view_exposes_no_stored_data(store, with_token):
     store["secret-key"] = b"secret-value"
     with store.lock("secret-lock"):
         status, group = ask(with_token, "/page/group")
@@ -150,9 +150,9 @@ def test_flag_toggle_requires_the_token_keeps_the_ttl_and_detects_conflicts(stor
     assert store[b"flag\xff"] == b"changed"
 
 
-def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
+def test_held_locks_are_listed_and_counted(store, without_token):
     with store.lock("nightly", ttl=600) as lock, store.elected("scheduler", ttl=600) as role, store.lock(b"\0own"):
-        time.sleep(0.05)  # without a write, so that the age must come from the clock
+        time.sleep(0.05)  # the lock's age must grow even without writes
         locks = ask(without_token, "/page/service", {})[1]["locks"]["locks"]
         assert [(one["name"], one["kind"], one["token"]) for one in locks] == [
             ("scheduler", "elected role", role.token),
@@ -165,7 +165,7 @@ def test_locks_are_listed_and_counted_while_they_are_held(store, without_token):
     assert ask(without_token, "/status")[1]["locks_held"] == 0
 
 
-def test_a_lock_and_a_permit_are_revoked_by_their_tokens(store, with_token, without_token):
+def test_locks_and_permits_can_be_revoked_by_token(store, with_token, without_token):
     def listed():
         return ask(with_token, "/page/service", {}, BEARER)[1]["locks"]["locks"]
 
@@ -183,7 +183,7 @@ def test_a_lock_and_a_permit_are_revoked_by_their_tokens(store, with_token, with
 def test_leader_change_is_reported_as_one_lease_lapse_even_without_the_old_leader(cluster, endpoints):
     old = cluster.wait_for_leader()
     new, term = old % 3 + 1, cluster.engines[old].status().term
-    cluster.stores[new].increment("n")  # ensures that the leader is sending its time, which is used to date a lapse
+    cluster.stores[new].increment("n")  # make the leader send its time, needed to timestamp the lapse
     cluster.engines[old].transfer_leadership(new)
 
     def told():

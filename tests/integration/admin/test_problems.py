@@ -42,7 +42,7 @@ def test_every_problem_kind_has_a_description():
     assert set(PROBLEMS) == set(problems.KINDS)
 
 
-def test_transient_notice_replaces_a_lasting_notice_that_is_being_removed(cluster, endpoints):
+def test_transient_notice_replaces_persistent_notice_pending_removal(cluster, endpoints):
     backend, endpoint = cluster.followers[0]._backend, endpoints[1]
 
     def messages():

@@ -195,7 +195,7 @@ def test_status_prints_its_column_legend_to_stderr(member):
     assert explained == [name for name in heading.split() if name not in ("member", "keys", "up")]
 
 
-def test_settings_are_listed_with_their_defaults_and_errors_and_can_be_edited(service, endpoint):
+def test_admin_page_lists_and_edits_settings(service, endpoint):
     shop = service.settings("shop/", Shop)
     service.set("shop/beta", b"ture", ex=1000)
     rows = wait_until(
@@ -256,7 +256,7 @@ def test_settings_catalog_is_rewritten_only_when_a_default_changes(member, servi
     assert third[1] == "2"
 
 
-def test_the_page_hides_a_stored_secret_and_can_replace_it(member, service, endpoint):
+def test_admin_page_hides_secrets_but_allows_replacing_them(member, service, endpoint):
     pydantic = pytest.importorskip("pydantic")
     login = pydantic.create_model("Login", password=(pydantic.SecretStr, ...))
     model = pydantic.create_model("Model", key=(pydantic.SecretStr, "private"), logins=(list[login], []), size=(int, 1))

@@ -162,7 +162,7 @@ def test_redis_comparison_reports_version_and_cpu_time(short_run, findings):
     assert min(cost["value"], cost["reference"]) > 0.2  # microseconds; a request takes two system calls
 
 
-def test_the_table_shows_every_finding(short_run, findings):
+def test_table_includes_every_result(short_run, findings):
     for finding in findings:
         assert finding["name"] in short_run[1].stdout
 

@@ -81,7 +81,7 @@ def test_candidates_swap_order_in_each_round():
     assert len(list(in_turns(3, -1.0, lambda: 0, lambda: 0))) == 1  # time limit exceeded
 
 
-def test_processor_time_includes_every_thread():
+def test_cpu_time_includes_every_thread():
     def compute() -> None:
         end = time.thread_time() + 0.2
         while time.thread_time() < end:
@@ -122,7 +122,7 @@ def test_late_reply_is_not_mistaken_for_the_next_reply(tmp_path, late):
         remote.close()
 
 
-def test_a_factory_that_raises_is_reported():
+def test_factory_exception_is_reported():
     remote = Remote("thing", int, "no number")
     try:
         with pytest.raises(RemoteFailure, match="ValueError"):

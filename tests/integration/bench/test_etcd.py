@@ -18,7 +18,7 @@ from tenure._bench.live import LiveCluster
 
 pytestmark = pytest.mark.undisturbed("a benchmark measures time")
 
-VALUE_BYTES = 200  # its length needs two bytes in a protocol buffer
+VALUE_BYTES = 200  # long enough for a two-byte protobuf length
 SHORT_LOAD = redis.Load(requests=500, pipelined_requests=0, rounds=1, limit_s=0.0)
 SHORT_EFFORT = etcd_comparison.Effort(rounds=1, scale=0.02, watched=5)
 

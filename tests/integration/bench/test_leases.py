@@ -67,7 +67,7 @@ def test_read_index_needs_a_quorum_round_trip_and_a_lease_read_does_not(short_ru
         assert any(row["lease"]["quorum_rounds_per_read"] == 0 for row in found["rows"] if row["call"] == call)
 
 
-def test_the_lease_ends_between_its_last_read_and_the_new_leaders_first_write(short_run):
+def test_old_lease_expires_before_new_leader_writes(short_run):
     timeline = short_run[2]["timeline"]
     events = timeline["ms_after_the_cut"]
     assert 0 <= events["last_lease_read"] <= events["lease_end"] < events["first_write"] < events["reconnected"]
@@ -106,7 +106,7 @@ def timeline_with(*reads):
     ("began_ms", "value", "is_stale"),
     [(11, 1, True), (25, 1, True), (3, 0, True), (9, 1, False), (11, 2, False), (11, None, False), (-6, 0, False)],
 )
-def test_a_read_is_stale_if_it_misses_a_write_that_was_acknowledged_before_it_began(began_ms, value, is_stale):
+def test_read_missing_an_earlier_acknowledged_write_is_stale(began_ms, value, is_stale):
     read = Read(began_ms * MS, (began_ms + 2) * MS, value, 0)
     assert timeline_with(read).stale_reads == [read] * is_stale
 
@@ -148,7 +148,7 @@ def run_with(monkeypatch, timeline, *arguments, misses=0):
     return CliRunner().invoke(bench, ["--leases", *arguments])
 
 
-def test_a_stale_read_fails_the_run_after_its_results_were_written(monkeypatch, tmp_path):
+def test_stale_read_fails_the_run_but_results_are_saved(monkeypatch, tmp_path):
     stale = timeline_with(Read(11 * MS, 12 * MS, 1, 0))
     result = run_with(monkeypatch, stale, "--json", str(tmp_path / "found.json"), "--plot", str(tmp_path))
     assert result.exit_code == 1
@@ -166,7 +166,7 @@ def test_a_missed_goal_fails_only_a_strict_run(monkeypatch):
 
 
 @pytest.mark.parametrize("other", [["--etcd"], ["--busy-poll", "20"]])
-def test_options_that_do_not_apply_are_refused(other):
+def test_inapplicable_options_are_rejected(other):
     assert CliRunner().invoke(bench, ["--leases", *other]).exit_code == 2
 
 
@@ -209,7 +209,7 @@ def test_error_reply_raises_instead_of_being_timed():
             clients.ask(near, clients.prepared_get(0))
 
 
-def test_a_member_without_a_majority_times_out_for_every_client(tmp_path):
+def test_every_client_times_out_without_a_quorum(tmp_path):
     """`pytest benchmarks` skips a case that times out."""
     with cluster.Cluster(tmp_path, "read_index") as members, ThreadPoolExecutor() as threads:
         members.cut_off_leader()

@@ -154,7 +154,7 @@ def test_numpy_density_matches_the_pure_python_version():
         assert ours == pytest.approx(plain)
 
 
-def test_a_narrow_distribution_is_not_drawn_beyond_its_slowest_call():
+def test_density_plot_stays_within_the_sample_range():
     from tenure._bench import picture
 
     drawn = [10**power for power, height in picture.density(range(170, 184), 2, 5) if height]
@@ -170,7 +170,7 @@ def test_confidence_interval_narrows_with_more_rounds_and_ignores_outliers():
     assert interval([*rounds[:-1], (2.0, 1e9)]) == (ratio, low, high)
 
 
-def test_a_microbenchmark_that_loses_its_leader_is_skipped_and_any_other_error_fails(tmp_path):
+def test_microbenchmark_skips_on_leader_loss_and_fails_on_other_errors(tmp_path):
     shutil.copy(FOLDER / "conftest.py", tmp_path)
     cases = "from tenure import errors\ndef test_stall(): raise errors.OutcomeUnknown('')\n"
     cases += "import pytest\n@pytest.fixture\ndef slow(): raise errors.Timeout('')\ndef test_start(slow): pass\n"

@@ -82,7 +82,7 @@ def follow_the_manual(python: Path, folder: Path) -> None:
     assert run(python, "-W", "error", "-c", SERVER).splitlines() == ANSWERS
 
 
-def test_the_example_answers_while_python_holds_the_gil(tmp_path):
+def test_example_server_responds_while_python_holds_the_gil(tmp_path):
     follow_the_manual(Path(sys.executable), tmp_path)
 
 

@@ -68,7 +68,7 @@ def test_read_loop_runs_without_the_gil(guest: ModuleType, member: tuple[Lease, 
             lease.invalidate()
         return reads.result()
 
-    wait_until(lambda: reads_meanwhile() > 1000)  # on a busy machine, the loop may begin too late
+    wait_until(lambda: reads_meanwhile() > 1000)  # retry if the loop started too late
 
 
 @pytest.mark.parametrize("other", [None, 1, Lease(), AppliedIndex()])
@@ -78,7 +78,7 @@ def test_unsupported_object_raises_type_error_naming_its_type(guest: ModuleType,
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.timeout(1800)  # the first test that needs the wheel waits until it is built
+@pytest.mark.timeout(1800)  # may have to wait for the wheel build
 def test_extension_builds_and_runs_against_the_installed_wheel(installed_python: Path, tmp_path: Path) -> None:
     (site,) = installed_python.parent.parent.glob("lib/python*/site-packages")
     build_guest(tmp_path, site)

@@ -112,7 +112,7 @@ def test_engines_and_coordinators_are_accepted(guest, own):
         assert answer(guest, guest.Reader(source), b"key") == b"value"
 
 
-def test_the_engine_of_a_shared_store_is_accepted(guest, attached):
+def test_shared_store_engine_is_accepted(guest, attached):
     attached["key"] = b"value"
     assert answer(guest, guest.Reader(attached.engine), b"key") == b"value"
 
@@ -132,7 +132,7 @@ def test_custom_state_machine_supports_lease_checks_but_not_key_reads(guest):
         assert reader.get(b"key") == guest.ASK
 
 
-def test_remote_store_handle_always_returns_ask(guest, own):
+def test_remote_store_handle_never_serves_local_reads(guest, own):
     own["key"] = b"value"
     with tenure.connect(own.engine.redis_address, timeout=HANG_S) as connection:
         reader = guest.Reader(connection)
@@ -147,7 +147,7 @@ def test_too_small_buffer_is_not_modified(guest, own):
     assert (small, exact) == (bytes(4), b"12345")
 
 
-def test_wrong_type_or_negative_max_age_returns_ask(guest, own):
+def test_wrong_type_or_negative_max_age_returns_ask_status(guest, own):
     host, _, port = own.engine.redis_address.rpartition(":")
     with redis.Redis(host, int(port)) as client:
         client.sadd("set", "element")
@@ -158,7 +158,7 @@ def test_wrong_type_or_negative_max_age_returns_ask(guest, own):
         own.get("set")
 
 
-def test_a_key_is_not_read_after_its_ttl(guest, store):
+def test_expired_key_is_not_returned(guest, store):
     reader = guest.Reader(store)
     store.set("lasting", b"value", ex=3600)
     store.set("brief", b"value", px=20)
@@ -199,7 +199,7 @@ def test_follower_serves_reads_while_it_has_a_grant(guest):
         assert reader.get(b"key") == reader.read_locally() == guest.ASK
 
 
-def test_deposed_leader_returns_ask(guest):
+def test_deposed_leader_serves_no_local_reads(guest):
     with LocalCluster(3) as cluster:
         leader, successor = cluster.leader, cluster.followers[0]
         leader["key"] = b"old"
@@ -210,7 +210,7 @@ def test_deposed_leader_returns_ask(guest):
         assert reader.lease_remaining_ns() == 0
 
 
-def test_handle_returns_ask_after_close(guest, store):
+def test_handle_serves_no_reads_after_close(guest, store):
     store["key"] = b"value"
     reader = guest.Reader(store)
     assert answer(guest, reader, b"key", FOR_EVER) == b"value"
@@ -304,7 +304,7 @@ def worker_with(guest, directory):
 
 @pytest.mark.uninstrumented  # ThreadSanitizer cannot start threads after such a fork
 @pytest.mark.parametrize("shared", [False, True])
-def test_forked_child_gets_ask_and_does_not_wait_for_parent_readers(guest, tmp_path, shared):
+def test_forked_child_serves_no_reads_and_ignores_parent_readers(guest, tmp_path, shared):
     with worker_with(guest, tmp_path) as worker:
         assert worker.do(IN_A_CHILD.format(shared=shared)) == ([0] * 6, True)
 
@@ -349,8 +349,8 @@ def test_a_read_makes_no_system_call(guest, holder, tmp_path, max_age):
 
 
 @pytest.mark.speed
-def test_a_reader_whose_pin_was_revoked_returns_nothing_from_freed_memory(guest, holding, tmp_path):
-    """The reading process is stopped in mid-copy, and the holder reuses the memory of its value."""
+def test_reader_with_revoked_pin_never_returns_freed_data(guest, holding, tmp_path):
+    """The reader is frozen mid-copy while the member reuses the value's memory."""
     size = 4 << 20
     exporter = holding._backend.link()._holder.tenant.exporter
     numbers = iter(range(1, 10_000))

@@ -29,7 +29,7 @@ def directory(tmp_path):
 
 @pytest.fixture
 def run(directory):
-    """TENURE_REDIS is invalid, so --directory must take precedence."""
+    """Run a command with --directory, overriding an invalid TENURE_REDIS."""
     return lambda *arguments: CliRunner().invoke(
         app, [*arguments, "--directory", str(directory)], env={"TENURE_REDIS": "no address"}
     )

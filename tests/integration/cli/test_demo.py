@@ -178,14 +178,14 @@ def test_ctrl_c_stops_the_demo_and_prints_the_summary(tmp_path):
     assert not members_of(tmp_path)
 
 
-def test_members_do_not_outlive_a_demo_that_is_killed(tmp_path):
+def test_members_exit_when_the_demo_is_killed(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
         wait_for_member(demo, tmp_path)
         demo.kill()
     wait_until(lambda: not members_of(tmp_path), "the members end")
 
 
-def test_fail_leader_requires_at_least_12_seconds():
+def test_fail_leader_option_requires_at_least_12_seconds():
     done = tenure("demo", "--seconds", "5", "--fail-leader")
     assert done.returncode == 2
     assert "needs at least 12 s" in done.stderr
@@ -274,7 +274,7 @@ def test_lease_bar_is_proportional_to_the_remaining_time(left, cells):
 
 
 @pytest.mark.parametrize("width", [60, 80, 110, 200])
-def test_an_empty_scene_is_drawn_at_any_width(width):
+def test_empty_dashboard_renders_at_any_width(width):
     from rich.console import Console
 
     scene = Scene(

@@ -34,7 +34,7 @@ def fill(cluster):
         store[key] = value
 
 
-def test_a_backup_of_a_directory_has_all_its_groups(tmp_path):
+def test_directory_backup_includes_all_groups(tmp_path):
     with LocalCluster(1, groups=3, directory=tmp_path / "old", config=SHORT_PROMISES) as cluster:
         fill(cluster)
         refusal = run("backup", tmp_path / "saved", "--url", tmp_path / "old/1", exit_code=1)

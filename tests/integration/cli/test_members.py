@@ -63,7 +63,6 @@ def hosts(tmp_path):
 
 @pytest.fixture
 def hosts_with_elections(tmp_path):
-    """For tests that stop all members."""
     with Hosts(tmp_path, config=FAILOVER) as made:
         yield made
 

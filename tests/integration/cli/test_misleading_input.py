@@ -62,7 +62,7 @@ def test_two_line_token_is_rejected_by_members_and_commands():
     assert (refused.exit_code, "private has 2 lines" in refused.output) == (2, True)
 
 
-def test_an_access_key_that_continues_on_the_next_line_causes_a_warning(caplog):
+def test_multiline_access_key_causes_a_warning(caplog):
     file = private("[shop]\naws_access_key_id = id\naws_secret_access_key = new\n  old\n")
     assert read_access_keys(file) == {"id": "new\nold"}
     assert "profile shop: an indented line" in caplog.text

@@ -31,7 +31,7 @@ def printed_call(directory, has_address):
 
 
 @pytest.mark.parametrize("has_address", [False, True])
-def test_printed_call_opens_a_recovered_store(tmp_path, has_address):
+def test_suggested_python_snippet_opens_a_recovered_store(tmp_path, has_address):
     with tenure.open(tmp_path / "it's", config=SHORT_PROMISES) as store:
         store["colour"] = b"green"
     with eval(printed_call(tmp_path / "it's", has_address), {"tenure": tenure}) as store:
@@ -39,7 +39,7 @@ def test_printed_call_opens_a_recovered_store(tmp_path, has_address):
 
 
 @pytest.mark.parametrize("has_address", [False, True])
-def test_printed_call_opens_a_recovered_replicated_class(tmp_path, has_address):
+def test_suggested_python_snippet_opens_a_recovered_replicated_class(tmp_path, has_address):
     with Replicated(Counter, tmp_path, config=SHORT_PROMISES) as counter:
         counter.call(Counter.add)
     with eval(printed_call(tmp_path, has_address), {"Replicated": Replicated, "YourClass": Counter}) as counter:

@@ -129,7 +129,7 @@ def test_acknowledged_writes_survive_sigkill(serve, tmp_path):
     )
 
 
-def test_sigusr1_stops_the_exercise_load(serve, tmp_path):
+def test_sigusr1_stops_the_synthetic_load(serve, tmp_path):
     member = serve(*alone(tmp_path, "--exercise", "500"))
     wait_until(lambda: member.status().get("fences", {}).get("writes", 0) > 1, "load", ignoring=NO_ANSWER)
     member.process.send_signal(signal.SIGUSR1)
@@ -215,7 +215,7 @@ def test_second_signal_forces_an_immediate_exit(tmp_path):
             assert cluster.processes[leader].stop() == 128 + signal.SIGTERM
 
 
-def test_until_input_ends_stops_the_server_when_stdin_closes(serve, tmp_path):
+def test_until_input_ends_option_stops_the_server_on_eof(serve, tmp_path):
     member = serve(*alone(tmp_path, "--until-input-ends"))
     member.process.stdin.close()
     assert member.process.wait(HANG_S) == 0
@@ -261,7 +261,7 @@ def test_admin_address_in_use_fails_startup_and_unlocks_the_directory(serve, tmp
     serve(*flags)  # the directory is free again
 
 
-def test_status_fails_for_an_invalid_address_and_for_one_without_a_server():
+def test_status_command_fails_for_invalid_or_unreachable_address():
     assert tenure("status", "nobody").returncode == 2
     port = free_ports(1)[0]
     done = tenure("status", f"127.0.0.1:{port}")
@@ -269,7 +269,7 @@ def test_status_fails_for_an_invalid_address_and_for_one_without_a_server():
     assert "no answer" in done.stdout
 
 
-def test_help_imports_no_simulator_and_no_host():
+def test_help_does_not_import_simulator_or_host():
     code = "import sys; from tenure.cli.app import app; app(['--help'], standalone_mode=False); "
     code += "assert not [m for m in sys.modules if m.startswith(('tenure._dev.proof', 'tenure._host', 'tenure.sim'))]"
     done = subprocess.run(

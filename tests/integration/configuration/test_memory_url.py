@@ -119,7 +119,7 @@ def test_threads_lose_no_update(store):
     assert store.get_many(["run", "locked"]) == [b"!" * 100] * 2
 
 
-def test_a_finaliser_can_count_the_keys_of_a_store_that_is_collected_with_it():
+def test_finalizer_can_call_len_on_a_store_being_collected():
     """The collector clears weak references before it runs finalisers."""
     counts = []
 

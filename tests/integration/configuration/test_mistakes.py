@@ -40,7 +40,7 @@ def sparse_file(name, size):
 
 
 @pytest.mark.parametrize(("value", "warnings"), [('"false"', 1), ('"0"', 1), ('"true"', 0), ("true", 0)])
-def test_learner_given_as_text_stays_a_learner_and_warns_once(value, warnings, caplog):
+def test_string_value_for_learner_counts_as_true_and_warns_if_misleading(value, warnings, caplog):
     tables = "".join(f'[members.{id}]\npeer = "{peer}"\n' for id, peer in free_addresses([1, 2, 3]).items())
     Path("cluster.toml").write_text(f'cluster = "shop"\ndirectory = "data"\n{tables}learner = {value}\n')
     assert run("serve --check cluster.toml", fails=False).count("tenure members promote 3") == warnings
@@ -137,7 +137,7 @@ def test_import_skips_an_oversized_string_and_copies_the_other_keys(record):
         pytest.param(gzip.compress(b"PK\x03\x04"), "gzip -d", id="gzipped backup"),
     ],
 )
-def test_restore_names_a_file_of_another_format(content, remedy):
+def test_restore_suggests_a_command_for_other_file_formats(content, remedy):
     Path("file").write_bytes(content)
     assert remedy in run("restore file data")
 
@@ -153,12 +153,12 @@ def test_cluster_name_that_is_not_utf8_is_refused():
         tenure.open("data", cluster="caf\udce9")
 
 
-def test_too_many_prefixes_are_counted_as_given():
+def test_too_many_prefixes_error_reports_counts_before_and_after_merging():
     prefixes = [f"{number}/" for number in range(65)] + [f"1/{number}" for number in range(10)]
     with pytest.raises(InvalidArgument, match=r"75 prefixes were specified \(65 after merging"):
         checked_prefixes(prefixes)
 
 
-def test_oversized_reply_is_not_blamed_on_memory():
+def test_oversized_reply_is_not_reported_as_out_of_memory():
     reason = "the command was executed, but its reply is too large: ask for less at once"
     assert str(refusal(f"ERR {reason}")) == reason

@@ -150,7 +150,7 @@ def test_open_accepts_a_tenure_serve_settings_file(variables):
             assert json.load(answer) == {"healthy": True}
 
 
-def test_a_sole_member_gets_a_redis_address_from_a_variable(variables):
+def test_single_member_reads_redis_address_from_environment(variables):
     address = free_addresses([1])[1]
     variables(url="data", redis_listen=address, redis_password="sesame")
     with tenure.open() as store:

@@ -37,7 +37,7 @@ def member_argument(name):
     return read
 
 
-# For each variable: a value, and a function that returns what tenure makes of it.
+# For each variable: a sample value, and a function that returns the parsed result.
 VARIABLES = {
     **dict.fromkeys((*SETTINGS, "cluster", "member_id", "redis_password_file", "admin_token_file"), ("1", table)),
     **dict.fromkeys(("listen", "redis_listen", "admin_listen"), ("127.0.0.1:1", listen_flags)),

@@ -57,7 +57,7 @@ def page(*options):
 
 
 @pytest.mark.parametrize("source", SOURCES)
-def test_page_requires_the_token_from_the_first_source(configure, source):
+def test_page_command_requires_the_highest_precedence_token(configure, source):
     tenure.open("data").close()
     with page(*configure(with_wrong_fallbacks(source))) as process:
         address = process.read_line().split("/")[2]
@@ -66,7 +66,7 @@ def test_page_requires_the_token_from_the_first_source(configure, source):
 
 
 @pytest.mark.parametrize("source", SOURCES[:3])
-def test_command_sends_the_token_from_the_first_source(configure, admin, source):
+def test_admin_command_sends_the_highest_precedence_token(configure, admin, source):
     with tenure.open("data", admin=admin, admin_token=TOKEN):
         options = configure(with_wrong_fallbacks(source))
         for target in (f"--admin={admin}", "--url=cluster.toml"):
@@ -76,7 +76,7 @@ def test_command_sends_the_token_from_the_first_source(configure, admin, source)
 
 @pytest.mark.parametrize("source", SOURCES[2:])
 @pytest.mark.parametrize("fault", UNUSABLE)
-def test_unusable_token_file_stops_page_but_not_other_commands(configure, admin, source, fault):
+def test_invalid_token_file_is_fatal_only_when_serving_the_admin_page(configure, admin, source, fault):
     with tenure.open("data", admin=admin) as store:
         store["key"] = b"value"
         configure({source: UNUSABLE[fault]})
@@ -92,7 +92,7 @@ def test_unusable_token_file_stops_page_but_not_other_commands(configure, admin,
 
 @pytest.mark.parametrize("command", ["status", "members list", "backup out"])
 @pytest.mark.parametrize("ending", ["\r", "\n", "\u201d"])
-def test_token_that_cannot_be_sent_is_reported_but_not_shown(admin, variables, command, ending):
+def test_malformed_token_is_reported_without_being_printed(admin, variables, command, ending):
     with tenure.open("data", admin=admin):
         variables(admin=admin, admin_token=TOKEN + ending)
         done = CliRunner().invoke(app, command.split())

@@ -131,7 +131,7 @@ def test_explicit_directory_argument_is_taken_literally(name, variables):
         ("/var/lib/shop", "/var/lib/shop"),
     ],
 )
-def test_without_password_masks_the_password(url, shown):
+def test_url_password_is_masked(url, shown):
     assert without_password(url) == shown
 
 

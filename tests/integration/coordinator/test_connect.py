@@ -230,7 +230,7 @@ def without_leader(requests):
 
 def test_unanswered_write_raises_outcome_unknown_even_if_retries_are_rejected():
     def outcome_once_sent():
-        """A stall can make the call time out before anything is sent."""
+        """Return the error type, or a false value if nothing was sent."""
         with pytest.raises((Timeout, OutcomeUnknown)) as caught:
             kv.increment("n")
         return (caught.type is OutcomeUnknown or requests) and caught.type

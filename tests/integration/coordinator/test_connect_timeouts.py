@@ -126,7 +126,7 @@ def test_call_fails_over_from_an_unresponsive_member_within_its_timeout(member, 
             assert call(store, "increment", key, timeout=math.inf if is_greeted else 1.5) == 1
             return time.monotonic() - began
 
-    # A stall can use up a finite timeout.
+    # Retry if a slow machine causes a timeout.
     took_s = wait_until(reaches_the_other, ignoring=() if is_greeted else (Timeout, OutcomeUnknown))
     took_less(took_s, 2 if is_greeted else 1.2)
 
@@ -134,7 +134,7 @@ def test_call_fails_over_from_an_unresponsive_member_within_its_timeout(member, 
 @pytest.mark.parametrize("count", [1, 2])
 def test_write_to_a_slow_member_is_not_resent(gateway, call, count):
     def sends_each_write_once():
-        """After a stall, the second address may answer a probe sooner than the first one."""
+        """Check for duplicate sends. Retried, because a stall can trigger failover."""
         gateway.replies.hurry()
         gateway.commands.clear()
         with tenure.connect([gateway.address] * count, timeout=HANG_S) as store:
@@ -174,7 +174,7 @@ def test_lock_wait_without_a_timeout_fails_over_from_an_unresponsive_member(memb
 
 def test_lock_waiter_does_not_requeue_or_poll_while_its_member_is_healthy(member, gateway):
     def waits_quietly():
-        """A stall legitimately triggers probes, so this check is retried."""
+        """Check for extra requests. Retried, because a stall triggers probes."""
         gateway.commands.clear()
         with ThreadPoolExecutor(1) as pool, tenure.connect(addresses, timeout=HANG_S) as store:
             with member.lock("patient", ttl=3600):

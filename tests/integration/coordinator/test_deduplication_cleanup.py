@@ -19,7 +19,7 @@ SIX_JOBS = replace(STABLE, max_memory_bytes=6 << 20)
 
 
 def await_free_memory(machine):
-    """The store is far from full, so the periodic sweep alone would take ten minutes."""
+    """Wait until the result is freed. The periodic sweep would take ten minutes."""
     wait_until(lambda: memory_of(machine)[0] < len(JOB))
 
 

@@ -130,7 +130,7 @@ def test_first_read_through_each_api_sees_missed_writes(cluster, leader, api, na
 
 
 @pytest.mark.parametrize("name", OTHER_READS)
-def test_first_operator_snapshot_transaction_or_settings_read_sees_missed_writes(cluster, leader, name):
+def test_indirect_first_read_sees_missed_writes(cluster, leader, name):
     read, expected = OTHER_READS[name]
     leader[KEY] = b"7"
     assert first_call(cluster, read) == expected
@@ -162,7 +162,7 @@ def test_peek_limit_on_a_restarted_member_sees_missed_hits(cluster, leader, api)
     assert not first_call(cluster, lambda store: APIS[api](store).peek_limit(api, 1, per=HOUR))
 
 
-def test_a_watch_begins_after_the_missed_writes(cluster, leader):
+def test_watch_on_a_restarted_member_starts_after_missed_writes(cluster, leader):
     def next_value(store):
         with store.watch(KEY) as changes:
             leader[KEY] = b"new"
@@ -182,7 +182,7 @@ def test_len_times_out_until_the_member_has_caught_up():
 
 
 @pytest.mark.parametrize("reads", ["lease", "read_index"])
-def test_len_needs_no_quorum_once_heartbeats_have_shown_that_the_member_is_current(reads):
+def test_len_needs_no_quorum_after_heartbeats_confirm_catch_up(reads):
     with LocalCluster(2, config=replace(STABLE, reads=reads)) as pair:
         follower = pair.stores[2]
         follower[KEY] = b"7"

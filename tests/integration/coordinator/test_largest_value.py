@@ -19,7 +19,7 @@ from tenure.errors import InvalidArgument, TooLarge
 
 
 def frames_of(frame_bytes):
-    """The queue holds just one frame, which is the hardest case for the sender."""
+    """Return a config whose send queue holds just one frame (the worst case)."""
     return replace(STABLE, max_frame_bytes=frame_bytes, max_queued_bytes=frame_bytes, max_message_bytes=1 << 16)
 
 

@@ -29,7 +29,7 @@ from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 
 from .situations import RENEWED_TTL_S
 
-TTL_S = 3600  # a lock that is left behind would make the next client time out
+TTL_S = 3600  # long, so that a leaked lock makes the next client time out
 
 
 @pytest.fixture(scope="module")
@@ -148,7 +148,7 @@ def is_free(store):
 
 
 def test_lock_is_not_reentrant_across_contexts_in_one_thread(store):
-    """A framework runs each request in a context of its own, in any thread of its pool."""
+    """Web frameworks run each request in its own context on a pool thread."""
     lock = store.lock("nightly", ttl=TTL_S, timeout=0)
     with lock:
         for context in (contextvars.Context(), contextvars.copy_context()):
@@ -408,7 +408,7 @@ def test_an_interrupted_or_killed_waiter_is_not_given_the_lock(cluster, end):
 
 
 def test_signal_delivered_to_another_thread_interrupts_a_lock_wait(cluster):
-    """Like a signal that arrives just before the wait, it interrupts no system call."""
+    """Simulates a signal just before the wait: no system call is interrupted."""
     elsewhere = "lambda: (input(), signal.raise_signal(signal.SIGINT))"
     program = f"import threading; threading.Thread(target={elsewhere}, daemon=True).start()\n{INTERRUPTED}"
     command = [sys.executable, "-c", program, follower(cluster)]

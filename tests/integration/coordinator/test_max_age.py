@@ -98,7 +98,7 @@ def test_linearizable_read_resets_the_age_of_the_local_state(tmp_path):
         assert age_in_memory(follower) <= (time.monotonic() - began) * 8 / 7
 
 
-def test_max_age_reads_reflect_own_writes_and_their_observed_state(stores):
+def test_max_age_read_sees_own_writes_and_the_value_that_failed_a_conditional_write(stores):
     leader, follower = stores
     for number in range(30):
         assert follower.increment("n") == int(follower.get("n", max_age=HOUR))

@@ -1,4 +1,4 @@
-"""A store sharded over one host's groups: compiled reads, listings, and clients limited to the first group."""
+"""A store sharded over one host's groups: key routing, listings, and clients limited to the first group."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def python_calls(function):
     return calls[1:]
 
 
-def test_compiled_reads_and_writes_route_each_key_to_the_same_group(engine):
+def test_fast_path_reads_and_writes_use_the_same_key_routing(engine):
     coordinator, draw = ShardedCoordinator.over(engine), random.Random(1)
     store = coordinator.kv
     keys = {bytes(draw.choices(b"{}ab\0\xff", k=size)) for size in range(20) for _ in range(12)}

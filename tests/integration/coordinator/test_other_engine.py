@@ -56,7 +56,7 @@ READS = {
 }
 
 
-def test_leader_needs_one_quorum_round_in_total_and_a_follower_one_per_read(cluster):
+def test_leader_reads_share_one_quorum_round_but_follower_reads_do_not(cluster):
     for name, read in READS.items():
         for id, rounds in ((1, 1), (2, 100)):
             coordinator = Coordinator(engine := OtherEngine(cluster.engines[id]), close_engine=False)
@@ -80,7 +80,7 @@ def test_a_write_to_the_store_starts_the_lease(cluster):
         assert (coordinator.kv.get("key"), engine.rounds) == (b"1", 0)
 
 
-def test_h03_a_read_that_is_confirmed_during_a_transfer_starts_no_lease(cluster):
+def test_h03_read_confirmed_during_transfer_does_not_start_a_lease(cluster):
     leader = cluster.engines[1]
     coordinator = Coordinator(OtherEngine(leader))
     coordinator.lease_read()

@@ -245,8 +245,8 @@ def test_member_with_a_relative_secret_file_is_reopened_after_chdir(tmp_path, mo
         comes_back(store)
 
 
-def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):
-    """A new member would found an empty store in the place of the lost one."""
+def test_member_is_not_reopened_after_a_permanent_failure(tmp_path, monkeypatch):
+    """Reopening would replace the lost store with an empty one."""
     causes = []
 
     def noting(engine):
@@ -266,7 +266,7 @@ def test_a_failure_that_does_not_pass_is_left_alone(tmp_path, monkeypatch):
 
 @both_ways
 def test_directory_removed_after_a_failure_is_not_recreated(tmp_path, shared, obstacles):
-    """An operator might move it to free disk space."""
+    """An operator might move the directory to free disk space."""
     with tenure.open(tmp_path / "data", shared=shared, config=STABLE) as store:
         store["a"] = b"1"
         fail(store)

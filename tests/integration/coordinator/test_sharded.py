@@ -82,7 +82,7 @@ def foreign(sharded: ShardedCoordinator) -> str:
     return next(f"k{n}" for n in range(100) if sharded.group_of(f"k{n}") is not sharded.group_of("home"))
 
 
-def test_a_transaction_that_uses_a_key_of_another_group_writes_nothing(sharded, foreign) -> None:
+def test_cross_group_transaction_writes_nothing(sharded, foreign) -> None:
     store = sharded.kv
     store[foreign] = b"5"
     uses = [
@@ -140,7 +140,7 @@ def test_single_group_store_rejects_keys_of_other_groups(sharded, foreign, call)
     asyncio.run(call(home.aio, "{home}/2"))
 
 
-def test_a_key_in_the_wrong_group_stays_readable_and_limits_work_in_any_group(sharded, foreign) -> None:
+def test_misplaced_keys_and_rate_limits_bypass_the_group_check(sharded, foreign) -> None:
     home = sharded.kv.of("home")
     with pytest.raises(SpansGroups):
         home.snapshot().get(foreign)
@@ -152,7 +152,7 @@ def test_a_key_in_the_wrong_group_stays_readable_and_limits_work_in_any_group(sh
         assert home.delete(f"tenure:limit:100000:k{number}")
 
 
-def test_a_transaction_belongs_to_the_group_of_its_first_key(sharded, foreign) -> None:
+def test_transaction_is_routed_by_its_first_key(sharded, foreign) -> None:
     store = sharded.kv
     uses = [
         lambda txn: txn.set(foreign, b"1"),
@@ -212,7 +212,7 @@ def test_lease_read_for_keys_returns_one_index_per_group(sharded: ShardedCoordin
         assert index <= group.lease_read()
 
 
-def test_followers_forward_writes_unless_that_is_turned_off() -> None:
+def test_followers_forward_writes_unless_forwarding_is_disabled() -> None:
     with LocalCluster(2) as cluster:
         assert ShardedCoordinator.over(cluster.engines[2]).kv.increment("visits") == 1
         with pytest.raises(NotLeader):

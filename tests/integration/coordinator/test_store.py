@@ -210,8 +210,8 @@ tenure.open(sys.argv[1])
 """
 
 
-def test_a_directory_of_another_user_is_reported_as_a_permission_error(tmp_path):
-    """Like a container's volume with the wrong owner. The error must not claim that another process has it."""
+def test_directory_owned_by_another_user_gives_a_permission_error(tmp_path):
+    """The error must not claim that another process has locked the directory."""
     mine = tmp_path / "volume"
     mine.mkdir(mode=0o555)
     if os.geteuid() == 0:

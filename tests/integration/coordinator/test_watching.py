@@ -49,7 +49,7 @@ def test_watchers_on_all_members_see_the_same_changes(cluster):
 
 
 def test_watcher_sees_each_change_once_across_leader_changes_and_restarts(cluster):
-    """The watcher resumes at another member whenever its own stops."""
+    """The watcher resumes on another member after each stop."""
     watched, written, over = [], [], threading.Event()
 
     def watch():
@@ -181,7 +181,7 @@ def test_lock_is_renewed_across_a_leader_change(cluster):
             pass
 
 
-def test_lock_is_lost_and_passed_on_when_the_holders_member_stops(cluster):
+def test_lock_moves_to_next_client_when_holders_member_stops(cluster):
     follower = cluster.followers[0]
     with follower.lock("nightly", ttl=0.6) as lock:
         follower.close(graceful=False)
@@ -219,7 +219,6 @@ def test_async_locks_support_contention_cancellation_and_timeouts(cluster):
 
 
 def test_increments_apply_exactly_once_when_the_leader_crashes(cluster):
-    """Callers notice only a delay."""
     with counting(cluster.followers[0], 8) as wait_for:
         wait_for(50)
         cluster.kill(cluster.leader_id())

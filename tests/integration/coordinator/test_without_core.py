@@ -54,7 +54,7 @@ def python_files(tmp_path):
 
 @pytest.mark.uninstrumented
 @pytest.mark.usefixtures("python_files")
-def test_without_the_core_cli_get_works_and_serve_prints_a_hint(tmp_path):
+def test_pure_python_install_supports_get_command_but_not_serve(tmp_path):
     def run(*arguments):
         command = [sys.executable, "-E", "-m", "tenure.cli", *arguments]
         return subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
@@ -70,7 +70,7 @@ def test_without_the_core_cli_get_works_and_serve_prints_a_hint(tmp_path):
 
 @pytest.mark.uninstrumented
 @pytest.mark.usefixtures("python_files")
-def test_without_the_core_connect_works_and_open_raises_import_error(tmp_path):
+def test_pure_python_install_can_connect_but_open_raises_import_error(tmp_path):
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:
         command = [sys.executable, "-E", "-S", "-c", CLIENT, member.engine.redis_address, str(HANG_S)]
         ran = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)

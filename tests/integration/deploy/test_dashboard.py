@@ -167,7 +167,7 @@ def test_the_hit_rate_shows_whether_workers_read_under_a_lease(tmp_path):
         def hit_rates():
             return {labels["instance"]: value for labels, value in evaluate(prometheus, WORKERS_HIT_RATE)}
 
-        # A stall may cause a miss even with leases. Later reads outweigh it.
+        # Retry until hits outweigh any lease miss caused by a stall.
         wait_until(lambda: 0.9 < hit_rates()[servers["lease"]] <= 1, "nearly all reads are hits")
         assert hit_rates()[servers["read_index"]] == 0
         of_members = evaluate(prometheus, "max_over_time(tenure_python_lease_hits_total[10m])")

@@ -25,7 +25,7 @@ def test_unit_passes_systemd_analyze_verify(tmp_path):
     assert unit.name not in done.stderr
 
 
-def test_the_command_keeps_its_data_in_the_state_directory_and_stops_cleanly(tmp_path):
+def test_service_uses_the_state_directory_and_stops_cleanly(tmp_path):
     unit = dict(re.findall(r"^(\w+)=(.*)", UNIT.read_text().replace("%i", "1"), re.MULTILINE))
     (tmp_path / "etc/tenure").mkdir(parents=True)
     settings = f'cluster = "shop"\n[members.1]\npeer = "{free_addresses([1])[1]}"\n'

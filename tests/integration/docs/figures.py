@@ -1,4 +1,4 @@
-"""The measured figures of the manual. `make figures` and `make peers` run this module to put their results into it.
+"""Updates the benchmark figures in the manual. Run by `make figures` and `make peers`.
 
 `make figures` finds each row by its first cell, and `make peers` replaces a marked part of the page. The README's table
 is made from those rows, by `make reference`.
@@ -186,7 +186,7 @@ def of_failover(found: dict[str, Any]) -> Rows:
 
 
 def of_peers(rows: list[dict[str, Any]]) -> Iterator[tuple[str, ...]]:
-    """A line of the table for each load and each peer."""
+    """Yield a table row per workload and peer."""
     for row in rows:
         peers, unit = dict(row["rounds"]), row["unit"]
         ours = peers.pop("tenure")

@@ -83,7 +83,7 @@ def headline_figures() -> str:
 
 
 def settings() -> str:
-    """Every field of `Config`, as its docstring explains it."""
+    """Document each `Config` field from the class docstring."""
     explained = dict(attributes(inspect.getdoc(Config) or ""))
     rows = []
     for field in dataclasses.fields(Config):
@@ -274,7 +274,7 @@ def c_interface() -> str:
 
 
 def redis_commands() -> str:
-    """Redis's own commands. Most are only named: Redis's manual and `COMMAND DOCS` explain them."""
+    """List the standard Redis commands, most by name only."""
     rows = [row for row in commands() if not row["name"].startswith("tenure.")]
     containers = {row["name"].partition("|")[0] for row in rows if "|" in row["name"]}
     shown = [row for row in rows if not row["name"].endswith("|help") and row["name"] not in containers]

@@ -44,7 +44,7 @@ def divisions(page: str) -> Iterator[tuple[str, str, str]]:
         head, _, *rows = ([cell.strip() for cell in line.split("|")] for line in table.splitlines())
         if "ratio" in head:
             column = head.index("ratio")
-            is_saving = head[column - 1] == "p50 of ReadIndex"  # that table says how many times a lease is faster
+            is_saving = head[column - 1] == "p50 of ReadIndex"  # that table's ratio is the lease speedup
             for value, reference, ratio in (row[column - 2 : column + 1] for row in rows if row[column]):
                 yield (reference, value, ratio) if is_saving else (value, reference, ratio)
 
@@ -142,7 +142,7 @@ def test_the_readme_names_a_winner_only_if_the_rounds_agree(copied_page, tmp_pat
 
 @pytest.mark.usefixtures("copied_page")
 @pytest.mark.parametrize("library", figures.RAFT_LIBRARIES)
-def test_the_readme_names_the_faster_library_except_for_read_index(tmp_path, library) -> None:
+def test_readme_compares_with_the_fastest_library_except_for_read_index(tmp_path, library) -> None:
     write_peers(tmp_path, [150], faster_peer=library)
     peers = {row[0]: row[2] for row in figures.headline_rows()}
     assert peers["durable writes by one thread"] == peers["durable writes by 64 tasks"] == f"200 calls/s ({library})"

@@ -15,7 +15,7 @@ def rows(page: str) -> list[list[str]]:
     return [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
 
 
-def test_the_map_lists_every_source_folder() -> None:
+def test_source_map_lists_every_folder() -> None:
     listed = {folder for row in rows("index.md") if row[-1].endswith(" %") for folder in re.findall(r"`(.*?)`", row[2])}
     found = set()
     for root in SOURCES:

@@ -66,7 +66,7 @@ def test_only_upgrade_pages_mention_release_commits() -> None:
         assert [commit for commit in releases() if commit in shown] == [], page.name
 
 
-def test_no_page_installs_tenure_by_its_name_alone() -> None:
+def test_docs_never_install_tenure_from_pypi() -> None:
     """tenure is not on PyPI, so pip would find nothing, or an unrelated package."""
     by_name = re.compile(r"tenure\[[a-z,]+\](?! @)|pip install ['\"]?tenure\b(?!\S* @)")
     assert [page.name for page in PAGES if by_name.search(page.read_text(encoding="utf-8"))] == []

@@ -61,7 +61,7 @@ def test_the_reference_has_every_public_name(shown):
     assert [path for path, home in homes.items() if home not in covered] == []
 
 
-def test_the_reference_has_inherited_and_compiled_methods_and_nothing_private(shown):
+def test_api_reference_lists_inherited_and_compiled_but_not_private_methods(shown):
     assert shown >= {f"tenure.Store.{name}" for name in ("get", "set", "limit", "every", "close", "__getitem__")}
     assert "tenure.coordinator.KeyValueMachine.get" in shown  # its stub has only overloads
     assert not shown & {"tenure.Store.__iter__", "tenure.machine.refuse"}

@@ -77,11 +77,11 @@ def check_logins(three):
     assert all(400 < int(headers["Retry-After"]) <= 601 for _, _, headers in answers[5:])
 
 
-def test_a_limit_counts_the_requests_of_all_machines(machines):
+def test_rate_limit_is_shared_across_machines(machines):
     check_logins(machines("A limit as a dependency", "fastapi"))
 
 
-def test_slowapi_counts_the_requests_of_all_machines(machines):
+def test_slowapi_limit_is_shared_across_machines(machines):
     check_logins(machines("limits and slowapi", "fastapi", "slowapi"))
 
 

@@ -8,7 +8,7 @@ from tenure.adapters.dynamodb import serve
 
 @pytest.fixture
 def server():
-    """Signatures are required, so every request of every client also tests their verification."""
+    """An in-memory server that verifies every request's signature."""
     with serve(MemorySpace(), "127.0.0.1:0", keys={"AKID": "secret"}) as running:
         yield running
 

@@ -16,7 +16,7 @@ ONLY_HAND_OVERS = replace(NO_ELECTIONS, heartbeat_s=2.5)
 
 
 def stop_unheard(cluster, id, *, graceful=True):
-    """Stop one of three members, and hand leadership to a member that has never heard from it as a leader.
+    """Stop one of three members, and transfer leadership so that the new leader considers it inactive.
 
     A leader counts a member as active for an election timeout after its last reply, and keeps the log for it.
     """

@@ -113,6 +113,6 @@ def test_unusable_address_is_rejected_with_a_reason(tmp_path, address, listen, w
     assert not (tmp_path / "one").exists()
 
 
-def test_listening_on_an_address_of_another_machine_is_refused(tmp_path):
+def test_non_local_listen_address_is_rejected(tmp_path):
     with pytest.raises(AddressUnavailable, match="not an address of this machine: set a separate listen address"):
         opened(tmp_path, "192.0.2.1:7101", config=Config(insecure=True))

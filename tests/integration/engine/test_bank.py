@@ -54,7 +54,7 @@ def audit(bank):
 
 
 class Load:
-    """One writer, and a blocking and an asyncio reader for each member."""
+    """One writer, plus two readers for each member: one blocking, one asyncio."""
 
     def __init__(self, cluster):
         self.coordinators = {id: Coordinator(engine) for id, engine in cluster.engines.items()}

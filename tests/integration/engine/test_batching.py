@@ -1,4 +1,4 @@
-"""Under load, requests are batched: many share few log entries, and none waits for ever."""
+"""Under load, requests are batched into few log entries without starvation."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def entries(leader: NativeEngine) -> int:
 
 @pytest.mark.speed
 def test_many_requests_are_batched_into_few_entries(cut_off):
-    """A request that waits for a batch is held in one pass of the loop, and evaluated in a later one with others."""
+    """The loop defers a request, and evaluates it with others in a later iteration."""
     inbox, before, passes = CompletionInbox(), entries(cut_off), cut_off.status().counters["passes"]
     for tag in range(1000):
         cut_off._core.post(PROPOSE, REQUEST, 0, inbox, tag)
@@ -52,9 +52,9 @@ def test_many_requests_are_batched_into_few_entries(cut_off):
     fast_enough(made < 0.4 * passes + 10, f"{made} entries in {passes} passes")
 
 
-def test_a_request_with_no_others_to_batch_with_still_enters_the_log(cut_off):
+def test_lone_request_does_not_wait_forever_for_a_batch(cut_off):
     inbox = CompletionInbox()
-    for tag in range(6):  # after the first two, each is alone while earlier ones are pending
+    for tag in range(6):  # all but the first two wait for a batch that never fills
         before = entries(cut_off)
         cut_off._core.post(PROPOSE, REQUEST, 0, inbox, tag)
         wait_until(lambda before=before: entries(cut_off) > before, f"request {tag} enters the log")

@@ -16,7 +16,7 @@ REQUESTS = 500
 
 @pytest.mark.speed
 def test_burst_of_slow_requests_does_not_cause_an_election(clusters):
-    """Evaluating them all in one loop iteration would delay heartbeats."""
+    """Evaluating the burst in one loop iteration would delay heartbeats."""
     leader = clusters(3, machine=KeyValueMachine).leading_engine()
     leader.propose(encode((b"SETBIT", b"bits", b"%d" % (2**27 - 1), b"1")))
     count = encode((b"BITCOUNT", b"bits"))  # scans 16 MiB

@@ -45,7 +45,7 @@ NEEDING_A_LEADER = {
 
 @pytest.fixture
 def pool():
-    """Request it before `clusters`, so that the members stop first and release its threads."""
+    """A thread pool. List it before `clusters`, so that the members stop first."""
     with ThreadPoolExecutor() as threads:
         yield threads
 
@@ -77,7 +77,7 @@ def test_propose_accepts_any_non_empty_buffer(pair, form, buffer):
 
 @both_forms
 @pytest.mark.parametrize("timeout", [None, HANG_S, math.inf])
-def test_reads_return_the_applied_index_and_only_leader_lease_reads_skip_the_quorum(pair, form, timeout):
+def test_reads_return_applied_index_and_skip_quorum_only_under_a_lease(pair, form, timeout):
     for id, engine in pair.engines.items():
         for call in ("lease_read", "linearizable_read"):
             written, before = pair.engines[1].propose(b"a=1").index, engine.status().counters["reads"]
@@ -105,7 +105,7 @@ def test_not_leader_error_identifies_the_leader(pair, form):
 
 
 @both_forms
-def test_the_target_of_a_transfer_must_be_another_member(pair, form):
+def test_transfer_target_must_be_another_member(pair, form):
     for target in (0, 1, 99, "2"):
         with pytest.raises(InvalidArgument):
             form(pair.engines[1]).transfer_leadership(target)
@@ -197,7 +197,7 @@ def test_failed_member_raises_member_failed_with_the_cause(one, form):
     [({}, 1), ({"repeatable": True}, 2), ({"once": True}, 1), ({"once": True, "repeatable": True}, 1)],
     ids=str,
 )
-def test_once_and_repeatable_control_resending_after_a_lost_reply(pool, network, form, options, count):
+def test_once_and_repeatable_flags_control_retry_after_a_lost_reply(pool, network, form, options, count):
     """A plain increment is not really repeatable, so the counter shows how often it was executed."""
     with LocalCluster(3, network=network) as cluster:
         cluster.stores[2]["n"] = b"0"
@@ -216,7 +216,7 @@ def test_once_and_repeatable_control_resending_after_a_lost_reply(pool, network,
 @both_forms
 @pytest.mark.parametrize("wrap", [lambda engine: engine, Coordinator], ids=["engine", "coordinator"])
 @pytest.mark.parametrize("options", [{"graceful": False}, {"timeout": SHORT_S}], ids=str)
-def test_a_forced_close_does_not_wait_for_a_write_that_cannot_commit(pool, network, clusters, form, wrap, options):
+def test_forced_close_does_not_wait_for_a_stuck_write(pool, network, clusters, form, wrap, options):
     leader = clusters(2, config=ENDLESS, network=network).engines[1]
     written = leader.propose(b"a=1").index
     network.cut((2, 1))
@@ -256,7 +256,7 @@ def test_close_transfers_leadership_by_default(clusters, close):
     assert cluster.leader_id() != 1
 
 
-def test_a_lease_read_that_has_outlived_its_engine_raises_closed(clusters):
+def test_lease_read_raises_closed_after_engine_is_freed(clusters):
     cluster = clusters(1)
     lease_read, engine = cluster.engines[1].lease_read, weakref.ref(cluster.engines[1])
     cluster.stop(1)

@@ -144,7 +144,7 @@ def test_graceful_close_waits_for_apply_to_finish(one):
 
 
 def host_refuses_calls(engine):
-    """Call the host directly, because the engine starts rejecting calls earlier."""
+    """Whether the host itself rejects calls. The engine starts doing so earlier."""
     try:
         engine._core.members(-1)
     except errors.Closed:
@@ -471,7 +471,7 @@ def test_calls_in_a_forked_child_raise_without_affecting_the_parent(tmp_path, wa
     assert process.returncode == 0
 
 
-def test_closing_frees_directory_and_port_although_a_forked_child_still_runs(three):
+def test_close_frees_directory_and_port_despite_a_forked_child(three):
     """The child inherits the directory lock and every socket."""
     engine = three.leading_engine()
     pid = os.fork()
@@ -488,7 +488,7 @@ def test_closing_frees_directory_and_port_although_a_forked_child_still_runs(thr
         os.waitpid(pid, 0)
 
 
-def test_a_killed_process_frees_its_directory_although_a_forked_child_still_runs(tmp_path):
+def test_killed_process_frees_directory_despite_a_forked_child(tmp_path):
     process = start_process(
         tmp_path,
         """

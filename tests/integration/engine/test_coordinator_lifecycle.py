@@ -12,7 +12,7 @@ from tenure.engine import State
 from tenure.errors import Closed, InvalidArgument
 
 
-def test_gains_and_losses_of_leadership_are_reported_in_order(three, caplog):
+def test_leadership_changes_are_reported_in_order(three, caplog):
     members = {id: Coordinator(engine) for id, engine in three.engines.items()}
     seen = {id: [] for id in members}
     members[1].on_leadership_change(lambda leads: 1 / 0)

@@ -96,7 +96,6 @@ def test_diverged_follower_stops_and_logs_the_error(cluster, caplog):
     assert (record.event, record.member, record.cause) == ("failed", odd, "state_diverged")
     assert f"{caught.value.leader_hash:016x}" in record.message
 
-    # The others continue.
     write(leader, 10, first=10)
     assert leader.state is State.LEADER
     assert sum(one.state is State.FAILED for one in cluster.engines.values()) == 1

@@ -15,7 +15,7 @@ def test_follower_does_not_return_a_key_that_expired_on_the_leader():
         leader, follower = cluster.leader, cluster.followers[0]
         leader_ms, follower_ms = (store.engine.state_machine.date_ms for store in (leader, follower))
         link = network.directions[leader.engine.member_id, follower.engine.member_id]
-        for has_write in (True, False, False):  # an append carries the time, too
+        for has_write in (True, False, False):  # with and without an append
             link.delay_s = 0.4
             wait_until(lambda: leader_ms() - follower_ms() > 100)
             if has_write:

@@ -117,7 +117,7 @@ def test_command_that_hangs_everywhere_does_not_cause_endless_transfers(group, p
 
 
 @pytest.mark.parametrize("blocked", [2, 3])
-def test_a_transfer_avoids_a_member_that_hangs(group, blocked):
+def test_leadership_transfer_avoids_a_hung_member(group, blocked):
     cluster = group(3, [blocked], replace(ONLY_HAND_OVERS, apply_limit_s=LIMIT_S))
     leader = cluster.engines[1]
     leader.propose(b"wait")
@@ -145,8 +145,8 @@ def test_hung_former_leader_is_not_reelected(group, pool):
 
 
 @pytest.mark.parametrize("is_behind", [False, True])
-def test_only_healthy_member_eventually_becomes_leader(pool, clusters, is_behind):
-    """It needs the vote of the hung one. If its log is shorter, the hung one must lead first."""
+def test_last_healthy_member_eventually_becomes_leader(pool, clusters, is_behind):
+    """The hung member must vote, and must lead first if it has the longer log."""
     with Network() as network:
         cluster = clusters(3, machine=Blocking, config=replace(FAILOVER, apply_limit_s=LIMIT_S), network=network)
         hung = cluster.leading_engine()
@@ -159,7 +159,7 @@ def test_only_healthy_member_eventually_becomes_leader(pool, clusters, is_behind
         if is_behind:
             network.cut((leader, last))
             pool.submit(cluster.engines[leader].propose, b"add a 1", repeatable=True)
-            behind = cluster.engines[last]  # unless a stall has made it the leader
+            behind = cluster.engines[last]  # may already be the leader after a stall
             wait_until(lambda: behind.status().last_index < hung.status().last_index or behind.state is State.LEADER)
         cluster.kill(leader)
         network.drop((leader, last))

@@ -1,4 +1,4 @@
-"""A joining host's identity is checked first: a host with its own group would lose its data or stop."""
+"""A joining host's identity is checked first, to protect hosts that belong to another group."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def test_learner_can_be_added_before_or_after_it_starts(
     assert late.state_machine.values == {b"a": b"1"}
 
 
-def test_adding_an_offline_voter_raises_learner_behind_and_leaves_a_learner(
+def test_adding_an_offline_voter_fails_and_leaves_a_learner(
     clusters: Callable[..., LocalCluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ours = clusters(1).leading_engine()

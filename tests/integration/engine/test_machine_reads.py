@@ -150,7 +150,7 @@ def test_readers_run_concurrently_and_block_commands(shop, pool):
     assert answer.result(HANG_S).value == b"1"
 
 
-def test_a_nested_read_sees_the_same_state_although_a_command_waits(shop, pool):
+def test_nested_read_sees_same_state_while_a_command_is_pending(shop, pool):
     other = Coordinator(shop.engine)
     with reading(shop, pool, then=lambda _: (shop.read(accounts), asyncio.run(other.aio.read(accounts)))) as nested:
         answer = pool.submit(shop.dispatch, b"add a 1")
@@ -268,7 +268,7 @@ def test_reads_raise_after_a_failure_that_cannot_be_rolled_back(clusters, read):
         read(shop, accounts, max_age=3600)
 
 
-def test_a_machine_that_reads_itself_gets_an_error_instead_of_a_deadlock(shop):
+def test_state_machine_reading_itself_raises_instead_of_deadlocking(shop):
     def on_read():
         with pytest.raises(InvalidArgument, match="by the state machine itself"):
             shop.read(accounts)
@@ -343,7 +343,7 @@ def test_read_inside_apply_is_rejected_and_logged_on_every_member(clusters, capl
 
 
 def test_reader_on_a_busy_event_loop_is_not_starved_by_writes(shop, pool):
-    """The backlog outlasts the read's timeout, and one loop iteration outlasts the first pauses for readers."""
+    """The write backlog outlasts the read timeout, and the loop is too slow for short pauses in applying."""
     ledger, has_read = shop.engine.state_machine, threading.Event()
     ledger.on_slow = lambda: (has_read.wait(0.03), ledger.on_add("a", 1))[1]
 
@@ -391,7 +391,7 @@ def test_async_read_is_immediate_under_a_lease_and_never_blocks_the_loop(shop, p
 @pytest.mark.parametrize(
     ("reads", "max_age", "asks"), [("lease", None, True), ("lease", 3600, False), ("everywhere", None, False)]
 )
-def test_a_follower_asks_the_leader_unless_it_has_a_grant_or_a_recent_state(clusters, read, reads, max_age, asks):
+def test_follower_reads_locally_only_with_a_grant_or_recent_state(clusters, read, reads, max_age, asks):
     cluster = clusters(3, machine=Ledger, config=dataclasses.replace(STABLE, reads=reads))
     follower = Coordinator(cluster.following_engines()[0])
     follower.dispatch(b"add a 1")

@@ -23,7 +23,7 @@ from .dictionary import Dictionary
 from .situations import stop_unheard
 
 SMALL_SNAPSHOTS = replace(SHORT_PROMISES, snapshot_every=50)
-NOBODY = free_addresses([1])[1]  # no member listens there
+NOBODY = free_addresses([1])[1]  # an unused address
 
 
 def join(cluster: LocalCluster, id: int, *, address=None) -> str:
@@ -125,7 +125,7 @@ def test_leader_that_removes_itself_transfers_leadership(clusters):
     leader.close()
 
 
-def test_a_dead_member_is_replaced_by_one_change(clusters):
+def test_dead_member_is_replaced_in_a_single_membership_change(clusters):
     cluster = clusters(3, machine=KeyValueMachine)
     leader = cluster.leading_engine()
     dead = next(id for id in cluster.engines if id != leader.member_id)
@@ -155,7 +155,7 @@ def test_membership_survives_a_restart(clusters):
 
 
 def test_learner_that_catches_up_by_snapshot_learns_every_address(clusters):
-    """It never sees the entries with the addresses, so it must learn them from its peers."""
+    """The address entries are compacted, so the learner must rely on its peers."""
     cluster = clusters(1, machine=KeyValueMachine, config=SMALL_SNAPSHOTS)
     for id in (2, 3):
         cluster.engines[1].add_voter(id, join(cluster, id))
@@ -172,7 +172,7 @@ def test_learner_that_catches_up_by_snapshot_learns_every_address(clusters):
     same_everywhere(cluster)
 
 
-def test_a_member_whose_peers_were_all_replaced_finds_the_group_again(clusters):
+def test_member_reconnects_after_all_peers_were_replaced(clusters):
     """Both peers were replaced while the member was down, so the new ones must dial it."""
     cluster = clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
     write(cluster, 10)
@@ -254,7 +254,7 @@ def test_take_snapshot_returns_the_snapshot_index(clusters):
         clusters(1).engines[1].take_snapshot()
 
 
-def test_a_change_waits_until_a_new_leader_has_applied_its_log(tmp_path):
+def test_membership_change_waits_for_new_leader_to_apply_its_log(tmp_path):
     may_apply = threading.Event()
 
     class Held(Dictionary):
@@ -322,8 +322,8 @@ def test_concurrent_add_and_remove_does_not_allow_id_reuse(clusters):
         engine.add_learner(4, address)
 
 
-def test_adding_a_member_fails_when_the_roster_is_full(tmp_path):
-    """Its address could not be shared, so it would count towards the quorum but be unreachable."""
+def test_adding_a_member_fails_when_the_address_table_is_full(tmp_path):
+    """Otherwise the new member would count towards the quorum but be unreachable."""
     nobody_there = dict.fromkeys(range(2, BOOK_MEMBERS + 1), NOBODY)
     with NativeEngine(
         Dictionary(),

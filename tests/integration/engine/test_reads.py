@@ -77,7 +77,7 @@ def test_read_lost_in_a_disconnect_is_retried_without_an_election_timeout(cluste
 
 @both_forms
 @pytest.mark.parametrize("timeout", [2 * HANG_S, math.inf])
-def test_a_read_is_sent_again_after_an_attempt_has_timed_out(monkeypatch, form, timeout):
+def test_read_is_retried_after_an_attempt_times_out(monkeypatch, form, timeout):
     """Only the calling side gets a short attempt timeout, so the host's timers cannot cause the retry."""
     monkeypatch.setattr("tenure.engine.native.Submissions", lambda *given: Submissions(*given[:-1], FAILOVER))
     with (

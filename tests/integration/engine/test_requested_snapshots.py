@@ -1,4 +1,4 @@
-"""Snapshots on request: `take_snapshot`, and the replacement of a damaged file, which a backup asks for."""
+"""On-demand snapshots: `take_snapshot`, and rewriting a damaged file for a backup."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ def test_take_snapshot_returns_the_index_of_a_durable_snapshot(clusters, group):
         assert written <= member.take_snapshot(timeout=timeout) == member.status().counters["snapshot_index"]
 
 
-def test_error_mentions_snapshot_every_only_when_it_is_the_cause(one, clusters):
+def test_error_mentions_snapshot_every_setting_only_when_relevant(one, clusters):
     switched_off = clusters(1, machine=KeyValueMachine, config=replace(STABLE, snapshot_every=0))
     for cluster in (one, switched_off):
         with pytest.raises(InvalidArgument) as refusal:

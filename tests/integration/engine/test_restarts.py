@@ -155,7 +155,7 @@ def test_last_successful_index_is_persisted_on_close_and_when_idle(clusters, tmp
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_error_suggests_a_skip_failing_up_to_value_that_recovers_the_group(clusters, caplog, size):
+def test_skip_index_suggested_by_the_error_recovers_the_group(clusters, caplog, size):
     cluster = clusters(size, machine=Stuck, config=SHORT_PROMISES)
     cluster.leading_engine().propose(b"add ada 5")
     index = stop_behind(cluster, b"raise KeyError", b"add ada 1", b"raise MemoryError")
@@ -173,7 +173,7 @@ def test_error_suggests_a_skip_failing_up_to_value_that_recovers_the_group(clust
     assert same_everywhere(cluster) == {"ada": 6}
 
 
-def test_skip_failing_up_to_drops_acknowledged_commands_only_up_to_its_index(clusters):
+def test_skip_failing_option_drops_commands_only_up_to_the_given_index(clusters):
     cluster = clusters(3, machine=Stuck, config=SHORT_PROMISES)
     first, second = (cluster.leading_engine().propose(b"add ada 5").index for _ in range(2))
     same_everywhere(cluster)
@@ -192,7 +192,7 @@ def test_skip_failing_up_to_drops_acknowledged_commands_only_up_to_its_index(clu
     assert counters(engine)["diverged_index"] == second
 
 
-def test_skip_failing_up_to_works_for_batches_without_snapshots(clusters):
+def test_skip_failing_option_works_for_batches_without_snapshots(clusters):
     class Batched(PlainLedger):
         max_batch = 10
 
@@ -214,13 +214,13 @@ def test_skip_failing_up_to_works_for_batches_without_snapshots(clusters):
 # ------------------------------------------------------------------------------------------------------------ rollbacks
 
 
-def test_command_failed_includes_the_exception_on_every_member(clusters):
+def test_command_failed_error_includes_the_cause_on_every_member(clusters):
     for engine in clusters(3, machine=Ledger).engines.values():
         with pytest.raises(CommandFailed, match=r"Ledger raised KeyError: 'ada'\. To reject a command, raise Refused"):
             engine.propose(b"break ada")
 
 
-def test_commands_are_rejected_during_repeated_slow_rollbacks_but_not_the_first(clusters):
+def test_only_repeated_slow_rollbacks_cause_commands_to_be_rejected(clusters):
     class Slow(GatedLedger):
         permits = threading.Semaphore(0)
 

@@ -114,7 +114,7 @@ def caught_up(cluster, index):
 
 
 def test_snapshot_transfer_resumes_after_the_receiver_restarts(linked):
-    """It resumes even though the leader has a newer snapshot by then."""
+    """The leader has a newer snapshot by then."""
     cluster, link = linked()
     leader, _ = run_ahead(cluster, 6000, keys=KEYS, size=SIZE)
     name = link.pass_only(0.5)
@@ -234,7 +234,7 @@ def test_snapshot_data_from_different_leaders_is_never_mixed(linked):
     assert counters(cluster.engines[BEHIND])["snapshots_installed"] == 1
 
 
-def test_a_partial_snapshot_that_is_no_longer_needed_is_deleted(linked):
+def test_obsolete_partial_snapshot_is_deleted(linked):
     cluster, link = linked()
     last = write(cluster.leading_engine(), 2500, keys=KEYS, size=100)
     caught_up(cluster, last)

@@ -67,7 +67,7 @@ def test_stored_initial_state_is_restored_only_if_it_differs(start):
     assert (pay_in(start, other), other.restored) == (115, 1)
 
 
-def test_directory_without_an_initial_state_file_opens_and_warns_on_reuse(start, tmp_path, caplog):
+def test_missing_initial_state_file_is_tolerated_and_a_reused_machine_logs_a_warning(start, tmp_path, caplog):
     pay_in(start, funded())
     (path := tmp_path / "data" / initial_state_file.FILE_NAME).unlink()
     ledger = funded(200)
@@ -78,7 +78,7 @@ def test_directory_without_an_initial_state_file_opens_and_warns_on_reuse(start,
     assert not path.exists()
 
 
-def test_the_state_of_a_used_machine_is_not_stored_as_initial(start, caplog):
+def test_reused_machine_state_is_not_saved_as_initial_state(start, caplog):
     pay_in(start, ledger := funded())
     pay_in(start, ledger, name="other")
     assert REUSED in caplog.text

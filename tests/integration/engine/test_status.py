@@ -46,7 +46,7 @@ def test_the_status_distinguishes_logged_committed_and_applied_entries(clusters)
             cluster.kill(1)
 
 
-def test_a_follower_reports_its_leader_once_there_is_one(clusters):
+def test_follower_reports_the_leader_after_an_election(clusters):
     cluster = clusters(2, config=replace(NO_ELECTIONS, promise_s=0.3))
     follower = without_a_leader(cluster)
     assert (follower.leader, follower.status().leader, follower.status().leader_address) == (None, None, None)
@@ -59,7 +59,7 @@ def test_a_follower_reports_its_leader_once_there_is_one(clusters):
     assert repr(Coordinator(follower)) == "<Coordinator over <NativeEngine member 2 follower>>"
 
 
-def test_the_leader_reports_a_lease_and_a_follower_a_grant(clusters):
+def test_status_shows_leader_lease_and_follower_grant(clusters):
     cluster = clusters(2, config=replace(STABLE, reads="everywhere"))
     leader, follower = cluster.engines[1], cluster.engines[2]
     wait_until(lambda: follower.lease_read() and follower.status().grant_remaining_ns)
@@ -86,7 +86,7 @@ def test_last_quorum_ack_is_reported_only_while_the_lease_is_valid(clusters, mon
     [{"has_caught_up": 0}, {"hung_index": 7}, {"unreachable_leader": 1}, {"silent_leader": 1}, {"log_is_stalled": 1}],
     ids=str,
 )
-def test_each_problem_that_the_host_reports_makes_a_member_unhealthy(two_groups, gauge):
+def test_any_host_problem_marks_the_member_unhealthy(two_groups, gauge):
     member = two_groups.engines[2].groups[1]
     wait_until(lambda: healthy(member))
     gauges = member._core.gauges() | gauge

@@ -59,7 +59,7 @@ def lead_as_older_build(made):
 
 
 def test_new_group_starts_at_the_current_feature_level_and_keeps_it(clusters):
-    """It needs no upgrade trial, and neither a restart nor an absent member lowers the level."""
+    """No upgrade trial is needed. Restarts and absent members do not lower the level."""
     made = clusters(3, machine=KeyValueMachine, config=SHORT_PROMISES)
     assert write_and_see_new_kind(made)
     made.start(1)

@@ -24,7 +24,7 @@ ENVIRONMENT = {
 
 
 def environment(variables):
-    """A developer's own `TENURE_URL` must not reach the examples."""
+    """Return the subprocess environment, minus any inherited `TENURE_URL`."""
     return {name: value for name, value in os.environ.items() if name != "TENURE_URL"} | ENVIRONMENT | variables
 
 

@@ -68,7 +68,7 @@ def test_three_servers_share_their_accounts_and_survive_a_kill_and_a_restart(tmp
         assert status == 0
     with Process(command, log=tmp_path / "log", **options) as bank:
         try:
-            for port in http:  # a member that is stopped while it starts prints a traceback
+            for port in http:  # wait for startup; stopping earlier prints a traceback
                 assert answered(port, "/accounts") == (200, {"ann": 300, "bö b": 201})
         finally:
             bank.stop()

@@ -164,7 +164,7 @@ print(json.dumps({
 """
 
 
-def test_checks_report_errors_without_opening_the_store_and_passwords_are_masked(project, processes):
+def test_system_checks_mask_passwords_and_do_not_open_the_store(project, processes):
     (project / "check.py").write_text(CHECK)
     before = set(project.iterdir())
     found = json.loads(processes.run("python -B check.py", project, {"MORE_SETTINGS": "TENURE_URL='tenure://:a@b:1'"}))
@@ -174,6 +174,6 @@ def test_checks_report_errors_without_opening_the_store_and_passwords_are_masked
     assert set(project.iterdir()) == before
 
 
-def test_a_command_that_does_not_use_the_store_does_not_open_it(project, processes):
+def test_unrelated_management_command_does_not_open_the_store(project, processes):
     processes.run("python manage.py migrate", project, {})
     assert not (project / "data").exists()

@@ -127,7 +127,7 @@ def test_expired_key_is_never_returned(store, max_age):
     cache = cache_over(store, max_age=max_age)
     for read in (lambda: cache.get("a"), lambda: cache.get_many(["a"]), lambda: cache.has_key("a")):
         cache._data.write(b"SET", b":1:a", b"1", b"PX", b"10")
-        time.sleep(0.02)  # the leader removes it up to 0.1 s later
+        time.sleep(0.02)  # past the TTL; removal takes up to 0.1 s
         assert not read()
 
 

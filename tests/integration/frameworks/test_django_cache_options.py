@@ -113,7 +113,7 @@ def test_cache_misses_while_postgresql_is_down_and_then_recovers():
         wait_until(lambda: cache.get("a") == 1)
 
 
-def test_a_store_that_cannot_be_opened_is_tried_again_in_the_background(monkeypatch):
+def test_failed_store_open_is_retried_in_the_background(monkeypatch):
     threads, is_back = [], threading.Event()
 
     def store_of(location):
@@ -208,7 +208,7 @@ def test_in_flight_computation_does_not_undo_a_deletion(store):
     ],
     ids=str,
 )
-def test_stale_serves_an_expired_result_unless_it_was_deleted_or_changed(change):
+def test_stale_option_serves_expired_but_not_invalidated_results(change):
     box = Sandbox()
     cache = cache_over(box.store, compute_once=True, stale=60)
     assert cache.get_or_set("a", lambda: 1, 5) == 1

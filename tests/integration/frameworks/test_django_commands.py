@@ -207,7 +207,7 @@ def test_run_schedules_waits_for_the_server_to_initialize_the_member(command, pr
 
 
 @pytest.mark.parametrize("command", ["python -m unittest test_orders", "python test_orders.py"])
-def test_unittest_gets_the_sandbox(command, project, processes):
+def test_unittest_runner_uses_the_sandbox(command, project, processes):
     assert "Ran 1 test" in processes.run(command, project, {})
     assert not (project / "data").exists()
 
@@ -224,7 +224,7 @@ class Pages(LiveServerTestCase):
 
 
 @pytest.mark.parametrize("models", ["", "from tenure.django import store"])
-def test_a_live_server_gets_the_sandbox_if_a_script_calls_the_runner(models, project, processes):
+def test_live_server_uses_the_sandbox_when_run_from_a_script(models, project, processes):
     (project / "test_orders.py").write_text(LIVE_SERVER)
     (project / "urls.py").write_text("urlpatterns = []")
     (project / "shop" / "schedules.py").unlink()
@@ -234,7 +234,7 @@ def test_a_live_server_gets_the_sandbox_if_a_script_calls_the_runner(models, pro
     assert not (project / "data").exists()
 
 
-def test_the_runner_stops_if_a_script_has_used_the_real_store(project, processes):
+def test_runner_aborts_if_the_real_store_was_already_used(project, processes):
     (project / "test_orders.py").write_text("")
     (project / "shop" / "models.py").write_text("from tenure.django import store; store.get('a')")
     variables = {"MORE_SETTINGS": "del ROOT_URLCONF"}  # importing `store` again would raise

@@ -102,7 +102,7 @@ def order(port, visitor):
 
 
 def visit(port, visitor):
-    """Each visit goes to another instance, which must know the session."""
+    """Request the page, check the session, and return the total visit count."""
     status, body, headers = ask(port, "/", headers=visitor.headers)
     assert status == 200, body
     visitor.headers["Cookie"] = headers["Set-Cookie"].partition(";")[0]

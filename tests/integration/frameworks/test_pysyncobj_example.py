@@ -85,7 +85,7 @@ def test_readme_program_runs():
     assert printed.splitlines() == ["member 2 reads b'hello'", "member 3 reads b'hello'"]
 
 
-def test_every_member_reads_each_write_and_none_reads_without_a_quorum(start):
+def test_reads_see_every_write_and_require_a_quorum(start):
     members = [start(id) for id in (1, 2, 3)]
     assert isinstance(members[0].engine, Engine)
     assert not isinstance(members[0].engine, LeaseProvider)
@@ -133,7 +133,7 @@ def test_a_late_member_catches_up_from_a_snapshot(start):
     assert late.engine.state_machine.was_restored
 
 
-def test_state_survives_a_refusal_and_restart_but_an_exception_stops_the_member(start):
+def test_state_survives_rejection_and_restart_but_exception_stops_member(start):
     with start(1, size=1) as member:
         add(member, b"a")
         with pytest.raises(errors.Refused, match="not that name"):

@@ -134,7 +134,7 @@ def test_close_lets_a_running_job_keep_its_lock_in_another_group(shop, store, mo
         store.get(name)
 
 
-def test_single_group_operations_raise_spans_groups_with_a_hint(shop, store):
+def test_single_group_operations_fail_with_a_hint_on_a_sharded_store(shop, store):
     both = dict.fromkeys((shop.name_in(0, "both"), shop.name_in(1, "both")), b"")
     calls = {
         "{tag}": (lambda: store.set_many(both), lambda: store.run(lambda one: [one.set(key, b"") for key in both])),
@@ -240,7 +240,7 @@ def test_g1_admin_page_cannot_edit_another_groups_key(shop, store):
             assert store.get_many([own, foreign]) == [b"false", b"true"]
 
 
-def test_of_returns_self_for_a_single_group_store(tmp_path):
+def test_selecting_a_group_returns_self_for_a_single_group_store(tmp_path):
     with tenure.open(tmp_path) as member, tenure.open("memory://") as memory, tenure.connect("127.0.0.1:1") as client:
         assert all(one.of("{flags}") is one for one in (member, memory, client))
 

@@ -47,7 +47,7 @@ def source(tmp_path, request):
         yield f"redis://127.0.0.1:{server.port}" if request.param == "server" else tmp_path / "redis" / "dump.rdb"
 
 
-def test_g9_keys_in_other_databases_are_reported_as_not_copied_unless_skipped(source, target):
+def test_g9_import_reports_uncopied_databases_unless_skipped(source, target):
     said = run("import", source, target.url(1), exit_code=1)
     assert "2 keys copied, 4 not copied, 0 different" in said
     assert "not copied: b'a' in database 1" in said
@@ -88,7 +88,7 @@ def test_g9_export_reports_misplaced_keys_but_ignores_internal_ones(target, tmp_
     assert "a group that does not own its slot" in said
 
 
-def test_store_created_by_restore_empty_has_all_features_enabled(target):
+def test_store_restored_with_empty_option_has_all_features_enabled(target):
     for group, id in enumerate((1, 2)):
         with target.wire(id) as wire:
             key = target.name_in(group)

@@ -107,7 +107,7 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
 
 
 def test_g13_client_stops_using_a_cluster_once_it_learns_of_the_replacement(tmp_path):
-    """The old member never learns of it, because its settings list no other running member."""
+    """The old member stays unaware, because its settings list no other running member."""
     with contextlib.ExitStack() as stack:
         shop = stack.enter_context(
             ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES, front_ends=("redis", "dynamodb"))
@@ -158,7 +158,7 @@ def test_g13_repeated_recoveries_are_all_recorded_and_a_restore_supersedes_them(
         run("status", shop.address(2, "admin"), "--wait", HANG_S, *LONGEST)
 
 
-def test_g13_recreated_cluster_with_a_replaced_identity_is_rejected_until_recovered(tmp_path):
+def test_g13_cluster_reusing_a_replaced_identity_is_rejected_until_recovery(tmp_path):
     """With several founders the identity is derived, so the new cluster looks like the replaced one."""
 
     def found():
@@ -200,7 +200,7 @@ def test_g13_recovered_member_reports_starting_rather_than_replaced(tmp_path):
             assert wait_until(reply).startswith(b"CLUSTERDOWN this member is starting")
 
 
-def test_g13_the_map_keeps_one_of_two_unrelated_clusters_and_status_fails(tmp_path):
+def test_g13_two_clusters_claiming_one_group_are_reported_and_only_one_is_used(tmp_path):
     shop = ServedGroups(tmp_path, (2, 1), config=SHORT_PROMISES)
     for id in (1, 2):  # each founds group 0 alone
         shop.arguments[id][0] = str(shop.write(tmp_path / f"{id}.toml", [[id], [3]]))
@@ -216,7 +216,7 @@ def test_g13_the_map_keeps_one_of_two_unrelated_clusters_and_status_fails(tmp_pa
         shop.kill(2)
         wait_until(lambda: shop.leaders_seen_by(3) == [1, 3])
 
-        shop.kill(3)  # no map has both now
+        shop.kill(3)  # now no group map lists both clusters
         shop.arguments[3][0] = shop.arguments[1][0]
         shop.start_all([2, 3])
         shown = run("status", shop.address(1, "admin"), shop.address(2, "admin"), *LONGEST, exit_code=1)

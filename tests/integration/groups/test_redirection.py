@@ -78,7 +78,6 @@ class Island(ServedGroups):
         wait_until(lambda: not self.status(LEARNER)["peers"][0]["connected"], "the link is down")
 
     def wait_until_redirecting(self):
-        """Probe with a read, whose outcome cannot be ambiguous."""
         with self.wire(LEARNER) as wire:
             wait_until(lambda: wire.call("GET", KEY) == self.moved, "the learner redirects")
 
@@ -133,7 +132,7 @@ def test_g12_isolated_member_redirects_clients_and_leaves_the_slot_map(island):
     wait_until(lambda: listed(island, OTHER) == [LEADER, LEARNER])
 
 
-def test_a_member_that_redirects_acknowledges_subscriptions_and_tracking(island):
+def test_redirecting_member_acknowledges_subscriptions_and_tracking(island):
     with island.wire(LEARNER) as wire:
         wait_until(lambda: wire.call("DBSIZE") == 0, "no invalidation is due at the end of the outage")
     island.cut()
@@ -146,7 +145,7 @@ def test_a_member_that_redirects_acknowledges_subscriptions_and_tracking(island)
         assert wire.reply() == [b"invalidate", [KEY.encode()]]
 
 
-def test_a_member_that_redirects_closes_the_connections_of_sharded_subscribers(island):
+def test_redirecting_member_disconnects_sharded_subscribers(island):
     with island.wire(LEARNER) as sharded, island.wire(LEARNER) as plain:
         assert sharded.call("SSUBSCRIBE", KEY)[0] == b"ssubscribe"
         assert plain.call("SUBSCRIBE", "news")[0] == b"subscribe"
@@ -181,7 +180,7 @@ def test_g12_no_command_overtakes_a_redirected_one(island):
 
 
 @pytest.mark.speed
-def test_g12_a_waiting_command_is_redirected_only_once_a_leader_was_seen(island):
+def test_g12_blocked_command_is_redirected_only_after_a_leader_is_known(island):
     with island.wire(LEARNER).confirmed() as wire, island.wire(LEARNER).confirmed() as other:
         island.lose_leader()
         wire.pipeline(f"BLPOP {QUEUE} 0; INCR {KEY}")
@@ -197,7 +196,7 @@ def test_g12_a_waiting_command_is_redirected_only_once_a_leader_was_seen(island)
 
 
 @pytest.mark.speed
-def test_g12_no_command_is_redirected_once_a_later_one_has_an_outcome(island):
+def test_g12_command_is_not_redirected_after_a_later_command_completes(island):
     """An oversized command is rejected immediately, so the later command finishes first without a race."""
 
     def writes():

@@ -28,7 +28,7 @@ MOVABLE = [
 
 @pytest.fixture(scope="module")
 def real(tmp_path_factory):
-    """The port of a Redis that has the slots of group 0, in a cluster whose other node has the rest."""
+    """The port of a real Redis Cluster node that owns only group 0's slots."""
     folder, bus = tmp_path_factory.mktemp("redis-cluster"), free_port()
     with (
         RedisServer(folder / "a", "--cluster-enabled", "yes", "--cluster-port", free_port()) as first,
@@ -234,7 +234,7 @@ def test_each_member_counts_its_own_subscribers(shop):
         assert there.run(f"{questions}; PUBSUB NUMPAT") == [[name, 0], [b"news", 0], [], [], 0]
 
 
-def test_hello_group_enables_internal_commands_and_foreign_reads_until_auth_or_reset(shop):
+def test_hello_group_option_enables_internal_access_until_auth_or_reset(shop):
     def is_allowed():
         locks, read = wire.run(f"TENURE.LOCKS; MGET {OWN} {FOREIGN}")
         assert isinstance(locks, Error) == isinstance(read, Error)

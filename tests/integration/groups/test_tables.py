@@ -32,7 +32,7 @@ def tables(shop, clients):
     return {name: create_table(clients[0], name, **STREAM) for name in (*names, f"{names[2]}.lines")}
 
 
-def test_every_member_serves_every_table_and_only_its_owner_stores_it(shop, clients, tables):
+def test_table_is_served_by_all_members_but_stored_in_one_group(shop, clients, tables):
     for name, table in tables.items():
         before = [shop.status(id)["data_version"] for id in map(shop.leader_of, range(3))]
         for client in clients:
@@ -139,7 +139,7 @@ def test_g7_forwarded_write_with_a_lost_reply_is_applied_once(proxied, attempts)
 
 
 @pytest.mark.parametrize("mark", ["copy/1-of-2", "shop/0-of-2", "shop/1-of-3", "shop/1-of-2"])
-def test_g2_a_member_refuses_a_request_that_was_meant_for_another_group(proxied, mark):
+def test_g2_member_rejects_a_misrouted_request(proxied, mark):
     store, _, name = proxied
     body = f'{{"TableName":"{name}","Key":{{"id":{{"S":"1"}}}}}}'
     head = f"POST / HTTP/1.1\r\nx-tenure-group: {mark}\r\nhost: a\r\nx-amz-target: DynamoDB_20120810.GetItem\r\n"

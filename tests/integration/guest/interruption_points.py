@@ -23,7 +23,7 @@ import traceback
 
 from tests.harness.waiting import HANG_S
 
-VISITS = 2  # per instruction and call: acquiring and releasing a lock share code
+VISITS = 2  # interruptions per instruction and call; acquire and release share code
 Flags = dataclasses.make_dataclass("Flags", [("number", int, 0)])
 numbers = itertools.count(1)
 
@@ -61,7 +61,7 @@ class Calls:
         assert self.store.get_many([key]) == [b"11"]
 
     def lock(self, nested):
-        """The TTL is so long that a lock which was left behind would make the next call fail."""
+        """Take a lock with a long TTL, so that a leak makes the next call fail."""
         with self.store.lock(self.name() if nested else "one", ttl=600, timeout=HANG_S) as lock:
             assert lock.token
 
@@ -75,7 +75,7 @@ class Calls:
         lock.release()
 
     def semaphore(self, nested):
-        """The second acquisition goes through the process's waitlist."""
+        """Acquire a permit directly, and then through the waitlist."""
         from tenure._api.locks import entering
 
         for most in (1, 0):
@@ -159,7 +159,7 @@ def in_another_thread(call, nested=False):
 
 
 class Disturbed(KeyboardInterrupt):
-    """asyncio treats it as Ctrl-C."""
+    """A simulated Ctrl-C."""
 
 
 def disturb(call, wanted, action):
@@ -197,7 +197,7 @@ def interrupt():
 
 
 def try_points(store, name, disturbance, choose):
-    """Returns how many points were tried."""
+    """Interrupt a call at the chosen points, and return their count."""
     call, children = getattr(Calls(store), name), []
     actions = {
         "interrupt": interrupt,

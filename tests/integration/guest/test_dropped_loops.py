@@ -137,7 +137,7 @@ class Session:
 
 @pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="the loop may be finalized first")
 @pytest.mark.parametrize("shared", [False, True], ids=["own", "shared"])
-def test_a_finalizer_can_write_on_the_loop_that_is_collected_with_it(tmp_path, shared):
+def test_finalizer_can_write_on_a_loop_being_collected(tmp_path, shared):
     async def request():
         counts.append(await store.aio.increment("sessions"))
 

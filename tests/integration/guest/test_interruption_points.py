@@ -26,7 +26,7 @@ SAMPLED = [
 
 
 def check(tmp_path, way, disturbance, points):
-    """TENURE_SEED chooses another sample."""
+    """Run the interruption script. Set TENURE_SEED to vary the sample."""
     if disturbance == "fork" and os.environ.get("TENURE_SANITIZED") == "thread":
         pytest.skip("ThreadSanitizer may end a child that starts a thread, if its parent had several")
     with tenure.open(tmp_path / "member", redis="127.0.0.1:0", config=STABLE) as member:

@@ -17,7 +17,7 @@ from tests.harness.waiting import HANG_S, SLOWDOWN, wait_until, wait_until_async
 import tenure
 from tenure._api.locks import acquisitions
 
-FEW = 24  # the server runs in this process, so both ends of a connection count
+FEW = 24  # extra descriptors allowed, counting both ends of each connection
 
 
 @pytest.fixture(params=["open", "shared", "connect", "postgresql"])
@@ -43,7 +43,7 @@ def counts():
     return len(threads_of()), len(list(Path("/proc/self/fd").iterdir()))
 
 
-def test_watchers_waiters_schedules_and_held_locks_share_a_few_threads_and_descriptors(store, monkeypatch):
+def test_background_services_use_few_threads_and_descriptors(store, monkeypatch):
     async def first_change(number):
         async with store.aio.watch(f"inbox/{number}/") as changes:
             ready.append(number)
@@ -86,7 +86,7 @@ def test_threads_that_wait_for_a_lock_share_descriptors(store):
         with store.lock("popular", ttl=600):
             served.append(None)
 
-    crowd = 1000 // SLOWDOWN  # under ThreadSanitizer, the periodic wakeups of a thousand threads take all processors
+    crowd = 1000 // SLOWDOWN  # fewer under ThreadSanitizer, where 1,000 threads saturate the CPUs
     served, threads = [], [threading.Thread(target=take_turn) for _ in range(crowd)]
     before = counts()
     with store.lock("popular", ttl=600):
@@ -102,7 +102,7 @@ def test_threads_that_wait_for_a_lock_share_descriptors(store):
 
 
 @pytest.mark.figures
-def test_an_unrelated_write_costs_the_same_with_many_watchers(store):
+def test_write_cost_is_independent_of_unrelated_watchers(store):
     def cost_s(watchers):
         with contextlib.ExitStack() as stack:
             for number in range(watchers):

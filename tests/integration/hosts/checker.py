@@ -25,11 +25,11 @@ FIRST_RUN_S = 0.5  # scheduler startup delay; `services/test_schedules.py` tests
 PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._api.schedules.runner').SETTLING_S = {FIRST_RUN_S}"
 SHORT_TTL_S = 2  # role TTL for servers whose workers exit without releasing it
 LONG_TTL_S = 24  # for servers that may skip the release; at least two thirds remain when a holder exits
-FREED_S = 8  # short enough to tell a release from an expiry
+FREED_S = 8  # maximum time to free a role; shorter than any expiry
 
 
 class Checker:
-    """`opening` gives the `tenure` function, arguments and options that open the application's store."""
+    """Runs the checks against one server. `opening` describes how to open the store."""
 
     def __init__(self, server, opening):
         self.server, self.host = server, server.host
@@ -65,7 +65,7 @@ class Checker:
 
     @contextlib.contextmanager
     def under_load(self):
-        """A server may drop a connection while it replaces a worker."""
+        """Send requests during the block, recording dropped connections."""
         is_over = threading.Event()
 
         def load():
@@ -118,7 +118,7 @@ class Checker:
 
     @contextlib.contextmanager
     def freeing(self):
-        """If the role can also expire, use the elapsed time to check that it was released."""
+        """Check that the block ends before the role could have expired."""
         begun = time.monotonic()
         yield
         if self.host.may_skip_exit_hooks:

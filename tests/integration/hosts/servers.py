@@ -26,7 +26,7 @@ import tenure
 
 
 class Dropped(Exception):
-    """The server has closed the connection without an answer. The application may have seen the request."""
+    """The connection closed without a response. The request may have been processed."""
 
 
 def is_running(pid):
@@ -125,7 +125,7 @@ class UwsgiServer(WebServer):
         super().stop()
 
     def await_idle_workers(self):
-        """uWSGI skips Python's exit hooks in a worker that is still closing its last request."""
+        """Wait for idle workers, because uWSGI skips exit hooks in a busy one."""
         wait_until(self._is_idle, "all workers are idle")
 
     def _is_idle(self):
@@ -166,7 +166,7 @@ class CeleryWorker(QueueWorker):
             self._client.send_task("job", arguments, connection=connection, ignore_result=True)
 
     def recycle(self, worker):
-        """Repeats the signal until the child's handler has run, which removes itself.
+        """Resend the signal until the child's one-shot handler has run.
 
         A child that has just answered is about to block until its next job. If a signal arrives right before a
         blocking call, Python runs the handler only after that call.

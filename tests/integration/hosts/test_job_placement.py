@@ -63,7 +63,7 @@ def test_jobs_run_in_workers_when_gevent_patches_before_preload(start, tmp_path)
     assert "Traceback" not in main.log.read_text()
 
 
-def test_celery_main_process_runs_only_schedules_its_children_lack(start, tmp_path):
+def test_celery_parent_runs_only_schedules_missing_from_workers(start, tmp_path):
     pytest.importorskip("celery")
     main = start(APPLICATION + CELERY, "celery -A shop worker -c 1")
     assert main.pid not in runners(tmp_path / "early")

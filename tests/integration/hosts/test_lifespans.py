@@ -180,7 +180,7 @@ if __name__ == "__main__":
         ("plain", [["tick", "other"], ["tick"], ["tick"], ["tick"]]),
     ],
 )
-def test_script_schedule_is_replaced_only_when_the_server_reimports_and_starts_it(tmp_path, how, started):
+def test_script_schedule_is_replaced_only_once_its_reimported_copy_starts(tmp_path, how, started):
     pytest.importorskip("uvicorn")
     (tmp_path / "shop.py").write_text(TWICE)
     assert str(started) in Processes(tmp_path).run(f"python shop.py {how}", tmp_path, {})

@@ -1,4 +1,4 @@
-"""A thread that unblocks a pending signal receives it. Under uWSGI, a job thread would then run the worker's exit."""
+"""Job threads must not receive pending signals, or they would run uWSGI's worker shutdown."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.uninstrumented
 
 CONFIG = replace(NO_ELECTIONS, promise_s=0.3)  # leadership changes only by transfer
 EDIT, RESTART = "a changed file", "a stop and a start"
-EDIT_AGAIN_S = 10  # a reloader may not have watched the file yet
+EDIT_AGAIN_S = 10  # retry interval for edits that the reloader misses
 
 
 def server(package, options):
@@ -31,7 +31,7 @@ def server(package, options):
 
 
 def row(name, host, reload=signal.SIGHUP, status=0, *, in_ci=True):
-    """`status` is the main process's exit status, the same as without tenure."""
+    """Build a test case. `status` is the server's normal exit status."""
     return pytest.param(host, reload, status, id=name, marks=[] if in_ci else [pytest.mark.release])
 
 

@@ -100,12 +100,12 @@ def runners(folder, *names):
         pytest.param("", "hypercorn shop:app --reload -b 127.0.0.1:{}", id="hypercorn", marks=pytest.mark.release),
     ],
 )
-def test_reloader_runs_only_schedules_that_its_worker_does_not(start, tmp_path, ending, command):
+def test_reloader_runs_only_schedules_missing_from_the_worker(start, tmp_path, ending, command):
     start(SCHEDULES + ending, command)
     assert runners(tmp_path, "indented", "unindented") == {"indented": {"worker"}, "unindented": {"parent"}}
 
 
-def test_uvicorn_parent_runs_schedules_its_workers_lack_except_deleted_ones(start, tmp_path):
+def test_uvicorn_parent_runs_parent_only_schedules_unless_deleted(start, tmp_path):
     stopped = "if __name__ != '__mp_main__':\n    starting.append(declare('stopped').stop)\n"
     parent = start(SCHEDULES + stopped + UVICORN)
     expected = {"indented": {"worker"}, "unindented": {"parent"}, "stopped": {"parent"}}
@@ -167,12 +167,12 @@ def test_first_ctrl_c_lets_a_job_finish_and_a_second_aborts_it(start, tmp_path, 
         wait_until(lambda: os.killpg(parent.pid, signal.SIGINT) or parent.poll() is not None)
     elif second_ctrl_c is None:
         (tmp_path / "go").touch()
-    parent.wait(HANG_S / 2)  # a worker waits up to `HANG_S` for its job
+    parent.wait(HANG_S / 2)  # shorter than the worker's job timeout
     assert (tmp_path / "finished").exists() == (second_ctrl_c is None)
 
 
 @pytest.mark.parametrize("when", ["in the lifespan", "after the lifespan"])
-def test_a_second_ctrl_c_ends_workers_that_got_sigterm_during_their_lifespan(start, tmp_path, when):
+def test_second_ctrl_c_stops_workers_after_sigterm_during_lifespan(start, tmp_path, when):
     (tmp_path / "linger").touch()
     parent = start(LONG_JOB + UVICORN)
     wait_until((tmp_path / "begun").exists)
@@ -185,7 +185,7 @@ def test_a_second_ctrl_c_ends_workers_that_got_sigterm_during_their_lifespan(sta
         wait_until((tmp_path / "stopping").exists)
     os.killpg(parent.pid, signal.SIGINT)
     (tmp_path / "linger").unlink(missing_ok=True)
-    parent.wait(HANG_S / 2)  # a worker waits up to `HANG_S` for its job
+    parent.wait(HANG_S / 2)  # shorter than the worker's job timeout
 
 
 EXITING_WORKER = """

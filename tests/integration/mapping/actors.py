@@ -61,7 +61,7 @@ def assert_nothing_inherited(read):
 
 
 def exporting(exporters):
-    """The front ends for members that export their stores. Each `Exporter` is put into the dictionary, by id."""
+    """Return front ends that export each store, recorded in `exporters` by member id."""
     return [lambda facts: exporters.setdefault(facts.member_id, Exporter(facts.state_machine))]
 
 

@@ -10,7 +10,7 @@ from .actors import Actor, Member
 
 @pytest.fixture(autouse=True)
 def _collect():
-    """Each store and reader reserves 64 GiB of address space, which is scarce under ThreadSanitizer."""
+    """Free old 64 GiB mappings, because ThreadSanitizer limits the address space."""
     if "TENURE_SANITIZED" in os.environ:
         collect_garbage()
 

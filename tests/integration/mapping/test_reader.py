@@ -50,7 +50,7 @@ def test_reads_and_snapshots_work_while_the_member_is_frozen(holder):
 
 
 def test_max_age_does_not_read_the_memory_of_a_killed_member(holder):
-    """That memory still looks recent, but lacks what this process writes through the next holder."""
+    """The old memory looks fresh, but lacks writes made after the takeover."""
     cell = ReaderCell()
     reads, cell.reader = LeaseReads(None, cell), attach(holder)
 
@@ -86,7 +86,7 @@ def test_reader_replaced_during_concurrent_reads_is_not_leaked(member):
     assert [sys.getrefcount(one) for one in readers] == before
 
 
-def test_lease_reads_use_the_cells_current_reader(member):
+def test_lease_reads_use_the_current_reader(member):
     cell = ReaderCell()
     reads = LeaseReads(None, cell)
     member.store.set("k", b"v")
@@ -124,7 +124,7 @@ def test_threads_share_one_reader(member):
     assert [one.exception() for one in reading] == [None] * 3
 
 
-def test_a_watcher_reads_the_journal_in_the_mapping(member):
+def test_watcher_reads_the_journal_from_shared_memory(member):
     reader = attach(member)
     version = reader.version
     watcher = Watcher(reader, version)
@@ -138,7 +138,7 @@ def test_a_watcher_reads_the_journal_in_the_mapping(member):
     assert [change[2:] for change in watcher.take()] == [(b"k", b"a"), (b"k", b"ab"), (KEYS[0], None)]
 
 
-def test_the_member_wakes_only_the_processes_that_watch_a_changed_key(member):
+def test_write_wakes_only_processes_watching_the_key(member):
     concerned, other = Interest(attach(member)), Interest(attach(member))
     concerned.add(b"flags/")
     other.add(b"inbox/")
@@ -155,7 +155,7 @@ def test_the_member_wakes_only_the_processes_that_watch_a_changed_key(member):
     assert other.round - before <= 1  # allow one wakeup for a new section of the ring
 
 
-def test_export_requires_an_unused_machine_and_admit_requires_an_open_member(member):
+def test_exporter_rejects_a_used_state_machine_and_a_closed_member(member):
     with pytest.raises(ValueError, match="before it is passed to a host"):
         Exporter(member.machine)
     member.close()

@@ -67,7 +67,7 @@ def test_a1_frozen_members_lease_expires(start, tmp_path):
 
 
 @forks
-def test_a2_members_child_inherits_no_mapping_and_does_not_affect_the_lease(holder, handlers):
+def test_a2_child_forked_from_member_inherits_no_mapping_and_leaves_lease_intact(holder, handlers):
     reader = attach(holder)
     assert holder.fork(handlers) == 0
     holder.write_round(1)
@@ -76,7 +76,7 @@ def test_a2_members_child_inherits_no_mapping_and_does_not_affect_the_lease(hold
 
 
 @forks
-def test_a3_readers_child_does_not_touch_its_parents_slots(member, start, handlers):
+def test_a3_child_forked_from_reader_does_not_touch_parent_slots(member, start, handlers):
     process = start(Attached).attach_to(member)
     process.hold()
     assert process.fork(handlers) == 0
@@ -111,7 +111,7 @@ def test_a5_frozen_reader_retains_at_most_64_mib(member, start, memory_mib):
     stop_under_a_pin(member, process, overwrite)
 
 
-def test_a6_a_revoked_reader_returns_nothing_from_freed_memory(member, start):
+def test_a6_reader_with_revoked_pin_never_returns_freed_data(member, start):
     process, rounds = start(Attached).attach_to(member), itertools.count(1)
     process.begin("read_until_round", LAST_ROUND)
 
@@ -183,7 +183,7 @@ def test_a10_a_shifted_time_namespace_is_refused(member, start):
         pytest.skip("this user cannot make a time namespace")
     process = start(Attached, under=shifted)
     asked_ns, descriptors = process.now_ns(), member.admit()
-    time.sleep(1)  # a handshake that takes as long as the shift hides it from the clock readings
+    time.sleep(1)  # slow the handshake so that clock readings cannot reveal the offset
     with os.fdopen(descriptors[0], "rb"), os.fdopen(descriptors[1], "rb"):
         process.begin("attach", asked_ns, descriptors=descriptors)
     with pytest.raises(Incompatible, match="another clock"):
@@ -192,7 +192,7 @@ def test_a10_a_shifted_time_namespace_is_refused(member, start):
     process.process.wait(HANG_S)
 
 
-def test_a11_a_former_leader_exports_no_lease_and_its_reader_waits_for_an_index():
+def test_a11_reader_on_former_leader_has_no_lease_and_waits_for_an_index():
     exporters = {}
     with LocalCluster(2, front_ends=exporting(exporters)) as cluster:
         first = cluster.leader_id()

@@ -210,7 +210,7 @@ def test_reading_large_values_does_not_cause_evictions_on_the_source(start, tmp_
     assert (report.copied, source.info("stats")["evicted_keys"]) == (100, 0)
 
 
-def test_a_dump_that_redis_cli_wrote_to_a_pipe_is_imported(start, member, tmp_path):
+def test_piped_redis_cli_dump_is_imported(start, member, tmp_path):
     source, file = start(), tmp_path / "piped.rdb"
     source("SET name some-value")
     piped = subprocess.run(

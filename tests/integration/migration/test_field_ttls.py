@@ -112,7 +112,7 @@ def test_field_that_expired_on_a_lagging_target_is_recopied_at_switchover(newer,
     assert member("HPEXPIRETIME hash FIELDS 2 lasts renewed") == [-1, DATE_MS]
 
 
-def test_only_a_field_that_is_about_to_expire_may_be_missing_from_a_copy(monkeypatch):
+def test_verification_tolerates_missing_fields_only_near_expiry(monkeypatch):
     monkeypatch.setattr(copying, "now_ms", lambda: DATE_MS)
 
     def entry(**ttls_ms):

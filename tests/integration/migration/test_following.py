@@ -69,7 +69,7 @@ def test_live_import_and_export_round_trip_preserves_all_data(start, member, pro
     assert_equal(source, target)
 
 
-def test_key_whose_ttl_is_extended_while_the_target_lags_is_not_lost(start, member):
+def test_ttl_extension_during_replication_lag_does_not_lose_the_key(start, member):
     source, notes = start("redis-server", "--repl-diskless-sync", "no"), Notes()
 
     def write_and_lag():

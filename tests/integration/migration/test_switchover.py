@@ -96,7 +96,7 @@ def test_frequently_changing_large_key_is_reread_only_once(start, member, sent, 
     assert sent[b"DUMP"] == 2 * 2
 
 
-def test_a_write_to_the_target_is_found_after_its_key_was_compared(start, cluster, member):
+def test_target_write_after_key_comparison_is_detected(start, cluster, member):
     source = start()
     fill(source, 10)
     lines = ["SET new 1", "DEL bits:0", "PERSIST session:0", "LSET list:0 0 z", "EXPIRE set:0 9000", "PFADD hll:0 z"]
@@ -148,7 +148,7 @@ def test_write_lost_in_replay_is_detected_in_every_affected_key(start, member, m
 
 
 @pytest.mark.parametrize("cause", ["flush", "swap", "broken watch", "unknown command"])
-def test_all_keys_are_compared_again_if_it_is_unknown_which_have_changed(start, member, cause):
+def test_all_keys_are_rechecked_when_changed_keys_are_unknown(start, member, cause):
     source, notes = start("redis-server", "--rename-command", "FLUSHDB", "WIPE"), Notes()
     source("MSET kept 1 moved 2")
     source("MOVE moved 3")

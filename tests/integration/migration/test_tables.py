@@ -102,7 +102,7 @@ def test_tables_are_copied_with_their_definitions_and_items(clients):
     assert view(new) == view(old)
 
 
-def test_an_existing_table_keeps_its_items_and_refuses_invalid_ones(clients):
+def test_copy_into_existing_table_keeps_its_data_and_rejects_invalid_items(clients):
     old, new = clients
     create_plain(old)
     create_plain(new, AttributeDefinitions=attributes(id="S", v="S"), GlobalSecondaryIndexes=[index("by-v", "v")])
@@ -116,7 +116,7 @@ def test_an_existing_table_keeps_its_items_and_refuses_invalid_ones(clients):
         assert new.get_item(TableName="plain", Key={"id": {"S": "changed"}})["Item"]["v"] == {"S": value}
 
 
-def test_unprocessed_items_are_sent_again_and_a_lost_one_is_reported(clients):
+def test_unprocessed_items_are_retried_and_lost_items_are_reported(clients):
     class Throttling(Endpoint):
         def call(self, operation, expected=(), **request):
             if operation != "batch_write_item":

@@ -16,7 +16,7 @@ import tenure
 from tenure.errors import OutcomeUnknown, Timeout
 
 ENDLESS_S = 3600
-SHORT_S = 0.3  # for a call that cannot succeed
+SHORT_S = 0.3  # timeout for calls expected to fail
 
 
 class Site:
@@ -102,9 +102,9 @@ def error_of(call, *arguments):
 
 
 def await_timeout(cause, call, *arguments, may_be_sent=False):
-    """Retry a failing call until its `Timeout` names the cause, which a stall can leave unknown.
+    """Retry a failing call until its `Timeout` names the cause. A stall can hide the cause.
 
-    With `may_be_sent`, the server gets the statement, so a stall before its refusal leaves the outcome unknown.
+    Set `may_be_sent` if the statement reaches the server, to also retry after an unknown outcome.
     """
 
     def names_cause():

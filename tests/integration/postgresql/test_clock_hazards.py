@@ -101,7 +101,7 @@ def test_p08_wall_clock_expires_leases_and_locks_if_the_lease_clock_stops(site, 
         return [one if one == b"old" else one.partition(":")[0] for one in found]
 
     if broken:
-        wait_until(lambda: outcomes() == [b"old"] * 2)  # a stall can let the lease expire
+        wait_until(lambda: outcomes() == [b"old"] * 2)  # retry if the lease expired first
     else:
         assert outcomes() == ["Timeout"] * 2
     assert worker.do("held.lost.is_set()") != broken

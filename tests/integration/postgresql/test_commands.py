@@ -42,7 +42,7 @@ def test_key_lock_and_status_commands_accept_a_postgresql_url(site):
     assert "is already" in output("postgresql", "upgrade", "--url", url)
 
     def names(cause, failing):
-        """A stall can make the command time out before it knows the cause."""
+        """Whether the failing `status` command reports `cause`."""
         done = command("status", failing, "--timeout", "0.5", timeout=HANG_S)
         assert done.returncode == 1
         assert "s3cret" not in done.stdout + done.stderr
@@ -65,7 +65,7 @@ def test_upgrade_command_raises_an_old_stores_feature_level(site, monkeypatch):
 
 
 def test_old_store_uses_seamless_epochs_only_after_an_upgrade(site, monkeypatch):
-    """They would break the older release's watches."""
+    """Seamless epochs would break the older release's watches."""
     from tenure._postgresql.rows import Row
 
     def leaps():

@@ -182,7 +182,7 @@ def test_rotating_logins_share_the_store_through_a_common_role(site, owns_databa
         site.sql(f"DROP ROLE {login}")  # fails if the login owns anything
 
 
-def test_a_store_that_one_login_owns_is_shared_after_reassign_owned(site):
+def test_reassign_owned_lets_other_logins_share_the_store(site):
     first, second = (f"{site.name}_{number}" for number in (1, 2))
     site.sql(f"CREATE ROLE {first} LOGIN IN ROLE app; CREATE ROLE {second} LOGIN IN ROLE app")
     site.sql(f"CREATE SCHEMA @ AUTHORIZATION {first}")

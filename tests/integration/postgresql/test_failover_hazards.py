@@ -130,7 +130,7 @@ def test_p11_write_after_a_failover_waits_for_possible_leases_to_expire(own_site
             site.open(standby)["flags/a"] = b"new"
             return is_stale(reader, "flags/a")
 
-    assert wait_until(reads_stale) if broken else not reads_stale()  # a stall can let the lease expire
+    assert wait_until(reads_stale) if broken else not reads_stale()  # retry if the lease expired first
 
 
 @pytest.mark.parametrize("has_met_it", [True, False])

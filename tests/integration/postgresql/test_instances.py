@@ -46,7 +46,7 @@ def test_each_call_costs_one_statement_and_an_idle_instance_sends_none(site):
     assert site.count("log") == 23  # the first row, the epoch and 21 writes
 
 
-def test_a_plain_read_sees_what_another_instance_has_just_written(site):
+def test_plain_read_sees_latest_write_from_another_instance(site):
     one, other = site.open(), site.open()
     for number in range(30):
         one["key"] = b"%d" % number
@@ -90,7 +90,7 @@ def test_lock_is_granted_to_waiters_in_fifo_order(site, monkeypatch):
             for number in range(3):
                 pool.submit(wait, number, site.open())
                 wait_until(lambda: site.sql("SELECT count(DISTINCT id) FROM @.posts")[0][0] > number)  # noqa: B023
-                time.sleep(0.25)  # a slow reply can make an instance underestimate its arrival time
+                time.sleep(0.25)  # space out the waiters, since arrival times are only estimates
         wait("holder", holder)
     assert order == [0, 1, 2, "holder"]
 
@@ -124,7 +124,7 @@ def test_key_expires_on_time_for_all_instances(site):
 
 @pytest.mark.speed
 @pytest.mark.parametrize("shared", [False, True])
-def test_max_age_reads_are_local_and_polling_stops_when_they_stop(site, shared):
+def test_max_age_reads_are_local_and_polling_stops_when_idle(site, shared):
     writer, reader = site.open(), site.open(shared=shared)
 
     def sent():
@@ -168,7 +168,7 @@ def test_reads_under_a_leased_prefix_are_served_from_memory(site, shared):
         assert asyncio.run(reader.aio.get("flags/a", timeout=0.01)) == b"1"
         return True
 
-    wait_until(reads_without_the_server, ignoring=Timeout)  # a stall can let the lease expire
+    wait_until(reads_without_the_server, ignoring=Timeout)  # retry if the lease expired first
     for read in (reader.get, lambda key, **limit: reader.get_many(["flags/a", key], **limit), reader.items):
         with pytest.raises(Timeout):
             read("flags", timeout=0.01)

@@ -21,7 +21,7 @@ class Flags:
     size: int = 0
 
 
-def test_with_a_long_interval_an_idle_process_sends_nothing(site, monkeypatch):
+def test_idle_process_sends_no_queries_with_a_long_poll_interval(site, monkeypatch):
     """Every timer that could query the database is shortened."""
     for name in (
         "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUESTS_S",
@@ -104,6 +104,6 @@ def test_a_cache_stops_probing_a_database_that_refuses_writes(site):
 
 
 @pytest.mark.parametrize("arguments", [{"poll_interval": 0}, {"poll_interval": 1e6}, {"create": "no"}])
-def test_invalid_poll_interval_or_create_is_rejected(site, arguments):
+def test_invalid_poll_interval_or_create_option_is_rejected(site, arguments):
     with pytest.raises(InvalidArgument, match=next(iter(arguments))):
         site.open(**arguments)

@@ -40,7 +40,7 @@ def full_disk(site):
 
 
 @pytest.mark.parametrize("obstacle", [read_only_database, reading_role, full_disk])
-def test_reads_status_and_backup_work_when_epochs_and_expiries_cannot_be_written(site, tmp_path, obstacle):
+def test_reads_status_and_backup_work_without_write_access(site, tmp_path, obstacle):
     def leaves_its_session():
         """Return False if a stall let the writer record the expiry."""
         with site.open() as writer:

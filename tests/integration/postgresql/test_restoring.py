@@ -45,7 +45,7 @@ def test_every_kind_of_restore_starts_a_new_epoch_even_with_no_instance_running(
 
 
 @pytest.mark.parametrize("emptying", ["TRUNCATE @.{}", "DELETE FROM @.{}"])
-def test_an_instance_that_starts_during_a_data_only_restore_waits_for_it(site, emptying):
+def test_startup_waits_for_a_data_only_restore_to_finish(site, emptying):
     with site.open() as store:
         store["key"] = b"saved"
     site.server.tool("pg_dump", "-Fc", "-a", "-n", site.schema, "-f", dump := site.server.folder / site.name)

@@ -145,7 +145,7 @@ def test_version_jump_does_not_disturb_watches_transactions_or_locks(site):
     assert newcomer.lock("held").owner() is not None
 
 
-def test_other_instances_bump_the_version_for_a_new_one_that_never_appends(site, monkeypatch):
+def test_version_is_bumped_even_if_new_instance_loses_every_append_race(site, monkeypatch):
     writer = site.open()
     site.prolong_posts(monkeypatch)
     newcomer = site.open()
@@ -163,7 +163,7 @@ def test_other_instances_bump_the_version_for_a_new_one_that_never_appends(site,
 
 
 @pytest.mark.parametrize("is_owner", [True, False])
-def test_renamed_schema_opens_as_a_separate_store_or_is_rejected_for_a_non_owner(site, is_owner):
+def test_renamed_schema_opens_as_a_separate_store_only_for_its_owner(site, is_owner):
     with site.open() as store:
         store["plan"] = b"kept"
     renamed = type(site)(site.server, site.stack)
@@ -197,7 +197,7 @@ def test_open_rejects_a_server_without_a_required_feature(site, monkeypatch, pre
         site.open()
 
 
-def test_a_listing_needs_no_write_for_an_expiry_outside_its_range(site, monkeypatch):
+def test_listing_does_not_write_for_expired_keys_outside_its_range(site, monkeypatch):
     monkeypatch.setattr(author, "OVERDUE_MS", ENDLESS_S * 1000)
     store = site.open()
     store["flags/a"] = b"1"

@@ -35,7 +35,7 @@ def promote(standby, primary):
 
 
 def make_read_only(server):
-    """Use a server setting, which unlike a database setting does not replicate."""
+    """Reject writes through a server setting; a database setting would replicate."""
     server.set("default_transaction_read_only", "on")
     wait_until(lambda: server.sql("SHOW default_transaction_read_only") == [("on",)])
 

@@ -60,6 +60,6 @@ def test_a_dump_from_before_the_upgrade_can_be_restored(site, first, restore):
     assert site.sql("SELECT FROM @.pieces WHERE id = -1"), "the next restore needs a marker"
 
 
-def test_posts_use_the_new_version_only_if_the_first_release_would_reject_them():
+def test_posted_requests_use_the_new_format_only_when_required():
     requests = commands.increment("key", 1), commands.mark_evictable(1, b"NO")
     assert [Post(1, 2, 3, 4, 5, one).encode()[:2] for one in requests] == [b"\0\1", b"\0\2"]

@@ -83,7 +83,7 @@ def test_p01_writer_frozen_mid_statement_with_large_posts_does_not_block_others(
 @pytest.mark.uninstrumented  # instrumentation overhead would outweigh the latency
 @pytest.mark.parametrize("size", [10, 100_000])
 def test_p02_high_latency_instance_is_not_starved(site, monkeypatch, broken, size):
-    """Every write takes two round trips, so one of four writers with triple the latency should make a tenth."""
+    """Of four writers, the one with triple the latency should make a tenth of the writes."""
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: False)
     stores = [site.open(site.network(delay_s)) for delay_s in (0.045, 0.015, 0.015, 0.015)]
@@ -100,10 +100,10 @@ def test_p02_high_latency_instance_is_not_starved(site, monkeypatch, broken, siz
         with ThreadPoolExecutor(4) as pool:
             return next(pool.map(write, stores, [iter(range(total))] * 4)) < total / 13
 
-    wait_until(lambda: starves() == broken, timeout_s=4 * HANG_S)  # stalls can mask the latency difference
+    wait_until(lambda: starves() == broken, timeout_s=4 * HANG_S)  # retry if a stall skewed the result
 
 
-def test_p03_post_is_applied_once_despite_lost_replies_and_delayed_requests(site, monkeypatch, broken):
+def test_p03_posted_write_applies_once_despite_lost_replies_and_delays(site, monkeypatch, broken):
     if broken:
         monkeypatch.setattr(copy.Copy, "may_evaluate", lambda *_: True)
     network = site.network()
@@ -121,7 +121,7 @@ def test_p03_post_is_applied_once_despite_lost_replies_and_delayed_requests(site
                 other.increment("noise")
         return int(store["count"]) != before + 3
 
-    assert wait_until(repeats_a_post) if broken else not repeats_a_post()  # a stall can let the post expire
+    assert wait_until(repeats_a_post) if broken else not repeats_a_post()  # retry if the post expired first
 
 
 @pytest.mark.usefixtures("no_late_rows")
@@ -192,7 +192,7 @@ def test_p10_no_reader_sees_the_old_value_after_a_write_returns(site, monkeypatc
         assert timed(writer.set, "flags/a", b"new") > 1.125 or broken
         return is_stale(reader, "flags/a")
 
-    assert wait_until(reads_stale) if broken else not reads_stale()  # a stall can let the lease expire
+    assert wait_until(reads_stale) if broken else not reads_stale()  # retry if the lease expired first
 
 
 def test_p10_wait_for_lease_expiry_starts_after_the_closing_row_commits(site):
@@ -250,7 +250,7 @@ def test_p17_thirty_readers_do_not_starve_a_writer(site, monkeypatch, broken):
                 reader.get("flags/a")
 
     def starves():
-        """The write takes 1.1 s unless readers lease the prefix again, which a stall can prevent."""
+        """Whether the write times out. It takes 1.1 s unless readers renew their leases."""
         try:
             writer.set("flags/a", b"", timeout=4)
         except (Timeout, OutcomeUnknown):

@@ -173,7 +173,7 @@ def test_paused_command_is_dropped_if_its_client_disconnects(one: Member) -> Non
 
 
 @pytest.mark.parametrize("by_address", [False, True])
-def test_a_client_that_kills_itself_gets_the_reply_first(one: Member, by_address: bool) -> None:
+def test_client_kill_on_self_replies_before_disconnecting(one: Member, by_address: bool) -> None:
     with Wire(one.port) as wire, Wire(one.port) as other:
         assert other.call("PING") == Status(b"PONG")
         own = "{}:{}".format(*wire.socket.getsockname())

@@ -218,7 +218,7 @@ def test_client_gets_the_requested_user_once_its_deferred_auth_is_verified(impat
 
 
 @pytest.mark.parametrize("command", ["SELECT 3", "MULTI"])
-def test_connection_is_closed_when_select_or_multi_gets_loading(impatient, command):
+def test_loading_error_on_select_or_multi_closes_the_connection(impatient, command):
     """Otherwise the client's later writes would go to database 0, or run outside the transaction."""
     impatient.cut()
     impatient.change(f"ACL SETUSER writer on >new {EVERYTHING}")
@@ -263,7 +263,7 @@ def listen(wire, user, password, command):
 
 
 @pytest.mark.parametrize(("command", "cause", "push"), PUSHES.values(), ids=PUSHES)
-def test_subscriptions_made_during_an_outage_deliver_only_to_still_authorized_users(scene, command, cause, push):
+def test_subscriptions_made_during_outage_deliver_only_to_authorized_users(scene, command, cause, push):
     name = command.replace(" TRACKING", "|TRACKING").split()[0]
     changes = {"revoked": "resetpass >new", "disabled": "off", "restricted": f"-{name}"}
     for user in changes:
@@ -337,7 +337,7 @@ def test_unverified_client_cannot_leak_key_names_through_tracking_redirect(scene
         assert rest_of(revoked) == b""
 
 
-def test_another_user_does_not_inherit_an_unchecked_subscription(scene):
+def test_switching_users_does_not_inherit_an_unverified_subscription(scene):
     scene.change("ACL SETUSER guest on >guest &* +ping")
     scene.members.local.converge()
     scene.cut()
@@ -512,7 +512,7 @@ def test_starting_member_does_not_authenticate_with_stale_users(scene, disk):
         assert [valid.reply(), valid.reply()] == [OK, b"1"]
 
 
-def test_connect_times_out_during_an_outage_and_rejects_revoked_password_afterwards(impatient):
+def test_revoked_password_times_out_during_outage_and_is_rejected_after(impatient):
     address = f"127.0.0.1:{impatient.follower.port}"
     impatient.change("ACL SETUSER default >old")
     impatient.members.local.converge()

@@ -105,7 +105,7 @@ def test_a_large_value_does_not_depose_the_leader(tmp_path, network, direction):
     with cluster(tmp_path, 2, replace(FAILOVER, heartbeat_s=0.05), network=network) as members:
 
         def is_written_in_one_term():
-            """Retried because a stall can also cause an election. A real bug would fail every attempt."""
+            """Whether a large write succeeds without an election. A stall can also cause one."""
             leader, follower = members.leader(), members.follower()
             (pair,) = pairs_of(direction, leader, follower)
             term = gauge(leader, "term")
@@ -144,7 +144,7 @@ def test_leader_steps_down_when_its_send_backlog_keeps_growing(tmp_path, network
         network.hurry(former.id)
 
 
-def test_two_member_group_eventually_replicates_a_value_that_exceeds_the_backlog_timeout(tmp_path, network):
+def test_two_member_group_replicates_large_value_despite_backlog_timeout(tmp_path, network):
     """Only the member that has the value can be elected, so stepping down cannot help."""
     with cluster(tmp_path, 2, replace(FAILOVER, election_timeout_s=1.0), network=network) as members:
         leader, follower = members.leader(), members.follower()

@@ -270,7 +270,7 @@ def test_backpressure_limits_output_for_a_client_that_does_not_read(tmp_path: Pa
 
 
 def stores_no_key(wire: Wire) -> bool:
-    """Unlike DBSIZE, INFO counts the keys that have expired and are not removed yet."""
+    """Whether database 0 is empty, counting expired keys not yet removed."""
     return b"db0:" not in wire.call("INFO", "keyspace")
 
 
@@ -459,7 +459,7 @@ def test_slow_pipelined_commands_yield_to_the_event_loop(one: Member) -> None:
         assert passes > 32
 
 
-def test_removing_expired_keys_with_long_names_fails_no_other_command(one: Member) -> None:
+def test_expiring_long_keys_does_not_fail_other_commands(one: Member) -> None:
     """The keys are too long to delete in a single log entry."""
     with Wire(one.port) as wire:
         end_ms = time.time_ns() // 1_000_000 + 2000

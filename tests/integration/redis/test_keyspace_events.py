@@ -62,7 +62,7 @@ FAMILIES = {
 
 @pytest.fixture(scope="module")
 def io_threads() -> int:
-    """The leader generates the events, so the number of I/O threads is irrelevant."""
+    """Run without I/O threads, since they do not affect events."""
     return 0
 
 

@@ -33,7 +33,7 @@ DAY_NS = 86_400_000_000_000
 
 @pytest.fixture(scope="module")
 def io_threads() -> int:
-    """Test only with I/O threads, whose code path includes the main loop's."""
+    """Always use I/O threads. This also covers the main loop."""
     return 2
 
 

@@ -113,7 +113,7 @@ def test_forwarded_writes_succeed_after_the_send_queue_fills_temporarily(
             assert [wire.reply() for _ in range(100)] == [Status(b"OK")] * 100
 
 
-def test_a_key_given_a_ttl_after_leadership_moved_does_not_expire_at_once(trio: Members) -> None:
+def test_ttl_set_after_leader_change_does_not_expire_early(trio: Members) -> None:
     """A new leader's time must not be behind the old leader's or ahead of real time."""
     for _ in range(3):
         old = trio.leader()
@@ -129,7 +129,7 @@ def test_a_key_given_a_ttl_after_leadership_moved_does_not_expire_at_once(trio: 
                 assert there.call("GET", name) == b"v" or time.monotonic() - began > 0.39
 
 
-def test_a_read_reports_a_key_as_expired_only_if_no_pending_command_can_find_it(
+def test_key_is_not_reported_expired_while_a_pending_command_can_see_it(
     tmp_path: Path, network: Network, io_threads: int
 ) -> None:
     with (

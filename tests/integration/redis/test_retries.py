@@ -122,7 +122,7 @@ def test_transaction_conflict_is_stored_only_for_retries(pair: Pair) -> None:
 
 @pytest.mark.usefixtures("soon_busy")
 @pytest.mark.parametrize("words", [("INCR", "n"), ("TENURE.CALL", INCREMENT)], ids=["redis", "connect"])
-def test_a_write_that_took_effect_is_not_refused_as_busy(pair: Pair, words: tuple[str, str | bytes]) -> None:
+def test_retry_of_an_applied_write_does_not_get_a_busy_error(pair: Pair, words: tuple[str, str | bytes]) -> None:
     pytest.importorskip("lupa")
     pair.network.cut(pair.answers)
     pair.forwarded.send(encode(*words))
@@ -149,7 +149,7 @@ def test_retried_script_returns_its_result_after_an_internal_restart(pair: Pair)
     assert [pair.forwarded.reply(), pair.forwarded.reply()] == [1, 7]
 
 
-def test_lock_stays_held_when_the_connection_of_a_delayed_duplicate_closes(pair: Pair) -> None:
+def test_closing_duplicate_request_connection_does_not_release_the_lock(pair: Pair) -> None:
     """A lock granted to a closed connection is normally released, but this client has acquired it by retrying."""
     take = locks.encode(locks.TAKE, b"job", 5, ENDLESS_S * 1000)
     assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))

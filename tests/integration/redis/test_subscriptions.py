@@ -1,4 +1,4 @@
-"""The bookkeeping of one client's subscriptions, and its cost."""
+"""Correctness and cost of tracking a client's subscriptions."""
 
 from __future__ import annotations
 

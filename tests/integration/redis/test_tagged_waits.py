@@ -142,7 +142,7 @@ def test_invalid_and_unauthorized_waits_are_rejected(shared):
         assert wire.call("TENURE.QUEUE", 1, take(b"a", 1)).startswith(b"NOPERM")
 
 
-def test_a_poll_waits_for_its_own_prefixes_only(wires):
+def test_poll_wakes_only_for_matching_prefixes(wires):
     waits, other = wires
     prefixes = ("a:", "c:x", b"\xff")
     cursor = cursor_now(waits, *prefixes)

@@ -44,7 +44,7 @@ def names_of_threads() -> list[str]:
 
 
 def await_no_io_threads() -> None:
-    """The kernel may list a thread for a moment after it was joined."""
+    """Wait until the kernel no longer lists any I/O threads."""
     wait_until(lambda: not [name for name in names_of_threads() if name.startswith("tenure-io")])
 
 

@@ -45,7 +45,7 @@ def told(wire: Wire) -> set[bytes] | None:
     return None if keys is None else set(keys)
 
 
-def test_a_client_that_has_read_a_key_gets_one_invalidation(tracked: Wire, shared: Members) -> None:
+def test_tracked_key_is_invalidated_once(tracked: Wire, shared: Members) -> None:
     with client_at(shared.leader().port) as other:
         assert tracked.call("GET", "a") is None
         other.mset({"a": 1, "b": 1})
@@ -130,7 +130,7 @@ def test_invalidations_match_redis(
         assert invalidated(port, options, commands, changes) == keys.encode().split()
 
 
-def test_noloop_changes_no_reply(member: Member, redis_server: int) -> None:
+def test_noloop_option_does_not_affect_replies(member: Member, redis_server: int) -> None:
     commands = """
         FLUSHALL; CLIENT TRACKING ON NOLOOP; RPUSH l a b c; LMPOP 1 l LEFT COUNT 2; INCR l; BLPOP l 1; LPOP l 1;
         MULTI; SET a 1; PING; GET a; EXEC; WATCH a; DEL a; MULTI; SET a 2; EXEC"""
@@ -199,7 +199,7 @@ def test_redis_py_cache_converges_after_concurrent_writes(
                 wait_until(lambda: [reader.get(name) for name in names] and cache.size == len(names))
 
 
-def test_a_member_that_catches_up_by_a_snapshot_invalidates_caches(tmp_path: Path, network: Network) -> None:
+def test_snapshot_install_invalidates_client_caches(tmp_path: Path, network: Network) -> None:
     short_log = {"snapshot_every": 8, "segment_bytes": 2 << 20, "max_snapshot_hold_bytes": 1}
     # With a larger in-flight limit, the link would buffer the write and deliver it as a log entry.
     with cluster(tmp_path, 3, network=network, max_inflight_bytes=1 << 20, **short_log) as made:

@@ -135,10 +135,10 @@ def test_failed_select_keeps_the_current_database(shared: Members) -> None:
         assert wire.call("GET", "here") == b"1"
 
 
-def test_a_subscription_in_a_transaction_misses_no_later_message(shared: Members) -> None:
+def test_subscribe_inside_multi_receives_all_later_messages(shared: Members) -> None:
     for member in (shared.leader(), shared.follower()):
         with Wire(member.port) as wire:
-            wire.call("GET", "fence")  # a follower that is behind would still deliver the first round's message
+            wire.call("GET", "fence")  # catch up, or the follower could deliver the previous message
             wire.run("MULTI; SUBSCRIBE news; PSUBSCRIBE n*; PUBLISH other 0; PUBLISH news 1; EXEC")
             assert wire.reply() == [b"message", b"news", b"1"]
             assert wire.reply() == [b"pmessage", b"n*", b"news", b"1"]

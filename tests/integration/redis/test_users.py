@@ -279,7 +279,7 @@ def test_default_user_is_locked_out_after_its_last_password_is_removed(one: Memb
             assert stranger.call("GET", "a") is None
 
 
-def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users: Members) -> None:
+def test_revoking_permissions_disconnects_blocked_and_subscribed_clients(users: Members) -> None:
     admin = users.leader().port
     change(users, "alice", "+blpop", "+subscribe")
     with entered(users.follower().port) as waiting, entered(users.follower().port) as hearing:
@@ -299,7 +299,7 @@ def test_a_blocked_or_subscribed_client_is_closed_when_it_loses_its_rights(users
             wire.call("DEL", "app:queue")
 
 
-def test_a_subscriber_is_closed_when_it_loses_its_rights_while_its_thread_is_busy(users: Members) -> None:
+def test_revoking_permissions_disconnects_subscriber_on_a_busy_thread(users: Members) -> None:
     """The change is applied during a long read, so nothing wakes the thread after it."""
     with Wire(users.leader().port) as admin:
         admin.call("SET", "app:long", "ab" * 2500)
@@ -350,7 +350,7 @@ def test_client_kill_by_user(users: Members) -> None:
 
 
 @pytest.mark.parametrize("at", ["leader", "follower"])
-def test_a_user_that_deletes_itself_gets_the_reply_first(users: Members, at: str) -> None:
+def test_deleting_own_user_replies_before_disconnecting(users: Members, at: str) -> None:
     port = getattr(users, at)().port
     change(users, "bob", "on", ">secret", "+@all", at=at)
     with entered(port, "bob") as wire:

@@ -60,7 +60,7 @@ def test_diverging_member_logs_one_error_and_keeps_running(three, call, caplog):
 
 
 @pytest.mark.parametrize("most", ["5000", "500"])
-def test_replay_that_raises_a_declared_exception_is_reported_but_stays_healthy(deploy, tmp_path, most):
+def test_declared_exception_on_replay_is_reported_but_member_stays_healthy(deploy, tmp_path, most):
     cls = deploy(PROGRAM).Bank
     member = Replicated(cls, tmp_path, config=STABLE)
     for _ in range(3):

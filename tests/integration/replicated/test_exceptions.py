@@ -102,7 +102,7 @@ def test_declared_exception_reaches_the_caller_without_a_rollback(call):
         "(error := ValueError()).add_note('a note'); raise error",
     ],
 )
-def test_declaring_exception_makes_a_command_raise_like_a_plain_method(strict, statement):
+def test_declaring_the_exception_base_class_gives_plain_method_behavior(strict, statement):
     plain = Strict()
     with pytest.raises(Exception) as expected:
         plain.run(statement)
@@ -135,7 +135,7 @@ def test_only_ordinary_exceptions_can_be_declared(raises):
 
 
 @pytest.mark.parametrize(("first", "then"), [(Strict, Undeclared), (Undeclared, Strict)])
-def test_adding_or_removing_raises_does_not_change_a_replay(tmp_path, first, then):
+def test_changing_declared_exceptions_does_not_affect_replay(tmp_path, first, then):
     for cls in (first, then, first):
         member = Replicated(cls, tmp_path, config=STABLE)
         with pytest.raises(KeyError if cls is Strict else CommandFailed):
@@ -144,7 +144,7 @@ def test_adding_or_removing_raises_does_not_change_a_replay(tmp_path, first, the
         member.close(graceful=False)
 
 
-def test_raises_is_ignored_until_all_members_support_it(monkeypatch):
+def test_exception_declarations_are_ignored_until_all_members_support_them(monkeypatch):
     with LocalCluster(3, machine=Strict) as cluster:
         cluster.stop(3)
         with monkeypatch.context() as patch:

@@ -107,7 +107,7 @@ def test_members_in_one_process_can_share_a_local_attribute(deploy, caplog):
 
 
 @pytest.mark.parametrize("is_local", [False, True])
-def test_local_also_applies_to_helper_classes(deploy, tmp_path, caplog, is_local):
+def test_local_decorator_applies_to_helper_classes(deploy, tmp_path, caplog, is_local):
     marked = ("class Database", "@local('queries')\n" * is_local + "class Database")
     cls = deploy(PROGRAM, ("self.orders += 1 // n", "Database().query()"), marked).Shop
     with Replicated(cls, tmp_path, config=STABLE) as member:

@@ -74,7 +74,7 @@ def store(start, stop, *, makes=0):
 
 
 @pytest.mark.parametrize("stop", ["close", "snapshot", "kill"])
-def test_a_new_field_gets_its_default_however_the_member_was_stopped(start, stop):
+def test_new_field_gets_its_default_after_any_kind_of_shutdown(start, stop):
     store(start, stop, makes=1)
     with start(OPTIONAL)[0] as member:
         assert member.read(emails) == ["none", "none"]
@@ -95,7 +95,7 @@ def test_a_command_can_set_a_new_required_field(start, caplog, stop):
         assert member.read(emails) == ["set"]
 
 
-def test_replay_is_preferred_to_a_shutdown_snapshot_that_lacks_a_required_field(start):
+def test_log_is_replayed_if_shutdown_snapshot_lacks_a_required_field(start):
     store(start, "close", makes=2)
     with start(REQUIRED, ("name=name", "name=name, email='made'"))[0] as member:
         assert member.read(emails) == [None, "made", "made"]

@@ -77,7 +77,7 @@ def test_wait_for_raises_when_the_member_closes_or_fails(stock, wait_for, end):
             result.result(HANG_S)
 
 
-def test_a_follower_without_a_leader_can_wait_only_with_max_age(three, wait_for):
+def test_waiting_on_a_leaderless_follower_requires_max_age(three, wait_for):
     follower = three.replicas[2]
     follower.call(Stock.add, "pin")
     wait_until(lambda: follower.read(Pins()) and follower.engine._core.applied.fresh_ns)

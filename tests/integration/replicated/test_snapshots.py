@@ -203,7 +203,7 @@ __import__("gc").collect()
 
 
 def team():
-    """pickle needs the player's score to rebuild the ranking, and the ranking to rebuild the player."""
+    """Return a player and ranking whose circular dependency breaks unpickling."""
     player = types.SimpleNamespace(score=1, ranking=SortedKeyList(key=operator.attrgetter("score")))
     player.ranking.add(player)
     return player

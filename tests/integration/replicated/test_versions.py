@@ -107,7 +107,7 @@ def test_members_bootstrapped_with_different_versions_agree_on_initial_state(mon
 
 
 @pytest.mark.parametrize("has_snapshot", [False, True])
-def test_a_renamed_class_keeps_the_state_and_its_new_attribute_gets_its_initial_value(tmp_path, has_snapshot):
+def test_renamed_class_keeps_state_and_initializes_new_attributes(tmp_path, has_snapshot):
     with Replicated(Stock, tmp_path, config=STABLE) as stock:
         stock.call(Stock.take, "hat", 1)
         if has_snapshot:

@@ -65,7 +65,7 @@ def test_set_and_delete_warn_if_a_running_process_rejects_the_setting(connect, r
     assert settings.size == 2
 
 
-def test_delete_and_ttl_print_results_and_fail_for_missing_keys(cluster, run):
+def test_delete_and_ttl_commands_print_results_and_fail_for_missing_keys(cluster, run):
     cluster.leader.set_many({"a": b"", "b": b"", "c": b""})
     cluster.leader.expire("a", ex=1000)
     assert 900 < float(run("ttl", "a").output) <= 1000
@@ -75,7 +75,7 @@ def test_delete_and_ttl_print_results_and_fail_for_missing_keys(cluster, run):
     assert [run(*one).exit_code for one in (("ttl", "a"), ("delete", "a"), ("delete",))] == [1, 1, 2]
 
 
-def test_schedules_shows_the_last_and_the_next_run(cluster, run):
+def test_schedules_command_shows_last_and_next_run(cluster, run):
     assert run("schedules").output == "No schedule has been declared.\n"
     ran = {"due_ms": 1_767_232_800_000, "state": "failed", "attempt": 2, "token": 7, "error": "no\n\x1b[2J"}
     records = {
@@ -106,7 +106,7 @@ def test_schedules_shows_the_last_and_the_next_run(cluster, run):
     ]
 
 
-def test_schedules_run_triggers_the_job_in_another_process(connect, run):
+def test_cli_triggers_a_scheduled_job_in_another_process(connect, run):
     runs = queue.Queue()
     schedule = connect().every("@yearly", name="report", tz="Europe/Berlin")(runs.put)
     (row,) = map(json.loads, wait_until(lambda: run("schedules", "--json").output).splitlines())
@@ -116,14 +116,14 @@ def test_schedules_run_triggers_the_job_in_another_process(connect, run):
     wait_until(lambda: json.loads(run("schedules", "--json").output)["state"] == "done")
 
 
-def test_schedules_run_stores_a_request_only_for_a_known_schedule(cluster, run):
+def test_cli_requests_a_run_only_for_a_known_schedule(cluster, run):
     cluster.leader.json["tenure:schedule:job"] = {"due_ms": 0, "state": "new", "attempt": 0, "token": 0, "error": None}
     assert (run("schedules", "--run", "jbo").exit_code, run("schedules", "--run", "job").exit_code) == (1, 0)
     ((key, asked_ms),) = cluster.leader.json.items("tenure:schedule-request:")
     assert (key, asked_ms / 1000) == (b"tenure:schedule-request:job", pytest.approx(time.time(), abs=60))
 
 
-def test_keys_matches_prefix_literally_and_escapes_output(cluster, run):
+def test_keys_command_matches_prefix_literally_and_escapes_output(cluster, run):
     many = [f"a{number:04}" for number in range(2500)]
     cluster.leader.set_many(dict.fromkeys([*many, b"a*\x1b[2J\n\xff"], b""))
     assert run("keys", "a*").output == "a*\\x1b[2J\\n\\xff\n"
@@ -131,7 +131,7 @@ def test_keys_matches_prefix_literally_and_escapes_output(cluster, run):
     assert run("keys").output.splitlines()[1:] == many
 
 
-def test_locks_lists_held_locks_and_roles_but_not_internal_ones(cluster, run):
+def test_locks_command_lists_locks_and_roles_but_hides_internal_locks(cluster, run):
     cluster.leader._backend.send(locks.encode(locks.TAKE, RESERVATION + b"of a rate limit", 1, 100_000), None)
     begun, store = datetime.now(UTC) - timedelta(seconds=2), cluster.leader
     with store.lock("nightly", ttl=100) as lock, store.elected("chief", ttl=100) as role, store.lock(b"\0own"):
@@ -147,7 +147,7 @@ def test_locks_lists_held_locks_and_roles_but_not_internal_ones(cluster, run):
     assert run("locks").output == "No lock is held.\n"
 
 
-def test_watch_prints_each_change_immediately(cluster, addresses):
+def test_watch_command_prints_each_change_immediately(cluster, addresses):
     command = [*processes.TENURE, "watch", "a/", "--count", "2", "--redis", addresses]
     with Process(
         command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=processes.environment()
@@ -181,7 +181,7 @@ def test_missing_password_and_stopped_member_give_helpful_errors(tmp_path, run):
         ('peer = "127.0.0.1:7102"\n[config]\nsecret_file = "none"', "secret_file: cannot read"),
     ],
 )
-def test_serve_check_validates_every_member_and_opens_nothing(tmp_path, second, complaint):
+def test_config_check_validates_every_member_without_opening_a_store(tmp_path, second, complaint):
     file = tmp_path / "cluster.toml"
     file.write_text(f'cluster = "shop"\ndirectory = "d"\n[members.1]\npeer = "127.0.0.1:7101"\n[members.2]\n{second}')
     done = processes.tenure("serve", "--check", str(file))

@@ -145,7 +145,7 @@ def test_credit_is_shared_equally_and_released(connect, monkeypatch):
     assert units_of(stores[0]) == 0
 
 
-def test_credit_is_renewed_and_is_not_used_once_it_is_lost(connect, monkeypatch):
+def test_credit_is_renewed_and_lost_credit_is_not_spent(connect, monkeypatch):
     for name, value in {"REVIEW_S": 0.02, "RENEW_S": 0.05}.items():
         monkeypatch.setattr(limit_credit, name, value)
     credit = with_credit(store := connect())._limiter._credit
@@ -174,7 +174,7 @@ def test_first_request_with_credit_needs_no_synchronous_write(store):
     assert writes == []
 
 
-def test_credit_that_is_older_than_a_window_needs_no_read(connect):
+def test_credit_older_than_one_window_skips_the_counter_read(connect):
     store = with_credit(connect())
     time.sleep(0.1)  # let the credit become older than the window
     store._limiter._sender.ask = None
@@ -369,7 +369,7 @@ def test_only_local_credit_is_spent_without_a_quorum(long_timeouts):
             assert store.limit("k", 50, per=HOUR, timeout=HANG_S).remaining <= 44
 
 
-def test_request_allowed_before_a_late_reply_is_counted_once(cluster, connect):
+def test_request_allowed_on_timeout_is_counted_once_when_the_reply_arrives(cluster, connect):
     async def late(request, timeout_s):
         answer = await send(request, timeout_s)
         await wait_until_async(has_passed.is_set)

@@ -105,7 +105,7 @@ def test_lock_is_not_granted_to_every_waiter_of_a_frozen_process(tmp_path, way):
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])
-def test_lock_expiry_dequeues_only_the_holders_waiters_that_can_retry(tmp_path, is_repeated):
+def test_lock_expiry_dequeues_only_retryable_waiters_from_the_same_process(tmp_path, is_repeated):
     def take(holder, note):
         return locks.encode(locks.TAKE, b"till", holder, 3_600_000, locks.FOR_EVER_MS, note)
 
@@ -126,7 +126,7 @@ def test_lock_expiry_dequeues_only_the_holders_waiters_that_can_retry(tmp_path, 
 
 
 @both_faces
-def test_wait_restarted_by_a_new_leader_still_times_out_with_lock_held(store, is_async):
+def test_lock_wait_still_times_out_after_a_leader_change(store, is_async):
     def begin_anew(request):
         if locks.kind_of(request) != locks.TAKE or first:
             return request
@@ -183,7 +183,7 @@ def test_deduplicated_reply_is_not_mistaken_for_a_renewal(store, is_async, monke
 
 
 @both_faces
-def test_wait_raises_lock_held_even_if_the_last_attempt_gets_no_reply(store, is_async, monkeypatch):
+def test_lock_wait_raises_lock_held_error_even_if_last_reply_is_lost(store, is_async, monkeypatch):
     def answer_late(request):
         if locks.kind_of(request) == locks.TAKE:
             waited[0] = 100
@@ -235,7 +235,7 @@ def test_close_honors_its_timeout_during_an_outage_and_logs_unreleased_roles(cap
     assert "the role 'chief' may stay held until its TTL expires" in caplog.text
 
 
-def test_a_request_that_arrives_after_its_store_has_closed_takes_no_lock(cluster, proxy):
+def test_lock_request_delayed_past_close_does_not_acquire(cluster, proxy):
     async def give_up_and_close():
         async with tenure.connect(proxy.address, timeout=HANG_S) as store:
             store._backend.send_async = keep_first(store._backend.send_async)

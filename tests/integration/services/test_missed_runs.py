@@ -104,7 +104,7 @@ def test_run_interrupted_by_shutdown_is_restarted_even_without_retry(connect):
     assert connect().json["tenure:schedule:export"]["state"] == "done"
 
 
-def test_mark_interrupted_without_a_shutdown_uses_up_attempts(connect):
+def test_run_interrupted_without_a_shutdown_counts_as_an_attempt(connect):
     store = connect()
     store["tenure:schedule:restless"] = LONG_AGO
     job = store.every(RARELY, name="restless")(lambda run: run.mark_interrupted())

@@ -191,7 +191,7 @@ def test_probe_connection_causes_no_unknown_member_notice(id, codes):
     assert [one.code for one in notices_of(Report(Situation.BELONGS, (), {id: refused}), 2, None)] == codes
 
 
-def test_exits_when_an_existing_group_comes_back_up(group):
+def test_runner_with_empty_directory_exits_when_existing_group_returns(group):
     for store in group.found():
         store.close(graceful=False)
     command = group.command(ANSWERS_S="0", TENURE_LISTEN=f"127.0.0.1:{free_port()}")

@@ -82,7 +82,7 @@ def test_only_the_latest_missed_run_is_caught_up(store):
 
 
 @pytest.mark.parametrize("is_old", [False, True])
-def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect, is_old):
+def test_rescheduling_to_a_later_hour_does_not_rerun_the_job_that_day(connect, is_old):
     """Records from release 3757888 have no timetable. The new cron expression includes the last run's time."""
     store, now = connect(), datetime.now(UTC).replace(second=0, microsecond=0)
     ran, later = now - timedelta(hours=2), now - timedelta(hours=1)
@@ -95,7 +95,7 @@ def test_a_run_that_is_moved_to_a_later_hour_is_not_repeated_that_day(connect, i
     assert runs.get(timeout=HANG_S).due >= now
 
 
-def test_a_changed_timetable_applies_from_now_on(connect):
+def test_schedule_change_is_not_retroactive(connect):
     store = connect()
     store[KEY] = Record(1, "done", 1, 1).encode()
     runs, _ = collect(store, OFTEN)
@@ -265,7 +265,7 @@ def test_run_cancelled_by_event_loop_shutdown_is_retried(addresses, connect):
     assert runs.get(timeout=HANG_S).attempt > 1
 
 
-def test_every_rejects_invalid_arguments(connect):
+def test_schedule_declaration_rejects_invalid_arguments(connect):
     store = connect()
     wrong = {
         "every": [-1, True, "@reboot", "25:00", "61 * * * *", timedelta(0)],
@@ -361,7 +361,7 @@ def test_non_participating_process_can_request_a_run(connect):
     assert runs.empty()
 
 
-def test_the_record_counts_failures_and_keeps_the_last_success(connect):
+def test_run_record_tracks_failure_count_and_last_success(connect):
     store, outcomes, seen = connect(), iter([1, 0, 0, 1]), []
 
     @store.every(OFTEN, name="job")
@@ -381,7 +381,7 @@ def test_the_record_counts_failures_and_keeps_the_last_success(connect):
     assert all(50 <= one["duration_ms"] < 1000 * HANG_S for one in seen[1:])
 
 
-def test_tenure_schedules_off_disables_jobs_in_the_process(connect, monkeypatch):
+def test_environment_variable_disables_scheduled_jobs(connect, monkeypatch):
     store, other_runs = connect(), []
     connect().every(OFTEN, name="other")(other_runs.append)
     monkeypatch.setenv("TENURE_SCHEDULES", "off")

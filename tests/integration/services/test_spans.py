@@ -31,7 +31,7 @@ class Recorder(InMemorySpanExporter):
 
 @pytest.fixture
 def recorder(monkeypatch):
-    """Patches the provider, because `set_tracer_provider` cannot be undone."""
+    """Record spans through a patched provider; `set_tracer_provider` is irreversible."""
     provider, exporter = sdk.TracerProvider(shutdown_on_exit=False), Recorder()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     monkeypatch.setattr(trace, "_TRACER_PROVIDER", provider)

@@ -50,7 +50,7 @@ def test_failed_increment_sets_no_ttl(connect, value):
     assert (store["n"], store.ttl("n")) == (value, math.inf)
 
 
-def test_tenure_count_returns_a_result_or_error_per_key(addresses):
+def test_count_command_returns_a_result_or_error_per_key(addresses):
     with redis.Redis.from_url(f"redis://{addresses.split(',')[0]}") as client:
         client.rpush("list", "x")
         *refused, counted = client.execute_command("TENURE.COUNT", "list", 1, 9, "a", "x", 9, "a", 1, 0, "a", 2, 9000)

@@ -103,13 +103,13 @@ def replica(request, tmp_path, monkeypatch):
 
 
 def live(changes):
-    own = changes._subscription  # it may stay paused with an empty queue until `has_news` is called
+    own = changes._subscription  # may stay paused until `has_news` is called
     common = wait_until(lambda: (own.has_news(), own.watchers)[1], "the watch is live")
     wait_until(lambda: common._sleep._waiting, "the reader sleeps")
     return changes
 
 
-def test_writes_of_other_keys_do_not_wake_the_reader(replica, monkeypatch):
+def test_unrelated_writes_do_not_wake_the_reader(replica, monkeypatch):
     reads, read = [], journals.ChangeReader._read
     with live(replica.watch("a/")), live(replica.watch("z/")) as changes:
         monkeypatch.setattr(journals.ChangeReader, "_read", lambda *given: reads.append(None) or read(*given))
@@ -180,7 +180,7 @@ def test_spurious_wakeups_from_a_busy_key_are_rate_limited(replica, monkeypatch)
         assert changes.next(HANG_S).value == b"on"
 
 
-def test_stand_in_runs_only_while_the_background_loop_is_idle():
+def test_helper_thread_takes_over_only_while_background_loop_is_idle():
     owner, outcomes = background(), []
 
     def finaliser():
@@ -199,7 +199,7 @@ def test_stand_in_runs_only_while_the_background_loop_is_idle():
     assert (outcomes[0], outcomes[-1]) == (None, True)
 
 
-def test_stand_in_does_not_run_between_the_steps_of_a_task():
+def test_helper_thread_does_not_take_over_between_task_steps():
     owner, outcomes = background(), []
 
     async def work():
@@ -213,7 +213,7 @@ def test_stand_in_does_not_run_between_the_steps_of_a_task():
     assert outcomes == [None] * 5
 
 
-def test_stand_in_yields_to_a_waiting_background_thread():
+def test_helper_thread_yields_to_a_waiting_background_thread():
     owner = background()
 
     def until_the_thread_waits(ran):
@@ -229,7 +229,7 @@ def test_stand_in_yields_to_a_waiting_background_thread():
     assert outcomes.count(False) <= 3  # a timer may have woken the thread just before the post
 
 
-def test_finalizer_can_log_during_stand_in(caplog):
+def test_finalizer_can_log_on_a_helper_thread(caplog):
     owner = background()
 
     def finaliser():

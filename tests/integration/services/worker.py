@@ -52,7 +52,7 @@ def report_run(name, run):
 
 
 def declare_rare_schedules(store, daily_at):
-    """The test triggers the yearly schedules by writing an old last-run record."""
+    """Declare daily and yearly jobs. The test backdates the yearly ones to run them."""
     store.every(daily_at, name="daily", tz="Asia/Kolkata")(lambda run: report_run("daily", run))
     store.every(YEARLY, name="caught up")(lambda run: report_run("caught up", run))
     store.every(YEARLY, name="skipped", catch_up=False)(lambda run: report_run("skipped", run))

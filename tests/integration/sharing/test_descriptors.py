@@ -116,13 +116,13 @@ def test_multiplexed_channel_survives_keyboard_interrupt_and_takeover(holder, st
         assert sorted(one.result() for one in counts) == list(range(1, 301))
 
 
-def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
+def test_log_and_snapshot_writes_wait_for_a_free_descriptor(worker, directory):
     def write():
         store["page"] = bytes(50_000)
         return store.increment("n")
 
     def log_waits():
-        """Retry, because the holder may close a temporary file and free a descriptor."""
+        """Use up the holder's descriptors, and return whether a write reports it."""
         holder.do(TAKE_MORE)
         if not writes or writes[-1].done():
             writes.append(pool.submit(write))
@@ -146,7 +146,7 @@ def test_the_log_and_a_snapshot_wait_for_a_descriptor(worker, directory):
         assert (status.failure, status.counters["snapshots_failed"]) == (None, 0)
 
 
-def test_a_member_whose_log_waits_for_a_descriptor_can_be_closed(worker, directory):
+def test_member_can_close_during_descriptor_exhaustion(worker, directory):
     member = worker()
     member.do(f"store = tenure.open(directory, {SMALL_FILES}); store['kept'] = b'1'")
     limit(member)
@@ -159,7 +159,7 @@ def test_a_member_whose_log_waits_for_a_descriptor_can_be_closed(worker, directo
 
 def test_attach_reports_descriptor_exhaustion_and_succeeds_later(holder, directory, monkeypatch):
     def says_so():
-        """Retry, because the holder may close a temporary file and free a descriptor."""
+        """Whether attaching fails with a descriptor exhaustion error."""
         holder.do(f"{RELEASE_ALL}\n{TAKE_ALL}for _ in range(3): os.close(taken.pop())")
         try:
             tenure.open(directory, shared=True).close()

@@ -49,7 +49,7 @@ def data(tmp_path):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_store_that_root_opens_keeps_its_owner(data, shared):
+def test_opening_as_root_preserves_file_ownership(data, shared):
     (data / "lock").unlink()
     with tenure.open(data, shared=shared) as store:
         store["key"] = b"other"
@@ -72,7 +72,7 @@ def test_root_owned_files_are_not_chowned_to_the_directory_owner(tmp_path):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_new_directory_belongs_to_the_owner_of_its_parent(tmp_path, shared):
+def test_new_directory_inherits_parent_owner(tmp_path, shared):
     give_away(tmp_path)
     tenure.open(tmp_path / "state" / "data", shared=shared).close()
     assert owners(tmp_path) == {SERVICE}

@@ -51,7 +51,7 @@ def installed_copy(folder):
     return ["env", f"PYTHONPATH={folder}"]
 
 
-def test_a_changed_setting_applies_when_the_last_old_process_has_left(worker, directory, caplog):
+def test_new_settings_apply_after_the_last_old_process_exits(worker, directory, caplog):
     old = [worker(), worker()]
     given = "config=tenure.Config(call_timeout_s=HANG_S), redis='127.0.0.1:0', redis_password='sesame'"
     for one in old:
@@ -110,7 +110,7 @@ def test_frozen_process_with_old_settings_delays_reconfiguration_after_takeover(
         assert (is_small(store), starts(directory)) == (False, 2)
 
 
-def test_settings_are_tracked_per_store_and_unpickled_stores_request_none(directory):
+def test_unpickled_store_does_not_block_reconfiguration(directory):
     old = tenure.open(directory, shared=True, config=tenure.Config(call_timeout_s=HANG_S))
     with old, pickle.loads(pickle.dumps(old)) as copy, tenure.open(directory, shared=True, config=SMALL):
         assert not is_small(copy)
@@ -129,7 +129,7 @@ def test_new_members_argument_does_not_change_the_membership(worker, directory):
 
 
 @pytest.mark.parametrize("name", ["redis", "admin"])
-def test_settings_that_fail_to_open_are_tried_once_per_deployment(holder, directory, caplog, name):
+def test_unusable_settings_are_tried_once_per_deployment(holder, directory, caplog, name):
     with socket.create_server(("127.0.0.1", port := free_port())) as squatter:
         given = {name: f"127.0.0.1:{port}"}
         with tenure.open(directory, shared=True, config=SMALL, **given) as store:

@@ -135,7 +135,7 @@ os.waitpid(child, 0)""")
     await_release(store)
 
 
-def test_a_death_is_noticed_although_a_child_keeps_the_connection_open(store, victim):
+def test_process_death_is_detected_while_a_child_holds_the_connection(store, victim):
     victim.do(TAKE)
     child = victim.do("""
 import subprocess

@@ -292,7 +292,7 @@ child
 """
 
 
-def test_a_fork_while_the_keeper_starts_does_not_hold_up_the_takeover(holder, worker):
+def test_fork_during_keeper_startup_does_not_delay_takeover(holder, worker):
     """Celery forks its pool just as the old service exits. The child must not inherit `Popen`'s pipe."""
     forking = worker()
     assert forking.do(OPEN) == holder.pid

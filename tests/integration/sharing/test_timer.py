@@ -188,7 +188,7 @@ def test_call_times_out_after_keyboard_interrupt_in_the_timer_callback(holder, m
     assert holder.run(call) == LOST
 
 
-def test_a_call_does_not_rely_on_a_timer_that_was_set_while_time_was_frozen(holder):
+def test_call_does_not_reuse_a_timer_set_under_frozen_time(holder):
     with frozen_time():
         holder.answer(1, holder.take_call(1.0))
     call = holder.take_call(1.0)

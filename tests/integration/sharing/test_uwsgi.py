@@ -77,7 +77,7 @@ SHARED = f"tenure.open('{{}}', shared=True, config=tenure.Config(call_timeout_s=
 
 
 class Server(Process):
-    """uWSGI on a socket that already listens, so that requests wait for its workers."""
+    """Runs uWSGI on a pre-opened listening socket, so that requests queue until its workers have started."""
 
     def __init__(self, folder, application, options):
         (folder / "app.py").write_text(application)
@@ -165,7 +165,7 @@ def test_first_call_starts_schedules_if_post_fork_hook_was_replaced(serve, openi
         wait_until(lambda: "ran/1" in store)
 
 
-def test_a_schedule_that_the_master_has_stopped_does_not_start_in_a_worker(serve, tmp_path):
+def test_schedule_stopped_in_master_does_not_start_in_workers(serve, tmp_path):
     ending = """job.stop()
 def application(environ, start_response):
     start_response("200 OK", [])

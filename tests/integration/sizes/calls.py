@@ -102,7 +102,7 @@ def transactions(store, sizes, model):
 
 @covers("watch json aio")
 def watches(store, sizes, model):
-    """Keeps the write below 2 MiB, because a larger one would terminate the watch."""
+    """Watch one write, kept below the 2 MiB that would terminate the watch."""
     key, text = sizes.data("key")[: MIB // 2], sizes.letters("value")[: MIB + 1].decode()
     with store.watch(key[: sizes.length("key")]) as changes:
         asyncio.run(store.aio.json.set(key, text))

@@ -66,7 +66,7 @@ class Sizes(random.Random):
         return length
 
     def data(self, role: str) -> bytes:
-        """Half of all strings differ only in their last bytes, since nodes store a common prefix once."""
+        """Return random bytes. Half the results share a prefix, to test prefix compression."""
         length = self.length(role)
         return self.randbytes(min(length, self.choice([3, 4096]))).rjust(length, b"p")
 

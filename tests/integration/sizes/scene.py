@@ -112,7 +112,7 @@ class Scene:
         return self.fill("string", lambda key: ("SET", key), lambda _: [(draw or self.value)()])
 
     def short_string(self):
-        """Keeps LCS fast, since its cost is the product of both lengths."""
+        """Create a string short enough for the quadratic LCS command."""
         return self.string(lambda: self.value()[-1100:])
 
     def counter(self):

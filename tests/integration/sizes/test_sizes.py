@@ -31,7 +31,7 @@ MEMORY = {
     "full": {"max_memory_bytes": 4 * MIB},
     "evicting": {"max_memory_bytes": 4 * MIB, "evictable_databases": (ARCHIVE,)},
 }
-SCRIPT_MS = round(HANG_S * 1000) if SLOWDOWN == 1 else 4000  # see `ScriptEnded`
+SCRIPT_MS = round(HANG_S * 1000) if SLOWDOWN == 1 else 4000  # script time limit
 pytestmark = pytest.mark.timeout(60 * SLOWDOWN * max(LONG_ROUNDS, 10))
 
 

@@ -1,7 +1,7 @@
 """Every store method, through the blocking and asyncio APIs, on every backend in `ways.py`.
 
-`store` is the blocking store or its `aio`, and `plain` is always the blocking one. Tests for which real time must pass
-are marked `long`.
+`store` is the blocking store or its `aio`, and `plain` is always the blocking one. Tests that wait in real time
+are marked `system`.
 """
 
 from __future__ import annotations
@@ -258,7 +258,7 @@ def test_transaction_commits_or_raises_conflict(store, plain, needs):
         assert list(plain.items()) == [(b"{tag}b", b"2")]
 
 
-def test_run_calls_its_function_again_after_a_conflict(store, plain):
+def test_transaction_function_is_retried_after_a_conflict(store, plain):
     plain["a"], seen = b"1", []
 
     def double(transaction):
@@ -423,7 +423,7 @@ def test_settings_reflect_key_changes(store, plain, needs):
 
 @pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
-def test_every_runs_a_scheduled_job(plain, needs):
+def test_scheduled_job_runs(plain, needs):
     runs = queue.Queue()
     with needs("every"):
         schedule = plain.every(timedelta(seconds=0.1), name="blocking")(runs.put)
@@ -435,7 +435,7 @@ def test_every_runs_a_scheduled_job(plain, needs):
 
 @pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
-def test_every_runs_an_async_job(plain, needs):
+def test_scheduled_async_job_runs(plain, needs):
     async def first_run():
         runs = asyncio.Queue()
         schedule = plain.aio.every(timedelta(seconds=0.1), name="asyncio")(runs.put)

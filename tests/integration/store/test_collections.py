@@ -12,7 +12,7 @@ from tenure.errors import InvalidArgument
 redis = pytest.importorskip("redis")
 
 
-def test_get_many_raises_on_a_member_and_returns_none_over_a_connection(tmp_path):
+def test_get_many_on_a_collection_raises_locally_but_returns_none_remotely(tmp_path):
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as member:
         address = member.engine.redis_address
         with redis.Redis.from_url(f"redis://{address}", socket_timeout=HANG_S) as client:

@@ -62,7 +62,7 @@ SERVICES = {
     "limit",
     "peek_limit",
     "reset_limit",
-}  # each has its own tests
+}  # these methods are tested separately
 
 
 @pytest.mark.system

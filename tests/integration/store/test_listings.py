@@ -134,7 +134,7 @@ def source(request, filled):
 
 
 def peak_bytes(function):
-    """Return the least of several measurements, because other threads' allocations count too."""
+    """Return the minimum of several measurements, because other threads' allocations count too."""
     peaks = []
     for _ in range(3):
         tracemalloc.start()
@@ -152,15 +152,15 @@ def test_limited_listing_copies_only_what_it_returns(source, limit):
 
 
 @pytest.mark.parametrize("limit", [None, 500])
-def test_abandoned_listing_copies_about_twice_what_was_taken(source, limit):
+def test_abandoned_listing_copies_about_twice_the_items_consumed(source, limit):
     assert peak_bytes(lambda: list(islice(source.items("small/", limit=limit), 40))) < 90 * VALUE_BYTES
 
 
-def test_keys_copies_no_values(source):
+def test_listing_keys_does_not_copy_values(source):
     assert peak_bytes(lambda: list(source.keys("large/"))) < 1 << 19
 
 
-def test_keys_uses_a_replaced_items_method(filled):
+def test_keys_uses_an_overridden_items_method(filled):
     async def pairs(*arguments, **options):
         yield b"replaced", b""
 

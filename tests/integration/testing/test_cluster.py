@@ -62,7 +62,7 @@ def test_cluster_removes_its_directory_on_exit():
     assert not folder.exists()
 
 
-def test_the_fixtures_load_no_engine_in_tests_that_do_not_use_them(tmp_path):
+def test_unused_fixtures_do_not_import_the_engine(tmp_path):
     (tmp_path / "test_it.py").write_text(
         "import sys\n"
         "def test_it(request):\n"

@@ -121,7 +121,7 @@ def test_override_finds_the_alias_of_a_pydantic_field(sandbox, store):
     assert (settings.max_items, store["model/maxItems"]) == (5, b"5")
 
 
-def test_advance_expires_keys_and_notifies_watches(sandbox, store):
+def test_advancing_the_clock_expires_keys_and_notifies_watches(sandbox, store):
     store.set("session", b"1", ex=3600)
     with store.watch("session") as changes:
         sandbox.advance(timedelta(minutes=50))
@@ -145,7 +145,7 @@ def test_rate_limits_are_exact_and_use_the_sandbox_clock(sandbox, store, limit, 
     assert ask()
 
 
-def test_held_lock_survives_advance_and_waiters_acquire_in_order(sandbox, store):
+def test_lock_survives_clock_advance_and_waiters_acquire_in_order(sandbox, store):
     order = []
 
     async def wait(number):
@@ -167,7 +167,7 @@ def test_held_lock_survives_advance_and_waiters_acquire_in_order(sandbox, store)
     assert order == [0, 2, 3]
 
 
-def test_advance_runs_jobs_in_order_at_their_due_times(sandbox, store):
+def test_advancing_the_clock_runs_due_jobs_in_order(sandbox, store):
     runs = []
     sandbox.advance(86_400 - sandbox.now.timestamp() % 86_400 + 60)  # shortly after midnight
     store.set("offer", b"1", ex=4 * 3600)

@@ -1,4 +1,4 @@
-"""Plays schedules with all rules, and then without each: `python -m tests.model.postgresql`."""
+"""Runs the model with all rules, then with each disabled: `python -m tests.model.postgresql`."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from .rules import POST, STEP, TTL
 
 
 class Fault(Exception):
-    """The message begins with one of the faults that `RULES` names."""
+    """A violated guarantee. The message starts with a fault name from `RULES`."""
 
 
 @dataclass
@@ -35,7 +35,7 @@ class Write:
 
 
 class Checker:
-    """A failover may lose commits. The store may lose the same ones, and no others."""
+    """Checks the store's guarantees. Only commits lost in a database failover may be missing."""
 
     def __init__(self) -> None:
         self.now = 0.0

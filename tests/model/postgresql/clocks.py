@@ -19,7 +19,7 @@ class Instant(NamedTuple):
 
 
 class Clocks:
-    """The lease clock drifts, and may stop while the instance is frozen. The wall clock is true."""
+    """An exact wall clock, and a lease clock that drifts and may stop during a freeze."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -59,7 +59,7 @@ class Database:
         self._posts = []
 
     def restart(self) -> None:
-        """A restart loses the posts, because their table is unlogged."""
+        """Restart the server, losing the unlogged posts table."""
         self.identity = self.identity._replace(start=self.identity.start + 1)
         self._posts = []
 

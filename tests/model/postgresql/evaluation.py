@@ -42,7 +42,7 @@ def answered(row: Row, id: int, answer: Answer) -> Row:
 
 
 def evaluated(row: Row, post: Post, wall: float, on: Callable[[str], bool]) -> Row:
-    """A request that must wait gets no answer."""
+    """Apply a request to `row`. Blocked requests stay unanswered."""
     if post.kind is Kind.LOCK:
         if row.holder:
             return row

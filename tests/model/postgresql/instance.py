@@ -251,7 +251,7 @@ class Instance:
             self._tell(id, answer)
 
     def _load(self, snapshot: Row) -> None:
-        """Requests that may have been posted end with an unknown outcome."""
+        """Load a snapshot. Requests that may have been posted get an unknown outcome."""
         self.world.checker.seen["loads"] += 1
         self._last, self._loaded_at, self._fresh = snapshot, snapshot.n, None
         self._highest_version = max(self._highest_version, snapshot.version)

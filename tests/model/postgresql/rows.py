@@ -11,7 +11,7 @@ Answer = Enum("Answer", "DONE REFUSED TIMEOUT")
 
 
 class Identity(NamedTuple):
-    """A failover changes both numbers, a restart only the second, and a restore only the first."""
+    """Identifies the database. A restore changes the first field, a restart the second, a failover both."""
 
     timeline: int = 0
     start: int = 0
@@ -69,7 +69,7 @@ class Statement(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """`rows` is None if the instance's last row is gone. It then loads `snapshot`."""
+    """A statement's result. If the instance's last row is gone, `rows` is None and `snapshot` is used."""
 
     rows: tuple[Row, ...] | None
     snapshot: Row

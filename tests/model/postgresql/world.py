@@ -63,7 +63,7 @@ class World:
         return rule != self._off
 
     def run(self) -> Checker:
-        """Raises `Fault`."""
+        """Run the simulation. Raises `Fault` on a violation."""
         while self.now < LENGTH:
             self.now, _, instance, event = heapq.heappop(self._events)
             self.checker.now = self.now

@@ -22,7 +22,7 @@ EVENT = re.compile(rb"event:\d+;")
 TAKER = re.compile(rb"taker:\d+;")
 STORM_STEPS = 200
 CALM_MS = (20,) * 20 + (0,) * 8  # longer than any forwarder timeout
-MAX_LOST = 2  # elections that a command survives
+MAX_LOST = 2  # after this many term changes, a command's outcome may be unknown
 
 
 def parse(data: bytes, at: int = 0):
@@ -207,7 +207,7 @@ class Clients:
     # -------------------------------------------------------------------------------------------------------- running
 
     def run(self, storms: int) -> Counter[str]:
-        """Raises AssertionError if a rule is broken. Returns how often each kind of fault and outcome occurred."""
+        """Run the simulation, assert the invariants, and return fault and outcome counts."""
         self.ask("XGROUP", "CREATE", "idle", "block", "$", "MKSTREAM")
         if self.sends_large:
             self.ask("SET", "counts", LARGE)  # a large key whose commands have short answers

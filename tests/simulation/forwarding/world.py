@@ -31,7 +31,7 @@ class Connection:
 
 
 class World:
-    """Calls the `on_` hooks when the leader appends or commits, a frame is sent, or a host restarts."""
+    """The simulated cluster. Calls `on_` hooks on append, commit, send and restart."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -108,7 +108,7 @@ class World:
         self.hosts[sender].set_link(receiver, connected=connection.is_open)
 
     def fill_queue(self, sender: int, receiver: int) -> None:
-        """Frames are dropped, although the connection stays open."""
+        """Simulate a full queue: drop frames but stay connected."""
         self.full |= {(sender, receiver)}
         self.hosts[sender].set_link(receiver, connected=self.connections[sender, receiver].is_open, is_full=True)
 

@@ -135,7 +135,7 @@ class Campaign(contextlib.AbstractContextManager):
         id = self.leader() if self.leader() in old else old[0]
         self.members[id].stop()
         self.upgraded.add(id)
-        self.kill(id)  # let the others resolve its pending failed commands first; upgraded code may not skip them
+        self.kill(id)  # let peers skip this member's failed commands first; upgraded code may not
         kind = "audit" if len(self.upgraded) == len(IDS) else "unavailable"
         wait_until(lambda: self.done() and self.events[kind], f"the new command ends as {kind}")
 

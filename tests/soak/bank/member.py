@@ -1,4 +1,4 @@
-"""One member of the campaign: the bank of `examples/bank`, and threads that use it and log each outcome."""
+"""Runs one `examples/bank` replica, with client threads that log each outcome."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ class Audited(Bank):
 
 
 class Upgraded(Audited):
-    """The next version has a new command and a new attribute."""
+    """The upgraded bank, with a new command and attribute."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -125,7 +125,7 @@ class Campaign(contextlib.AbstractContextManager):
         self.start(*self.addresses)
 
     def run(self) -> None:
-        """Raises `AssertionError` at the first difference."""
+        """Run the campaign, failing at the first mismatch."""
         faults = ["snapshot", "snapshot", "kill", "cut_power", "replace", "deploy", "deploy"]
         self.chance.shuffle(faults)
         if self.former:

@@ -1,4 +1,4 @@
-"""One machine of the campaign: gunicorn with four workers, which share a member."""
+"""A simulated machine: four gunicorn workers that share a member."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A machine of the campaign: a small disk, and a service whose workers share the member on it."""
+"""A simulated machine with a small disk and workers that share a member."""
 
 from __future__ import annotations
 

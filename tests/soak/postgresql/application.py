@@ -1,4 +1,4 @@
-"""The application that owns the database. It connects for each statement, and none may fail because of tenure."""
+"""A simulated application that shares the database. tenure must never cause its queries to fail."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import threading
 
 import psycopg
 
-CONNECTIONS = 2  # the server may not have released the previous connection yet
+CONNECTIONS = 2  # one in use, plus one that may still be closing
 
 
 class Application:

@@ -59,7 +59,7 @@ def check_diaries(folder, counts: collections.Counter, restores=()) -> list[str]
 
 
 def without_undone_keys(history, began_ns, ended_ns):
-    """Truncate at `began_ns` the history of each key that may have been written in the interval."""
+    """For keys that may have been written in the interval, drop the history after `began_ns`."""
     undone = {
         one.key
         for one in history

@@ -22,7 +22,7 @@ from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Unauthorized
 
 TTL_S = 1.5
 KEYS_S = 5  # switch to new keys this often, so that unknown outcomes do not accumulate
-FLAG_WRITES = 0.004  # kept rare: each write disables local reads for two seconds
+FLAG_WRITES = 0.004  # write probability; low since each disables local reads for 2 s
 
 
 class Client:

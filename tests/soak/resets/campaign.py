@@ -29,7 +29,7 @@ PAUSE_S = 0.01
 
 
 class BrokenConnections(Campaign):
-    """`former` maps members to import paths of older builds. These members serve only the job queue."""
+    """The connection reset campaign. Members in `former` run older builds and serve only the job queue."""
 
     config = SLOW_FAILOVER
 

@@ -29,7 +29,7 @@ MEMBERS, EVERYONE, FORMER = (1, 2, 3), (1, 2, 3, 4, 5), (3, 5)
 
 
 class Semaphores(Campaign):
-    """`former` is the import path of an older release. All processes exit after `lifetime_s`."""
+    """The semaphore campaign. `former` is an older release's import path; processes exit after `lifetime_s`."""
 
     def __init__(self, folder: Path, seed: int, *, former: Path | None = None, lifetime_s: int = LIFETIME_S) -> None:
         super().__init__(folder, seed)

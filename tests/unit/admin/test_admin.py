@@ -203,7 +203,7 @@ def test_idle_connections_do_not_block_close(endless_requests):
             socket.create_connection((running.host, running.port))
 
 
-def test_a_request_whose_timer_cannot_start_frees_its_slot(monkeypatch):
+def test_timer_start_failure_frees_the_request_slot(monkeypatch):
     class NoThread(threading.Timer):
         def start(self):
             raise RuntimeError("can't start new thread")
@@ -227,11 +227,11 @@ def test_address_in_use_raises_address_unavailable(server):
     assert caught.value.address == f"127.0.0.1:{server.port}"
 
 
-def test_ask_status_returns_the_report(server):
+def test_status_client_returns_the_report(server):
     assert ask_status(f"127.0.0.1:{server.port}") == REPORT
 
 
-def test_ask_status_raises_on_timeout_and_on_closed_port():
+def test_status_client_raises_on_timeout_or_closed_port():
     with socket.create_server(("127.0.0.1", 0)) as stranger:
         address = f"127.0.0.1:{stranger.getsockname()[1]}"
         with pytest.raises(Timeout):
@@ -240,7 +240,7 @@ def test_ask_status_raises_on_timeout_and_on_closed_port():
         ask_status(address, timeout=1)
 
 
-def test_ask_status_raises_protocol_error_on_unexpected_json(monkeypatch):
+def test_status_client_raises_protocol_error_on_unexpected_json(monkeypatch):
     monkeypatch.setattr(FixedReport, "status", lambda self: ["no member"])
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running, pytest.raises(ProtocolError):
         ask_status(f"127.0.0.1:{running.port}")

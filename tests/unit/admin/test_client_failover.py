@@ -1,4 +1,4 @@
-"""`AdminClient.post` waits through an election, and skips members that accept no connection."""
+"""`AdminClient.post` retries during an election, and skips unreachable members."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ def test_change_succeeds_once_the_dead_leader_is_replaced(dead, named_leader):
         assert AdminClient([alive, dead]).post(*REMOVAL, timeout=HANG_S)["voters"] == [1, 2]
 
 
-def test_leader_that_keeps_refusing_connections_raises_connection_error(dead):
+def test_unreachable_leader_raises_connection_error(dead):
     with endpoint(FakeMembers(leader=3), {3: dead}) as alive, pytest.raises(ConnectionError, match=dead):
         AdminClient([alive]).post(*REMOVAL, timeout=0.3)
 
 
 @pytest.mark.parametrize("is_listed", [True, False], ids=["first address", "redirect"])
-def test_silent_machine_gets_only_part_of_the_timeout(dead, monkeypatch, is_listed):
+def test_unresponsive_host_uses_only_part_of_the_timeout(dead, monkeypatch, is_listed):
     connect, waits_s = socket.create_connection, []
 
     def connect_or_time_out(address, timeout, *rest):

@@ -62,7 +62,7 @@ def asked_by_status(*arguments, **variables):
     return [json.loads(line)["member_id"] for line in done.stdout.splitlines()]
 
 
-def test_precedence_is_command_line_then_tenure_admin_then_tenure_url(endpoint, tmp_path):
+def test_flags_override_admin_env_var_and_url_env_var_comes_last(endpoint, tmp_path):
     one, two, file = endpoint(1), endpoint(2), settings(tmp_path / "cluster.toml", endpoint(3))
     assert asked_by_status(TENURE_URL=file) == [3]
     assert asked_by_status(TENURE_URL=file, TENURE_ADMIN=two) == [2]
@@ -73,7 +73,7 @@ def test_precedence_is_command_line_then_tenure_admin_then_tenure_url(endpoint, 
     assert asked_by_status("--url", file, TENURE_ADMIN=two) == asked_by_status(file, TENURE_ADMIN=two) == [3]
 
 
-def test_status_prefers_postgresql_tenure_url_to_tenure_admin_but_not_to_flags(endpoint, monkeypatch):
+def test_postgresql_url_env_var_overrides_admin_env_var_but_not_flags(endpoint, monkeypatch):
     monkeypatch.setattr(postgresql, "show_status", lambda *_, **__: sys.exit(7))
     one = endpoint(1)
     assert tenure("status", TENURE_URL=DATABASE, TENURE_ADMIN=one).exit_code == 7

@@ -69,7 +69,7 @@ def test_group_slot_ranges_match_key_routing(count):
     assert owners == [slot * count // SLOTS for slot in range(SLOTS)]
 
 
-def test_plus_separates_groups_only_in_the_host_part_of_a_tenure_url():
+def test_plus_sign_separates_groups_only_in_url_host():
     url = "tenure://:a+b@one,two:2+[::1]:3+four?timeout_s=1"
     parsed = parse_url(url)
     assert (",".join(parsed.addresses), parsed.password) == ("one:6379,two:2+[::1]:3+four:6379", "a+b")

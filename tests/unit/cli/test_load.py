@@ -141,7 +141,7 @@ def exercised(group: FakeGroup) -> dict:
         exerciser.close()
 
 
-def test_exerciser_reports_no_errors_for_a_correct_store():
+def test_load_generator_reports_no_errors_for_a_correct_store():
     report = exercised(FakeGroup())
     fences = report["fences"]
     assert fences["stale"] == fences["misses"] == fences["unknown"] == fences["failed"] == 0
@@ -169,13 +169,13 @@ def test_slow_clock_at_startup_does_not_skew_later_latencies(monkeypatch):
     assert exercised(group)["latencies"]["lease_read"]["p50_ns"] == 60
 
 
-def test_exerciser_reports_stale_reads():
+def test_load_generator_reports_stale_reads():
     group = FakeGroup()
     group.shown = lambda value: value - 1
     assert exercised(group)["fences"]["stale"] > 50
 
 
-def test_exerciser_counts_reads_without_a_lease_as_misses():
+def test_load_generator_counts_lease_misses():
     group = FakeGroup()
     group.lease = False
     fences = exercised(group)["fences"]
@@ -183,7 +183,7 @@ def test_exerciser_counts_reads_without_a_lease_as_misses():
     assert fences["misses"] > 0
 
 
-def test_exerciser_distinguishes_unknown_outcomes_from_failures():
+def test_load_generator_distinguishes_unknown_outcomes_from_failures():
     group = FakeGroup()
     group.increment_error = OutcomeUnknown()
     fences = exercised(group)["fences"]

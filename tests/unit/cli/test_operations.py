@@ -113,7 +113,7 @@ def test_a_follower_that_cannot_redirect_names_the_leader(address, engine):
     assert done.stderr.endswith("does not lead; ask member 2: pass its admin address with --admin\n")
 
 
-def test_leader_is_not_named_twice(address, engine):
+def test_not_leader_error_mentions_the_leader_only_once(address, engine):
     engine.refusals = [NotLeader("this member is not the leader; ask member 2", leader=2)]
     done = tenure("members", "remove", "3", "--timeout", "0.05", "--admin", address)
     assert done.stderr == "tenure: this member is not the leader; ask member 2: pass its admin address with --admin\n"

@@ -123,7 +123,7 @@ def test_a_lone_member_keeps_its_address_by_default(directory, roster, given, ad
     [None, TWO, ALONE.with_entry(3, "10.0.0.3:7101", 2), Roster(OLD, (1, 2), entries=ALONE.entries), Roster(OLD, (2,))],
     ids=["no file", "two", "grown", "another without an address", "no address"],
 )
-def test_address_is_required_unless_a_sole_member_has_one_on_record(directory, roster):
+def test_address_is_required_if_it_cannot_be_inferred(directory, roster):
     if roster is not None:
         members_file.write(directory, roster)
     done = recover(directory, UNDERSTOOD, address=None)
@@ -144,7 +144,7 @@ def test_replaced_sole_member_keeps_its_address(directory):
     assert members_file.read(directory).addresses == ALONE.addresses
 
 
-def test_removed_member_does_not_default_to_the_remaining_members_address(directory):
+def test_removed_member_does_not_inherit_a_peer_address(directory):
     members_file.write(directory, TWO.with_entry(2, None, 2))
     assert "--address is required" in recover(directory, UNDERSTOOD, address=None).stderr
 

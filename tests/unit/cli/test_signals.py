@@ -14,7 +14,7 @@ def run(program):
     subprocess.run([sys.executable, "-c", BEGIN + program], check=True, timeout=HANG_S)
 
 
-def test_wait_returns_if_the_timeout_expires_just_as_it_starts():
+def test_wait_returns_if_timeout_expires_immediately():
     """The tiny timeout simulates a process pause at that moment."""
     run("""
 for _ in range(20_000):

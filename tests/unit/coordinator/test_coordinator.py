@@ -65,7 +65,7 @@ def test_keyword_only_timeout_is_passed_to_the_engine_in_seconds():
     assert [read(), read(2.0), read(timeout=3.0), read(timedelta(seconds=4))] == [None, 2.0, 3.0, 4.0]
 
 
-def test_lease_reads_go_directly_to_an_engine_that_keeps_its_own_lease():
+def test_lease_reads_are_delegated_if_engine_manages_the_lease():
     class Positional(LeaseKeepingEngine):
         def lease_read(self, timeout=None):
             return super().lease_read(timeout=timeout)
@@ -305,7 +305,7 @@ def test_h20_stale_generation_prevents_lease_extension():
     assert coordinator.try_lease_read() is None
 
 
-def test_h30_commit_from_an_earlier_term_grants_no_lease_if_callback_is_late():
+def test_h30_old_term_commit_grants_no_lease_if_callback_is_late():
     engine = DurationEngine()
     coordinator = Coordinator(engine)
     late = list(engine.callbacks)
@@ -366,7 +366,7 @@ def test_the_lease_is_shortened_by_the_granularity_of_the_clock(monkeypatch):
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
-def test_a_call_succeeds_without_a_lease_if_leadership_ends_while_it_is_checked(is_closed):
+def test_leadership_loss_during_check_grants_no_lease_but_call_succeeds(is_closed):
     coordinator = Coordinator(engine := DurationEngine())
     following = dataclasses.replace(engine.status(), state=State.FOLLOWER)
     engine.status = mock.Mock(return_value=following, side_effect=Closed if is_closed else None)
@@ -374,7 +374,7 @@ def test_a_call_succeeds_without_a_lease_if_leadership_ends_while_it_is_checked(
     assert coordinator.try_lease_read() is None
 
 
-def test_h03_transfer_right_after_a_commit_stops_reads_from_granting_a_lease():
+def test_h03_reads_grant_no_lease_after_commit_then_transfer():
     coordinator = Coordinator(engine := DurationEngine())
     engine.after_commit = engine.report_loss
     coordinator.dispatch(b"a")
@@ -398,7 +398,7 @@ def test_first_leader_loss_callback_revokes_the_lease():
     assert coordinator.try_lease_read() is None
 
 
-def test_the_applied_index_is_loaded_only_after_the_lease_was_found_valid():
+def test_applied_index_is_read_after_the_lease_check():
     coordinator = Coordinator(DurationEngine())
     with mock.patch.object(DurationEngine, "applied_index", new_callable=mock.PropertyMock) as applied_index:
         assert coordinator.try_lease_read() is None

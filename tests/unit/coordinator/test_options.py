@@ -66,7 +66,7 @@ def test_dispatch_passes_the_timeout_to_the_engine_in_seconds(engine, form, opti
 @pytest.mark.parametrize("has_aio", [False])
 @pytest.mark.parametrize("dispatch_once", [blocking_once, awaited_once])
 @pytest.mark.parametrize(("forward", "options"), [(True, {"once": True}), (False, {"forward": False})])
-def test_a_request_is_deduplicated_if_it_may_be_forwarded(engine, dispatch_once, forward, options):
+def test_forwardable_request_is_deduplicated(engine, dispatch_once, forward, options):
     with Coordinator(engine, forward=forward, close_engine=False) as coordinator:
         assert dispatch_once(coordinator, b"a", 2.5) == ProposalResult(2, 1, b"A")
         assert coordinator.try_lease_read() == (2 if isinstance(engine, DurationEngine) else None)

@@ -31,7 +31,7 @@ def sharded():
     return ShardedCoordinator([Coordinator(engine) for engine in engines])
 
 
-def test_a_lease_read_for_a_key_checks_the_group_that_owns_the_key(sharded):
+def test_lease_read_for_key_checks_the_owning_group(sharded):
     assert [sharded.lease_read_for_key(key) for key in KEYS * 2] == [0, 1, 2] * 2
     assert [group.engine.quorum_reads for group in sharded.groups] == [1, 1, 1]
 
@@ -56,7 +56,7 @@ def test_each_group_owns_an_equal_range_of_slots(sharded):
     assert {slot: sharded.groups.index(sharded.group_of(keys[slot])) for slot in owners} == owners
 
 
-def test_only_group_of_raises_unless_one_group_owns_all_keys(sharded):
+def test_single_group_lookup_rejects_cross_group_keys(sharded):
     assert sharded.only_group_of(["c", b"{c}/1"]) is sharded.groups[1]
     for keys in ([], ["c", "{c}/1", "a"]):
         with pytest.raises(SpansGroups):
@@ -106,11 +106,11 @@ def test_empty_oversized_or_duplicate_group_list_is_rejected(sharded):
 
 
 @given(st.binary() | st.text() | st.text("{}aé", max_size=40), st.just(SLOTS) | st.integers(1, SLOTS))
-def test_compiled_hash_agrees_with_slot_of(key, groups):
+def test_compiled_and_python_slot_hashes_agree(key, groups):
     assert group_number(key, groups) == slot_of(key) * groups // SLOTS
 
 
-def test_keys_that_the_compiled_hash_does_not_accept_are_converted_or_refused(sharded):
+def test_other_key_types_are_converted_or_rejected(sharded):
     assert sharded.group_of(bytearray(b"c")) is sharded.groups[1]
     for key in (1, None, "\ud800"):
         with pytest.raises(InvalidArgument, match="key"):

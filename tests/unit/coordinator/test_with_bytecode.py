@@ -1,7 +1,7 @@
 """`ExitOfBlock` recognizes a `with` statement by the opcode that looks up `__exit__`.
 
-If a new Python changes that opcode, locks still seem to work. But a lock whose `__exit__` a signal interrupts is then
-renewed for ever. These tests fail instead: add the new opcode to `LOOKS_UP_EXIT`.
+If a new Python changes that opcode, locks still seem to work, but are renewed forever if a signal interrupts
+`__exit__`. If these tests fail, add the new opcode to `LOOKS_UP_EXIT`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ RUNS = 200  # enough for the interpreter to specialize the bytecode
 
 
 class Recorder:
-    """A context manager that records which exits were recognized as those of a `with` statement."""
+    """A context manager that records which exits were attributed to a `with` statement."""
 
     def __init__(self):
         self.exits = []

@@ -108,7 +108,7 @@ def test_closed_lease_can_never_be_extended() -> None:
     assert (held.generation, held.expiry_ns, held.valid_at(1)) == (0, 0, False)
 
 
-def test_valid_and_remaining_read_the_clock() -> None:
+def test_validity_and_remaining_time_use_the_current_clock() -> None:
     held = Lease()
     now_ns = clock.now_ns()
     held.extend(now_ns + 10**10, 1)
@@ -193,7 +193,7 @@ def test_h31_leases_are_closed_in_a_forked_child() -> None:
 
 
 @pytest.mark.system
-def test_h31_forking_while_threads_make_and_drop_leases_does_not_hang() -> None:
+def test_h31_fork_during_concurrent_lease_creation_does_not_hang() -> None:
     program = """
         import os, threading
         from tenure._core import clock

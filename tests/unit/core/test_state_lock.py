@@ -1,4 +1,4 @@
-"""`StateLock`: the hand-over from the readers of a state machine to the thread that applies commands."""
+"""Tests the `StateLock` handoff from readers to the apply thread."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ def items(table):
 
 @pytest.mark.parametrize("exists", [False, True])
 @pytest.mark.speed
-def test_an_update_is_refused_as_soon_as_its_values_are_too_large(table, exists):
+def test_oversized_update_is_rejected_early(table, exists):
     if exists:
         table.put(p="k")
 

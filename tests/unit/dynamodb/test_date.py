@@ -1,4 +1,4 @@
-"""Tables use the group's date throughout. No machine's wall clock matters."""
+"""Tables use the group's replicated date, never the local wall clock."""
 
 import time
 
@@ -46,7 +46,7 @@ class DatedSpace(MemorySpace):
 
 @pytest.fixture
 def dated(monkeypatch):
-    """A database whose machine's clock is a year ahead."""
+    """A database with the local clock set a year ahead."""
     ahead = time.time() + 365 * 24 * 3600
     monkeypatch.setattr(time, "time", lambda: ahead)
     database = Database(DatedSpace(hurried=True))

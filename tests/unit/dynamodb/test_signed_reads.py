@@ -228,7 +228,7 @@ SECRETS = st.sampled_from([KEYS, KEYS, KEYS, {}, {"AKIDONE": "wrong"}, {"AKIDONE
 @settings(max_examples=1500)
 @given(how=ODD, cut=st.none() | CUTS, secrets=SECRETS)
 @example(how={}, cut=None, secrets=KEYS)
-def test_the_fast_path_accepts_no_request_that_the_general_path_refuses(guarded, how, cut, secrets):
+def test_fast_path_is_never_more_permissive_than_general_path(guarded, how, cut, secrets):
     guarded.verifier.secrets = dict(secrets)
     data = signed(**how)
     if cut is not None:

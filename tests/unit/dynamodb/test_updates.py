@@ -196,7 +196,7 @@ def test_each_update_action_counts_towards_the_operator_limit(table):
         ("SET a = :v REMOVE b.c", {"v": 1}, {"a": 1}),
     ],
 )
-def test_update_creates_a_missing_item_unless_it_only_removes(table, expression, given, expected):
+def test_update_creates_missing_item_unless_remove_only(table, expression, given, expected):
     update(table, expression, key="new", **given)
     assert table.get(p="new") == (None if expected is None else values({"p": "new", **expected}))
 

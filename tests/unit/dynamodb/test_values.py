@@ -177,14 +177,14 @@ def test_response_is_an_empty_object_if_there_is_no_result(table):
 
 @pytest.mark.parametrize("opening", ["[", '{"a":', '{"M":{"a":', '{"L":['])
 @pytest.mark.usefixtures("gc_disabled")
-def test_json_that_is_nested_without_end_is_refused_at_once(table, opening):
+def test_unterminated_deeply_nested_json_is_rejected(table, opening):
     body = b'{"TableName":"things","Item":{"p":{"S":"k"},"a":' + opening.encode() * 200_000
     with refused("SerializationException"):
         table.raw("PutItem", body)
 
 
 @pytest.mark.usefixtures("gc_disabled")
-def test_a_deep_value_that_is_complete_is_refused(table):
+def test_well_formed_value_over_the_nesting_limit_is_rejected(table):
     levels = 400
     body = (
         '{"TableName":"things","Item":{"p":{"S":"k"},"a":' + '{"M":{"a":' * levels + '{"S":"x"}' + "}}" * levels + "}}"

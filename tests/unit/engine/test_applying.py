@@ -163,7 +163,7 @@ def test_failed_batch_is_retried_one_command_at_a_time():
 @pytest.mark.parametrize(
     "answer", [raising(Refused("no", why="because")), lambda batch: [Refused("no", why="because")]]
 )
-def test_refused_is_returned_as_the_commands_result(answer):
+def test_refusal_is_returned_as_the_command_result(answer):
     ((_, index, (answer,)),) = run(Machine(answer), entries(7, b"a"))
     assert index == 7
     refusal = refusal_from_bytes(*answer)
@@ -289,7 +289,7 @@ def test_restore_loads_the_requested_snapshot_or_the_initial_state(monkeypatch):
     assert slept == [applying.GRACE_S], "a reader that passed the fence before has time to read"
 
 
-def test_a_machine_that_cannot_be_restored_stops_the_member(caplog):
+def test_failed_restore_stops_the_member(caplog):
     machine = Dumped()
     machine.restore = lambda pieces: 1 / 0
     assert run(machine, (RESTORE, (9, 2, False)), entries(10, b"a")) == [("fail", Code.STATE_MACHINE_RESTORE)]

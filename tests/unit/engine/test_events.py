@@ -146,6 +146,6 @@ def test_stall_log_mentions_stepping_down_only_on_a_leader(core, lifecycle, capl
     assert ("stepped down as leader" in caplog.text) == has_led
 
 
-def test_being_closed_is_not_logged_as_a_failure(core, lifecycle, caplog):
+def test_close_is_not_logged_as_a_failure(core, lifecycle, caplog):
     run_events(core, lifecycle, (FAILED, FOLLOWER, 2, 1, 102))
     assert caplog.records == []

@@ -174,7 +174,7 @@ def test_fingerprints_of_user_classes_are_stable_across_releases(monkeypatch, na
 
 
 @pytest.mark.parametrize("function", ["tenure.connect", "tenure.feed_of", "tenure.replicated.workload"])
-def test_editing_a_function_of_tenure_keeps_the_fingerprint(monkeypatch, function):
+def test_editing_a_tenure_function_does_not_change_the_fingerprint(monkeypatch, function):
     source, _, name = function.rpartition(".")
     monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
     exec(NAMES_A_FUNCTION.format(module=source, name=name), vars(module))

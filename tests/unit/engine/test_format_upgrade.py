@@ -299,7 +299,7 @@ def test_upgraded_state_is_independent_of_the_snapshot_index(tmp_path, last):
     assert len(found) == 1, found
 
 
-def test_upgrade_needs_a_later_write_if_the_snapshot_may_end_with_a_promotion(tmp_path):
+def test_upgrade_of_ambiguous_snapshot_needs_a_later_write(tmp_path):
     """If a received snapshot ends with a promotion, neither the log nor the roster records that. The member would then
     compute different versions than one with the full log.
     """

@@ -18,14 +18,14 @@ def outcomes():
     return Outcomes(ADDRESSES, 1000, lambda: "disk_full")
 
 
-def test_not_leader_includes_leader_id_and_address(outcomes):
+def test_not_leader_error_includes_leader_id_and_address(outcomes):
     error = outcomes.error(Call.WRITE, Code.NOT_LEADER, 2)
     assert type(error) is errors.NotLeader
     assert (error.leader, error.address) == (2, "127.0.0.1:7002")
     assert error.retryable
 
 
-def test_state_diverged_includes_both_hashes():
+def test_divergence_error_includes_both_hashes():
     gauges = {"diverged_index": 7, "diverged_hash": 0xAB, "leader_hash": 0xCD}
     failed = Outcomes(ADDRESSES, 1000, lambda: failure_name(Code.DIVERGED), lambda: gauges)
     for code in (Code.FAILED, Code.DIVERGED):
@@ -35,7 +35,7 @@ def test_state_diverged_includes_both_hashes():
         assert "index 7" in str(error)
 
 
-def test_state_diverged_has_no_hashes_if_only_this_member_raised():
+def test_divergence_error_from_local_exception_has_no_hashes():
     failed = Outcomes(ADDRESSES, 1000, lambda: failure_name(Code.DIVERGED), lambda: {"diverged_index": 7})
     error = failed.error(Call.WRITE, Code.FAILED)
     assert type(error) is errors.StateDiverged
@@ -99,12 +99,12 @@ def test_only_writes_can_have_an_unknown_outcome(outcomes, call, code):
     assert isinstance(outcomes.error(call, code, 1), errors.Refused)
 
 
-def test_too_large_includes_size_and_limit(outcomes):
+def test_too_large_error_includes_size_and_limit(outcomes):
     error = outcomes.error(Call.WRITE, Code.TOO_LARGE, size_bytes=2000)
     assert (error.size_bytes, error.limit_bytes) == (2000, 1000)
 
 
-def test_member_failed_includes_the_cause(outcomes):
+def test_member_failed_error_includes_the_cause(outcomes):
     assert outcomes.error(Call.READ, Code.FAILED).cause == "disk_full"
     assert outcomes.error(Call.READ, Code.STORAGE_FULL).cause == "disk_full"
 

@@ -27,6 +27,6 @@ def test_redis_endpoint_is_disabled_if_no_address_is_set():
     assert redis_endpoints(None, None, "one.example") is None
 
 
-def test_a_wildcard_address_is_refused_when_a_listen_address_is_given_too():
+def test_wildcard_address_conflicts_with_explicit_listen_address():
     with pytest.raises(InvalidArgument, match="is a wildcard address"):
         redis_endpoints("0.0.0.0:6379", "0.0.0.0:6379", "one.example")

@@ -119,7 +119,7 @@ def test_a_message_to_an_unknown_peer_is_dropped() -> None:
     assert one.unreachable() == []
 
 
-def test_messages_to_an_unconnected_peer_are_dropped_counted_and_reported_once() -> None:
+def test_drops_to_unconnected_peer_are_counted_and_reported_once() -> None:
     one, two = endpoint(1), endpoint(2)
     one.add_peer(2, "127.0.0.1", two.port)
     assert [one.send(heartbeat(1, 2)) for _ in range(3)] == [False] * 3
@@ -348,7 +348,7 @@ def test_removed_peer_can_no_longer_connect() -> None:
         one.statistics(2)
 
 
-def test_a_connection_that_breaks_in_the_middle_of_a_frame_delivers_nothing() -> None:
+def test_disconnect_mid_frame_delivers_nothing() -> None:
     one = endpoint(1)
     one.add_peer(2, "127.0.0.1", 1)
     peer = RawPeer.shaken(one)

@@ -40,7 +40,7 @@ def test_founder_grants_at_most_one_vote_per_term(kind, term, earlier_vote, reje
     assert node.vote == vote
 
 
-def test_learner_refuses_a_founding_vote_and_stays_blank():
+def test_learner_rejects_founding_vote_without_changing_state():
     node = empty_member(4, learners=(4,))
     node.step(Message("MsgVote", from_=1, to=4, term=1, founders=founders_digest(learners=(4,))), NOW)
     assert [reply.reject for reply in flush(node)] == [True]
@@ -48,7 +48,7 @@ def test_learner_refuses_a_founding_vote_and_stays_blank():
 
 
 @pytest.mark.parametrize(("nonce", "role"), [(NONCE, "StateLeader"), (NONCE - 1, "StateCandidate")])
-def test_founding_votes_count_only_for_the_process_that_requested_them(nonce, role):
+def test_founding_votes_count_only_for_the_requesting_process(nonce, role):
     node = empty_member(1, pre_vote=False)
     node.campaign(NOW)
     flush(node)
@@ -58,7 +58,7 @@ def test_founding_votes_count_only_for_the_process_that_requested_them(nonce, ro
 
 
 @pytest.mark.parametrize("has_voted", [False, True])
-def test_founder_that_finds_an_existing_group_stops_founding_unless_it_has_voted(has_voted):
+def test_existing_group_aborts_founding_unless_member_has_voted(has_voted):
     node = empty_member(1, hard_state=HardState(term=1, vote=1, founders=founders_digest()) if has_voted else None)
     node.step(Message("MsgPreVoteResp", from_=2, to=1, term=1, reject=True, refusal="HasEntries"), NOW)
     assert node.is_founding == has_voted
@@ -78,7 +78,7 @@ def test_voter_that_lost_its_disk_rejects_every_request(kind, is_recorded):
 
 
 @pytest.mark.parametrize(("refusal", "keeps_leading"), [("", True), ("LostDisk", False)])
-def test_member_that_lost_its_disk_does_not_count_towards_the_leaders_quorum(refusal, keeps_leading):
+def test_wiped_member_does_not_count_towards_quorum(refusal, keeps_leading):
     node = member(found_by_all=True, check_quorum=True)
     elect(node)
     reply = Message("MsgHeartbeatResp", from_=2, to=1, term=node.term, reject=bool(refusal), refusal=refusal)

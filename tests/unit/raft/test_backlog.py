@@ -38,7 +38,7 @@ def half(tick):
     return tick / 2
 
 
-def test_a_leader_steps_down_once_the_newest_answered_message_is_too_old():
+def test_leader_steps_down_when_acks_lag_too_far():
     assert ticks_as_leader(leading(), two=half, three=half) == 2 * LIMIT + 1
 
 

@@ -87,7 +87,7 @@ def test_step_down_revokes_all_dependent_leases(others: int) -> None:
     assert not any(one.valid_at(NOW) for one in (lease, *more))
 
 
-def test_lease_added_during_a_leadership_transfer_is_withdrawn_immediately() -> None:
+def test_lease_added_during_transfer_is_revoked_immediately() -> None:
     node, _ = leader(promise_ns=900 * MS)
     node.step(Message("MsgAppResp", from_=2, to=1, term=node.term, index=node.last_index), NOW)
     node.transfer(2, NOW)

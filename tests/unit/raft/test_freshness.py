@@ -137,7 +137,7 @@ def test_new_leader_echoes_no_timestamp_before_its_first_commit() -> None:
     assert (next_heartbeat(node, NOW + 4 * MS).fresh_ns, node.fresh_ns()) == (0, 0)
 
 
-def test_rebooted_followers_lower_timestamp_replaces_the_old_one() -> None:
+def test_lower_timestamp_is_accepted_after_follower_reboot() -> None:
     node = leader(leases=True)
     reply(node, 3, NOW + MS, instance=EARLIER_PROCESS, peer_clock_ns=100 * READING)
     reply(node, 3, NOW + 2 * MS, peer_clock_ns=READING)

@@ -42,7 +42,7 @@ def snapshot(index: int, term: int) -> Message:
         (snapshot(2, 3), True),
     ],
 )
-def test_a_leader_that_contradicts_a_committed_entry_stops_the_follower(message, compacted):
+def test_follower_stops_if_leader_contradicts_a_committed_entry(message, compacted):
     node = follower(compacted=compacted)
     with pytest.raises(errors.MemberFailed):
         node.step(message, NOW)
@@ -69,7 +69,7 @@ def test_valid_messages_never_stop_the_follower(message, compacted):
     assert node.failed is None
 
 
-def test_new_leaders_read_index_below_the_known_commit_stops_the_follower():
+def test_follower_stops_if_new_leader_read_index_is_below_commit():
     node = follower()
     assert node.check_read(5, 4), "the leader of term 2 wrote that entry"
     node.step(Message("MsgHeartbeat", from_=1, to=2, term=3), NOW)

@@ -64,7 +64,7 @@ def test_rejected_append_still_makes_a_promise() -> None:
     assert (reply.stamp_ns, reply.promised_ns) == (STAMP, D)
 
 
-def test_a_reply_to_a_lower_term_carries_no_stamp_and_makes_no_promise() -> None:
+def test_reply_to_stale_term_has_no_timestamp_or_promise() -> None:
     node = follower(check_quorum=True)
     node.step(heartbeat(term=1), LATER)
     assert [each.stamp_ns for each in flush(node, LATER)] == [0]
@@ -104,14 +104,14 @@ def test_promise_bound_shrinks_only_after_longer_promises_expire() -> None:
     assert node.promise_bound_ns == D // 9
 
 
-def test_h04_promise_is_capped_by_a_smaller_bound_still_being_written() -> None:
+def test_h04_pending_bound_decrease_caps_new_promises() -> None:
     node = follower()
     reply_to(node, heartbeat(promise_ns=D // 9), LATER)
     node.step(heartbeat(promise_ns=D // 9), LATER + D)
     shrinking = node.ready()
     assert shrinking.hard_state is not None
     assert shrinking.hard_state.promise_bound_ns == D // 9
-    # After a crash, either bound could be on disk until the longer one is synced again.
+    # Until the longer bound is synced again, a crash could leave the shorter one on disk, so it caps the promise.
     node.step(heartbeat(), LATER + D)
     growing = node.ready()
     assert [each.promised_ns for each in growing.messages] == [D // 9]
@@ -208,14 +208,12 @@ def test_restart_wait_starts_at_the_first_clock_reading() -> None:
     assert granted(node, NOW + D)
 
 
-def test_a_member_that_never_promised_need_not_wait() -> None:
+def test_restart_wait_is_skipped_without_prior_promises() -> None:
     assert granted(member(promise_ns=D), NOW)
 
 
 @pytest.mark.parametrize(("release_term", "is_granted"), [(1, False), (2, True)])
-def test_release_from_an_earlier_term_does_not_end_the_wait_after_a_restart(
-    release_term: int, is_granted: bool
-) -> None:
+def test_stale_release_does_not_end_the_restart_wait(release_term: int, is_granted: bool) -> None:
     assert granted(follower(), NOW, term=release_term + 1, release_term=release_term) == is_granted
 
 
@@ -361,7 +359,7 @@ def test_leader_with_leases_disabled_requests_no_promises() -> None:
     assert lease.expiry_ns == 0
 
 
-def test_h15_leader_does_not_count_itself_in_the_half_of_a_joint_configuration_that_excludes_it() -> None:
+def test_h15_joint_quorum_counts_leader_only_where_it_is_a_voter() -> None:
     node, lease = leader()
     acknowledge(node, 2, promised_ns=0)
     flush(node)
@@ -380,7 +378,7 @@ def test_h15_leader_does_not_count_itself_in_the_half_of_a_joint_configuration_t
     [(6000 * MS, True), (9000 * MS, False), (3000 * MS, False), (1 << 61, False), (-MS, True)],
     ids=["same rate", "fast", "slow", "large enough to overflow", "rebooted"],
 )
-def test_h10_promise_is_ignored_if_the_peers_clock_runs_at_another_rate(peer_elapsed: int, is_trusted: bool) -> None:
+def test_h10_promise_from_peer_with_drifting_clock_is_ignored(peer_elapsed: int, is_trusted: bool) -> None:
     node, lease = granted_lease()
     acknowledge(node, 2, peer_clock_ns=STAMP)
     acknowledge(node, 2, peer_clock_ns=0)  # a reply without a clock reading must not restart the comparison

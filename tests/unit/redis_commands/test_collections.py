@@ -163,7 +163,7 @@ def test_random_picks_come_from_the_collection_and_spop_removes_them(both: Compa
     assert set(members(both.ours.call(b"SMEMBERS", b"s"))) == everything - taken
 
 
-def test_a_rotated_list_of_one_element_keeps_its_ttl(both: Comparison) -> None:
+def test_rotating_a_single_element_list_keeps_its_ttl(both: Comparison) -> None:
     both.call(b"RPUSH", b"l", b"a")
     both.call(b"EXPIRE", b"l", b"1000")
     both.call(b"RPOPLPUSH", b"l", b"l")

@@ -104,7 +104,7 @@ def test_weighted_zunion_and_zinter_with_repeated_keys_match_redis(both: Compari
 
 
 @pytest.mark.speed
-def test_overlapping_sorted_sets_are_combined_without_sorting_each_occurrence(store):
+def test_combining_overlapping_sorted_sets_is_fast(store):
     store.call(b"ZADD", b"z", *(word for member in numbers(4000) for word in (member, member)))
     assert quickly(store, b"ZUNIONSTORE", b"sum", b"2000", *[b"z"] * 2000, limit_s=1) == b":4000\r\n"
     assert quickly(store, b"ZINTERSTORE", b"sum", b"2000", *[b"z"] * 2000, limit_s=0.2) == b":4000\r\n"

@@ -34,7 +34,7 @@ CALLERS = [
 ]
 TIMED_OUT = "-ERR Script ran for too long and was ended. Nothing of it stays."
 ENDLESS_LOOP = "while true do end"
-# A fault hangs or crashes the process, so the scripts run in a child. They share one thread, and so one interpreter.
+# A bug would hang or crash the process, so run the scripts in a child. They share one thread and its interpreter.
 PROGRAM = """
 import os, sys, threading
 from tenure._dev.redis_driver import RedisDriver
@@ -68,11 +68,11 @@ def test_endless_callback_is_stopped_and_the_time_limit_still_works(caller):
 
 
 @pytest.mark.parametrize("reader", ["function() return ' ' end", "gcinfo"])
-def test_reader_that_never_ends_is_stopped(reader):
+def test_load_with_an_endless_reader_times_out(reader):
     assert replies_to(f"load({reader})", ENDLESS_LOOP) == [TIMED_OUT] * 2
 
 
-def test_tostring_as_its_own_metamethod_is_stopped():
+def test_recursive_tostring_metamethod_is_aborted():
     assert replies_to("tostring(setmetatable({}, {__tostring = tostring}))") == [TIMED_OUT]
 
 
@@ -105,5 +105,5 @@ def test_time_limit_still_works_after_a_library_times_out():
         "select(2, pcall(xpcall, error)):find('function expected, got no value')",
     ],
 )
-def test_load_and_xpcall_pass_on_results_and_errors(condition):
+def test_load_and_xpcall_propagate_results_and_errors(condition):
     assert RedisDriver().call(b"EVAL", f"return {condition} and 1".encode(), b"0") == b":1\r\n"

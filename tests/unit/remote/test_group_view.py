@@ -91,7 +91,7 @@ def test_group_is_marked_failed_only_after_the_election_period():
 
 
 @pytest.mark.parametrize("damage", ["", "{", "7", '[[0, "x"]]', "[[0, 1]]"])
-def test_corrupt_replaced_file_is_logged_and_ignored(tmp_path, caplog, damage):
+def test_corrupt_replaced_clusters_file_is_logged_and_ignored(tmp_path, caplog, damage):
     replaced_file.write(tmp_path, RECOVERED)
     assert replaced_file.read(tmp_path) == RECOVERED
     (tmp_path / "replaced").write_text(damage)

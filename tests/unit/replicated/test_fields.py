@@ -72,7 +72,7 @@ def test_the_arguments_of_a_logged_call_are_converted_too(define):
     ],
 )
 @pytest.mark.parametrize("form", ["plain", "both"])
-def test_new_field_without_a_safe_default_warns_or_raises_if_maybe_renamed(define, caplog, form, new, why):
+def test_new_field_without_a_safe_default_warns_or_raises(define, caplog, form, new, why):
     data = dumps(define(form, "name")(name="hat"))
     define(form, new, "name")
     item = loads(data)
@@ -124,7 +124,7 @@ LIBRARIES = {
     "attrs without slots": ("@attrs.frozen(slots=False)\nclass Item:", "attrs.Factory(list)"),
     "dataclass": ("@dataclasses.dataclass(slots=True)\nclass Item:", "dataclasses.field(default_factory=list)"),
 }
-# Release 103f9ecf stored no field layout for these classes, and 3dd9f532 for no class.
+# Plain pickle mimics releases without field layouts: 3dd9f532, and 103f9ecf for these classes.
 WRITERS = pytest.mark.parametrize("write", [dumps, pickle.dumps], ids=["with layouts", "without"])
 
 
@@ -235,21 +235,21 @@ def test_objects_without_a_layout_always_load(written, caplog):
     assert "lack the field Item.title" in caplog.text
 
 
-def test_possibly_renamed_attrs_field_gets_no_default_without_a_layout(written, caplog):
+def test_legacy_pickle_gets_no_default_for_possibly_renamed_field(written, caplog):
     data = pickle.dumps(written("@attrs.define\nclass Item:", "cents: int")(cents=3000))
     written("@attrs.define\nclass Item:", "balance: int = 0")
     assert not hasattr(loads(data), "balance")
     assert "Item.balance, and it may be cents under another name" in caplog.text
 
 
-def test_removed_attrs_field_is_logged_without_a_layout(written, caplog):
+def test_removed_attrs_field_in_legacy_pickle_is_logged(written, caplog):
     data = pickle.dumps(written("@attrs.define\nclass Item:", "name: str", "cents: int")("hat", 30))
     assert written("@attrs.define\nclass Item:", "name: str")("hat") == loads(data)
     assert "has no field cents in the current code" in caplog.text
 
 
 @pytest.mark.parametrize("declared", ["cents", ("cents", 0)], ids=["required", "with a default"])
-def test_descriptor_field_is_not_reported_missing_without_a_layout(define, caplog, declared):
+def test_descriptor_field_in_legacy_pickle_is_not_reported_missing(define, caplog, declared):
     cls = define("plain", declared)
     cls.cents = property(lambda self: self.kept, lambda self, value: setattr(self, "kept", value))
     assert vars(loads(pickle.dumps(cls(cents=30)))) == {"kept": 30}

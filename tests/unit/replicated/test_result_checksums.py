@@ -52,7 +52,7 @@ def test_mismatch_between_result_refusal_and_exception_is_always_reported():
         (b"", dumps(1)),
     ],
 )
-def test_possibly_equal_results_with_different_bytes_are_not_reported(callers, own):
+def test_inconclusive_result_differences_are_not_reported(callers, own):
     assert callers != own
     assert not is_reported(callers, own)
 

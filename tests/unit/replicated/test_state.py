@@ -52,7 +52,7 @@ def restored(source, target):
     return target
 
 
-def test_the_first_announcement_of_each_attribute_decides_its_initial_value():
+def test_first_announced_initial_value_wins():
     one, two = machine(a=1), machine(a=2, b=3)
     announcements = [one.announcement(1), two.announcement(2), machine(a=4, b=5).announcement(3)]
     for announcement in announcements:
@@ -204,7 +204,7 @@ class Mapping(Thing, dict):
         (lambda: Thing(lock=threading.Lock()), r"Thing\.lock cannot be pickled"),
     ],
 )
-def test_a_class_that_cannot_be_replicated_is_refused(make, why):
+def test_unsupported_class_is_rejected(make, why):
     with pytest.raises(InvalidArgument, match=why):
         ReplicatedMachine(make())
 

@@ -39,7 +39,7 @@ def test_truncated_and_overlong_varints_are_refused(data):
 
 @settings(max_examples=100)
 @given(some.sampled_from([0, 1, 127, 128, 200]), numbers, numbers, numbers, some.binary(max_size=5))
-def test_split_lock_parses_a_request_from_the_compiled_encoder(name_bytes, holder, ttl_ms, timeout_ms, note):
+def test_python_parses_lock_request_from_compiled_encoder(name_bytes, holder, ttl_ms, timeout_ms, note):
     request = locks.encode(locks.TAKE, b"\xff" * name_bytes, holder, ttl_ms, timeout_ms, note)
     name, head, ttl, timeout, tail = split_lock(request)
     assert (name, ttl, timeout) == (b"\xff" * name_bytes, encode_varint(ttl_ms), encode_varint(timeout_ms))

@@ -129,7 +129,7 @@ def test_log_without_an_identity_file_is_rejected(open_log, folder):
     assert str(caught.value).startswith(f"{folder}: not a complete tenure data directory")
 
 
-def test_a_second_process_is_refused_while_the_first_has_the_directory_open(open_log, folder):
+def test_open_directory_is_locked_against_other_processes(open_log, folder):
     code = (
         "import sys; from tenure import errors; from tenure._storage.wal import WriteAheadLog\n"
         "try: WriteAheadLog(sys.argv[1], bytes(range(16)), 7)\n"

@@ -100,7 +100,7 @@ def test_invalid_record_is_reported_as_corruption(segment, open_log, folder, cas
     assert files(folder) == before
 
 
-def test_log_whose_entries_do_not_follow_its_snapshot_is_refused_before_any_repair(segment, open_log, folder):
+def test_snapshot_log_mismatch_is_rejected_before_repair(segment, open_log, folder):
     replace_batch(segment, -1, [record(LAST_INDEX, struct.pack("<Q", 9))])
     (folder / "wal.new").touch()
     with pytest.raises(errors.StorageError, match="not a complete"):
@@ -108,8 +108,8 @@ def test_log_whose_entries_do_not_follow_its_snapshot_is_refused_before_any_repa
     assert (folder / "wal.new").exists()
 
 
-def test_entry_below_the_snapshot_in_the_first_batch_of_a_later_segment_is_corruption(open_log, folder):
-    """Only the oldest segment may begin like that. Elsewhere, accepting it would drop all later entries."""
+def test_later_segment_starting_below_snapshot_index_is_corrupt(open_log, folder):
+    """This is valid only in the oldest segment. Elsewhere, it would drop all later entries."""
     many_segments(open_log)
     replace_batch(max(folder.glob("wal-*.log")), 0, [snapshot_record(), record(ENTRY, struct.pack("<QQ", 1, 1))])
     with pytest.raises(errors.CorruptLog):

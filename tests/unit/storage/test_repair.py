@@ -1,4 +1,4 @@
-"""The repairs that end recovery must be durable, must report every failure, and must not run in a read-only log."""
+"""Repairs during recovery must be durable, must report every failure, and must not run on a read-only log."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tenure._storage.inspection import LogReader
 
 from .test_recovery import batches, files, fill_one_segment, indexes, many_segments, only_segment, write
 
-LARGE = 3 << 19  # recovery reads and writes this much in two chunks
+LARGE = 3 << 19  # large enough to span two I/O chunks
 
 
 def tear_last_batch(path):
@@ -88,7 +88,7 @@ def test_io_error_at_any_step_of_recovery_is_reported_and_loses_nothing(open_log
 
 
 @pytest.mark.parametrize(("is_disk_full", "segments"), [(False, 1), (True, 2)])
-def test_truncated_segment_is_reused_only_if_its_space_can_be_allocated_again(open_log, folder, is_disk_full, segments):
+def test_truncated_segment_is_reused_only_if_reallocation_succeeds(open_log, folder, is_disk_full, segments):
     write(open_log)
     path = only_segment(folder)
     os.truncate(path, batches(path.read_bytes())[-1][1])
@@ -132,7 +132,7 @@ assert failing > 1, "no allocation failed"
 
 @pytest.mark.uninstrumented  # a sanitizer replaces the allocator itself
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="the failing allocator needs glibc")
-def test_failed_allocation_at_any_step_of_recovery_is_reported_and_changes_nothing(open_log, folder, tmp_path):
+def test_oom_during_recovery_is_reported_and_changes_nothing(open_log, folder, tmp_path):
     """With incomplete bookkeeping, the log could later delete a segment that it still needs."""
     with open_log() as log:
         log.add_snapshot(4, 10, 1, (1,))

@@ -66,7 +66,7 @@ def test_dump_is_unaffected_by_later_writes(seed):
     assert member.store.committed() == member.model.keys
 
 
-def test_a_dump_is_read_by_another_thread_while_entries_are_applied():
+def test_dump_can_be_read_concurrently_with_apply():
     member = Member(random.Random(2))
     store = member.store
     for number in range(20_000):

@@ -92,7 +92,7 @@ def test_a_read_of_a_live_field_logs_nothing(leader, line, reply):
         ("SCAN 0 COUNT 9999", [b"0", [b"h", b"old1000later"]]),
     ],
 )
-def test_read_that_observes_expiry_logs_the_time_so_it_cannot_be_undone(leader, line, reply):
+def test_read_of_expired_item_makes_the_expiry_permanent(leader, line, reply):
     assert (leader(line), leader.logged) == (reply, ONLY_THE_TIME)
     leader.now_ms -= 10  # the next leader's clock is behind
     assert (leader(line), leader.logged) == (reply, 0)
@@ -192,7 +192,7 @@ def test_watch_detects_field_expiry_before_removal(leader):
     assert not is_executed(watched)
 
 
-def test_a_transaction_logs_the_expiry_of_a_key_that_it_overwrites(leader):
+def test_transaction_logs_expiry_of_overwritten_key(leader):
     leader.request(transaction.encode(0, 0, {}, [], {b"old0007": (b"new", 0)}))
     assert leader.entries[-1].count(b"old") == 2
 

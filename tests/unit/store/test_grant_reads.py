@@ -80,7 +80,7 @@ def test_grant_allows_local_reads_but_not_lease_reads(holder):
         ("SWAPDB 0 1", "a b c list"),
     ],
 )
-def test_h38_unapplied_entry_blocks_reads_only_of_the_keys_it_touches(holder, command, touched):
+def test_h38_unapplied_entry_blocks_reads_of_affected_keys_only(holder, command, touched):
     holder.receive(command)
     assert (holder.in_doubt(), holder.fence.try_local_read()) == (set(touched.split()), None)
     holder.apply()
@@ -97,7 +97,7 @@ def test_max_age_read_does_not_treat_a_grant_as_proof_of_freshness(holder):
     assert holder._get_now("a", None, 5.0) is UNDECIDED
 
 
-def test_h47_unapplied_timestamp_blocks_reads_of_keys_it_would_expire(holder):
+def test_h47_unapplied_timestamp_blocks_reads_of_expiring_keys(holder):
     now_ms = clock.wall_ms()
     holder.receive("SET a 1 EX 1000", at_ms=now_ms)
     holder.receive("SET b 1 EX 3000", at_ms=now_ms)

@@ -38,7 +38,7 @@ def fill(leader, kind, count, rng):
     ],
 )
 @pytest.mark.parametrize("level", [BEFORE_RANGES, KINDS])
-def test_bulk_removal_logs_the_key_per_element_only_for_older_members(line, level):
+def test_bulk_removal_is_logged_compactly_unless_members_are_older(line, level):
     leader = Leader(level=level)
     fill(leader, line[0], 2000, random.Random(1))
     leader(line.replace("@", KEY))

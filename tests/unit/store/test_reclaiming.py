@@ -84,7 +84,7 @@ def test_memory_is_reclaimed_without_further_writes(reader):
     assert tree.bytes_in_use < before * 1.1
 
 
-def test_commits_reclaim_unpinned_memory_without_tidy():
+def test_commits_reclaim_unpinned_memory_without_explicit_cleanup():
     """Each commit frees slightly more than it replaces."""
     tree = VersionedMap()
     tree.fill_ns(KEYS, 0, 64)

@@ -17,7 +17,7 @@ def leader():
 
 @pytest.mark.parametrize("read", [{"keys": [b"stock"]}, {"ranges": [(b"s", b"t")]}], ids=["key", "range"])
 @pytest.mark.parametrize(("swap", "commits"), [("0 1", False), ("1 0", False), ("0 0", True), ("1 2", True)])
-def test_a_transaction_conflicts_with_a_swap_of_its_database(leader, read, swap, commits):
+def test_transaction_conflicts_with_swapdb(leader, read, swap, commits):
     then = leader.machine.hold()
     leader(f"SWAPDB {swap}")
     assert leader.commits(then, **read) == commits

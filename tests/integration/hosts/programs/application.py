@@ -21,7 +21,7 @@ from tenure.errors import Timeout
 FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "store.json").read_text())
 exec(GIVEN["preparation"])
-AGE_S = 10**9  # so that no rate limit window ends during a test
+AGE_S = 10**9  # a rate limit window that outlasts any test
 
 
 @dataclasses.dataclass

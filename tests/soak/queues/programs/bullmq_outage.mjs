@@ -31,7 +31,7 @@ async function work() {
 
 const job = await new Queue("jobs", { connection }).on("error", console.error).add("job", {});
 const reportState = async () => reportAndWait(await job.getState());
-// Without these periodic commands, the job's completion is the only command that is sent during the outage.
+// Disable periodic commands, so that only the job's completion is sent during the outage.
 new Worker("jobs", work, { connection, skipStalledCheck: true, skipLockRenewal: true, lockDuration: 3_600_000 })
   .on("error", console.error)
   .on("completed", reportState)
