@@ -4,4 +4,4 @@ These files form one extension module, and are included in dependency order.
 """
 
 include "skeleton.pyx"    # the hops of a quorum round and of a write, without Raft
-include "load.pyx"        # callers in compiled code
+include "load.pyx"        # load generators

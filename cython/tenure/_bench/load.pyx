@@ -1,11 +1,10 @@
-"""Callers in compiled code: what a host does when Python is not in its way.
+"""Compiled load generators, which measure a host without Python's overhead.
 
-`Commands` is a set of prepared requests, SET with random keys. `one_by_one` is one caller, one call after the other;
-`together` is one thread that keeps many calls on their way at once, as a front end with as many connections does;
-`apply_all` is the inner loop of applying, straight from the bytes that the log holds: what `evaluated` makes of requests. All
-run in the calling thread, without the GIL.
+`Commands` holds prepared SET requests with random keys. `one_by_one` makes sequential calls. `together` keeps many calls in
+flight, like a front end with many connections. `apply_all` times the apply loop on log entries built by `evaluated`. All of
+them run in the calling thread, without the GIL.
 
-A call that is still open when its time is up belongs to the host alone: its outcome is dropped.
+If a call times out, the host keeps ownership of it and its outcome is discarded.
 """
 
 from array import array
@@ -37,7 +36,7 @@ from tenure._redis.commands.compiled cimport request_new
 from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.tree.compiled cimport Key, literal_key
 
-import tenure._redis.commands.compiled  # no-cython-lint: the command is in the table then
+import tenure._redis.commands.compiled  # no-cython-lint: registers the commands
 
 cdef extern from "tenure/_bench/ordered_map.hpp" namespace "tenure" nogil:
     int64_t fill_ordered_map_ns(const char* keys, size_t count, size_t key_bytes, size_t value_bytes) noexcept
@@ -61,7 +60,7 @@ cdef uint64_t mix(uint64_t* state) noexcept nogil:
 
 
 cdef void name_key(char* into, uint64_t number) noexcept nogil:
-    """key:000000000000, as redis-benchmark names them: 16 bytes."""
+    """Write a 16-byte key in redis-benchmark's format, key:000000000000."""
     cdef int i
     into[0], into[1], into[2], into[3] = c"k", c"e", c"y", c":"
     for i in range(12):
@@ -106,7 +105,7 @@ cdef class Commands:
         arguments[2].bytes, arguments[2].size = <char*> value, value_bytes
         with nogil:
             for i in range(count):
-                # distinct: a walk with an odd step over a power of two visits every place once; places above are skipped
+                # `next_distinct` visits each number below `key_space` exactly once
                 name_key(key, next_distinct(&state, key_space) if distinct else mix(&state) % key_space)
                 self.blobs[i] = request_new(2, 0, arguments, 3)
                 enough = enough and self.blobs[i] != NULL
@@ -123,7 +122,7 @@ cdef class Commands:
         return self.count
 
     cdef int evaluate(self) except -1:
-        """Each request becomes the entry that a leader logs for it, when it comes alone."""
+        """Replace each request with the entry that a leader would log for it, without batching."""
         cdef StateMachine leader = KeyValueMachine().take()
         cdef Vec[char] answer
         cdef Blob* entry
@@ -160,7 +159,7 @@ cdef class Commands:
 
 
 def evaluated(size_t count, **how) -> Commands:
-    """What the log holds of `Commands(count, **how)`, for `apply_all`."""
+    """Return `Commands(count, **how)` as log entries, for `apply_all`."""
     cdef Commands commands = Commands(count, **how)
     commands.evaluate()
     return commands
@@ -170,7 +169,7 @@ def evaluated(size_t count, **how) -> Commands:
 
 cdef Waiter* submit(
         Host* host, uint32_t group, int32_t kind, Blob* payload, Inbox* inbox, void* tag) noexcept nogil:
-    """The waiter, with the caller's reference; null without memory or room."""
+    """Return a reference to the call's waiter, or null if out of memory or the queue is full."""
     cdef Submission* submission = <Submission*>calloc(1, sizeof(Submission))
     cdef Waiter* waiter = waiter_new()
     if submission == NULL or waiter == NULL:
@@ -193,14 +192,14 @@ cdef Waiter* submit(
 
 
 cdef int require_running(HostCore core) except -1:
-    # acquire: the threads that were started
+    # acquire: makes the started threads visible
     if core.host == NULL or not core.running.load(memory_order_acquire):
         raise ValueError("the host is not running")
     return 0
 
 
 def one_by_one(HostCore core not None, int kind, Commands commands, size_t count) -> array:
-    """Nanoseconds of each of `count` calls of one compiled caller. `commands` is for writes."""
+    """Make `count` sequential calls and return their latencies in ns. Writes need `commands`."""
     cdef Host* host = core.host
     cdef Waiter* waiter
     cdef Blob* payload = NULL
@@ -249,7 +248,7 @@ cdef struct Together:
     size_t open_calls
     uint64_t completed
     uint64_t failed
-    int64_t began[MAX_CALLERS]     # by caller
+    int64_t began[MAX_CALLERS]     # start time, per caller
     int64_t* latencies
     size_t latencies_limit
 
@@ -266,13 +265,13 @@ cdef bint begin_call(Together* t, size_t caller) noexcept nogil:
     if waiter == NULL:
         t.failed += 1
         return False
-    waiter_release(waiter)      # the inbox brings it back
+    waiter_release(waiter)      # returned through the inbox
     t.open_calls += 1
     return True
 
 
 cdef void take_answers(Together* t, bint again) noexcept nogil:
-    """Note what was answered, and let each of those callers call again."""
+    """Record completed calls. If `again`, start a new call for each."""
     cdef void* items[TAKEN]
     cdef Waiter* waiter
     cdef size_t count = TAKEN, i, caller
@@ -296,7 +295,7 @@ cdef void take_answers(Together* t, bint again) noexcept nogil:
 
 
 cdef int64_t run_together(Together* t, size_t callers, int64_t duration_ns) noexcept nogil:
-    """Returns how long it took until the last call was answered or given up."""
+    """Return the time until the last call completed or timed out."""
     cdef epoll_event event
     cdef int64_t begin_ns = clock_monotonic_ns(), now_ns = begin_ns
     cdef size_t i
@@ -323,7 +322,7 @@ cdef bint watch_inbox(Together* t) noexcept nogil:
 def together(
         HostCore core not None, int kind, Commands commands, size_t callers, int64_t duration_ns, uint32_t groups=1
 ) -> dict[str, object]:
-    """Keep `callers` calls on their way for `duration_ns`, in so many groups in turn, then wait for the last of them.
+    """Keep `callers` calls in flight for `duration_ns`, round-robin over `groups`, then wait for them to finish.
 
     Returns:
         completed, failed (counts), elapsed_ns, latencies_ns (of the first million calls), and how many
@@ -375,7 +374,7 @@ def together(
 
 
 cdef bint apply_some(StateMachine* target, Blob** commands, uint64_t index, size_t count) noexcept nogil:
-    """Apply `count` entries, of which the first has this index, as a member does when that many are committed."""
+    """Apply `count` committed entries starting at `index`, as a member would."""
     cdef Committed entries[MAX_TOGETHER]
     cdef Blob* result = NULL
     cdef size_t i
@@ -389,7 +388,7 @@ cdef bint apply_some(StateMachine* target, Blob** commands, uint64_t index, size
 
 
 def apply_all(KeyValueMachine machine not None, Commands commands not None, *, bint singly=False) -> int:
-    """Nanoseconds to apply what was `evaluated` to a machine that no host has: as a backlog, or as entries that come singly."""
+    """Apply `evaluated` entries to a standalone machine, in batches or singly. Returns the elapsed ns."""
     cdef StateMachine* target = &machine.machine
     cdef int64_t begin_ns, end_ns
     cdef size_t at = 0, step = 1 if singly else <size_t>MAX_TOGETHER
@@ -425,7 +424,7 @@ def ordered_map_ns(size_t count, *, uint32_t value_bytes, uint64_t key_space, ui
 
 
 def fence_loop_ns(Fence checked not None, int64_t count) -> tuple[int, int]:
-    """Nanoseconds for `count` compiled fences, and how many of them held."""
+    """Time `count` compiled fences. Returns (ns, successful fences)."""
     cdef int64_t _i, held = 0, begin_ns, end_ns
     with nogil:
         begin_ns = clock_monotonic_ns()
@@ -436,7 +435,7 @@ def fence_loop_ns(Fence checked not None, int64_t count) -> tuple[int, int]:
 
 
 def get_loop_ns(store, bytes key not None, int64_t count) -> int:
-    """Nanoseconds for `count` reads of a small value through the C interface. Those that must ask are included."""
+    """Time `count` reads of a small value through the C interface, including slow-path reads."""
     cdef char value[256]
     cdef const char* name = key
     cdef size_t name_size = len(key)

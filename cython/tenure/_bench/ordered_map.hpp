@@ -1,4 +1,4 @@
-// The reference for the apply loop: the same keys and values, put into the standard library's ordered map.
+// The baseline for the apply benchmark: inserts the same keys and values into a std::map.
 #pragma once
 #include <chrono>
 #include <cstdint>
@@ -8,7 +8,7 @@
 
 namespace tenure {
 
-// Nanoseconds to insert `count` keys, which lie one after the other. -1 without memory.
+// Returns the time to insert `count` contiguous keys, or -1 if out of memory.
 inline int64_t fill_ordered_map_ns(const char* keys, size_t count, size_t key_bytes, size_t value_bytes) noexcept {
     try {
         std::map<std::string, std::string> map;

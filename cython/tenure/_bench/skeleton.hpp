@@ -1,4 +1,4 @@
-// Memory of what the skeleton's threads share; the logic is in skeleton.pyx.
+// State shared by the skeleton's threads. The logic is in skeleton.pyx.
 #pragma once
 #include <pthread.h>
 

@@ -1,4 +1,4 @@
-# The bare skeleton of a quorum round and of a durable write: what the hops cost when nothing rides on them.
+# Types for the baseline benchmark in skeleton.pyx.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -9,7 +9,7 @@ from tenure._core.posix cimport pthread_t
 cdef enum:
     MAX_PEERS = 8
     BUFFER_BYTES = 256 * 1024
-    SLOTS = 1024                    # calls on their way at once
+    SLOTS = 1024                    # maximum calls in flight
 
 
 cdef extern from "tenure/_bench/skeleton.hpp" namespace "tenure" nogil:
@@ -25,7 +25,7 @@ cdef extern from "tenure/_bench/skeleton.hpp" namespace "tenure" nogil:
         Wakeup writer_wakeup
         pthread_t loop
         pthread_t writer
-        atomic[uint32_t] stopping       # ends the log writer and, when it sleeps in epoll, the loop
+        atomic[uint32_t] stopping       # stops the log writer and the loop
         atomic[uint32_t] failed         # an errno of the disk or a socket; every later call fails
 
     SkeletonThreads* skeleton_threads_new() noexcept
@@ -35,12 +35,12 @@ cdef extern from "tenure/_bench/skeleton.hpp" namespace "tenure" nogil:
 
 
 cdef struct Frame:
-    uint32_t size                   # of header and padding
+    uint32_t size                   # header plus padding
     uint32_t kind
     uint64_t number
 
 cdef struct Slot:
-    SkeletonCall* call              # null: free
+    SkeletonCall* call              # null if the slot is free
     uint64_t number
     int32_t answers                 # followers that answered
     bint synced                     # the leader's own write is durable
@@ -61,8 +61,8 @@ cdef struct Skeleton:
     int epoll_fd
     int log_fd
     uint64_t log_size
-    uint64_t log_at                 # the log writer's
-    uint32_t read_bytes             # of a frame
+    uint64_t log_at                 # used only by the log writer
+    uint32_t read_bytes             # frame size
     uint32_t write_bytes
     char* record
     Peer peers[MAX_PEERS]

@@ -1,18 +1,17 @@
-"""The bare skeleton: the hops of a quorum round and of a durable write, without Raft, state machine and protocol.
+"""A baseline benchmark: the thread and network hops of a quorum read and a durable write, without Raft or a state machine.
 
-A host here has what a host of `_host` has: a loop thread in epoll with an eventfd and a 10 ms timer, a log writer thread on a
-futex, one dialled connection in each direction between two processes, and callers that sleep on a futex word. The queues and
-wakeups are the same ones. What it moves is a number in a padded frame:
+Like a real host, a skeleton has an epoll loop with an eventfd and a 10 ms timer, a log writer that sleeps on a futex, one
+connection per direction to each peer, and callers that sleep on a futex. It uses the real queues and wakeups, but each
+message is just a number in a padded frame:
 
     read    caller -> queue, eventfd -> loop -> TCP -> followers' loops -> TCP -> loop; first answer -> futex -> caller
-    write   the same, and leader and followers hand the number to their log writers, which overwrite a part of a file that
-            exists already and fdatasync it at the same time; a follower answers after its own, the caller is
-            woken after the leader's own and the first answer, and after one addition to a table
+    write   the same, but all log writers concurrently overwrite part of an existing file and fdatasync it. A follower
+            replies after its sync. The caller wakes after the leader's sync, the first reply and one table update.
 
-Its figures are the least that those hops cost on this machine at this moment; tenure's are judged as multiples of them.
+The results are a lower bound for this machine, and tenure's latencies are reported as multiples of them.
 
-`SkeletonHost` owns its threads and memory; descriptors are given and taken back by Python. One thread calls `measure` at
-a time. Nothing here recovers from anything: a failed socket or disk makes the call fail.
+`SkeletonHost` owns its threads and memory, and Python owns the descriptors. Only one thread may call `measure` at a time.
+There is no error recovery: a socket or disk error fails the call.
 """
 
 from array import array
@@ -79,7 +78,7 @@ cdef void* writer_body(void* argument) noexcept nogil:
             if s.log_at + s.write_bytes > s.log_size:
                 s.log_at = 0
             if pwrite(s.log_fd, s.record, s.write_bytes, <long>s.log_at) != <ssize_t>s.write_bytes:
-                s.threads.failed.store(errno or EIO, memory_order_relaxed)  # relaxed: the queue below carries the order
+                s.threads.failed.store(errno or EIO, memory_order_relaxed)  # relaxed: ordered by the queue push below
             s.log_at += s.write_bytes
         if fdatasync(s.log_fd) != 0:
             s.threads.failed.store(errno, memory_order_relaxed)  # relaxed: as above
@@ -115,7 +114,7 @@ cdef void flush(Skeleton* s) noexcept nogil:
             continue
         sent = send(s.peers[i].outgoing, s.peers[i].output, s.peers[i].output_size, MSG_NOSIGNAL)
         if sent != <ssize_t>s.peers[i].output_size:
-            fail(s, errno or EAGAIN)    # some hundred bytes in an empty socket buffer always fit
+            fail(s, errno or EAGAIN)    # a few hundred bytes always fit in an empty socket buffer
         s.peers[i].output_size = 0
 
 
@@ -186,7 +185,7 @@ cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
 
 
 cdef void close_quietly(Skeleton* s, Peer* peer) noexcept nogil:
-    """A broken connection must not make the loop spin; the descriptor itself is Python's."""
+    """Stop polling a broken connection, so the loop does not spin. Python closes it."""
     cdef epoll_event event
     epoll_ctl(s.epoll_fd, 2, peer.incoming, &event)
 
@@ -255,12 +254,12 @@ cdef void* loop_body(void* argument) noexcept nogil:
 # ----------------------------------------------------------------------------------------------------------- the caller
 
 cdef int call_once(Skeleton* s, SkeletonCall* call, int32_t kind) noexcept nogil:
-    """0, or an errno. With one, the loop may still hold the call: it must not be freed."""
+    """Return 0 or an errno. After an error, do not free `call`: the loop may still use it."""
     cdef int64_t deadline_ns = clock_monotonic_ns() + CALL_LIMIT_NS
     cdef int64_t now_ns
     cdef int failed
     call.kind = kind
-    call.done.store(0, memory_order_relaxed)  # relaxed: the queue carries the order
+    call.done.store(0, memory_order_relaxed)  # relaxed: ordered by the queue push
     if queue_push(&s.threads.submissions, call) != PUSHED:
         return EAGAIN
     loop_wakeup_notify(&s.threads.wakeup)
@@ -302,14 +301,14 @@ cdef void skeleton_free(Skeleton* s) noexcept nogil:
 
 @cython.final
 cdef class SkeletonHost:
-    """One process's share of the skeleton: the leader's has several peers, a follower's has the leader alone."""
+    """One process of the benchmark. The leader has several peers; a follower's only peer is the leader."""
 
     def __cinit__(self, list peers not None, int log_fd, uint64_t log_bytes, uint32_t read_bytes, uint32_t write_bytes):
         """
         Args:
-            peers: (descriptor this side dialled, descriptor this side accepted) of each peer, not blocking.
-            log_fd: a file of `log_bytes` bytes that are written already.
-            read_bytes, write_bytes: sizes of the frames; a record in the log is as large as a write's frame.
+            peers: the non-blocking (outgoing, incoming) descriptors of each peer.
+            log_fd: a file already filled with `log_bytes` bytes.
+            read_bytes, write_bytes: frame sizes. A log record also takes `write_bytes`.
         """
         cdef Py_ssize_t i
         cdef epoll_event event
@@ -371,7 +370,7 @@ cdef class SkeletonHost:
         pthread_join(threads.writer, NULL)
 
     def start(self) -> None:
-        """Start the two threads. Once."""
+        """Start both threads. Call only once."""
         cdef SkeletonThreads* threads = self.skeleton.threads
         cdef int code
         if self.started:
@@ -388,7 +387,7 @@ cdef class SkeletonHost:
         self.started = True
 
     def measure(self, int32_t kind, size_t count) -> array:
-        """Call `count` times, one call after the other, without the GIL; the nanoseconds of each."""
+        """Make `count` sequential calls without the GIL. Returns their latencies in ns."""
         cdef Skeleton* s = self.skeleton
         cdef SkeletonCall* call
         cdef bytes kept
@@ -421,7 +420,7 @@ cdef class SkeletonHost:
         return found
 
     def call(self, int32_t kind) -> None:
-        """One call from Python: the caller sleeps without the GIL, as callers of an engine do."""
+        """Make one call, waiting without the GIL as an engine's callers do."""
         cdef Skeleton* s = self.skeleton
         cdef SkeletonCall* call
         cdef int code
@@ -439,6 +438,6 @@ cdef class SkeletonHost:
         skeleton_call_free(call)
 
     def close(self) -> None:
-        """End the threads; may be repeated. The descriptors stay open."""
+        """Stop the threads. Idempotent; leaves the descriptors open."""
         with nogil:
             self.stop()

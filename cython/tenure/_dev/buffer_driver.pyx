@@ -1,4 +1,4 @@
-"""The buffer of `_net/buffer.pyx` for Python, for its tests."""
+"""Exposes `_net/buffer.pyx` to Python tests."""
 
 cimport cython
 from libc.string cimport memcpy
@@ -10,7 +10,7 @@ from tenure._net.compiled cimport (
 
 @cython.final
 cdef class ByteBuffer:
-    """One buffer, for tests of it."""
+    """Wraps a `Buffer`."""
 
     cdef Buffer c
     cdef readonly size_t limit
@@ -22,7 +22,7 @@ cdef class ByteBuffer:
         buffer_release(&self.c)
 
     def append(self, bytes data not None) -> bool:
-        """False when the bytes do not fit below the limit; then nothing has changed."""
+        """Append `data`, or return False and do nothing if it would exceed the limit."""
         cdef size_t count = <size_t>len(data)
         cdef char* into = buffer_reserve(&self.c, count, self.limit)
         if into == NULL:

@@ -8,7 +8,7 @@ include "queue_driver.pyx"        # the queue
 include "core_stress.pyx"         # tight loops over the primitives
 include "handshake_driver.pyx"    # the frames of the handshake
 include "endpoint.pyx"            # a transport with a loop of its own
-include "file_faults.pyx"         # faults behind the file seam
+include "file_faults.pyx"         # file I/O fault injection
 include "redis_driver.pyx"        # Redis commands without a server
 include "resp_driver.pyx"         # the RESP parser and its replies
-include "tree_stress.pyx"         # a tree with its versions
+include "tree_stress.pyx"         # stress tests for the tree

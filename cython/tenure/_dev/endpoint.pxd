@@ -18,15 +18,15 @@ cdef struct Introduction:
     Blob* bytes                 # owned
 
 cdef struct Inbox:
-    # What the callbacks may touch: plain memory, so that they need nothing of Python.
+    # State for the callbacks, which cannot use Python objects.
     Transport* transport
     Vec[Received] received
     Vec[uint64_t] unreachable
     Vec[Introduction] introductions
-    Blob* greeting              # sent to every peer on connecting; null: none
-    int64_t deliver_pause_ns    # each delivery takes that long
+    Blob* greeting              # sent to each peer on connect; may be null
+    int64_t deliver_pause_ns    # delay added to each delivery
     bint close_on_deliver
-    bint failed                 # no memory
+    bint failed                 # out of memory
 
 cdef class Endpoint:
     cdef Inbox inbox

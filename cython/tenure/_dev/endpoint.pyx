@@ -1,7 +1,7 @@
 """`Endpoint`: a transport and the small loop that drives it, as a Python object, for tests, tools and benchmarks.
 
-Production hosts drive the transport from their own loop (`tenure._host`) and never come here. One thread at a time may use an
-Endpoint. It owns its epoll descriptor, its transport and what was received and not fetched yet.
+Production hosts use their own loop (`tenure._host`) instead. An Endpoint is not thread-safe. It owns its epoll descriptor,
+its transport and any received messages that have not been fetched.
 """
 
 cimport cython
@@ -32,7 +32,7 @@ cdef enum:
 
 
 cdef bint share_message(const CMessage* source, CMessage* into) noexcept nogil:
-    """A copy that shares the payloads. False without memory."""
+    """Copy a message, sharing its payloads. False if out of memory."""
     cdef size_t i
     into[0] = source[0]
     memset(&into.entries, 0, sizeof(into.entries))
@@ -94,7 +94,7 @@ cdef void on_introduced(void* context, uint64_t host, uint32_t kind, const char*
 
 
 cdef void pump_once(Inbox* inbox, int epoll_fd, int timeout_ms, int* result) noexcept nogil:
-    """One pass: events, then the timer, then what is to be sent. `result`: events seen, or a negative errno."""
+    """Handle events, tick, then flush. Sets `result` to the event count or a negative errno."""
     cdef epoll_event events[EVENTS_PER_PASS]
     cdef int i
     cdef int count = epoll_wait(epoll_fd, events, EVENTS_PER_PASS, timeout_ms)
@@ -133,7 +133,7 @@ cdef class Endpoint:
                   str address="127.0.0.1", uint16_t port=0, uint64_t max_frame_bytes=16 << 20,
                   uint64_t max_queued_bytes=64 << 20, bint meets_strangers=False, bytes greeting=None,
                   SecureContext tls=None):
-        """Every peer that is reached first gets `greeting`, as data of the kind GREETING. Without `tls`, no encryption."""
+        """`greeting` is sent to each peer on connect, as GREETING data. Traffic is unencrypted without `tls`."""
         cdef TransportConfig config
         cdef TransportCallbacks callbacks
         cdef int error = 0
@@ -197,7 +197,7 @@ cdef class Endpoint:
         self.inbox.transport = NULL
 
     def add_peer(self, uint64_t id, str address not None, uint16_t port) -> None:
-        """A member to dial, and to accept."""
+        """Dial this peer and accept its connections."""
         cdef Destination destination
         cdef int error
         fill_destination(&destination, address, port)
@@ -230,18 +230,17 @@ cdef class Endpoint:
         return {"met": written_destination(&route.met), "places": destinations}
 
     def remove_peer(self, uint64_t id) -> None:
-        """Close its connections and forget it."""
+        """Disconnect and remove a peer."""
         cdef int error = transport_remove_peer(self.opened(), id)
         if error:
             raise OSError(error, os.strerror(error))
 
     def set_identity(self, uint64_t id, uint64_t start_counter) -> None:
-        """Continue as another start of this host, or as another member. Peers are greeted again."""
+        """Change the member id or start counter, and redo the handshakes."""
         transport_set_identity(self.opened(), id, start_counter)
         self.id = id
 
     def set_handshake_timeout(self, int64_t timeout_ns) -> None:
-        """How long a handshake may take."""
         transport_set_handshake_timeout(self.opened(), timeout_ns)
 
     def set_tls(self, SecureContext tls not None) -> None:
@@ -249,11 +248,11 @@ cdef class Endpoint:
         transport_set_tls(self.opened(), tls.c)
 
     def send(self, Message message not None, uint32_t group=0) -> bool:
-        """False when it was dropped. Bytes leave with the next `pump` or `flush`."""
+        """Queue a message for the next `pump` or `flush`. False if it was dropped."""
         return bool(transport_send(self.opened(), group, &message.c))
 
     def flush(self) -> None:
-        """Write what the kernel takes."""
+        """Send as much as possible without blocking."""
         with nogil:
             transport_flush(self.inbox.transport)
 
@@ -294,7 +293,7 @@ cdef class Endpoint:
         return reported
 
     def introductions(self) -> list:
-        """[(host, kind, bytes), ...] of strangers since the last call."""
+        """Return [(host, kind, bytes), ...] from unknown peers since the last call."""
         cdef list fetched = []
         cdef Introduction* one
         cdef size_t i
@@ -313,7 +312,7 @@ cdef class Endpoint:
         return statistics
 
     def totals(self) -> dict:
-        """The counters of all peers: `closed` and the two kinds of `refused` by name, without zeros."""
+        """Return counters over all peers. Closes and refusals are keyed by reason, omitting zeros."""
         cdef TransportStatistics totals
         cdef dict closed = {}, refused = {}, was_refused = {}
         cdef int code
@@ -332,7 +331,7 @@ cdef class Endpoint:
         }
 
     def set_deliver_pause(self, int64_t pause_ns) -> None:
-        """Make every delivery take that long, as a busy host's would."""
+        """Delay each delivery to simulate a busy host."""
         self.inbox.deliver_pause_ns = pause_ns
 
     def close_on_deliver(self) -> None:

@@ -1,7 +1,6 @@
-"""Faults behind the file seam: for tests, never imported otherwise.
+"""Fault injection for file I/O. Only tests import this module.
 
-`configure` puts another table of primitive operations under `file_seam.pyx`, for the whole process. The specification is
-a list of items, separated by commas:
+`configure` replaces the operations in `file_seam.pyx` for the whole process. It takes a comma-separated list of faults:
 
     hold_unsynced               power loss: see below
     stall_sync=200ms            every sync takes that much longer (ns, us, ms, s); `until_told` waits for `let_syncs_go`
@@ -10,13 +9,12 @@ a list of items, separated by commas:
                                 fail_open, fail_read. A file's sync and a directory's are both syncs
     short_write=100             no write takes more than 100 bytes at once
 
-**Power loss.** With `hold_unsynced` nothing reaches the kernel that was not asked to be durable: written bytes,
-truncations and preallocations wait in this process's memory for a successful sync of their file, and names (creations,
-renames, deletions) for that of their directory. Reads still see them. Killing the process by SIGKILL therefore loses
-what a loss of power would lose at worst; `lose_power` does the same to a process that keeps running. A sync that fails
-drops what it should have made durable, as kernels do.
+**Power loss.** With `hold_unsynced`, writes, truncations and preallocations are buffered in this process until their file
+is synced, and creations, renames and deletions until their directory is synced. Reads see the buffered changes. SIGKILL
+therefore simulates a worst-case power loss, and `lose_power` does so without killing the process. As in the kernel, a
+failed sync discards the data that it should have made durable.
 
-Any thread; one mutex guards everything and is not held while a sync stalls.
+Thread-safe. One mutex guards all state, and is released while a sync stalls.
 """
 
 from libc.errno cimport EIO, ENOENT, ENOMEM
@@ -101,7 +99,7 @@ KIND_NAMES = {"sync": SYNC, "write": WRITE, "rename": RENAME, "preallocate": PRE
 cdef struct InjectedError:
     uint64_t calls
     uint64_t at                 # the call that fails, counted from 1; 0 = none
-    bint onwards                # and every later one
+    bint onwards                # later calls fail too
     int32_t errno_value
 
 cdef enum HeldKind:
@@ -144,7 +142,7 @@ cdef const FileHooks* real = file_hooks_production()
 
 
 cdef int meet(Kind kind, uint64_t* call) noexcept nogil:
-    """Count a call; the errno it has to fail with, or 0. Under the mutex."""
+    """Count a call and return the errno to inject, or 0. Requires the mutex."""
     cdef InjectedError* injected = &injected_errors[<int> kind]
     injected.calls += 1
     call[0] = injected.calls
@@ -154,7 +152,7 @@ cdef int meet(Kind kind, uint64_t* call) noexcept nogil:
 
 
 cdef void stall(uint64_t call) noexcept nogil:
-    """The caller does not hold the mutex."""
+    """The caller must not hold the mutex."""
     cdef int64_t lasts_ns = 0
     faults_lock()
     if stall_at != 0 and (call == stall_at or (stall_onwards and call > stall_at)):
@@ -291,7 +289,7 @@ cdef void copy_path(char* into, const char* path) noexcept nogil:
 
 
 cdef bint resolve(const char* path, char* name, int* fd) noexcept nogil:
-    """What `path` means once everything held is done: a name in the kernel's directory, or a nameless file. False: none."""
+    """Resolve `path` through the buffered changes to a real name or an unnamed file. False if it was removed."""
     cdef size_t i = names.size
     fd[0] = -1
     copy_path(name, path)
@@ -344,7 +342,7 @@ cdef void drop_everything() noexcept nogil:
     names.clear()
 
 
-# ---- the table ----
+# ---- hooks ----
 
 cdef int faulty_open(const char* path, OpenHow how, int* fd) noexcept nogil:
     cdef char name[PATH_BYTES]
@@ -568,13 +566,13 @@ faulty.directory_sync = faulty_directory_sync
 faulty.directory_list = faulty_directory_list
 
 
-# ---- the Python edge ----
+# ---- Python API ----
 
 UNITS_NS = {"ns": 1, "us": 1_000, "ms": 1_000_000, "s": 1_000_000_000}
 
 
 cdef tuple which_calls(str text):
-    """`3:` the third, `3+:` from the third on, nothing: all. (first, onwards, the rest)."""
+    """Parse an optional `3:` or `3+:` prefix into (first call, onwards, remaining text)."""
     first, colon, rest = text.partition(":")
     if not colon:
         return 1, True, text
@@ -612,7 +610,7 @@ cdef configure_item(str item):
 
 
 def configure(str specification not None) -> None:
-    """Put these faults, and no others, under the storage of this process; calls are counted from here on."""
+    """Replace this process's storage faults and reset the call counters."""
     clear()
     try:
         for item in specification.split(","):
@@ -620,7 +618,7 @@ def configure(str specification not None) -> None:
     except BaseException:
         clear()
         raise
-    # release: nothing depends on it, the table below is installed later
+    # release, although nothing relies on it: the hooks are installed next
     told.store(0, memory_order_release)
     file_hooks_install(&faulty)
 
@@ -639,14 +637,14 @@ def clear() -> None:
 
 
 def lose_power() -> None:
-    """Drop everything that was not synced. Close and reopen what was open."""
+    """Discard all unsynced changes. The caller must reopen its files."""
     faults_lock()
     drop_everything()
     faults_unlock()
 
 
 def let_syncs_go() -> None:
-    """End every stall `until_told`, present and future."""
+    """Release all current and future `until_told` stalls."""
     # release: pairs with the acquire in `stall`
     told.store(1, memory_order_release)
 

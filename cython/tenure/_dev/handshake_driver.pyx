@@ -1,4 +1,4 @@
-"""Builds and parses the frames of `_net/handshake.pyx` for Python, for tests that play a peer."""
+"""Builds and parses `_net/handshake.pyx` frames, for Python tests that act as a peer."""
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset

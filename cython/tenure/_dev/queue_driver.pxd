@@ -1,4 +1,4 @@
-# The queue of `_core/queue.pyx` for Python. The stress tests reach the queue itself through it.
+# Declares `PointerQueue`, so that stress tests can access its C queue.
 
 from tenure._core.compiled cimport Queue
 

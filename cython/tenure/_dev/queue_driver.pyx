@@ -1,4 +1,4 @@
-"""The queue of `_core/queue.pyx` for Python, for its tests."""
+"""Exposes `_core/queue.pyx` to Python tests."""
 
 cimport cython
 from libc.stdint cimport uint64_t, uintptr_t
@@ -61,7 +61,7 @@ cdef class PointerQueue:
 
     @property
     def drained(self) -> bool:
-        """Whether the queue is closed and empty for good."""
+        """Whether the queue is closed and permanently empty."""
         return queue_drained(self.queue)
 
     @property

@@ -16,7 +16,7 @@ from tenure._store.state.compiled cimport (
 )
 from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_tidy, versions_unpin
 
-import tenure._redis.commands.compiled  # no-cython-lint: every command is in the table then
+import tenure._redis.commands.compiled  # no-cython-lint: registers the commands
 
 
 @cython.final
@@ -26,8 +26,8 @@ cdef class RedisDriver:
     cdef Store* follower
     cdef readonly uint64_t index        # of the last entry
     cdef readonly int64_t now_ms
-    cdef readonly uint64_t pauses       # of all calls
-    cdef readonly int64_t spent_ns      # on the last one
+    cdef readonly uint64_t pauses       # total over all calls
+    cdef readonly int64_t spent_ns      # duration of the last call
 
     def __cinit__(self, *, uint64_t max_bytes=0):
         self.leader = store_new(max_bytes)
@@ -72,7 +72,7 @@ cdef class RedisDriver:
         return 0
 
     cdef bint answer(self, Call* c, bint as_atomic_write, int64_t max_pauses) noexcept nogil:
-        """Returns whether it ran as an atomic write."""
+        """Returns whether the command ran as an atomic write."""
         cdef const Root* root
         cdef int32_t slot
         cdef bint done
@@ -92,9 +92,10 @@ cdef class RedisDriver:
     def call(
             self, *words, uint32_t database=0, int32_t protocol=2, int64_t now_ms=0, bint as_atomic_write=False,
             int64_t max_pauses=-1, uint32_t times=1) -> bytes:
-        """The reply to one request. What only reads is read from the committed state, unless it must be an atomic write,
-        or `as_atomic_write`. One that pauses is resumed until it ends, or given up after `max_pauses`. One that changes
-        nothing may be made several `times`, and `spent_ns` says how long they took.
+        """Run one request and return its reply.
+
+        Reads use the committed state if possible, unless `as_atomic_write` is set. A paused command is resumed until it
+        ends, or aborted after `max_pauses`. Use `times` and `spent_ns` to benchmark a command that changes nothing.
         """
         cdef Call c
         cdef Vec[char] reply
@@ -110,7 +111,7 @@ cdef class RedisDriver:
         self.now_ms = max(self.now_ms, now_ms)
         try:
             for i in range(<uint32_t>len(words)):
-                word = words[i]         # `words` keeps it
+                word = words[i]         # kept alive by `words`
                 arguments[i].bytes = word
                 arguments[i].size = <uint32_t>len(word)
             c.command = check_request(arguments, <uint32_t>len(words), &reply)

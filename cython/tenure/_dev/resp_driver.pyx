@@ -1,4 +1,4 @@
-"""The parser and the replies of `_net/resp.pyx` for Python, for tests and benchmarks."""
+"""Exposes `_net/resp.pyx` to Python tests and benchmarks."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -14,12 +14,12 @@ from tenure._net.compiled cimport (
 
 
 class ProtocolError(Exception):
-    """Input that is not the Redis protocol; the text is what a client is told."""
+    """Invalid RESP input. The message is the error sent to the client."""
 
 
 @cython.final
 cdef class RequestParser:
-    """The parser over a buffer of its own, for tests and tools. One thread at a time."""
+    """A RESP parser with its own input buffer. Not thread-safe."""
 
     cdef RespParser parser
     cdef RespLimits limits
@@ -44,7 +44,7 @@ cdef class RequestParser:
         """The requests that `data` completes, each a list of its arguments; an empty request is an empty list.
 
         Raises:
-            ProtocolError: the requests before the fault are its `requests`.
+            ProtocolError: its `requests` holds those parsed before the error.
         """
         cdef RespState state = RESP_MORE
         cdef size_t begin = 0, i
@@ -74,8 +74,7 @@ cdef class RequestParser:
 
 
 def encode_reply(value, int protocol=2) -> bytes:
-    """A reply as a client gets it, for tests: None, int, bytes (bulk), str (simple, or an error with a leading "-"),
-    list, dict, set."""
+    """Encode None, int, bytes (bulk), str (simple, or an error if it starts with "-"), list, dict or set as RESP."""
     cdef Vec[char] out
     memset(&out, 0, sizeof(out))
     try:
@@ -120,7 +119,7 @@ cdef int append_reply(Vec[char]* out, object value, int protocol) except -1:
 
 
 def parse_integer(bytes text not None) -> int | None:
-    """The number that `text` spells, as commands read one."""
+    """Parse an integer as commands do; None if invalid."""
     cdef int64_t value = 0
     return value if resp_integer(text, len(text), &value) else None
 

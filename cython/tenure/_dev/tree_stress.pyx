@@ -1,4 +1,4 @@
-"""One database's tree with its versions as a Python object, and loops at full speed: for tests and benchmarks.
+"""Exposes one database's versioned tree to Python, with compiled loops for tests and benchmarks.
 
 One thread changes a `VersionedMap`; `watch_rounds` may run concurrently on others. `store_fault` and `slabs_taken` inspect
 a whole store.
@@ -52,7 +52,7 @@ cdef object value_of(const Item* item):
 
 
 cdef uint32_t number_in(const Item* item) noexcept nogil:
-    """The number that fills a value; 0 without an item, or if the value is torn."""
+    """Return the number repeated in a value, or 0 if it is missing or torn."""
     cdef uint32_t number, other
     cdef uint32_t at
     if item == NULL:
@@ -66,7 +66,7 @@ cdef uint32_t number_in(const Item* item) noexcept nogil:
 
 
 cdef str fault_of(const char* base, const Node* n, Key* low, Key* high, uint64_t* count):
-    """What is wrong below a node; None when nothing is."""
+    """Describe the first defect in a subtree, or return None."""
     cdef int32_t i, begin = n.level != 0
     cdef uint64_t inside, total = 0
     cdef Key k, before, lower, upper
@@ -124,7 +124,7 @@ cdef str fault_of_collection(const char* base, const Item* item):
 
 
 def store_fault(KeyValueMachine machine not None) -> str | None:
-    """Check all trees of a store's head, those of its collections too, and describe any defect. Nothing may write."""
+    """Describe any defect in the head's trees, including collections. There must be no concurrent writes."""
     cdef const char* base = machine.store.versions.base
     cdef const Database* database
     cdef Cursor c
@@ -143,7 +143,7 @@ def store_fault(KeyValueMachine machine not None) -> str | None:
 
 
 def slabs_taken(KeyValueMachine machine not None) -> int:
-    """Count the slabs that are taken in a store's address range. That includes those which a load has leaked."""
+    """Count a store's allocated slabs, including any leaked by a load."""
     cdef const Region* region = machine.store.space.region
     return region.slabs_cut - region.slabs_free
 
@@ -162,7 +162,7 @@ cdef class NumberQueue:
             raise MemoryError("no memory for a queue")
 
     def reserve(self, uint64_t count) -> None:
-        """Reserve room for `count` more numbers."""
+        """Reserve space for `count` more numbers."""
         if not self.queue.reserve(count):
             raise MemoryError("no memory for a queue")
 
@@ -214,7 +214,7 @@ cdef class HeldMap:
 
 @cython.final
 cdef class VersionedMap:
-    """Keys to values in database 0; the head is changed, committed states are read."""
+    """A map in database 0. Writes go to the head, and readers see committed states."""
     cdef Space* space
     cdef Versions* versions
     cdef uint32_t shape
@@ -300,7 +300,7 @@ cdef class VersionedMap:
         return found
 
     def around(self, bytes key not None) -> tuple:
-        """(rank, the first key not below, the one before it, the key of that rank) in the head."""
+        """Return (rank, first key >= `key`, its predecessor, key at that rank) in the head."""
         cdef uint32_t root = self.versions.head.databases[0].keys
         cdef Cursor c
         cdef Item* at
@@ -382,11 +382,11 @@ cdef class VersionedMap:
 
     @property
     def blocks_freed(self) -> int:
-        """Nodes, items and roots, since the beginning."""
+        """Total nodes, items and roots freed."""
         return self.space.given
 
     def write_rounds(self, uint32_t rounds, uint32_t keys, uint16_t value_size) -> None:
-        """Each round gives all `keys` its number as their value, over and over, and is committed by itself."""
+        """In each round, fill every key's value with the round number, then commit."""
         cdef uint64_t index = self.versions.head.index
         cdef uint32_t turn, i, at
         cdef uint32_t[256] value
@@ -413,7 +413,7 @@ cdef class VersionedMap:
                 versions_commit(self.versions, index)
 
     def watch_rounds(self, uint32_t rounds, uint32_t keys) -> tuple:
-        """Read what `write_rounds` commits, to its last round: (states seen, how many of them were wrong)."""
+        """Read until `write_rounds` finishes. Returns (states seen, inconsistent states)."""
         cdef uint64_t states = 0, wrong = 0
         cdef uint32_t turn = 0, last = 0, i
         cdef int32_t slot
@@ -441,7 +441,7 @@ cdef class VersionedMap:
     def fill_ns(
             self, uint64_t count, uint64_t first, uint32_t value_size, uint64_t scatter=0x9E3779B97F4A7C15ULL, int
             every=32) -> int:
-        """Put `count` keys of 16 bytes and commit after each `every`; nanoseconds. `scatter` 1 makes them ascend."""
+        """Time `count` inserts of 16-byte keys, committed in batches of `every`. `scatter=1` gives sequential keys."""
         cdef uint64_t i, index = self.versions.head.index
         cdef uint64_t[2] name
         cdef Key key

@@ -1,3 +1,3 @@
-"""The types of this folder, and the functions that other folders call. Each file comes after those that it needs."""
+"""This folder's types and exported functions, included in dependency order."""
 
 include "signature.pxd"

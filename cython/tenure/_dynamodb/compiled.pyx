@@ -4,4 +4,4 @@ These files form one extension module, and are included in dependency order.
 """
 
 include "signature.pyx"      # checks Signature Version 4
-include "point_reads.pyx"    # from a request's bytes to its response
+include "point_reads.pyx"    # parses and answers requests

@@ -24,12 +24,12 @@ from zlib import crc32
 from tenure.errors import TenureError
 
 cdef enum:
-    LONGEST = 1 << 16           # bytes of a request
-    MAX_TABLES = 1024          # whose layouts are kept
-    RECORD_HEADER = 5           # before an item's JSON
-    NAMED_DIGITS = 36           # the constant part of a request id; 16 counting digits follow
-    MAX_HEAD = 512             # of an answer
-    MAX_HEADERS = 32           # of a request
+    LONGEST = 1 << 16           # maximum request size
+    MAX_TABLES = 1024          # layout cache size
+    RECORD_HEADER = 5           # bytes before an item's JSON
+    NAMED_DIGITS = 36           # a request id's fixed prefix; a 16-digit counter follows
+    MAX_HEAD = 512             # response header bytes
+    MAX_HEADERS = 32           # per request
 
 cdef struct Attribute:
     Text name
@@ -37,7 +37,7 @@ cdef struct Attribute:
     Text content
 
 cdef struct Request:
-    const char* at              # what is not read yet
+    const char* at              # next unread byte
     const char* end
     Py_ssize_t length           # the declared body length; -1: not declared
     bint gets_item
@@ -106,13 +106,13 @@ cdef bint read_header(Request* r) noexcept nogil:
         return True
     if says(name, b"connection"):
         return says(value, b"keep-alive")
-    # These headers change what the bytes mean, or whether the client may have the answer.
+    # These headers affect framing or access control, so use the general path.
     return not (says(name, b"transfer-encoding") or says(name, b"expect") or says(name, b"upgrade") or says(name, b"origin")
                 or says(name, b"proxy-connection"))
 
 
 cdef bint read_head(Request* r) noexcept nogil:
-    """Like all read functions here, returns False if the input is not in the plain form."""
+    """Like all `read_*` functions, returns False if the input needs the general path."""
     if not takes(r, b"POST / HTTP/1.1\r\n"):
         return False
     while not takes(r, b"\r\n"):
@@ -136,7 +136,7 @@ cdef inline bint takes_sign(Request* r, const char* sign) noexcept nogil:
 
 
 cdef bint read_text(Request* r, Text* text) noexcept nogil:
-    """A string without escapes, of printable ASCII."""
+    """Read a printable ASCII string without escapes."""
     if not takes(r, b'"'):
         return False
     text.at = r.at
@@ -203,16 +203,15 @@ cdef class Layout:
 
 @cython.final
 cdef class PointReads:
-    """Answers over one space, for one event loop.
+    """Answers GetItem requests for one key space. Use it from a single event loop.
 
-    `instant(consistent)` gives a reader of the state, or None where it must be waited for. `layout` makes a `Layout` of
-    the record stored under `tables` and a table's name. `number` encodes a key that is a number, or returns None if it
-    is invalid. With `signatures`, a request that they do not accept takes the general path. `count_read(True)`
-    is called for each consistent read that is answered here.
+    `instant(consistent)` returns a read view, or None if that would block. `layout` builds a `Layout` from the record at
+    `tables` + table name. `number` encodes a numeric key, or returns None if it is invalid. Requests that `signatures`
+    does not accept take the general path. `count_read(True)` is called for each consistent read answered here.
     """
     cdef object instant, layout, number, count_read
     cdef bytes tables, name
-    cdef dict layouts           # by the record
+    cdef dict layouts           # keyed by table record
     cdef Signatures signatures
     cdef uint64_t answers
     cdef time_t second          # the second that `date` was formatted for
@@ -230,7 +229,7 @@ cdef class PointReads:
         self.name = os.urandom(NAMED_DIGITS // 2).hex().upper().encode()
 
     def answer(self, bytes data not None):
-        """Answer a request that fills `data`, or return None to leave it to the general path."""
+        """Answer the single request in `data`, or return None to use the general path."""
         cdef Request r
         cdef Layout layout
         cdef bytes store_key, body
@@ -278,7 +277,7 @@ cdef class PointReads:
         return found
 
     cdef bytes store_key_of(self, Layout layout, Request* r):
-        """None: the key is not this table's."""
+        """Returns None if the key is invalid for this table, or binary."""
         cdef bytes store_key = b"", part
         cdef Attribute* one
         cdef Text name
@@ -308,7 +307,7 @@ cdef class PointReads:
         return store_key
 
     cdef bytes date_now(self):
-        """This machine's date as HTTP writes it."""
+        """The current time as an HTTP date."""
         cdef time_t now = unix_time(NULL)
         if now != self.second:
             self.date = formatdate(now, usegmt=True).encode()

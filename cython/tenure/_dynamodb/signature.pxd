@@ -1,4 +1,4 @@
-# Whether a known access key has signed a request, for the most frequent requests. See `signature.pyx`.
+# Declares the fast signature check in `signature.pyx`.
 
 from tenure._core.compiled cimport HmacKey
 
@@ -12,20 +12,20 @@ cdef struct Header:
 
 
 cdef class Signer:
-    cdef object key, secret     # as the verifier has them
+    cdef object key, secret     # the verifier's own objects
     cdef bytes day
-    cdef bytes scope            # as a line of its own
-    cdef HmacKey derived        # what signs in this scope
-    cdef tuple names            # of the signed headers, in their order
-    cdef bytes joined           # the same, as they are signed
+    cdef bytes scope            # wrapped in newlines
+    cdef HmacKey derived        # this scope's signing key
+    cdef tuple names            # signed header names, in order
+    cdef bytes joined           # `names` joined with ";"
 
 
 cdef class Signatures:
     cdef object verifier, signer, signed_at
     cdef double max_skew_s
     cdef dict signers           # by the text before the signature in the Authorization header
-    cdef dict instants          # by what X-Amz-Date says
+    cdef dict instants          # Unix times by X-Amz-Date value
     cdef Signer signer_of(self, bytes authorization)
     cdef double instant_of(self, bytes moment) except? -1
-    # Checks a POST to "/" without a query. False: invalid, or only the general path can tell.
+    # Checks a POST to "/" without a query. False means that the general path must decide.
     cdef bint accept(self, const Header* headers, int count, Text body) except -1

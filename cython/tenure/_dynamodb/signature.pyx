@@ -1,11 +1,11 @@
 """`Signatures`: a fast check of Signature Version 4 for common requests, using cached signing keys.
 
-It accepts no request that the general path, `tenure.adapters.dynamodb.signature`, refuses. Where it does not accept one,
-the general path decides, and writes the error; so every odd form of a header may be left to it.
+It never accepts a request that the general path, `tenure.adapters.dynamodb.signature`, would reject. Anything not accepted
+falls back to that path, which handles unusual headers and reports errors.
 
-What belongs to an access key, a day, a region and a service is derived once; so is the Unix time of each timestamp.
-Only what came with a right signature is kept, so strangers can neither fill these caches nor clear them. Each request
-asks the verifier for the key's secret again, so a removed or changed secret stops working at once.
+Signing keys are cached per access key, day, region and service, and parsed timestamps are cached too. Only correctly signed
+requests add entries, so unauthenticated clients cannot fill or flush the caches. The secret is looked up for every request,
+so a removed or changed secret stops working at once.
 """
 
 cimport cython
@@ -23,11 +23,11 @@ cdef extern from "<string.h>" nogil:
 
 cdef enum:
     SIGNATURE = SHA256_LETTERS
-    MAX_KEPT = 256             # signers, and instants
+    MAX_KEPT = 256             # entries per cache
 
 
 cdef bint says(Text text, const char* word) noexcept nogil:
-    """Whether `text` is `word`, which is in lower case, in any case."""
+    """Compare case-insensitively. `word` must be lowercase."""
     cdef Py_ssize_t i
     if text.size != <Py_ssize_t>strlen(word):
         return False
@@ -54,7 +54,7 @@ cdef inline void add(Sha256* hash, bytes text) noexcept:
 
 
 cdef bint add_headers(Sha256* hash, tuple names, const Header* headers, int count) except -1:
-    """Format the signed headers. False if one is missing, repeated, or has whitespace that signing removes."""
+    """Hash the signed headers. False if one is missing, repeated, or has whitespace that signing removes."""
     cdef const Text* value
     cdef bytes name
     for name in names:
@@ -95,10 +95,10 @@ cdef class Signer:
 
 @cython.final
 cdef class Signatures:
-    """Over a `verifier`, for one event loop.
+    """Checks signatures against a `verifier`'s secrets. Use it from a single event loop.
 
-    `signer` makes a `Signer` of an Authorization header without its last 64 bytes, or gives None. `signed_at` gives the Unix
-    time that X-Amz-Date means, 0 where it means none.
+    `signer` builds a `Signer` from an Authorization header minus its last 64 bytes, or returns None. `signed_at` parses
+    X-Amz-Date into Unix time, or 0 if invalid.
     """
 
     def __init__(self, verifier not None, signer not None, signed_at not None, double max_skew_s):
@@ -128,7 +128,7 @@ cdef class Signatures:
         now_s = time.time()
         if signed_s < now_s - self.max_skew_s or signed_s > now_s + self.max_skew_s:
             return False
-        # the request as it is signed
+        # hash the canonical request
         sha256_text(body.at, body.size, letters)
         sha256_begin(&hash)
         add(&hash, b"POST\n/\n\n")
@@ -139,7 +139,7 @@ cdef class Signatures:
         add(&hash, b"\n")
         sha256_add(&hash, letters, SHA256_LETTERS)
         sha256_end(&hash, letters)
-        # its signature
+        # sign the hash
         hash = signer.derived.inner
         add(&hash, b"AWS4-HMAC-SHA256\n")
         add(&hash, moment)

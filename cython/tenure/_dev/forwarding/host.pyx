@@ -1,6 +1,6 @@
 """`Host`: the real forwarder, evaluator and store of one member, without threads, sockets, a disk or the Raft core.
 
-The test carries its frames and entries, and tells it its role. See docs/internals/design/0022-repetition.md.
+The test delivers frames and entries, and sets the role. See docs/internals/design/0022-repetition.md.
 """
 
 cimport cython
@@ -33,7 +33,7 @@ from tenure._redis.compiled cimport Call, asks_to_wait, command_of
 from tenure._store.state.compiled cimport Store
 from tenure._store.tree.compiled cimport Key, versions_pin, versions_unpin
 
-import tenure._redis.commands.compiled  # no-cython-lint: every command is in the table then
+import tenure._redis.commands.compiled  # no-cython-lint: registers the commands
 
 cdef enum:
     MAX_ARGUMENTS = 16
@@ -56,7 +56,7 @@ cdef void submitted_done(
 
 
 cdef bytes taken_bytes(Blob* blob):
-    """Releases the blob. None for null."""
+    """Convert a blob to bytes (None if null) and release it."""
     if blob == NULL:
         return None
     try:
@@ -72,7 +72,7 @@ def set_time(int64_t now_ns) -> None:
 
 @cython.final
 cdef class Host:
-    """A member with the ids 1 to 7. It begins as a follower without a leader, and has no connection."""
+    """A member with an id from 1 to 7. It starts as a disconnected follower with no leader."""
     cdef StagedRaft raft
     cdef MemberGauges gauges
     cdef Member member
@@ -80,7 +80,7 @@ cdef class Host:
     cdef Evaluator* evaluator
     cdef Forwarder* forwarder
     cdef PeerRequests* peer_requests
-    cdef Vec[Submitted*] submitted      # without an outcome that the test has taken
+    cdef Vec[Submitted*] submitted      # requests whose outcome was not yet collected
     cdef readonly uint64_t id
 
     def __cinit__(self, uint64_t id, uint64_t incarnation, NativeMachine machine not None):
@@ -158,7 +158,7 @@ cdef class Host:
         return request
 
     def submit_command(self, tuple arguments not None, uint64_t lane) -> int:
-        """Submit a Redis command as the front end does. Returns the handle that its outcome will have."""
+        """Submit a Redis command as the front end does. Returns a handle for `take_outcomes`."""
         cdef Key keys[MAX_ARGUMENTS]
         cdef bytes argument
         cdef Call c
@@ -180,14 +180,14 @@ cdef class Host:
         return <uintptr_t>caller.completion
 
     def submit_request(self, bytes encoded not None) -> int:
-        """Submit a request in any language, as Python's calls do. Returns the handle that its outcome will have."""
+        """Submit an encoded request as the Python API does. Returns a handle for `take_outcomes`."""
         cdef Blob* request = blob_new(encoded, len(encoded))
         cdef Caller caller = Caller(NULL, &self.new_submitted(request).completion)
         forwarder_submit(self.forwarder, request, &caller, AWAIT_APPLY | REPEATABLE | NUMBERED)
         return <uintptr_t>caller.completion
 
     def give_up(self, uintptr_t handle) -> None:
-        """The client of a blocking command has left."""
+        """Simulate a blocked client disconnecting."""
         cdef size_t i
         for i in range(self.submitted.size):
             if <uintptr_t>self.submitted.data[i] == handle:
@@ -226,7 +226,7 @@ cdef class Host:
 
     @property
     def blocked(self) -> int:
-        """How many requests are blocked here, without the cancelled ones."""
+        """The number of blocked requests, excluding cancelled ones."""
         cdef size_t i, count = 0
         for i in range(self.evaluator.waiting.size):
             count += not caller_gave_up(&self.evaluator.waiting.data[i].caller)
@@ -245,12 +245,12 @@ cdef class Host:
             peer_requests_cancel(self.peer_requests, peer)
 
     def greeted_by(self, uint64_t peer) -> None:
-        """A connection from this peer has opened."""
+        """Simulate a new connection from `peer`."""
         peer_requests_cancel(self.peer_requests, peer)
         forwarder_answers_lost(self.forwarder, peer)
 
     def cancel_copies(self, uint64_t peer) -> None:
-        """The connection from this peer has closed, or the peer has stopped replying; see `_host/link_watch.pyx`."""
+        """Simulate `peer` disconnecting or becoming unresponsive; see `_host/link_watch.pyx`."""
         peer_requests_cancel(self.peer_requests, peer)
 
     def take_frames(self) -> list:
@@ -302,7 +302,7 @@ cdef class Host:
         reads.release()
 
     def confirm_reads(self) -> None:
-        """A quorum has confirmed that this member leads."""
+        """Complete pending reads as if a quorum had replied."""
         self.answer_reads(OUTCOME_OK)
 
     def take_entries(self) -> list:

@@ -1,7 +1,7 @@
-"""What the forwarder, the peers' requests and the evaluator see of their host, played by a test.
+"""A fake host for testing the forwarder, peer requests and the evaluator.
 
-`_host/requests` is compiled once more in this package, with this module in the place of the member, the Raft core, the
-transport and the clocks (setup.py). So the names here are theirs. All hosts of a process share one clock and one thread.
+setup.py compiles a second copy of `_host/requests` against this module, which replaces the member, Raft core, transport and
+clocks, so the names must match the real ones. All hosts in a process share one clock and one thread.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
@@ -14,7 +14,7 @@ from tenure._host.state.gauges cimport MemberGauges
 from tenure._raft.state cimport Raft
 
 cdef enum Outcome:
-    # As `_host/state/member_state.pxd` numbers them.
+    # Must match `_host/state/member_state.pxd`.
     OUTCOME_OK = 0
     OUTCOME_UNKNOWN = 101
     OUTCOME_CLOSED = 102
@@ -43,7 +43,7 @@ cdef struct Member:
     StateMachine machine
     MemberGauges* gauges
     bint stopped
-    bint lease                  # it is valid
+    bint lease                  # whether the lease is valid
     void* applied               # only passed to `fence`
     Vec[Proposal] proposals     # in order
     Vec[Caller] reads

@@ -1,4 +1,4 @@
-"""Stand-ins that only record what is proposed, read and sent. The test decides what becomes of it."""
+"""Fakes that only record proposals, reads and frames. The test decides their outcomes."""
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 

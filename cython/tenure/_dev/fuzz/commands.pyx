@@ -1,5 +1,5 @@
-"""Target `redis`: a leader executes requests. Each answer is one whole reply, and both a follower that applies the entries
-and a store that loads the leader's dump have the leader's state.
+"""Target `redis`: executes requests on a leader. Each must produce exactly one complete reply. A follower that applies the
+entries and a store that loads the leader's dump must both match the leader.
 
 The input is a `Header`, and then requests as a client sends them, with these abbreviations:
 
@@ -8,9 +8,7 @@ The input is a `Header`, and then requests as a client sends them, with these ab
     CHECKSUM        at the end of an argument: the checksum that RESTORE expects there
     + MS [COLLECT]  as a request: time passes, and the leader may remove what has expired
 
-`accepted` counts the commands whose reply is no error.
-
-Pure; any thread.
+`accepted` counts the commands that succeed. Thread-safe.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
@@ -30,7 +28,7 @@ from tenure._redis.scripting.compiled cimport close_spare_interpreters
 from tenure._store.state.compiled cimport EFFECT_KINDS, make_room, store_lead, store_new, store_release
 from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
-import tenure._redis.commands.compiled  # no-cython-lint: it fills the table of commands
+import tenure._redis.commands.compiled  # no-cython-lint: registers the commands
 
 cdef enum:
     NAME_CLASSES = 8            # letters that are this far apart have the same length
@@ -43,22 +41,22 @@ cdef enum:
 cdef enum:
     RESP3 = 1
     BATCHED = 2                 # several requests share an entry
-    OLD_EFFECTS = 4             # only the kinds that every release knows
+    OLD_EFFECTS = 4             # only effect kinds that all releases support
     SMALL_VALUES = 8
 
 cdef struct Header:
     uint8_t flags
-    uint8_t count               # a code of sizes.pxd, as are the lengths
+    uint8_t count               # this and `lengths` are size codes (sizes.pxd)
     uint8_t lengths[NAME_CLASSES]
 
 cdef struct Run:
     Header header
     Pair pair
     int64_t now_ms
-    uint64_t spent              # of MAX_EXPANDED_BYTES: an estimate of the work so far
+    uint64_t spent              # estimated work so far, limited by MAX_EXPANDED_BYTES
     uint64_t accepted
     Vec[Key] abbreviated
-    Vec[Key] arguments          # each in an allocation of its own, so that a sanitizer sees its end
+    Vec[Key] arguments          # allocated separately, so that sanitizers catch overruns
     Vec[char] scratch
     Vec[char] reply
 
@@ -75,7 +73,7 @@ cdef size_t vary_header(char* data, size_t size, size_t limit, uint32_t seed) no
 # ---- arguments
 
 cdef bint add_argument(Run* run, Key given, uint32_t serial) noexcept nogil:
-    """False: the budget is spent."""
+    """Return False if the budget is exhausted."""
     cdef size_t marker_size = strlen(b"CHECKSUM")
     cdef char name[24]
     cdef size_t length = 0
@@ -160,7 +158,7 @@ cdef bint reply_at(const char* data, size_t size, size_t* at) noexcept nogil:
 
 
 cdef bint is_slow(const Run* run, const Call* c) noexcept nogil:
-    """Whether the command rightly asks for more work than a fuzzer can wait for."""
+    """Whether the command is valid but too expensive to fuzz."""
     cdef int64_t count = 0
     if strcmp(c.command.name, b"lcs") == 0:
         return state_bytes(run.pair.leader) > 8192
@@ -181,7 +179,7 @@ cdef const char* execute(Run* run) noexcept nogil:
     c.reply = &run.reply
     c.command = check_request(c.arguments, c.count, c.reply)
     if c.command != NULL:
-        if c.command.run == NULL or is_slow(run, &c):       # the first needs a connection
+        if c.command.run == NULL or is_slow(run, &c):       # commands without `run` need a connection
             return NULL
         if c.command.flags & (FLAG_READ | FLAG_MAY_READ) and not run.header.flags & BATCHED:
             root = versions_pin(run.pair.leader.versions, &slot)

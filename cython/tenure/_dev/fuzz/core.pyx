@@ -1,16 +1,15 @@
 """Target `core`: one member of a group of three voters and a learner, whose peers send anything that the codec accepts.
 
-The bytes are a program of messages, ticks, requests and acknowledgements of writes. The fields of a message are given relative
-to what the member has, so that few bytes reach deep; a mask says which of them are not what an honest peer would send.
+The input encodes a sequence of messages, ticks, requests and write acknowledgements. Message fields are relative to the
+member's state, so short inputs reach deep states. A mask selects the fields that differ from a correct peer's.
 
-A peer that breaks the protocol may make the member fail (ERR_INVARIANT, ERR_LEADER_LACKS), never more than that. As long as it
-has not failed:
+At worst, a protocol violation may make the member fail (ERR_INVARIANT, ERR_LEADER_LACKS). Until then, these must hold:
 
-    applied <= applying <= committed <= last;  stable <= persisting <= last;  term and commit never fall
-    a vote is not changed within its term; entries and commits are handed out without a gap; only a leader has a lease
-    every message that leaves decodes to what was encoded
+    applied <= applying <= committed <= last;  stable <= persisting <= last;  term and commit never decrease
+    a vote never changes within a term; entries and commits are emitted without gaps; only a leader has a lease
+    every outgoing message round-trips through the codec
 
-Pure; any thread.
+Thread-safe.
 """
 
 from libc.stdint cimport INT64_MAX, INT64_MIN, UINT64_MAX, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -35,7 +34,7 @@ from tenure._raft.types cimport (
 
 cdef enum:
     SELF = 1
-    MESSAGE_TYPES = 12      # and two of grants, which `fill_message` makes of the last two
+    MESSAGE_TYPES = 12      # `fill_message` derives the two grant types from the last two
     MAX_CORE_STEPS = 400
     TICK_NS = 10_000_000
     NONCE = 77
@@ -56,7 +55,7 @@ cdef struct Member:
 # ---- messages
 
 cdef uint64_t around(uint64_t value, uint8_t byte) noexcept nogil:
-    """A number slightly below or above, or a completely different one."""
+    """Return a number near `value`, or an extreme value."""
     if byte == 255:
         return UINT64_MAX
     if byte == 254:
@@ -168,7 +167,7 @@ cdef bint fill_message(const Member* m, Message* message, Cursor* cursor) noexce
 
 
 cdef const char* check_sent(const Vec[Message]* messages) noexcept nogil:
-    """Every message is meant for another member, and decodes to what was encoded."""
+    """Check that each message is addressed to a peer and round-trips."""
     cdef size_t i, size
     cdef char* encoded
     cdef char* again
@@ -328,7 +327,7 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     configuration.learners_count = 1
     configuration.learners[0] = 4
     if shape & 16:
-        configuration.voters_count = 1          # alone
+        configuration.voters_count = 1          # single voter
     hard.term = entries & 3
     count = entries & 7 if hard.term else 0
     while log.size < count and log.push(entry):

@@ -1,11 +1,10 @@
-# The types and helpers that all fuzz targets share. Pure; any thread.
+# Types and helpers shared by all fuzz targets. Thread-safe.
 #
-# A target is a function of bytes. It feeds them to decoders, parsers or recovery and checks what must hold whatever the bytes
-# are; its answer is null, or the invariant that did not hold. It gives back all memory that it took. `accepted` counts what the
-# code under test accepted (frames, requests, entries, ...), so that a test can tell a deep run from an immediate refusal.
+# A target feeds its input to a decoder, a parser or recovery, and checks invariants that must hold for any input. It returns
+# null or a description of the violation, and frees all its memory. `accepted` counts the frames, requests or entries that the
+# code under test accepted, so a test can distinguish a deep run from an immediate rejection.
 #
-# A resealer repairs the checksums of mutated bytes, which would otherwise all be rejected at once. It returns the new
-# size.
+# A resealer repairs the checksums of a mutated input, which would otherwise be rejected at once. It returns the new size.
 
 from libc.stdint cimport uint32_t, uint64_t
 
@@ -15,7 +14,7 @@ ctypedef size_t (*Resealer)(char* data, size_t size, size_t limit, uint32_t seed
 cdef enum:
     DIGEST_START = 0x1F0D3A7
 
-# Reads numbers off the front; what is not there reads as zero.
+# Reads numbers sequentially. Bytes past the end read as zero.
 cdef struct Cursor:
     const char* at
     const char* end

@@ -33,9 +33,7 @@ cdef uint32_t take32(Cursor* cursor) noexcept nogil:
 
 
 cdef char* exact_copy(const char* data, size_t size) noexcept nogil:
-    """A copy in memory of exactly this size, so that a sanitizer sees a step beyond it. Null without memory, never for
-    size 0.
-    """
+    """Return an exact-size copy, so that sanitizers catch overruns. Null only if out of memory."""
     cdef char* copy = <char*> (malloc(size) if size else calloc(1, 1))
     if copy != NULL and size:
         memcpy(copy, data, size)
@@ -43,7 +41,7 @@ cdef char* exact_copy(const char* data, size_t size) noexcept nogil:
 
 
 cdef uint64_t digest_bytes(uint64_t digest, const void* data, size_t size) noexcept nogil:
-    """Both halves of the result depend on every byte. For comparing states, not against malice."""
+    """A non-cryptographic hash for comparing states. Both halves depend on every byte."""
     cdef uint32_t low = <uint32_t> digest, high = <uint32_t> (digest >> 32)
     if size:
         low = crc32c(low, data, size)
@@ -57,7 +55,7 @@ cdef uint64_t digest_number(uint64_t digest, uint64_t number) noexcept nogil:
 
 
 cdef uint32_t next_random(uint32_t* state) noexcept nogil:
-    """A small generator of our own: the same numbers for the same seed everywhere."""
+    """xorshift32, which gives the same sequence on every platform."""
     cdef uint32_t value = state[0] if state[0] else 1
     value ^= value << 13
     value ^= value >> 17

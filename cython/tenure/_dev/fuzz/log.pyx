@@ -1,11 +1,10 @@
-"""Targets: a log that is read back.
+"""Fuzz targets for log recovery.
 
-`log`      the files themselves, as an archive (`tests/fuzz/archive.py` writes one). Recovery refuses them, says what and
-           where and has changed nothing; or it accepts them, and then a second recovery finds the same and the log goes on.
-`history`  what a host writes, and then what happens to its files. The bytes are a program: how many damages and which, then
-           hard states, entries, snapshots and flushes. A model remembers every state that a flush made durable. Without
-           damage recovery finds the last one; when only the last write is torn, the last one or the one before; whatever
-           else was done to the files, one of them, never a mixture, or it refuses as above.
+`log`      The input is an archive of log files (see `tests/fuzz/archive.py`). Recovery must either report the error and its
+           location without changing any file, or succeed repeatably and leave a writable log.
+`history`  The input lists corruptions, then the hard states, entries, snapshots and flushes to write before applying them.
+           A model records each flushed state. Without corruption, recovery must find the last state; after a torn final
+           write, one of the last two. Otherwise it must find some recorded state, never a mixture, or fail as above.
 
 Run one target at a time: the in-memory folder replaces the file seam of the whole process.
 """
@@ -28,12 +27,12 @@ cdef enum:
     MAX_FILE_BYTES = 1 << 17
     ARCHIVE_HEAD_BYTES = 11     # kind 1, sequence 2, size 4, stored 4
     GROUPS = 3
-    IMAGES = 4                  # of the folder, that damage may bring back
+    IMAGES = 4                  # old copies of the folder that `damage` can restore
     MAX_DAMAGES = 3
     MAX_LOG_STEPS = 200
 
 
-# ---- the files themselves
+# ---- the `log` target
 
 cdef void file_name(char* into, size_t size, uint8_t kind, uint16_t sequence) noexcept nogil:
     if kind & 1:
@@ -143,13 +142,13 @@ cdef size_t reseal_log(char* data, size_t size, size_t limit, uint32_t seed) noe
     return size
 
 
-# ---- a history, and what happens to its files
+# ---- the `history` target
 
 cdef struct ModelGroup:
     HardState hard
     bint has_snapshot
     Snapshot snapshot
-    Vec[Entry] entries          # right behind the snapshot
+    Vec[Entry] entries          # following the snapshot
 
 cdef struct History:
     MemoryFolder folder
@@ -157,8 +156,8 @@ cdef struct History:
     int newest
     bint keeps_images
     ModelGroup groups[GROUPS]
-    Vec[uint64_t] states        # the digest after every flush that wrote, the empty one first
-    bint enough                 # memory
+    Vec[uint64_t] states        # digests: the empty state, then each non-empty flush
+    bint enough                 # false once out of memory
 
 
 cdef uint64_t base_of(const ModelGroup* group) noexcept nogil:
@@ -170,7 +169,7 @@ cdef uint64_t last_of(const ModelGroup* group) noexcept nogil:
 
 
 cdef uint64_t term_of(const ModelGroup* group, uint64_t index) noexcept nogil:
-    """Returns 0 if the group does not know it."""
+    """Return 0 if `index` is not in the log."""
     cdef uint64_t base = base_of(group)
     if base < index <= last_of(group):
         return group.entries.data[index - base - 1].term
@@ -242,7 +241,7 @@ cdef const char* write_entries(History* h, Wal* wal, uint32_t at, Cursor* cursor
 
 
 cdef const char* write_snapshot(History* h, Wal* wal, uint32_t at, Cursor* cursor) noexcept nogil:
-    """Write a snapshot of the log's own history or of a longer one. Occasionally an old one, which has no effect."""
+    """Write a snapshot within or beyond the log, or occasionally a stale one that has no effect."""
     cdef ModelGroup* group = &h.groups[at]
     cdef Snapshot snapshot
     cdef uint8_t shape = take8(cursor)
@@ -344,7 +343,7 @@ cdef uint64_t scaled(uint16_t value, uint64_t size) noexcept nogil:
 
 
 cdef uint64_t content_bytes(const MemoryFile* file) noexcept nogil:
-    """Up to the last byte that is not zero."""
+    """Return the size without trailing zeros."""
     cdef uint64_t size = file.bytes.size
     while size and file.bytes.data[size - 1] == 0:
         size -= 1
@@ -352,7 +351,7 @@ cdef uint64_t content_bytes(const MemoryFile* file) noexcept nogil:
 
 
 cdef void tear(History* h, uint8_t sectors) noexcept nogil:
-    """Undo some of the 512-byte sectors of the last write, as a loss of power may; bit 7 undoes all from the first on."""
+    """Revert some 512-byte sectors of the last write, as a power loss can. Bit 7 reverts a whole suffix."""
     cdef MemoryWrite* last = &h.folder.last
     cdef MemoryFile* file
     cdef uint64_t at, part, sector = 0
@@ -401,13 +400,13 @@ cdef void damage(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
     elif kind % 8 == 3:
         file.name[0] = 0
     elif kind % 8 == 4:
-        # one file as it was some flushes ago
+        # restore an older version of one file
         image = &h.images[(h.newest + IMAGES - value % IMAGES) % IMAGES]
         if memory_count(image):
             other = memory_nth(image, which % memory_count(image))
             h.enough = h.enough and memory_put(&h.folder, other.name, other.bytes.data, other.bytes.size, 0) != NULL
     elif kind % 8 == 5:
-        # a piece of one file in another place, or in another file
+        # copy part of a file to another offset or file
         other = memory_nth(&h.folder, value % count)
         if size and content_bytes(other):
             size = min(size - at, content_bytes(other) - scaled(value, content_bytes(other)))

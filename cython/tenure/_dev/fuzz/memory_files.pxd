@@ -1,8 +1,8 @@
-# A folder in memory behind the file seam of `_storage`: fuzz targets fill it, damage it and see what was done to it.
+# An in-memory folder for `_storage`, which fuzz targets fill, corrupt and inspect.
 #
-# While a folder is entered, every file operation of this process goes there, so a target enters, runs and leaves on one thread
-# while no host is open. A file keeps its place in `files` for good; one that was deleted has no name. Nothing is ever lost and
-# nothing fails, except that a file beyond FILE_LIMIT_BYTES finds no space.
+# Between `memory_enter` and `memory_leave` it receives all of the process's storage I/O, so use it from one thread while no
+# host is open. A file's index in `files` never changes; deletion only clears its name. No data is lost and no faults are
+# injected, but growing a file beyond FILE_LIMIT_BYTES fails with ENOSPC.
 
 from libc.stdint cimport int32_t, uint64_t
 
@@ -20,11 +20,11 @@ cdef struct MemoryWrite:
     int32_t file                    # -1: none yet
     uint64_t offset
     uint64_t size
-    uint64_t change                 # which of the folder's changes it was
+    uint64_t change                 # the folder's `changes` at this write
     Vec[char] before                # the previous contents, up to the end of the file
 
 cdef struct MemoryFolder:
-    # Zeroed, and then memory_begin.
+    # Initialize with `memory_begin`.
     Vec[MemoryFile] files
     Vec[int32_t] handles            # the file of each descriptor, -1 once closed
     uint64_t open_handles

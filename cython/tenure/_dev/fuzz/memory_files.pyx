@@ -15,7 +15,6 @@ cdef MemoryFolder* entered = NULL
 
 
 cdef const char* memory_path() noexcept nogil:
-    """The folder's path."""
     return FOLDER
 
 
@@ -77,7 +76,7 @@ cdef MemoryFile* memory_find(MemoryFolder* folder, const char* name) noexcept no
 
 cdef MemoryFile* memory_put(
         MemoryFolder* folder, const char* name, const char* bytes, size_t count, size_t size) noexcept nogil:
-    """A file with these bytes and zeros behind them up to `size`; replaces one of the same name. Null without memory."""
+    """Create or replace a file, zero-padded to `size`. Returns null if out of memory."""
     cdef MemoryFile added
     cdef MemoryFile* file = memory_find(folder, name)
     if file == NULL:
@@ -94,7 +93,7 @@ cdef MemoryFile* memory_put(
 
 
 cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept nogil:
-    """Copies the named files of `source` into an empty folder. False without memory."""
+    """Copy the live files of `source` into an empty folder. False if out of memory."""
     cdef size_t i
     cdef const MemoryFile* file
     for i in range(source.files.size):
@@ -105,7 +104,7 @@ cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept n
 
 
 cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
-    """Counts the files that have a name."""
+    """Count the files, excluding deleted ones."""
     cdef size_t count = 0, i
     for i in range(folder.files.size):
         if folder.files.data[i].name[0] != 0:
@@ -114,7 +113,7 @@ cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
 
 
 cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil:
-    """The `n`th of the files that have a name."""
+    """Return the `n`th file, skipping deleted ones."""
     cdef size_t i
     for i in range(folder.files.size):
         if folder.files.data[i].name[0] != 0:
@@ -179,7 +178,7 @@ cdef ssize_t do_read(int fd, void* into, size_t size, uint64_t offset) noexcept 
 
 
 cdef bint remember(MemoryFile* file, uint64_t offset, uint64_t size) noexcept nogil:
-    """Keep what a write is about to replace."""
+    """Save the bytes that a write will overwrite."""
     cdef MemoryWrite* last = &entered.last
     cdef uint64_t kept = min(size, file.bytes.size - offset) if offset < file.bytes.size else 0
     last.file = <int32_t> (file - entered.files.data)

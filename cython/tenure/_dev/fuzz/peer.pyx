@@ -1,13 +1,10 @@
-"""Targets: what one host reads from another.
+"""Fuzz targets for the peer protocol. Thread-safe.
 
-`frame`      a stream of frames, taken apart as the transport does, with every payload decoded by its type. A frame is the only
-             encoding of what it says; an incomplete frame is never reported as complete, or with a different error than
-             the complete one.
-`message`    one message. What decodes encodes to the same bytes again, and cost at most about twice its size in memory.
-`handshake`  two hosts' hellos and a refusal: each decodes to what it was, both sides judge versions alike, and of two processes
-             with one identity at most one is let in.
-
-Pure; any thread.
+`frame`      Parses a stream of frames as the transport does, and decodes each payload. The encoding must be canonical. A
+             truncated frame must never parse as complete, or fail with a different error than the complete frame.
+`message`    A decoded message must re-encode to the same bytes, and use at most about twice its size in memory.
+`handshake`  Two hellos and a refusal must round-trip. Both sides must agree on version compatibility, and at most one of two
+             processes with the same identity may be admitted.
 """
 
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
@@ -26,10 +23,10 @@ from tenure._raft.types cimport MAX_MEMBERS, Configuration, Message, entry_bytes
 
 cdef enum:
     MAX_FRAME_BYTES = 65536
-    FIRST_FIELDS_BYTES = 160    # of a message, in every version
-    MORE_FIELDS_BYTES = 16      # that this build writes behind them
-    FRESHNESS_BYTES = 24        # follow unless they are all 0
-    PREFIXES = 24               # of a frame, that are parsed as well
+    FIRST_FIELDS_BYTES = 160    # message fields common to all versions
+    MORE_FIELDS_BYTES = 16      # extra fields that this build appends
+    FRESHNESS_BYTES = 24        # omitted if all zero
+    PREFIXES = 24               # prefixes of each frame to parse too
 
 
 # ---- messages
@@ -79,7 +76,7 @@ cdef const char* check_message(const Message* message, const char* data, size_t 
 
 
 cdef const char* fuzz_message(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
-    """As a message of every version that this build speaks."""
+    """Decode the input under every supported protocol version."""
     cdef const char* violation = NULL
     cdef uint16_t version
     for version in range(<uint16_t>PROTOCOL_VERSION_MIN, <uint16_t>(PROTOCOL_VERSION_MAX + 1)):
@@ -162,7 +159,7 @@ cdef const char* check_pair(const Hello* one, const Hello* other) noexcept nogil
 
 
 cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
-    """Two hellos, and what is left is a refusal; the first byte says how much the first is cut by."""
+    """The input is a byte count to cut from the first hello, then two hellos and a refusal."""
     cdef Cursor cursor
     cdef Hello one, other
     cdef bint first = False, second = False

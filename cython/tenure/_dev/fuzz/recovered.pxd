@@ -1,4 +1,4 @@
-# The checks on log recovery that both log targets share. One at a time, in an entered folder.
+# Recovery checks shared by both log targets. Not thread-safe; call `memory_enter` first.
 
 cdef enum:
-    SEGMENT_BYTES = 16384       # the smallest there is
+    SEGMENT_BYTES = 16384       # the minimum allowed

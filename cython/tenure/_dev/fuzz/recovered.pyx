@@ -14,7 +14,7 @@ cdef enum:
 
 
 cdef void directory_in_memory(Directory* directory, bint has_log) noexcept nogil:
-    """A directory in memory, of the host and cluster that `tests/fuzz` writes its logs for."""
+    """Set up an in-memory directory with the host and cluster ids that `tests/fuzz` uses."""
     cdef int i
     memset(directory, 0, sizeof(Directory))
     memcpy(directory.path, memory_path(), strlen(memory_path()) + 1)
@@ -75,7 +75,7 @@ cdef uint64_t digest_group(
 
 
 cdef uint64_t digest_recovered(Wal* wal) noexcept nogil:
-    """Digests everything recovered; equal for equal groups. A group without anything counts as none."""
+    """Hash the recovered state, ignoring empty groups."""
     cdef uint64_t digest = DIGEST_START
     cdef RecoveredGroup* found
     cdef size_t i
@@ -88,7 +88,7 @@ cdef uint64_t digest_recovered(Wal* wal) noexcept nogil:
 
 
 cdef const char* check_refusal(MemoryFolder* folder, uint64_t changes_before, const StorageError* error) noexcept nogil:
-    """A recovery that was refused has changed nothing, and its error says what and where."""
+    """Check that a failed recovery changed nothing and reported the cause and location."""
     cdef size_t length = strlen(memory_path())
     cdef MemoryFile* file
     if folder.failed:
@@ -121,7 +121,7 @@ cdef bint entries_follow(const RecoveredGroup* found) noexcept nogil:
 
 
 cdef const char* append_one(Wal* wal, uint32_t* group, uint64_t* index) noexcept nogil:
-    """Adds an entry and a hard state to the last group; `index` is the entry's, 0 where none can follow."""
+    """Append an entry and a hard state to the last group. Sets `index`, to 0 on overflow."""
     cdef GroupLog* log
     cdef Entry entry
     cdef HardState hard
@@ -154,7 +154,7 @@ cdef const char* check_appended(Wal* wal, uint32_t group, uint64_t index) noexce
 
 
 cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
-    """After a recovery that succeeded, a second one finds the same, and the log goes on from there."""
+    """Check that a second recovery finds the same state and that the log accepts writes."""
     cdef StorageError error
     cdef Wal* wal
     cdef const char* violation = NULL

@@ -1,10 +1,8 @@
-"""Target: what a client sends.
+"""Target `resp`: the request parser. Thread-safe.
 
-`resp`   the first byte says whether the client is known, how tight the limits are and how the rest of the input is cut into
-         chunks. The same requests and the same end come out whatever the chunks; what is incomplete is not written to;
-         what came out, sent again as arrays, comes out again; numbers mean the same to both parsers of numbers.
-
-Pure; any thread.
+The first byte selects authentication, the limits and how the rest is split into chunks. The results must not depend on the
+chunking, and incomplete input must not be modified. Parsed requests must round-trip as arrays, and the two integer parsers
+must agree.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
@@ -23,12 +21,12 @@ cdef enum:
     BYTE_BY_BYTE = 512          # longer input is not fed byte by byte
     DIGITS = 20
 
-# How a stream ended and what it contained, as one number each.
+# A summary of a parsed stream.
 cdef struct Outcome:
     RespState state
     uint64_t requests
-    uint64_t digest             # of the requests, their arguments and how each came
-    uint64_t taken              # bytes
+    uint64_t digest             # covers each request's arguments and format
+    uint64_t taken              # bytes consumed
     char error[96]
 
 
@@ -82,7 +80,7 @@ cdef const char* check_parsed_request(
 cdef const char* run_parser(
         const char* data, size_t size, const RespLimits* limits, bint authenticated, uint32_t chunking, Outcome* outcome,
         Vec[char]* again) noexcept nogil:
-    """Feed the input in chunks: 0 all at once, 1 byte by byte, any other number is the seed of their lengths."""
+    """Feed the input at once if `chunking` is 0, bytewise if 1, else in random chunks with that seed."""
     cdef RespParser p
     cdef Vec[char] kept
     cdef const char* violation = NULL

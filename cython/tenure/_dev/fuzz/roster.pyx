@@ -1,10 +1,8 @@
-"""Target `roster`: two rosters as they come from peers, and from strangers, which may say nothing else.
+"""Target `roster`: merges two rosters, the only data accepted from unknown peers. Thread-safe.
 
-The input is the length of the first one, two bytes, the first one and the second one. What is malformed changes nothing; what
-is not encodes to the same bytes again, merges once, and both ways to the same book wherever the two say nothing different
-about one start and one index of the log; every address in it is one that can be split.
-
-Pure; any thread.
+The input is the first roster's length (2 bytes), then both rosters. A malformed roster must change nothing. A valid one must
+round-trip, and each address must split into host and port. Merging must be idempotent, and commutative unless the rosters
+conflict for the same start counter and log index.
 """
 
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
@@ -54,7 +52,7 @@ cdef const char* check_book(const Roster* roster) noexcept nogil:
 
 
 cdef const char* check_alone(Roster* roster, const char* data, uint32_t size, RosterCode code) noexcept nogil:
-    """One roster, merged into an empty one."""
+    """Check a merge into an empty roster."""
     cdef Vec[char] out
     cdef const char* violation = NULL
     if code == ROSTER_FULL:

@@ -1,4 +1,4 @@
-# Lets a short input stand for long strings and many elements. Pure; any thread.
+# Lets a short input represent long strings and many elements. Thread-safe.
 #
 # One byte, a *code*, chooses a length or a count near a threshold. In entries and dumps, these abbreviations are expanded:
 #
@@ -7,4 +7,4 @@
 #     FB FD code n ...        the same, after the count as a number
 
 cdef enum:
-    MAX_EXPANDED_BYTES = 6 << 20    # for one input; the rest of it is ignored
+    MAX_EXPANDED_BYTES = 6 << 20    # per input; any excess is ignored

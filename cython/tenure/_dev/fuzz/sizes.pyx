@@ -12,7 +12,7 @@ cdef enum:
     SERIAL = 0xFC
     COUNTED = 0xFD
 
-# Few of them are large, since those take most of the time.
+# Large sizes are rare because they are slow.
 cdef uint32_t[32] LENGTHS = [
     4, 12, 20, 32, 44, 64, 100, 120, 128, 160, 200, 248, 256, 300, 400, 488, 496, 504, 512, 800, 1000, 1008, 1016, 1024, 2048,
     3000, 4096, 5120, 8192, 16384, 65536, 1_048_576]
@@ -28,7 +28,7 @@ cdef uint32_t count_of(uint8_t code) noexcept nogil:
 
 
 cdef bint append_padded(Vec[char]* out, const char* bytes, size_t size, size_t length) noexcept nogil:
-    """Appends the bytes, padded to at least `length`. False: the output would be too long."""
+    """Append the bytes, padded to at least `length`. False if the output would be too long."""
     length = max(length, size)
     cdef char* added = out.extend(length) if out.size + length <= MAX_EXPANDED_BYTES else NULL
     if added == NULL:

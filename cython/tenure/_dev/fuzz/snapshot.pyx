@@ -1,8 +1,8 @@
 """Target `snapshot`: the bytes are a snapshot file.
 
-Reading refuses it, says what and where and changes nothing; or hands out all of it. A copy that came in chunks is checked like
-the original. What was handed out, written again in the same chunks, is handed out again. And the bytes, taken for a state
-machine's dump, survive a file.
+Reading must either return all the data, or report the error and its location without changing the file. A copy received in
+chunks must give the same result. The data must survive being rewritten and read back, as must the raw input when used as a
+snapshot's payload.
 
 Run one target at a time: the in-memory folder replaces the file seam of the whole process.
 """
@@ -88,7 +88,7 @@ cdef const char* check_snapshot_refusal(MemoryFolder* folder, const Reading* rea
 cdef const char* check_transfer(
         MemoryFolder* folder, Directory* directory, const SnapshotName* name, const Reading* original, uint64_t size
 ) noexcept nogil:
-    """Copy the file as one that comes from a peer: raw chunks, a check, and only then its name."""
+    """Copy the file as if received from a peer: write raw chunks, verify, then publish."""
     cdef SnapshotSource* source
     cdef SnapshotSource* check
     cdef SnapshotSink* sink
@@ -246,7 +246,7 @@ cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted
     memory_begin(&folder)
     directory_in_memory(&directory, True)
     memory_enter(&folder)
-    # the name that the file says it has, as the code under test spells it
+    # let the code under test derive the file name from the header
     memset(&snapshot, 0, sizeof(snapshot))
     snapshot.index = name.index
     snapshot.term = name.term

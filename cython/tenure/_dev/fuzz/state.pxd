@@ -1,4 +1,4 @@
-# Targets: what the store reads from the log and from dumps. Pure; any thread.
+# Types for the `entry` and `dump` targets, which are thread-safe.
 
 from libc.stdint cimport uint64_t
 

@@ -1,12 +1,11 @@
-"""Targets: what the store reads from the log and from dumps.
+"""Fuzz targets for the store's log entries and dumps.
 
-`entry`    entries, each behind its size (2 bytes); the first byte says after how many of them the state goes through a dump. An
-           entry is checked before it is applied: one that is refused has changed nothing, and what is applied comes to the
-           same on two stores, one of which was loaded from the other's dump half way.
-`dump`     the bytes of a dump, with and without the digest that its contents have. It is refused, or what was loaded dumps to a
-           dump that loads to the same state, however it is cut.
+`entry`    Entries, each prefixed with a 2-byte size. The first byte says after how many entries a second store is loaded from
+           the first one's dump. A rejected entry must change nothing, and both stores must end in the same state.
+`dump`     A dump, tried with and without a corrected digest. If it loads, the state must survive another dump and load,
+           however the data is chunked.
 
-Both have the abbreviations of `sizes.pxd`. At the end, the store leads and removes what has expired, and a follower must agree.
+Both expand the abbreviations in `sizes.pxd`. Finally, the store becomes leader and removes expired keys; a follower must agree.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
@@ -30,7 +29,7 @@ cdef enum:
     DAY_MS = 86_400_000
 
 cdef KeyValueMachine any_machine = KeyValueMachine()
-cdef const Evaluation* evaluation = any_machine.machine.evaluation      # its functions serve every store
+cdef const Evaluation* evaluation = any_machine.machine.evaluation      # these functions work for any store
 any_machine = None
 
 
@@ -48,9 +47,9 @@ cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept no
 
 
 cdef int load_all(Store* target, const char* data, size_t size, uint32_t chunking, Load** loaded) noexcept nogil:
-    """0: at once; else the seed of the chunks' lengths.
+    """Load a dump at once if `chunking` is 0, else in random chunks with that seed.
 
-    `loaded` is the caller's to free. DUMP_MORE: it is complete and valid.
+    Returns DUMP_MORE on success. The caller must free `loaded`.
     """
     cdef size_t at = 0, chunk_size
     cdef int code = DUMP_MORE
@@ -86,7 +85,7 @@ cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
 
 
 cdef const char* commit(Pair* pair) noexcept nogil:
-    """Both stores apply what the leader has evaluated. Returns null, or the invariant that did not hold."""
+    """Apply the leader's pending entry to both stores. Returns null or the violation."""
     cdef bint failed
     cdef Blob* entry = store_entry(pair.leader, &failed)
     cdef const char* violation = NULL
@@ -109,16 +108,16 @@ cdef const char* commit(Pair* pair) noexcept nogil:
 
 
 cdef const char* collect(Pair* pair, int64_t now_ms) noexcept nogil:
-    """Like `commit`, after one round of removing what has expired."""
+    """Run one round of key expiry, then `commit`."""
     evaluation.collect(pair.leader, now_ms)
     return commit(pair)
 
 
 cdef const char* expire_later(Store* leader, Store* follower) noexcept nogil:
-    """Of two equal stores, one becomes the leader a day later."""
+    """Make one of two equal stores the leader, and expire keys a day later."""
     cdef Pair pair = Pair(leader, follower, leader.versions.head.index)
     if max(max(leader.versions.head.time_ms, leader.versions.head.version), pair.index) >> 62:
-        return NULL             # no group counts that far
+        return NULL             # unreachable in a real group
     store_lead(leader, 1, pair.index)
     leader.head.kinds = EFFECT_KINDS - 1
     return collect(&pair, leader.versions.head.time_ms + DAY_MS)
@@ -135,7 +134,7 @@ cdef uint64_t state_bytes(const Store* store) noexcept nogil:
 # ---- entries
 
 cdef uint64_t cost_of(const Store* store, const Vec[char]* entry) noexcept nogil:
-    """About how many bytes applying the entry may copy."""
+    """Estimate how many bytes applying the entry copies."""
     cdef Reader r = reader_of(entry.data + 1, entry.size - 1)
     cdef uint64_t largest = state_bytes(store) + entry.size, cost = entry.size
     cdef Change c
@@ -146,12 +145,12 @@ cdef uint64_t cost_of(const Store* store, const Vec[char]* entry) noexcept nogil
             largest = max(largest, c.number if c.kind == EFFECT_SPLICE else 0)
             cost += largest
         elif not r.bad and c.kind == EFFECT_ELEMENT:
-            cost += c.key.size          # an EFFECT_MORE does not repeat it
+            cost += c.key.size          # EFFECT_MORE omits the key from the entry
     return cost
 
 
 cdef ApplyCode apply_as_backlog(Store* store, uint64_t index, const char* data, uint32_t size) noexcept nogil:
-    """As a member with a backlog does: an entry that fails among others is undone, and applied again by itself."""
+    """Apply an entry through the batch path, and retry it alone if that fails, as a member does."""
     cdef Committed entry
     cdef uint64_t version
     entry.index, entry.bytes, entry.size = index, data, size
@@ -189,7 +188,7 @@ cdef const char* apply_both(
     return violation
 
 
-cdef const char* REFUSED = b"refused"       # the member would stop: nothing follows
+cdef const char* REFUSED = b"refused"       # ends the run, since a real member would stop
 
 
 cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
@@ -247,7 +246,7 @@ cdef const char* check_loaded(Store* loaded) noexcept nogil:
 
 
 cdef const char* check_dump(Store* target, const char* data, size_t size, uint64_t* digest, uint64_t* accepted) noexcept nogil:
-    """`digest`: that of what was loaded, whatever the dump says of it."""
+    """Sets `digest` from the loaded state, not from the dump's stored digest."""
     cdef Load* whole = NULL
     cdef Load* cut = NULL
     cdef int first = load_all(target, data, size, 0, &whole)

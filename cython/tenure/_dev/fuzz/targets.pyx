@@ -1,8 +1,7 @@
-"""The fuzz targets by name, for Python: one input at a time here, millions under libFuzzer (`tests/fuzz/worker.py`).
+"""Exposes the fuzz targets to Python by name, to run single inputs or libFuzzer (`tests/fuzz/worker.py`).
 
-A target's bound says how much memory an input of n bytes may make the code under test hold at any moment: n times
-`bytes_per_byte`, and `base_bytes` (an empty store takes 2 MiB for its tables). It is checked where the allocator can be
-watched, which is in the fuzzing build.
+For an input of n bytes, peak memory must not exceed n * `bytes_per_byte` + `base_bytes` (an empty store's tables take 2 MiB).
+Only the fuzzing build tracks allocations and checks this limit.
 """
 
 from libc.stdint cimport UINT32_MAX, uint64_t, uintptr_t
@@ -30,9 +29,9 @@ cdef inline bint takes(Cursor* cursor, char letter, uint64_t* accepted) noexcept
 
 
 cdef const char* fuzz_canary(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
-    """Fails for one input in 2^48: an engine that does not find it is not guided by coverage."""
+    """Fails for one input in 2^48, to verify that the fuzzer is coverage-guided."""
     cdef Cursor c = Cursor(data, data + size)
-    # Not a loop: each letter needs an edge of its own.
+    # Unrolled, so that each letter has its own coverage edge.
     if (takes(&c, c"c", accepted) and takes(&c, c"a", accepted) and takes(&c, c"n", accepted)
             and takes(&c, c"a", accepted) and takes(&c, c"r", accepted) and takes(&c, c"y", accepted)):
         return b"the canary sings"
@@ -61,7 +60,7 @@ describe(1, b"frame", fuzz_frame, reseal_frames, 4, 8 * KIBIBYTE, 4096)
 describe(2, b"message", fuzz_message, NULL, 4, 4 * KIBIBYTE, 4096)
 describe(3, b"handshake", fuzz_handshake, NULL, 1, KIBIBYTE, 128)
 describe(4, b"resp", fuzz_resp, NULL, 64, 8 * KIBIBYTE, 4096)
-describe(5, b"redis", fuzz_redis, vary_header, 0, 1024 * MEBIBYTE, 4096)      # a reply may have 256 MiB, and its buffer doubles
+describe(5, b"redis", fuzz_redis, vary_header, 0, 1024 * MEBIBYTE, 4096)      # replies reach 256 MiB; buffers grow by doubling
 describe(6, b"log", fuzz_log, reseal_log, 16, 8 * MEBIBYTE, 16384)
 describe(7, b"history", fuzz_history, NULL, 2048, 16 * MEBIBYTE, 512)
 describe(8, b"snapshot", fuzz_snapshot, reseal_snapshot, 32, 4 * MEBIBYTE, 8192)
@@ -90,7 +89,7 @@ def run(str name not None, bytes data not None) -> int:
     """Run a target on one input. Returns how many items it accepted.
 
     Raises:
-        InvariantViolated: with what did not hold.
+        InvariantViolated: if a check fails.
     """
     cdef const Description* description = find(name)
     cdef uint64_t accepted = 0
@@ -117,7 +116,7 @@ def reseal(str name not None, bytes data not None, uint64_t seed=1) -> bytes:
 
 
 def addresses(str name not None) -> Addresses:
-    """What the engine needs of a target: functions as addresses in this process, and its bound on memory."""
+    """Return a target's function addresses and memory limits, for the fuzzer."""
     cdef const Description* description = find(name)
     return Addresses(
         <uintptr_t> description.run, <uintptr_t> description.reseal, description.bytes_per_byte, description.base_bytes,

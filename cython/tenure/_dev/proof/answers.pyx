@@ -1,8 +1,7 @@
 """Answers a simulated member's proposals and reads.
 
-The entry applied at a proposal's index decides its outcome: if it is another entry, the proposal never takes effect. A
-read is answered once the index that the leader named is applied. That index must cover what any member had applied when
-the read began.
+A proposal succeeds only if its entry is the one applied at its index. A read is answered once its read index is applied.
+That index must cover everything that any member had applied when the read began.
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
@@ -17,7 +16,7 @@ from tenure._dev.proof.world cimport (
 
 
 cdef void answer_proposals(World* w, Member* m, const Entry* entry, int64_t result) noexcept nogil:
-    """Call when `entry` was applied."""
+    """Call after applying `entry`."""
     cdef size_t answered = 0
     cdef Proposal* proposal
     while answered < m.proposals.size and m.proposals.data[answered].index <= entry.index:
@@ -33,7 +32,7 @@ cdef void answer_proposals(World* w, Member* m, const Entry* entry, int64_t resu
 
 
 cdef void answer_lost_proposals(World* w, Member* m, uint64_t up_to) noexcept nogil:
-    """Answers the pending proposals up to the index `up_to`: their outcome is unknown."""
+    """Report an unknown outcome for pending proposals up to index `up_to`."""
     cdef size_t answered = 0
     while answered < m.proposals.size and m.proposals.data[answered].index <= up_to:
         operation_answer(w, m, m.proposals.data[answered].operation, STATUS_UNKNOWN, 0)
@@ -68,7 +67,7 @@ cdef void answer_read_state(World* w, Member* m, const ReadState* state) noexcep
 
 
 cdef void answer_reads(World* w, Member* m) noexcept nogil:
-    """Serve confirmed reads whose index is applied here; forget those whose client has left."""
+    """Serve confirmed reads whose index is applied, and drop abandoned ones."""
     cdef size_t i, kept = 0
     cdef WaitingRead* read
     for i in range(m.reads.size):

@@ -1,6 +1,6 @@
 """Simulated clients. Each calls, waits for the answer or its timeout, pauses, and calls again.
 
-Keys come in epochs, so that each key's history stays short enough for the checker. All clients move to fresh keys after
+Keys change each epoch, so that each key's history stays short enough for the checker. All clients move to fresh keys after
 `epoch_operations` operations, or after `epoch_unknown` writes per key with unknown outcome. A written value is the number of
 its operation, so values are unique.
 
@@ -170,7 +170,7 @@ cdef void send(World* w, int64_t operation, int32_t target) noexcept nogil:
 
 
 cdef void watch(World* w, int32_t at) noexcept nogil:
-    """A client normally has one timer, which is set again if it fires before the deadline."""
+    """Arm the client's timer, unless it will already fire by the deadline."""
     cdef Client* client = &w.clients.data[at]
     if client.alarm_ns == 0 or client.alarm_ns > client.deadline_ns:
         client.alarm_ns = client.deadline_ns

@@ -19,4 +19,4 @@ include "harm.pyx"                 # injects a fault
 include "faults.pyx"               # chooses the next fault
 include "linearizability.pyx"      # checks a history
 include "user.pyx"                 # state machines in Python
-include "simulator.pyx"            # the loop, and its Python edge
+include "simulator.pyx"            # the event loop and Python API

@@ -42,7 +42,7 @@ from tenure._store.views.compiled cimport Journal, journal_release, journal_reta
 import tenure._redis.commands.compiled  # no-cython-lint: the import registers these requests with the store
 
 cdef enum:
-    SLOW_STEP_NS = 300_000          # the cost of a clock reading in a pass that ends early
+    SLOW_STEP_NS = 300_000          # time per clock read, to make a pass end early
     DUMP_BYTES = 1 << 16
     MAX_STEPS = 1000
     PASSING = 1                     # the database of keys with a TTL
@@ -50,7 +50,7 @@ cdef enum:
 cdef struct Decider:
     Stage stage
     Evaluator* evaluator
-    Journal* journal                # of the machine
+    Journal* journal
 
 cdef struct DeciderRequest:
     # An operation that was handed to the evaluator.
@@ -79,7 +79,7 @@ cdef StateMachine new_machine(Journal** journal) noexcept:
 
 
 cdef bint decider_begin(World* w, Member* m) noexcept nogil:
-    """An empty store, for a process that starts. False without memory."""
+    """Create an empty store for a starting process. False if out of memory."""
     cdef Decider* d
     decider_end(w, m)               # frees the store of a process that failed to start
     d = <Decider*>calloc(1, sizeof(Decider))
@@ -103,11 +103,11 @@ cdef bint decider_begin(World* w, Member* m) noexcept nogil:
 
 
 cdef void decider_end(World* w, Member* m) noexcept nogil:
-    """Call before freeing the core of a process that ends. Its clients' open requests get unknown outcomes."""
+    """Call before freeing a stopping member's core. Pending requests get unknown outcomes."""
     cdef Decider* d = of(m)
     if d == NULL:
         return
-    m.decider = NULL                # from here on, answers come from a process that is gone
+    m.decider = NULL                # makes all later answers report an unknown outcome
     stage_set(&d.stage, 0)
     stage_forget(&d.stage)          # before the evaluator is freed, because pending batches point to it
     evaluator_free(d.evaluator)
@@ -121,7 +121,7 @@ cdef void decider_end(World* w, Member* m) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- requests
 
 cdef bint put_command(Vec[char]* parts, uint32_t* count, const char* words, uint32_t database=0) noexcept nogil:
-    """Append one command, given as words separated by spaces."""
+    """Append a command, given as space-separated arguments."""
     cdef Key arguments[12]
     cdef uint32_t size = 0
     cdef const char* at = words
@@ -137,8 +137,8 @@ cdef bint put_command(Vec[char]* parts, uint32_t* count, const char* words, uint
 
 
 cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
-    """Build the transaction that performs a client's operation. Returns null without memory."""
-    cdef Vec[char] parts, watched       # the latter stays empty
+    """Build the transaction for a client's operation. Returns null if out of memory."""
+    cdef Vec[char] parts, watched       # `watched` stays empty
     cdef Blob* request
     cdef char text[128]
     cdef uint32_t count = 0
@@ -289,7 +289,7 @@ cdef const Journal* decider_journal(const Member* m) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- applying
 
 cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
-    """False: the member fails."""
+    """Returns False if the member must fail."""
     cdef StateMachine* machine = &of(m).stage.machine
     cdef Blob* value = NULL
     cdef uint64_t hash
@@ -312,7 +312,7 @@ cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
 
 
 cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil:
-    """Call it after the core has learned of applied entries, and at the end of each pass."""
+    """Call after reporting applied entries to the core, and at the end of each pass."""
     cdef Decider* d = of(m)
     stage_set(&d.stage, 0)
     stage_answer(&d.stage)
@@ -329,7 +329,7 @@ cdef void decider_tick(World* w, Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil:
-    """False: the read belongs to another caller."""
+    """Returns False if the read is not the evaluator's."""
     stage_set(&of(m).stage, 0)
     return stage_heard(&of(m).stage, state)
 
@@ -337,7 +337,7 @@ cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept no
 # --------------------------------------------------------------------------------------------------------------- reading
 
 cdef bint say(Store* store, const Root* root, Vec[char]* reply, const char* words) noexcept nogil:
-    """The reply of a read-only command, from a committed state."""
+    """Run a read-only command against a committed state."""
     cdef Key arguments[3]
     cdef uint32_t count = 0
     cdef const char* at = words

@@ -1,8 +1,8 @@
 """A member's log on a simulated disk. A sync is usually fast, but it can be slow, stall for a long time, or fail.
 
-Writes become durable in order, by whole Readys. A crash destroys the unsynced writes, except for a prefix that reached the disk
-anyway. One sync runs at a time, and covers the writes that were queued when it began. After each sync, the mark
-records where the log ends. Damage takes entries from the end of the log, and leaves the mark.
+Writes become durable in order, one whole Ready at a time. A crash loses the unsynced writes, except possibly a prefix.
+One sync runs at a time, and covers the writes queued before it began. After each sync, the mark records where the log ends.
+`disk_damage` removes entries from the end of the log without updating the mark.
 
     durable[i].index == durable_offset + 1 + i        snapshot.index >= durable_offset
 """
@@ -26,7 +26,7 @@ cdef uint64_t disk_last_index(const Member* m) noexcept nogil:
 
 
 cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
-    """How long a sync that begins now takes."""
+    """Return the duration of a sync starting now."""
     cdef int64_t wait = max(m.disk_stalled_until_ns - w.now_ns, 0)
     if w.now_ns < m.disk_slow_until_ns:
         return wait + random_between(&m.rng, w.profile.slow_sync_min_ns, w.profile.slow_sync_max_ns)
@@ -34,7 +34,7 @@ cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
 
 
 cdef void disk_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
-    """Takes over the write's buffers."""
+    """Takes ownership of the write's buffers."""
     write.queued_ns = w.now_ns
     if not m.writes.push(write[0]):
         w.no_memory = True
@@ -88,7 +88,7 @@ cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
 
 
 cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
-    """How many of `writes` are durable now."""
+    """Complete a sync. Returns how many writes became durable."""
     cdef size_t done = 0
     m.syncing = False
     while done < m.writes.size and m.writes.data[done].number <= number:
@@ -100,14 +100,14 @@ cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
 
 
 cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
-    """How many of `writes` survive."""
+    """Returns how many pending writes survive."""
     cdef size_t i, survive = 0
     if luck & 1:
         survive = <size_t>((luck >> 1) % (m.writes.size + 1))
     w.counters[<int>COUNT_LOST_WRITES] += <int64_t>(m.writes.size - survive)
     for i in range(survive):
         make_durable(w, m, &m.writes.data[i])
-    m.mark = min(m.mark, disk_last_index(m))    # a real mark counts batches, so entries that were replaced are no loss
+    m.mark = min(m.mark, disk_last_index(m))    # the real mark counts batches, so replaced entries do not look lost
     return survive
 
 
@@ -120,7 +120,7 @@ cdef void disk_wipe(Member* m) noexcept nogil:
 
 
 cdef bint disk_damage(Member* m, uint64_t entries) noexcept nogil:
-    """Drops the last entries; the process must be stopped. Returns whether a start would notice that by the mark."""
+    """Drop the last entries of a stopped member. Returns whether the mark reveals the loss at startup."""
     cdef uint64_t first_kept = m.durable_offset + 1 if m.snapshot == NULL else m.snapshot.index
     m.damaged_index = disk_last_index(m)
     while entries and disk_last_index(m) > first_kept:
@@ -145,7 +145,7 @@ cdef void share(World* w, const Vec[Entry]* source, Vec[Entry]* into) noexcept n
 
 
 cdef void disk_copy(World* w, Member* m) noexcept nogil:
-    """Copies the disk, and replaces an earlier copy."""
+    """Back up the disk, replacing any earlier copy."""
     m.copied_hard = m.hard
     m.copied_offset = m.durable_offset
     m.copied_snapshot = m.snapshot
@@ -174,7 +174,7 @@ cdef void disk_drop_log(Member* m, uint64_t index) noexcept nogil:
 
 
 cdef void disk_forget_writes(Member* m) noexcept nogil:
-    """Call when the process is gone."""
+    """Discard a dead process's pending writes."""
     cdef size_t i
     for i in range(m.writes.size):
         entries_release(&m.writes.data[i].entries)

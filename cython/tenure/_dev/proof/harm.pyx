@@ -128,7 +128,7 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
     elif fault.kind == FAULT_DAMAGE:
         host_crash(w, m, 0)
         if disk_damage(m, <uint64_t>fault.value):
-            disk_wipe(m)    # the start is refused, so the operator empties the directory
+            disk_wipe(m)    # startup fails, so the operator wipes the directory
             m.wiped = True
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
     elif fault.kind == FAULT_COPY:
@@ -182,7 +182,7 @@ cdef void harm_end(World* w, Event* event) noexcept nogil:
     elif event.kind == EV_RESTART:
         if not m.alive:
             if event.a:
-                set_clock(w, m, event.a, event.b)   # the machine was rebooted: another clock
+                set_clock(w, m, event.a, event.b)   # a reboot resets the clock
                 m.time_noted = False
             host_start(w, m)
     elif event.kind == EV_THAW:

@@ -1,4 +1,4 @@
-"""The simulated host of a member. It follows the core's contract in a world where every step can be late or lost.
+"""A member's simulated host. It follows the core's contract, but any step can be delayed or lost.
 
 Each input carries a reading of the member's own clock, taken when the input is handled. Then the host takes the Ready, either
 at once or at the end of a loop pass that takes some time. The Ready's messages are sent. Its writes queue for the disk, and are
@@ -46,7 +46,7 @@ from tenure._dev.proof.world cimport (
 # ---- lifecycle
 
 cdef bint host_start(World* w, Member* m) noexcept nogil:
-    """False when the core refuses its own durable state."""
+    """Returns False if the core rejects its durable state."""
     cdef RaftConfig config
     cdef Snapshot snapshot
     cdef Snapshot* recovered = NULL
@@ -86,7 +86,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
         w.no_memory = True
         return False
     if m.at >= w.profile.members if config.found_by_all else m.wiped:
-        memset(&empty, 0, sizeof(empty))      # a newcomer is told the members; a founder reads them from its settings
+        memset(&empty, 0, sizeof(empty))      # a joining member learns the membership; a founder has it in its settings
         configuration = &empty
     if m.snapshot != NULL:
         memset(&snapshot, 0, sizeof(snapshot))
@@ -123,7 +123,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
 
 
 cdef void host_stop(World* w, Member* m) noexcept nogil:
-    """Frees the process's memory, nothing else."""
+    """Only frees the process's memory."""
     cdef size_t i
     if not m.alive:
         return
@@ -201,7 +201,7 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
     world_trace(w, TRACE_PAUSE, m, 0, 0)
     m.paused = False
     host_restart_ticks(w, m)
-    # H08 off: the pass that the pause interrupted goes on with its old reading for a while.
+    # With H08 off, the interrupted pass keeps using its stale clock reading.
     stale = 0
     if not guard_on(w.guards_off, GUARD_FRESH_CLOCK):
         stale = <size_t>random_below(&m.rng, <int64_t>m.deferred.size + 1)
@@ -317,7 +317,7 @@ cdef void tick(World* w, Member* m) noexcept nogil:
             observers_step(w, m, now)
     if (m.writes.size and w.now_ns - m.writes.data[0].queued_ns > w.profile.stall_limit_ns and m.raft.role == LEADER
             and guard_on(w.guards_off, GUARD_STALL)):
-        # The disk is practically dead, but heartbeats would continue, so another member must lead.
+        # Heartbeats would continue despite the stalled disk, so step down.
         count(w, COUNT_DISK_STEP_DOWNS)
         world_input(w, INPUT_STEP_DOWN, m, 0, 0)
         raft_step_down(m.raft, now)
@@ -389,7 +389,7 @@ cdef void pump(World* w, Member* m) noexcept nogil:
         if not take_ready(w, m):
             return
         if w.profile.store and not raft_has_ready(m.raft):
-            decider_pass(w, m, host_reading(w, m))      # which may propose
+            decider_pass(w, m, host_reading(w, m))      # may propose entries
     answer_reads(w, m)
     disk_schedule(w, m)
     schedule_apply(w, m)

@@ -12,17 +12,17 @@ struct Operation {
     std::int64_t key, kind, arg1, arg2, out, call, ret, status;
 };
 
-// An operation of the key under search, in the form that the inner loop wants.
+// An operation on the current key, preprocessed for the inner loop.
 struct HistoryItem {
     std::int64_t arg1, arg2, out, call, ret;
-    std::int64_t horizon;   // unknown operations: the last instant at which anyone can see their effect
+    std::int64_t horizon;   // unknown operations: the last time at which the effect is observable
     std::uint32_t source;   // index into the caller's array
     std::int32_t slot;      // the bit that marks the operation as placed while it is live
     std::int32_t twin;      // unknown operations: the previous call with equal arguments; -1 = none
     std::uint8_t kind;
     bool unknown;
     bool observer;          // definite, and never changes the state where it is legal
-    bool blind;             // legal in every state, and the resulting state does not depend on the former
+    bool blind;             // legal in every state, and the result is independent of that state
 };
 
 struct HistoryEvent {

@@ -1,8 +1,7 @@
-# The linearizability checker for compiled callers (the simulator's loop): plain integers in, a result out.
+# The linearizability checker's interface for compiled callers, such as the simulator.
 #
-# An operation is eight int64 (`Operation`); an array of them is the history. A value is one int64 word: an integer by
-# `integer_word`, an interned text as twice its number plus one, no value by `word_absent`.
-# Per kind (`out` counts only under STATUS_OK):
+# A history is an array of `Operation`s, each eight int64s. A value is encoded in one int64 word: `integer_word` for an
+# integer, 2 * id + 1 for an interned string, or `word_absent`. Fields by kind (`out` is valid only with STATUS_OK):
 #
 #     OP_SET   arg1 = value written
 #     OP_GET   out = value or absent
@@ -10,8 +9,7 @@
 #     OP_CAS   arg1 = expected value or absent, arg2 = new value; out = 1 or 0
 #     OP_DEL   out = number of keys removed, 1 or 0
 #
-# A `Checker` is zeroed memory plus `checker_init`; it keeps its buffers between calls, belongs to one thread at a time,
-# and is given back by `checker_release`.
+# Set up a `Checker` with `checker_init` and free it with `checker_release`. It reuses its buffers and is not thread-safe.
 
 from libc.limits cimport LLONG_MIN
 from libc.stddef cimport size_t
@@ -76,7 +74,7 @@ cdef enum Verdict:
     BAD_INPUT = -1       # Result.operation is the bad operation
     NO_MEMORY = -2
 
-# Reserved words, which no integer or text of a caller maps to.
+# Reserved encodings that no real value maps to.
 cdef inline int64_t word_absent() noexcept nogil:
     return LLONG_MIN
 
@@ -84,16 +82,16 @@ cdef inline int64_t word_not_integer() noexcept nogil:
     return LLONG_MIN + 1
 
 cdef inline int64_t word_unnamed() noexcept nogil:
-    """Stands for every text that no other operation on the key mentions. Unknown writes of such texts are equivalent."""
+    """Represents any string that no other operation on the key uses. Unknown writes of these are equivalent."""
     return LLONG_MIN + 3
 
-# Integers must stay within 2^60 on either side, sums of increments included; a history that does not is BAD_INPUT.
+# Integers, including sums of increments, must stay within +/-2^60, or the result is BAD_INPUT.
 cdef inline int64_t integer_word(int64_t value) noexcept nogil:
     return value * 2
 
 
 cdef struct Result:
-    int64_t key           # VIOLATION: the key, else of the last key searched
+    int64_t key           # the failing key, or else the last one searched
     int64_t operation     # VIOLATION: index of the operation that cannot be placed; BAD_INPUT: of the bad operation
     int64_t state         # VIOLATION: the word of the key's value after the longest linearizable prefix
     int64_t keys          # keys searched
@@ -105,7 +103,7 @@ cdef struct Checker:
     int64_t max_bytes     # of memoised configurations, per key
     Result result
     Vec[uint32_t] prefix  # VIOLATION: the longest linearizable prefix, as indexes into the history, in a legal order
-    Vec[int64_t] undecided  # keys whose bound was hit
+    Vec[int64_t] undecided  # keys that hit a search limit
     # The remaining fields are private to the search.
     Vec[uint32_t] order
     Vec[uint32_t] scratch

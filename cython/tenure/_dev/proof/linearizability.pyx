@@ -7,8 +7,8 @@ operation only when it cannot pass a return otherwise. A *configuration* is the 
 waits, the key's value, and one bit per live operation that is already placed. No configuration is entered twice. The walk is
 depth first, so a correct history seldom costs more than one pass.
 
-Any thread may call, but only one thread at a time may use a `Checker`. A checker owns only its buffers, and touches no Python
-object below `check`. It never guesses: if it hits a bound, the result is UNDECIDED.
+Only one thread at a time may use a `Checker`. It owns only its buffers, and only `check` touches Python objects. If the search
+hits a limit, the result is UNDECIDED.
 
 An operation is *definite* if its outcome is known, and *unknown* otherwise. Four reductions keep the walk narrow. Each comes
 with the reason why it loses no linearizable history:
@@ -87,7 +87,7 @@ cdef inline bint legal(const HistoryItem* item, int64_t state, int64_t* after) n
 
 
 cdef inline bint could_leave(const HistoryItem* item, int64_t word) noexcept nogil:
-    """Whether `item` could leave the value `word`, from some state. May err only towards True."""
+    """Whether `item` could produce `word` from some state. False positives are allowed."""
     if item.kind == OP_SET:
         return item.arg1 == word
     if item.kind == OP_CAS:
@@ -97,10 +97,10 @@ cdef inline bint could_leave(const HistoryItem* item, int64_t word) noexcept nog
     return word == word_absent()
 
 
-# ---- the caller's operations, made ready -------------------------------------------------------------------------------
+# ---- preprocessing ----------------------------------------------------------------------------------------------------
 
 cdef inline int64_t magnitude(int64_t value) noexcept nogil:
-    """Distance from zero, cut off at the limit."""
+    """The absolute value, capped at INTEGER_LIMIT."""
     if value >= INTEGER_LIMIT or value <= -INTEGER_LIMIT:
         return INTEGER_LIMIT
     return value if value >= 0 else -value
@@ -124,7 +124,7 @@ cdef bint acceptable(const Operation* op) noexcept nogil:
 
 
 cdef bint integers_in_range(const Operation* ops, const uint32_t* order, size_t count) noexcept nogil:
-    """Whether every sum that the search can form stays in the range that a word holds exactly."""
+    """Whether every sum that the search can compute fits in a word."""
     cdef int64_t most = 0
     cdef int64_t sums = 0
     cdef bint counts = False
@@ -234,7 +234,7 @@ cdef int prepare_unknown(Checker* c) noexcept nogil:
 
 
 cdef int load_key(Checker* c, const Operation* ops, const uint32_t* order, size_t count) noexcept nogil:
-    """Makes items and events of one key's operations, and gives every live operation a slot."""
+    """Build the items and events for one key, and assign each live operation a slot."""
     cdef size_t i, words
     cdef const Operation* op
     cdef HistoryItem item
@@ -379,7 +379,7 @@ cdef inline void leave(Checker* c, uint32_t number) noexcept nogil:
 
 
 cdef void rewind(Checker* c, size_t position) noexcept nogil:
-    """Takes the set of live operations back to what it was before the event at `position`."""
+    """Restore the set of live operations to just before event `position`."""
     cdef HistoryEvent* event
     while c.position > position:
         c.position -= 1
@@ -391,7 +391,7 @@ cdef void rewind(Checker* c, size_t position) noexcept nogil:
 
 
 cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noexcept nogil:
-    """Reduction 1, after the value has changed."""
+    """Apply reduction 1 after the value changes."""
     cdef size_t w
     cdef uint64_t rest
     cdef int32_t slot
@@ -529,7 +529,7 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
             drop(c.placed.data, item.slot)
             c.position += 1
             continue
-        # The return cannot be passed yet: something has to be placed.
+        # An operation must be placed before the search can pass this return.
         choices = 0
         only = NULL
         for w in range(c.words):
@@ -595,7 +595,7 @@ cdef int check_key(Checker* c, const Operation* ops, const uint32_t* order, size
     c.result.steps += c.spent
     if verdict != VIOLATION:
         return verdict
-    # The same search once more, now stopping where it came furthest. It cannot cost more than the first did.
+    # Repeat the search up to its furthest point. This costs no more than the first run.
     c.spent = 0
     c.allowed = NEVER
     if walk(c, True) != VIOLATION:
@@ -669,7 +669,7 @@ cdef int checker_run(Checker* checker, const Operation* ops, size_t count) noexc
     return UNDECIDED if checker.undecided.size else LINEARIZABLE
 
 
-# ---- the Python edge ---------------------------------------------------------------------------------------------------
+# ---- Python API -------------------------------------------------------------------------------------------------------
 
 ABSENT = word_absent()
 NOT_INTEGER = word_not_integer()

@@ -19,7 +19,7 @@ from tenure._dev.proof.world cimport (
 
 
 cdef bint machine_reset(World* w, Member* m) noexcept nogil:
-    """Creates the empty state of a process that has just started. False without memory."""
+    """Create the empty state of a starting process. False if out of memory."""
     m.registers.clear()
     m.sessions.clear()
     if w.profile.store:
@@ -30,7 +30,7 @@ cdef bint machine_reset(World* w, Member* m) noexcept nogil:
 
 
 cdef Blob* machine_payload(World* w, const Command* command) noexcept nogil:
-    """Null without memory."""
+    """Returns null if out of memory."""
     if w.machines.context != NULL:
         return w.machines.payload(w.machines.context, command.operation, command)
     return blob_new(<const char*>command, <uint32_t>sizeof(Command))
@@ -86,9 +86,7 @@ cdef int64_t take_effect(Register* register, const Command* command) noexcept no
 
 
 cdef bint machine_batch(World* w, Member* m, const Entry* entries, size_t size) noexcept nogil:
-    """Passes a batch to a user's state machine. Call it before `machine_apply` is called for each entry of the batch, in
-    order.
-    """
+    """Pass a batch to a user's state machine. Then call `machine_apply` for each entry, in order."""
     if w.machines.context == NULL:
         return True
     return w.machines.apply(w.machines.context, m.at, entries, size)
@@ -142,9 +140,7 @@ cdef bint machine_can_dump(const World* w) noexcept nogil:
 
 
 cdef Blob* machine_dump(World* w, Member* m) noexcept nogil:
-    """Serialize the state; null without memory. The built-in format is the number of registers, the registers, and the
-    sessions.
-    """
+    """Serialize the state; null if out of memory. The built-in format is: register count, registers, sessions."""
     cdef uint64_t registers = m.registers.size
     cdef size_t head = sizeof(uint64_t), size
     cdef Blob* blob

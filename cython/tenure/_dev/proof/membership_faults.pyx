@@ -49,7 +49,7 @@ cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* 
 
 
 cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil:
-    """False: nothing to change now."""
+    """Returns False if no change is possible now."""
     cdef uint64_t* rng = &w.faults_random
     cdef int32_t voters = c.voters_count, wanted = 1, i, taken = 0
     cdef int64_t change
@@ -86,7 +86,7 @@ cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noe
     cdef const Configuration* c
     if not w.profile.founding or m.wiped:
         return False
-    if w.max_applied == 0:      # nothing was founded yet
+    if w.max_applied == 0:      # the group is not founded yet
         if w.founder_lost_disk or m.at >= w.profile.members:
             return False
         w.founder_lost_disk = True
@@ -103,7 +103,7 @@ cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noe
 
 cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil:
     """Replaces a voter that lost its disk: a spare becomes a learner, then takes its place in one joint change. Turns
-    the fault into that change. False: there is nothing to replace, or it cannot be done yet.
+    `fault` into that change. Returns False if no replacement is needed or possible yet.
     """
     cdef const Configuration* c = &leader.raft.configuration
     cdef uint64_t lost = 0, id

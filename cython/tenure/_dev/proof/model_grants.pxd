@@ -9,7 +9,7 @@ from tenure._dev.proof.model_state cimport MODEL_LOG, MODEL_MEMBERS, Member, Sta
 
 
 cdef inline bint is_bound(const Member* m) noexcept nogil:
-    """Whether a grant that this member gave has not ended yet."""
+    """Whether this member has issued a grant that is still valid."""
     cdef int p
     for p in range(MODEL_MEMBERS):
         if m.given[p].left:

@@ -5,7 +5,7 @@ is modelled by taking another step first. A *gap* is a missing guard: a rule tes
 numbers H01 to H44 and "rule n" are those of docs/internals/lease-safety.md. The model omits pre-vote, check-quorum's stickiness
 and election timers. That is safe, because they can only stop a member from campaigning or voting, never force it.
 
-These are pure functions over plain structs, for any thread. Only `steps` allocates, and the return value reports a failure.
+The functions are pure and thread-safe. Only `steps` allocates, and the return value reports a failure.
 """
 
 from libc.stdint cimport uint8_t
@@ -37,7 +37,7 @@ cdef inline uint8_t smaller(uint8_t a, uint8_t b) noexcept nogil:
 
 
 cdef State* successor(Steps* steps, const State* s, Kind kind, int a=0, int b=0, int c=0, int d=0) noexcept nogil:
-    """Add a successor that starts as a copy of `s`. Returns NULL without memory; `model_successors` reports that."""
+    """Add a copy of `s` as a successor. Returns NULL if out of memory, which `model_successors` reports."""
     cdef Step* step
     if not steps.found.reserve(steps.found.size + 1):
         steps.no_memory = True
@@ -205,7 +205,7 @@ cdef bint may_campaign(const World* w, const State* s, int i, int release_term) 
     cdef const Member* m = &s.members[i]
     if m.term >= w.max_term or not is_voter(configuration(s, m), i):
         return False
-    # With a committed change that is not applied, the member does not know which votes count (H17).
+    # Until a committed change is applied, the member cannot tell which votes count (H17).
     if has_change_after(m, m.applied, m.commit) and not without(w, GAP_H17_CAMPAIGN):
         return False
     return not promise_forbids(w, m, i, m.term + 1, release_term)
@@ -392,7 +392,7 @@ cdef void receive(const World* w, State* n, const Broadcast* b, int i, int term,
         if leader != NULL:
             leader.peers[i].match = larger(leader.peers[i].match, count)
             leader.given[i].received = leader.peers[i].match
-    # A promise is made before the reply can leave, and is no longer than the bound that is already durable (H04).
+    # Promise before replying, and never for longer than the durable bound (H04).
     if promises and (m.bound_durable or without(w, GAP_H04_BOUND)):
         if not (without(w, GAP_H18_LEARNER) and not is_voter(configuration(n, m), i)):
             # H08: without the guard the promise runs from a reading of the clock that is one step old.
@@ -406,7 +406,7 @@ cdef void receive(const World* w, State* n, const Broadcast* b, int i, int term,
 
 
 cdef void accept_entries(const World* w, State* n, const Broadcast* b, int i, int count) noexcept nogil:
-    """Raft's rule: matching entries stay, also beyond `count`. From the first conflict on, the leader's replace them."""
+    """Keep matching entries, even beyond `count`, and overwrite from the first conflict on, as in Raft."""
     cdef Member* m = &n.members[i]
     cdef int agreed = 0, j
     cdef bint written
@@ -524,7 +524,7 @@ cdef void switch_configuration(const World* w, State* n, int i) noexcept nogil:
 # ------------------------------------------------------------------------------------------------ withdrawal and release
 
 cdef inline bint may_release(const World* w, const Member* m) noexcept nogil:
-    """Rule 16: a leader releases no promise while one of its grants is valid, because grants rest on the promises."""
+    """Rule 16: a leader must not release promises while a grant is valid, because grants depend on them."""
     return not is_bound(m) or without(w, GAP_H37)
 
 
@@ -649,7 +649,7 @@ cdef void forget_steps(const World* w, const State* s, int i, Steps* steps) noex
 
 
 cdef void late_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """Compute a lease extension now and publish it later, as a coordinator over another engine does (H20)."""
+    """Compute a lease extension now and publish it later, as an external coordinator would (H20)."""
     cdef const Member* m = &s.members[i]
     cdef int until = derived_lease(w, s, i)
     cdef State* n
@@ -772,7 +772,7 @@ cdef void give_steps(const World* w, const State* s, int i, Steps* steps) noexce
 
 
 cdef void holder_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """A holder may clear its word at any time, and the giver may learn of that at once (rule 16)."""
+    """A holder may drop its grant at any time, and the granter may learn of it at once (rule 16)."""
     cdef const Member* m = &s.members[i]
     cdef State* n
     cdef int giver
@@ -839,10 +839,10 @@ cdef void answer(State* n, int index) noexcept nogil:
     n.reader = n.reader_at = n.reader_floor = n.reader_index = 0
 
 
-# --------------------------------------------------------------------------------------------------- the whole and the end
+# -------------------------------------------------------------------------------------------- successors and invariants
 
 cdef void settle(const World* w, State* s) noexcept nogil:
-    """Leaders extend their leases, and irrelevant state is dropped, so that states with equal futures are equal."""
+    """Extend leaders' leases and clear irrelevant fields, so that equivalent states compare equal."""
     cdef Member* m
     cdef Broadcast* b
     cdef int i, t
@@ -881,7 +881,7 @@ cdef void settle(const World* w, State* s) noexcept nogil:
 
 
 cdef bint model_successors(const World* w, const State* s, Steps* steps) noexcept nogil:
-    """Every state that one step leads to, into `steps`. False without memory."""
+    """Fill `steps` with all successors of `s`. False if out of memory."""
     cdef size_t k
     cdef int i, t
     steps.found.clear()

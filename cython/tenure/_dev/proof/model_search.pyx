@@ -6,7 +6,7 @@ current level and the next are kept in full. If two states had the same fingerpr
 the probability of that is below n^2 / 2^65 (`collision_probability`).
 
 One thread at a time may use a search. `advance` runs without the GIL and without Python objects. A search owns only its tables.
-It never guesses: without memory it raises.
+It raises MemoryError if memory runs out.
 """
 
 cimport cython
@@ -215,7 +215,7 @@ cdef int position_of(name, tuple names) except -1:
 
 
 cdef dict snapshot(const World* w, const State* s):
-    """A state for people to read."""
+    """Return a human-readable form of a state."""
     return {
         "members": [
             {
@@ -284,7 +284,7 @@ cdef uint64_t nameless(const Member* m) noexcept nogil:
 
 @cython.final
 cdef class Search:
-    """A search over all states of one world, with all guards or with some missing."""
+    """An exhaustive search of one model configuration, optionally with guards disabled."""
     cdef World w
     cdef Order orders[MAX_ORDERS]
     cdef int orders_count
@@ -368,7 +368,7 @@ cdef class Search:
         self.depth = 0
 
     cdef size_t canonical(self, const State* s, uint8_t* best) noexcept nogil:
-        """Pack `s` in its least form over all renamings of the members. Returns the size."""
+        """Pack `s` in canonical form, the smallest over all member permutations. Returns the size."""
         cdef uint64_t keys[MODEL_MEMBERS]
         cdef uint8_t packed[MAX_PACKED]
         cdef size_t size = 0

@@ -19,7 +19,7 @@ cdef enum:
     MODEL_LOG = 5
     SLOW = 7
     FAST = 9
-    ENDLESS = 255       # a lease that never expires, which needs a missing guard
+    ENDLESS = 255       # a lease that never expires; only if a guard is missing
     UNLIMITED = 15      # a budget that never runs out
 
 cdef enum Role:
@@ -74,39 +74,39 @@ cdef enum Change:       # one bit each: the changes of membership that a world a
     CHANGE_ADD              # an outsider becomes a voter
     CHANGE_PROMOTE          # a learner becomes a voter
     CHANGE_DEMOTE           # a voter becomes a learner
-    CHANGE_JOINT_SHRINK     # jointly, to one voter
-    CHANGE_JOINT_GROW       # jointly, to every member
-    CHANGE_JOINT_SWAP       # jointly, an outsider for a voter
+    CHANGE_JOINT_SHRINK     # joint change to a single voter
+    CHANGE_JOINT_GROW       # joint change that makes all members voters
+    CHANGE_JOINT_SWAP       # joint change that replaces a voter
 
 cdef enum Kind:         # the kind of a step; the comments explain a to d of `Action`, where a is usually the member
     START                   # the initial state
-    TICK                    # a: two bits a member: 0 slow, 1 fast, 2 not at all
-    CAMPAIGN                # a
-    VOTE                    # a for b
+    TICK                    # a: two bits per member's clock: 0 slow, 1 fast, 2 stopped
+    CAMPAIGN
+    VOTE                    # a votes for b
     REFUSE                  # a hears b's higher term and refuses its vote
-    WIN                     # a
+    WIN
     LEARN                   # a hears of b's higher term
     STEP_DOWN               # a steps down; unless b is 0, a sends TimeoutNow to member b - 1
     BROADCAST               # a; b: the commit index is left out
     RECEIVE                 # a receives c entries of term b's append; d: whether a promises
     REPLY                   # a receives b's reply
-    COMMIT                  # a, up to b
+    COMMIT                  # a commits up to index b
     APPLY                   # a applies b
-    WRITE                   # a
+    WRITE
     TRANSFER                # a to b
-    ABORT                   # a
+    ABORT
     TIMEOUT_NOW             # a receives the TimeoutNow of term b
-    RESTART                 # a
-    PERSIST                 # a: the bound of its promises is durable
+    RESTART
+    PERSIST                 # a persists its promise bound
     PROPOSE                 # a; b: the change, c: its member
-    LEAVE                   # a
-    FORGET                  # a
+    LEAVE
+    FORGET
     CAPTURE                 # a computes a lease extension
     COMPLETE                # a publishes that extension
-    CALL                    # a read begins; a: where
+    CALL                    # a read begins on a
     CHECK                   # the read checks the lease word
     LOAD                    # the read loads the applied index
-    WIPE                    # a
+    WIPE
     GIVE                    # a gives b a grant
     CLEAR                   # a clears its grant word, and b learns of that
     ACCEPT                  # a accepts a late copy of its grant
@@ -127,11 +127,11 @@ ctypedef uint16_t LogEntry
 
 ctypedef struct Peer:       # a leader's view of one member, in the leader's current term
     uint8_t match           # entries that the member has acknowledged; the acknowledgement may still be in flight
-    uint8_t reply           # lease time left by the reply in flight
-    uint8_t until           # lease time left by the replies received
+    uint8_t reply           # remaining lease time from the in-flight reply
+    uint8_t until           # remaining lease time from received replies
 
-ctypedef struct Given:      # a grant as its giver records it; no change of role ends it
-    uint8_t left            # time left in which the grant binds the giver; 0 = no grant
+ctypedef struct Given:      # the granter's record of a grant; survives role changes
+    uint8_t left            # remaining time; 0 = no grant
     uint8_t received        # entries that its holder has reported
 
 ctypedef struct Member:
@@ -149,19 +149,19 @@ ctypedef struct Member:
     uint8_t grants          # candidate: the members that voted for it
     uint8_t release_term    # candidate: the term whose leader released it to campaign, or 0
     uint8_t own_index       # leader: its first entry of this term
-    uint8_t cleared         # leader: the word was cleared for the rest of the term
-    uint8_t transferring    # leader: TimeoutNow has left
+    uint8_t cleared         # leader: the lease is disabled for the rest of the term
+    uint8_t transferring    # leader: TimeoutNow was sent
     Peer peers[4]           # leader
-    uint8_t promise         # time left of the promise
+    uint8_t promise         # remaining promise time
     uint8_t promised_to  # the promised leader, plus one
     uint8_t promise_term
-    uint8_t word            # time left of the lease, which is valid while this is not 0
+    uint8_t word            # remaining lease time; 0 = no lease
     uint8_t word_term
     uint8_t late            # time left of an extension that is computed but not yet published (H20)
     uint8_t late_term
     uint8_t late_current    # the word's generation has not changed since the extension was computed
     Given given[4]
-    uint8_t grant           # time left of this member's own grant, which is valid while this is not 0
+    uint8_t grant           # remaining time of the grant that this member holds; 0 = none
     uint8_t grant_copy      # time left of a grant that may arrive again; ignored unless a guard is missing
 
 # The latest append of one term's leader. Each recipient may get any prefix of it, at any later time, repeatedly or never.
@@ -176,11 +176,11 @@ ctypedef struct Broadcast:
 
 ctypedef struct State:
     Member members[4]
-    Broadcast broadcasts[3]     # of term i + 1
-    uint8_t timeout_now[3]      # of term i + 1: its receivers; delivered at any later time, or never
+    Broadcast broadcasts[3]     # indexed by term - 1
+    uint8_t timeout_now[3]      # recipients, by term - 1; delivered at any later time, or never
     LogEntry base               # the initial configuration
-    uint8_t writes, restarts, transfers, changes            # how many more there may be
-    uint8_t gifts               # how many more grants there may be
+    uint8_t writes, restarts, transfers, changes            # remaining budgets
+    uint8_t gifts               # remaining budget of grants
     uint8_t reader, reader_at, reader_floor, reader_index   # one call of the fence: phase 0 none, 1 begun, 2 half done
     # Ghost state, which no member can see
     uint8_t shown               # the highest index that any member ever applied
@@ -189,14 +189,14 @@ ctypedef struct State:
     uint8_t chosen_length       # every entry that a leader ever knew to be committed
     LogEntry chosen[5]
 
-ctypedef struct World:          # bounds, features, gaps
+ctypedef struct World:          # limits, features and missing guards
     int members, max_term, max_log, steps
     int writes, restarts, transfers, changes, gifts
     unsigned int change_kinds
     bint step_downs, late, reader, bound_unsaved, unread_clocks, slow_apply, only_learners_hold
     unsigned int voters, learners
     uint64_t gaps
-    unsigned int judged         # the invariants that end a search
+    unsigned int judged         # the invariants to check
 
 ctypedef struct Action:
     uint8_t kind, a, b, c, d

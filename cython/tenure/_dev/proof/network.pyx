@@ -1,9 +1,9 @@
-"""The simulated network. Each message's fate is drawn when it is sent, and random delays reorder messages. A held message
-arrives seconds later. A blocked direction loses every message. A slow direction delivers messages late.
+"""The simulated network. A message's faults (`Fate`) are drawn when it is sent, and random delays reorder messages. A held
+message arrives seconds later. Each direction of a link can be blocked, which drops all messages, or slowed.
 
-A message's random draws depend only on its link and its sequence number on that link. A replay applies only the recorded fates.
-Each fate hits the first message of the recorded type that leaves on the recorded link at the recorded time or later. So a fate
-still hits the same message when the replay omits other messages.
+A message's random draws depend only on its link and its sequence number on that link. A replay applies only recorded faults.
+Each one hits the first message of the recorded type sent on that link at or after the recorded time, so it still hits the
+same message when the replay omits others.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
@@ -29,7 +29,7 @@ cdef void in_flight(World* w, int32_t to, Message* message, int64_t delay, uint6
 
 
 cdef void network_take_fates(World* w) noexcept nogil:
-    """Indexes the recorded fates of a replay. Call it once `World.fates` is filled and sorted."""
+    """Index a replay's recorded message faults. `World.fates` must be filled and sorted."""
     cdef int32_t i, position = <int32_t>w.fates.size
     cdef const Fate* fate
     for i in range(MAX_SIM_MEMBERS * MAX_SIM_MEMBERS * MESSAGE_TYPES):
@@ -85,7 +85,7 @@ cdef bint drawn_fate(World* w, int32_t from_, int32_t to, const Message* message
 
 
 cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
-    """Takes over the message's buffers."""
+    """Takes ownership of the message's buffers."""
     cdef int32_t to = <int32_t>message.to - 1
     cdef uint64_t number, rng
     cdef int64_t delay, again
@@ -134,28 +134,28 @@ cdef bint network_is_blocked(const World* w, int32_t from_, int32_t to) noexcept
 
 
 cdef void network_slow(World* w, int32_t from_, int32_t to, int64_t until_ns) noexcept nogil:
-    """Until `until_ns`, all messages of this direction wait behind a frame."""
+    """Delay messages in this direction until `until_ns`, as if behind a large frame."""
     if from_ != to:
         w.slow_until_ns[from_][to] = max(w.slow_until_ns[from_][to], until_ns)
 
 
 cdef void network_throttle(World* w, int32_t from_, int32_t to, int64_t append_ns, int64_t until_ns) noexcept nogil:
-    """Until `until_ns`, each append with entries is such a frame, and takes `append_ns`."""
+    """Until `until_ns`, each non-empty append occupies the link for `append_ns`."""
     w.append_ns[from_][to] = append_ns
     w.throttled_until_ns[from_][to] = until_ns
 
 
 cdef void network_drop_queued(World* w, const Member* m) noexcept nogil:
-    """Drops the member's messages that have not arrived yet, as a host does by replacing its connections."""
+    """Drop the member's undelivered messages, as a host does by reconnecting."""
     cdef int32_t to
     for to in range(w.count):
         w.discarded[m.at][to] = w.sent[m.at][to]
-        if w.append_ns[m.at][to]:       # a frame that a fault has put there is not the member's own
+        if w.append_ns[m.at][to]:       # keep delays that were injected directly by a fault
             w.slow_until_ns[m.at][to] = 0
 
 
 cdef bint network_progresses(const World* w, int32_t from_, int32_t to) noexcept nogil:
-    """Whether bytes of a slow frame arrive now. They arrive even if the sender has died, as from a proxy's buffer."""
+    """Whether a slow frame is still arriving. As with a buffering proxy, the sender may already be dead."""
     return w.now_ns < w.slow_until_ns[from_][to] and not network_is_blocked(w, from_, to)
 
 

@@ -42,8 +42,8 @@ cdef enum:
     BANK = 2                    # the bank's database
     ACCOUNTS = 6
     BALANCE = 1000              # initial balance of each account
-    NOBODY = -1                 # instead of a holder's number: the request is a teller's
-    NO_CHANGE = 1               # instead of a checksum: the write concerns no watcher
+    NOBODY = -1                 # `holder` of a teller's request
+    NO_CHANGE = 1               # checksum placeholder for an unwatched write
 
 cdef int64_t NO_NUMBER = INT64_MIN
 
@@ -101,7 +101,7 @@ cdef void on_observer_answer(
 
 
 cdef void ask(World* w, Member* m, int32_t holder, Blob* request, int64_t now_ns) noexcept nogil:
-    """Takes ownership of the request. Null means that there was no memory for it."""
+    """Takes ownership of `request`, which is null if its allocation failed."""
     cdef ObserverRequest* a = <ObserverRequest*>calloc(1, sizeof(ObserverRequest))
     cdef Caller caller
     if a == NULL or request == NULL:
@@ -170,7 +170,7 @@ cdef void compare_record(World* w, const Member* m, const Record* record) noexce
     cdef const char* at = record.entry.data + 1
     cdef const char* end = record.entry.data + record.size
     cdef uint64_t version, size = 0
-    cdef bint is_watched = False        # stays so for a summary: no simulated write is large enough to need one with keys
+    cdef bint is_watched = False        # always false for a summary: no simulated write is large enough to need one with keys
     for version in range(record.before, record.behind):
         if <uint8_t>record.entry.data[0] != SUMMARY:
             size = atomic_write_bytes(at, end, &is_watched)
@@ -218,7 +218,7 @@ cdef Key account(int32_t number, char* name) noexcept nogil:
 
 
 cdef Blob* transfer(World* w, const Root* root, const int64_t* balances) noexcept nogil:
-    """Build a transaction from this state. Returns null without memory."""
+    """Build a transaction from this state. Returns null if out of memory."""
     cdef int32_t both[2]            # from, to
     cdef int64_t amount = 1 + random_below(&w.observers_random, 100), balance
     cdef Vec[char] out

@@ -12,7 +12,7 @@ from tenure._dev.proof.world cimport (
 
 
 cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nogil:
-    """Adds a row whose random draws are seeded by `rng`; 0 without memory."""
+    """Add a history row seeded by `rng`. Returns its number, or 0 if out of memory."""
     cdef Row row
     memset(&row, 0, sizeof(row))
     row.client = client
@@ -31,9 +31,9 @@ cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nog
 
 cdef void operation_answer(
         World* w, const Member* m, int64_t operation, uint8_t status, int64_t out, uint8_t attempt=0) noexcept nogil:
-    """Sends an answer to the client that waits for `operation`. The answer may be lost, which makes a write's outcome
-    unknown. `attempt` names the attempt that is answered: the client accepts only the answer to its last one. 0 = any
-    attempt.
+    """Send an answer to the client waiting for `operation`. It may be lost, leaving a write's outcome unknown.
+
+    The client ignores the answer unless `attempt` is its latest attempt, or 0.
     """
     cdef Event* event
     cdef uint64_t* rng
@@ -54,7 +54,7 @@ cdef void operation_answer(
 
 
 cdef bint operation_finish(World* w, int32_t client, int64_t operation, uint8_t status, int64_t out) noexcept nogil:
-    """The client learned the outcome, or gave up. False when it no longer waits for this operation."""
+    """Record an outcome or timeout. Returns False if the client is no longer waiting for `operation`."""
     cdef Row* row
     if w.clients.data[client].operation != operation:
         return False

@@ -150,7 +150,7 @@ cdef void read_index(World* w, Member* m, int64_t operation) noexcept nogil:
 
 
 cdef void requests_capture_extension(World* w, Member* m, int64_t wait_ns) noexcept nogil:
-    """A coordinator proves a lease, samples the generation, and is descheduled before it publishes."""
+    """Simulate a coordinator that computes a lease extension, then stalls before publishing it."""
     cdef Event* event
     if not m.alive or m.paused or not lease_valid(m.lease, clock_now(w, m)):
         return

@@ -133,7 +133,7 @@ cdef void snapshots_sent(World* w, Member* m, const Message* message) noexcept n
 
 
 cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil:
-    """Takes the event's message."""
+    """Delay a snapshot message for the file transfer, taking ownership of it."""
     cdef int64_t wait
     cdef Event* later
     cdef Message* message = event.message
@@ -149,7 +149,7 @@ cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil:
 
 
 cdef void snapshots_came(World* w, Member* m, const Message* message) noexcept nogil:
-    """Call before the core learns of the snapshot."""
+    """Call before passing the message to the core."""
     m.incoming = find(w, message.snapshot.index)
 
 

@@ -16,7 +16,7 @@ from tenure._host.state.compiled cimport Caller
 from tenure._host.state.gauges cimport MemberGauges
 
 cdef enum Outcome:
-    # As `_host/state/member_state.pxd` numbers them.
+    # Must match `_host/state/member_state.pxd`.
     OUTCOME_OK = 0
     OUTCOME_UNKNOWN = 101
     OUTCOME_CLOSED = 102
@@ -54,10 +54,10 @@ cdef int64_t clock_monotonic_coarse_ns() noexcept nogil
 
 # Sets the core and the clocks that the evaluator sees. Call it before every call into the evaluator.
 cdef void stage_set(Member* m, int64_t step_ns) noexcept nogil
-# Records the outcomes that an applied entry decides. `stage_answer` reports them after the core has learned of the apply.
+# Resolves proposals against an applied entry. `stage_answer` reports the outcomes once the core has been notified.
 cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil
 cdef void stage_answer(Member* m) noexcept nogil
 # Handles the result of a ReadIndex. False if the evaluator did not request that read.
 cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil
-# The process ends or its state is replaced: everything in flight gets an unknown outcome.
+# Gives all pending requests an unknown outcome, when the process stops or its state is replaced.
 cdef void stage_forget(Member* m) noexcept nogil

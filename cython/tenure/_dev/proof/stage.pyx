@@ -86,7 +86,7 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
 # -------------------------------------------------------------------------------------------------------------- outcomes
 
 cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil:
-    """Terms never decrease along a log, so no entry of an older term is committed after the first entry of a term."""
+    """Proposals from terms before `entry`'s are lost, because terms never decrease along a log."""
     cdef Expected one
     cdef size_t i, kept = 0
     for i in range(m.proposals.size):

@@ -11,7 +11,7 @@ from tenure._dev.proof.world cimport OP_GET, OP_SET, Command, Machines, Row
 
 
 cdef Blob* blob_of(object data) noexcept:
-    """Copy `data` into a blob. Returns null if `data` is not bytes, or without memory."""
+    """Copy `data` into a blob. Returns null if it is not bytes or memory runs out."""
     cdef bytes held
     if not isinstance(data, bytes):
         return NULL

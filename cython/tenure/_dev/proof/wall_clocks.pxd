@@ -1,4 +1,4 @@
-"""Wall clocks that step, in worlds with a store, and the check that the steps do not affect the group's time."""
+"""Simulates wall clock jumps in worlds with a store, and checks that the group's time ignores them."""
 
 from libc.stdint cimport int64_t
 

@@ -7,7 +7,7 @@ from tenure._raft.compiled cimport Changed
 from tenure._raft.state cimport Progress
 from tenure._raft.types cimport ConfChange, Configuration
 
-# Fills `into` from Python values. Contexts point into the bytes objects of the returned list: keep it as long as `into`.
+# Fills `into` from Python values. Its contexts point into the returned list, which must outlive `into`.
 cdef list fill_change(ConfChange* into, object changes, str transition, bint v1)
 cdef object change_error(int code)
 

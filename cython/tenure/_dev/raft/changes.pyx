@@ -1,8 +1,8 @@
-"""Python's view of changes of membership, for tests, tools and data-driven runs.
+"""Python bindings for membership changes, for tests and tools. Not thread-safe.
 
-A change is a list of `Change` values; the text of one is a letter and a member, as in etcd/raft's files: `v4` makes 4 a voter,
-`l4` a learner, `r4` removes it, `u4` changes nothing but may carry a context. `Changer` is the arithmetic of `changer.pyx` on a
-configuration of its own, with the progress that a leader would keep. One thread at a time.
+A change is a list of `Change` values, written as in etcd/raft's test files: `v4` makes member 4 a voter, `l4` makes it a
+learner, `r4` removes it, and `u4` changes nothing but may carry a context. `Changer` runs `changer.pyx` on a standalone
+configuration.
 """
 
 cimport cython
@@ -85,7 +85,7 @@ def encode_change(changes, *, str transition="auto", bint v1=False) -> bytes:
 
 
 def decode_change(bytes payload not None, *, bint v1=False) -> tuple:
-    """(changes, transition) out of an entry's payload."""
+    """Decode an entry's payload into (changes, transition)."""
     cdef ConfChange change
     cdef Entry entry
     cdef MemberChange* each
@@ -113,7 +113,7 @@ def decode_change(bytes payload not None, *, bint v1=False) -> tuple:
 
 @cython.final
 cdef class Changer:
-    """A configuration, empty at first, and the progress that a leader would keep of its members."""
+    """An initially empty configuration, with a leader's progress tracking for each member."""
 
     def __dealloc__(self):
         progress_release(&self.progress)

@@ -1,4 +1,4 @@
-"""Printers of the pure core, for Python: see `describe.pyx`. Every function needs the GIL and changes nothing."""
+"""Formats the Raft core's structs as text; see `describe.pyx`. All functions need the GIL."""
 
 from libc.stdint cimport int64_t, uint8_t
 
@@ -19,8 +19,8 @@ cdef str describe_change(const ConfChange* change)              # v1 l2 r3
 cdef str describe_snapshot(const Snapshot* snapshot)
 cdef str describe_read_state(const ReadState* read)
 cdef str describe_message(const Message* message)
-# Without what waits for the disk: what an asynchronous host sends at once.
+# If `with_waiting` is false, omits messages that wait for the disk.
 cdef str describe_ready(const Ready* ready, bint with_waiting=*)
 cdef str describe_progress(const Progress* progress, const RaftConfig* config)
-cdef str describe_status(const Raft* r)         # the leader's view of every member, a line each; empty elsewhere
+cdef str describe_status(const Raft* r)         # one line per member's progress; empty unless leader
 cdef str describe_state(const Raft* r)          # role, membership, term, leader, in one line

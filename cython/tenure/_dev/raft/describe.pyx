@@ -1,8 +1,8 @@
-"""What the pure core's structs look like as text: the form that etcd/raft's data-driven files use.
+"""Formats the Raft core's structs as in etcd/raft's data-driven tests.
 
-So that those files work as a conformance language, the order and spelling of every field that etcd/raft has is theirs, and
-the fields that only tenure has are printed when they are not zero. Instants and durations are printed exactly, in the
-largest of ms, us and ns that divides them. Any thread that holds the GIL may call these; they own and change nothing.
+Fields keep etcd/raft's order and spelling, so its files can serve as conformance tests. Fields specific to tenure are printed
+only if nonzero. Times are printed exactly, in the largest of ms, us and ns that divides them. The functions need the GIL and
+have no side effects.
 """
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
@@ -116,7 +116,7 @@ cdef str describe_duration(int64_t ns):
 
 def quote(bytes data not None) -> str:
     """The payload in double quotes with Go's escapes: readable UTF-8 as it is, every other byte as \\xNN."""
-    cdef str character                                    # not a code point: it is looked up as text
+    cdef str character                                    # not a code point, because ESCAPES has str keys
     parts = ['"']
     for character in data.decode("utf-8", "surrogateescape"):
         point = ord(character)
@@ -272,7 +272,7 @@ cdef str describe_message(const Message* m):
 
 
 cdef str describe_ready(const Ready* ready, bint with_waiting=True):
-    """Messages are printed in the order in which a synchronous host sends them: those that wait for the disk last."""
+    """Messages that wait for the disk come last, as a synchronous host would send them."""
     cdef size_t i
     text = ""
     if ready.soft_changed:

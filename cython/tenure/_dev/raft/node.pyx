@@ -1,9 +1,8 @@
-"""`RawNode`: one member of the pure core as a Python object, for tests, tools and data-driven runs.
+"""`RawNode`: one Raft member as a Python object, for tests and tools.
 
-A RawNode is `_raft/raft.pyx` with the structs turned into Python values at the edge, and nothing else: no thread, clock,
-disk or socket. One thread at a time may use it; production hosts use the C functions and never come here. Every call that the
-core gives a clock reading takes it as `now_ns` (0 = the clock could not be read). Values (`Entry`, `HardState`, ...) are frozen
-dataclasses; `Message` and `Ready` own the C struct, so that passing a message on costs no conversion.
+A thin wrapper around `_raft/raft.pyx`, with no threads, clock or I/O. It is not thread-safe. Production hosts call the C
+functions directly. Methods that need the time take `now_ns` (0 if the clock could not be read). `Entry`, `HardState` and
+other values are frozen dataclasses. `Message` and `Ready` own their C struct, so forwarding a message needs no conversion.
 """
 
 cimport cython
@@ -70,7 +69,7 @@ MESSAGE_TYPES = {name: number for number, name in MESSAGE_TYPE_NAMES.items()}
 
 
 cdef object error_of(int code, uint64_t lead):
-    """The typed error for a Code; its message is the core's own name for it."""
+    """Return the exception for an error code, with the code's name as its message."""
     message = code_name(code)
     if code in (ERR_NOT_LEADER, ERR_NO_LEADER, ERR_STEPPED_DOWN):
         return errors.NotLeader(message, leader=lead or None)
@@ -93,7 +92,7 @@ cdef int check(const Raft* r, int code) except -1:
     return 0
 
 
-# ---- values in
+# ---- Python to C
 
 cdef int fill_configuration(CConfiguration* into, object configuration) except -1:
     memset(into, 0, sizeof(CConfiguration))
@@ -143,7 +142,7 @@ cdef int push_entries(Vec[CEntry]* into, object entries) except -1:
     return 0
 
 
-# ---- values out
+# ---- C to Python
 
 cdef tuple ids_of(const uint64_t* members, int32_t count):
     return tuple([members[i] for i in range(count)])
@@ -319,7 +318,7 @@ cdef list messages_of(const Vec[CMessage]* messages):
 
 @cython.final
 cdef class Ready:
-    """What the core wants done; `str()` is the text of etcd/raft's data-driven files."""
+    """A batch of output from the core. `str()` uses etcd/raft's test format."""
 
     def __init__(self):
         raise TypeError("made by RawNode.ready")
@@ -371,7 +370,7 @@ cdef class Ready:
         return describe_ready(&self.c)
 
     def describe_sent_at_once(self) -> str:
-        """The same without the messages that wait for the disk."""
+        """Like `str()`, but omits messages that wait for the disk."""
         return describe_ready(&self.c, False)
 
 
@@ -379,8 +378,8 @@ cdef class Ready:
 cdef class RawNode:
     """One member of one group. Configuration keywords are the fields of `RaftConfig` in `state.pxd`.
 
-    `snapshot` and `entries` are what storage recovered, `applied` what the state machine already contains (by default the
-    snapshot's index); the members are those at `applied`.
+    `snapshot` and `entries` are the recovered state. `applied` is the state machine's index, by default the snapshot's.
+    The membership must be that at `applied`.
     """
 
     def __cinit__(self, uint64_t id, *, voters=(), outgoing=(), learners=(), learners_next=(), bint auto_leave=False,
@@ -440,14 +439,14 @@ cdef class RawNode:
         raft_want_grants(self.raft, for_ns, now_ns)
 
     def rest_ticks(self) -> int:
-        """How many of the next ticks do nothing but count, the one that acts included."""
+        """The number of ticks up to and including the next one that has an effect."""
         return raft_rest_ticks(self.raft)
 
     def campaign(self, int64_t now_ns) -> None:
         check(self.raft, raft_campaign(self.raft, now_ns))
 
     def propose(self, data, int64_t now_ns) -> int:
-        """Append payloads (bytes, or a sequence of them); the index of the first."""
+        """Propose one payload or a sequence of them. Returns the first index."""
         payloads = [data] if isinstance(data, bytes) else list(data)
         cdef size_t count = len(payloads), made = 0, i
         cdef uint64_t first_index = 0
@@ -470,7 +469,7 @@ cdef class RawNode:
         return first_index
 
     def propose_conf_change(self, changes, int64_t now_ns, *, str transition="auto", bint v1=False) -> str | None:
-        """Propose a change of membership. None, or why an empty entry was appended in its place."""
+        """Propose a membership change. Returns None, or the reason that an empty entry replaced it."""
         cdef ConfChange change
         cdef uint64_t index = 0
         cdef int32_t refused = OK
@@ -480,7 +479,7 @@ cdef class RawNode:
         return None if refused == OK else code_name(refused)
 
     def apply_conf_change(self, entry, int64_t now_ns):
-        """Follow a committed change; the configuration from now on."""
+        """Apply a committed change and return the new configuration."""
         cdef Message carrier = Message.__new__(Message)
         push_entries(&carrier.c.entries, (entry,))
         check(self.raft, raft_apply_conf_change(self.raft, &carrier.c.entries.data[0], now_ns))
@@ -490,7 +489,7 @@ cdef class RawNode:
         check(self.raft, raft_read_index(self.raft, read_id, now_ns))
 
     def check_read(self, uint64_t committed, uint64_t read_index) -> bool:
-        """What a host asks when a read index arrives; see `leader_check.pxd`."""
+        """Validate a read index as a host would; see `leader_check.pxd`."""
         return leader_check_read(self.raft, committed, read_index)
 
     def transfer(self, uint64_t target, int64_t now_ns) -> None:
@@ -504,27 +503,27 @@ cdef class RawNode:
         check(self.raft, raft_note_acknowledged(self.raft, term, index, now_ns))
 
     def tell_wall(self, int64_t wall_ns, int64_t now_ns) -> None:
-        """A reading of this machine's wall clock."""
+        """Report a wall clock reading."""
         raft_tell_wall(self.raft, wall_ns, now_ns)
 
     def median_wall_ns(self, int64_t now_ns) -> int:
-        """The median of the voters' wall clocks; 0: too few are known."""
+        """The median of the voters' wall clocks, or 0 if too few are known."""
         return raft_median_wall_ns(self.raft, now_ns)
 
     def restore_time(self, int64_t ahead_ns) -> None:
-        """What an earlier process knew: the group's time minus this machine's clock."""
+        """Restore the saved offset of the group's time from the local clock."""
         raft_restore_time(self.raft, ahead_ns)
 
     def begin_time(self, int64_t offset_ns, int64_t least_ns, int64_t now_ns) -> None:
-        """A new leader has applied what it inherited."""
+        """Call once a new leader has applied earlier terms' entries."""
         raft_begin_time(self.raft, offset_ns, least_ns, now_ns)
 
     def time_ns(self, int64_t now_ns) -> int:
-        """The group's time; 0: it is not known yet."""
+        """The group's time, or 0 if not known yet."""
         return raft_time_ns(self.raft, now_ns)
 
     def fresh_ns(self) -> int:
-        """Everything that was committed before this reading of the member's clock is applied here; 0: unknown."""
+        """All entries committed before this local time have been applied here. 0 if unknown."""
         return self.raft.fresh_ns
 
     def forget_leader(self) -> None:
@@ -540,7 +539,7 @@ cdef class RawNode:
         check(self.raft, raft_report_snapshot(self.raft, id, delivered, now_ns))
 
     def fail(self) -> None:
-        """Fail the member from outside, as its storage would."""
+        """Fail the member, as a storage error would."""
         raft_fail(self.raft, ERR_INVARIANT)
 
     def set_election_timeout(self, int32_t ticks) -> None:
@@ -564,7 +563,7 @@ cdef class RawNode:
         check(self.raft, raft_applied(self.raft, index, now_ns))
 
     def own_responses(self, uint64_t number) -> list:
-        """What this member will tell itself once that Ready is durable: (message, messages to others before it)."""
+        """Self-addressed messages that wait for Ready `number`, as (message, count of preceding peer messages)."""
         cdef size_t i
         return [
             (Message.copy_of(&self.raft.self_messages.data[i].message), self.raft.self_messages.data[i].behind)
@@ -573,7 +572,7 @@ cdef class RawNode:
         ]
 
     def note_snapshot(self, uint64_t index, configuration=None) -> None:
-        """A snapshot at `index` exists; its configuration is the present one unless another is given."""
+        """Record a snapshot at `index`, by default with the current configuration."""
         cdef CConfiguration c
         if configuration is None:
             check(self.raft, raft_note_snapshot(self.raft, index, NULL))
@@ -582,7 +581,7 @@ cdef class RawNode:
         check(self.raft, raft_note_snapshot(self.raft, index, &c))
 
     def compact(self, uint64_t index) -> None:
-        """Drop the entries up to and with `index`; a snapshot is noted there if none is that far."""
+        """Drop entries through `index`, first recording a snapshot if none covers it."""
         if index > self.raft.log.latest_snapshot.index:
             check(self.raft, raft_note_snapshot(self.raft, index, NULL))
         check(self.raft, raft_compact(self.raft, index))
@@ -675,7 +674,7 @@ cdef class RawNode:
     def lease(self): return self.lease_object
 
     def add_dependent(self, Lease lease not None) -> None:
-        """Let `lease` be withdrawn with this member's own, until `drop_dependent`."""
+        """Invalidate `lease` along with this member's lease, until `drop_dependent`."""
         if not lease_add_dependent(self.raft, lease.word):
             raise MemoryError
 
@@ -694,7 +693,7 @@ cdef class RawNode:
 
     @property
     def progress(self) -> dict:
-        """What this member knows of every member, by id; meaningful on a leader."""
+        """Each member's replication progress, by id. Only valid on a leader."""
         cdef size_t i
         return {
             self.raft.progress.data[i].id: progress_tuple(&self.raft.progress.data[i])
@@ -702,11 +701,11 @@ cdef class RawNode:
         }
 
     def describe_status(self) -> str:
-        """A line for every member's progress, on a leader; empty elsewhere."""
+        """One line per member's progress; empty unless this is the leader."""
         return describe_status(self.raft)
 
     def describe_members(self) -> str:
-        """Voters (of both halves), learners, and whether a joint configuration is left by itself."""
+        """Describe the voters, outgoing voters, learners and auto-leave flag."""
         return describe_members(&self.raft.configuration)
 
     def describe_state(self) -> str:
@@ -784,7 +783,7 @@ def describe_entries(entries) -> str:
 
 
 def committed_index(acked, voters, outgoing=()):
-    """The greatest index that a majority (of both halves) acknowledged, by `acked`; None without voters."""
+    """The highest index in `acked` that has a (joint) quorum, or None without voters."""
     cdef int64_t values[MAX_MEMBERS]
     cdef int64_t index = INT64_MAX
     cdef int32_t count
@@ -800,7 +799,7 @@ def committed_index(acked, voters, outgoing=()):
 
 
 def vote_result(votes, voters, outgoing=()) -> str:
-    """`VotePending`, `VoteLost` or `VoteWon`: what the votes (id: granted) mean for a majority (of both halves)."""
+    """Tally `votes` ({id: granted}) for a (joint) quorum: `VotePending`, `VoteLost` or `VoteWon`."""
     cdef Vote cast[2 * MAX_MEMBERS]
     cdef uint64_t ids[MAX_MEMBERS]
     cdef int32_t count

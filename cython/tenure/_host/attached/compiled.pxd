@@ -1,3 +1,3 @@
-"""The types of this folder, and the functions that other folders call. Files are listed in dependency order."""
+"""This folder's types and exported functions, included in dependency order."""
 
 include "exporter.pxd"

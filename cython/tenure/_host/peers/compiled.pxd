@@ -1,4 +1,4 @@
-"""The types of this folder, and the functions that other folders call. Files are listed in dependency order."""
+"""This folder's types and exported functions, included in dependency order."""
 
 include "group_sync.pxd"
 include "peer_info.pxd"
