@@ -67,7 +67,8 @@ def has_grants(package: Path) -> bool:
 def has_short_removals(packages: Path) -> bool:
     """Whether the build supports the log effect that deletes several fields (added in 39ca597c)."""
     declarations = (packages.parent / "cython/tenure/_store").rglob("*.pxd")
-    return any("EFFECT_LOSE_MORE" in file.read_text() for file in declarations)
+    names = ("EFFECT_REMOVE_MORE", "EFFECT_LOSE_MORE")  # the second is its name up to fb6e8398
+    return any(name in file.read_text() for file in declarations for name in names)
 
 
 def counts_askers(packages: Path) -> bool:

@@ -22,7 +22,7 @@ from tenure._core.compiled cimport (
     Fence, StateMachine, clock_monotonic_ns, clock_now_ns, fence, loop_wakeup_arm, loop_wakeup_disarm, loop_wakeup_drain,
     loop_wakeup_open, queue_open, queue_pop_batch, queue_size,
 )
-from tenure._core.evaluation cimport EVALUATION_DONE, MAX_TOGETHER, Committed
+from tenure._core.evaluation cimport EVALUATION_DONE, MAX_APPLY_BATCH, CommittedEntry
 from tenure._core.posix cimport (
     EPOLLIN, EPOLL_CLOEXEC, EPOLL_CTL_ADD, close, epoll_create1, epoll_ctl, epoll_event, epoll_wait,
 )
@@ -46,10 +46,10 @@ LOAD_WRITE = SUBMIT_PROPOSE
 
 cdef enum:
     MAX_CALLERS = 4096
-    TAKEN = 256
+    POP_BATCH = 256
 
 
-cdef uint64_t mix(uint64_t* state) noexcept nogil:
+cdef uint64_t next_splitmix64(uint64_t* state) noexcept nogil:
     """splitmix64."""
     cdef uint64_t z
     state[0] += 0x9E3779B97F4A7C15u
@@ -59,7 +59,7 @@ cdef uint64_t mix(uint64_t* state) noexcept nogil:
     return z ^ (z >> 31)
 
 
-cdef void name_key(char* into, uint64_t number) noexcept nogil:
+cdef void format_key(char* into, uint64_t number) noexcept nogil:
     """Write a 16-byte key in redis-benchmark's format, key:000000000000."""
     cdef int i
     into[0], into[1], into[2], into[3] = c"k", c"e", c"y", c":"
@@ -68,7 +68,7 @@ cdef void name_key(char* into, uint64_t number) noexcept nogil:
         number //= 10
 
 
-cdef uint64_t next_distinct(uint64_t* state, uint64_t key_space) noexcept nogil:
+cdef uint64_t next_distinct_key(uint64_t* state, uint64_t key_space) noexcept nogil:
     cdef uint64_t mask = 1
     while mask < key_space:
         mask <<= 1
@@ -105,8 +105,8 @@ cdef class Commands:
         arguments[2].bytes, arguments[2].size = <char*> value, value_bytes
         with nogil:
             for i in range(count):
-                # `next_distinct` visits each number below `key_space` exactly once
-                name_key(key, next_distinct(&state, key_space) if distinct else mix(&state) % key_space)
+                # `next_distinct_key` visits each number below `key_space` exactly once
+                format_key(key, next_distinct_key(&state, key_space) if distinct else next_splitmix64(&state) % key_space)
                 self.blobs[i] = request_new(2, 0, arguments, 3)
                 enough = enough and self.blobs[i] != NULL
         if not enough:
@@ -130,7 +130,7 @@ cdef class Commands:
         cdef size_t i
         cdef bint failed = False
         memset(&answer, 0, sizeof(answer))
-        leader.evaluation.lead(leader.self, 1, 0)
+        leader.evaluation.become_leader(leader.self, 1, 0)
         with nogil:
             for i in range(self.count):
                 answer.clear()
@@ -138,19 +138,19 @@ cdef class Commands:
                     leader.self, 1, self.blobs[i].bytes(), self.blobs[i].size, 1, &answer) != EVALUATION_DONE
                 entry = NULL
                 if not failed:
-                    entry = leader.evaluation.entry(leader.self, &failed)
+                    entry = leader.evaluation.take_entry(leader.self, &failed)
                 if entry == NULL:
                     failed = True
                     break
                 blob_release(self.blobs[i])
                 self.blobs[i] = entry
                 result = NULL
-                failed = not leader.evaluation.logged(leader.self, i + 1) or not leader.apply(
+                failed = not leader.evaluation.on_entry_logged(leader.self, i + 1) or not leader.apply(
                     leader.self, i + 1, 1, entry.bytes(), entry.size, &result)
                 blob_release(result)
                 if failed:
                     break
-                leader.evaluation.tidy(leader.self)
+                leader.evaluation.reclaim(leader.self)
             answer.release()
             leader.release(leader.self)
         if failed:
@@ -220,9 +220,9 @@ def one_by_one(HostCore core not None, int kind, Commands commands, size_t count
             if waiter == NULL:
                 code = -1
                 break
-            done = waiter_wait(waiter, begin_ns + CALL_LIMIT_NS)
+            done = waiter_wait(waiter, begin_ns + CALL_TIMEOUT_NS)
             while done < 0:
-                done = waiter_wait(waiter, begin_ns + CALL_LIMIT_NS)
+                done = waiter_wait(waiter, begin_ns + CALL_TIMEOUT_NS)
             into[i] = clock_monotonic_ns() - begin_ns
             code = waiter.code if done else -2
             waiter_release(waiter)
@@ -235,7 +235,7 @@ def one_by_one(HostCore core not None, int kind, Commands commands, size_t count
     return found
 
 
-cdef struct Together:
+cdef struct ConcurrentLoad:
     Host* host
     Inbox* inbox
     int epoll_fd
@@ -248,18 +248,18 @@ cdef struct Together:
     size_t open_calls
     uint64_t completed
     uint64_t failed
-    int64_t began[MAX_CALLERS]     # start time, per caller
+    int64_t began_ns[MAX_CALLERS]  # start time, per caller
     int64_t* latencies
     size_t latencies_limit
 
 
-cdef bint begin_call(Together* t, size_t caller) noexcept nogil:
+cdef bint begin_call(ConcurrentLoad* t, size_t caller) noexcept nogil:
     cdef Waiter* waiter
     cdef Blob* payload = NULL
     if t.kind == SUBMIT_PROPOSE:
         payload = t.blobs[t.next_blob % t.blobs_count]
         t.next_blob += 1
-    t.began[caller] = clock_monotonic_ns()
+    t.began_ns[caller] = clock_monotonic_ns()
     t.next_group = t.next_group + 1 if t.next_group + 1 < t.groups else 0
     waiter = submit(t.host, t.next_group, t.kind, payload, t.inbox, <void*>caller)
     if waiter == NULL:
@@ -270,14 +270,14 @@ cdef bint begin_call(Together* t, size_t caller) noexcept nogil:
     return True
 
 
-cdef void take_answers(Together* t, bint again) noexcept nogil:
+cdef void record_completions(ConcurrentLoad* t, bint again) noexcept nogil:
     """Record completed calls. If `again`, start a new call for each."""
-    cdef void* items[TAKEN]
+    cdef void* items[POP_BATCH]
     cdef Waiter* waiter
-    cdef size_t count = TAKEN, i, caller
+    cdef size_t count = POP_BATCH, i, caller
     cdef int64_t now_ns
-    while count == TAKEN:
-        count = queue_pop_batch(&t.inbox.queue, items, TAKEN)
+    while count == POP_BATCH:
+        count = queue_pop_batch(&t.inbox.queue, items, POP_BATCH)
         now_ns = clock_monotonic_ns()
         for i in range(count):
             waiter = <Waiter*>items[i]
@@ -285,7 +285,7 @@ cdef void take_answers(Together* t, bint again) noexcept nogil:
             t.open_calls -= 1
             if waiter.code == 0:
                 if t.completed < t.latencies_limit:
-                    t.latencies[t.completed] = now_ns - t.began[caller]
+                    t.latencies[t.completed] = now_ns - t.began_ns[caller]
                 t.completed += 1
             else:
                 t.failed += 1
@@ -294,25 +294,25 @@ cdef void take_answers(Together* t, bint again) noexcept nogil:
                 begin_call(t, caller)
 
 
-cdef int64_t run_together(Together* t, size_t callers, int64_t duration_ns) noexcept nogil:
+cdef int64_t run_concurrent_load(ConcurrentLoad* t, size_t callers, int64_t duration_ns) noexcept nogil:
     """Return the time until the last call completed or timed out."""
     cdef epoll_event event
     cdef int64_t begin_ns = clock_monotonic_ns(), now_ns = begin_ns
     cdef size_t i
     for i in range(callers):
         begin_call(t, i)
-    while t.open_calls and now_ns < begin_ns + duration_ns + CALL_LIMIT_NS:
+    while t.open_calls and now_ns < begin_ns + duration_ns + CALL_TIMEOUT_NS:
         loop_wakeup_arm(&t.inbox.wakeup)
         if queue_size(&t.inbox.queue) == 0:
             epoll_wait(t.epoll_fd, &event, 1, 100)
             loop_wakeup_drain(&t.inbox.wakeup)
         loop_wakeup_disarm(&t.inbox.wakeup)
         now_ns = clock_monotonic_ns()
-        take_answers(t, now_ns < begin_ns + duration_ns)
+        record_completions(t, now_ns < begin_ns + duration_ns)
     return now_ns - begin_ns
 
 
-cdef bint watch_inbox(Together* t) noexcept nogil:
+cdef bint watch_inbox(ConcurrentLoad* t) noexcept nogil:
     cdef epoll_event event
     event.events = EPOLLIN
     event.data.u64 = 0
@@ -328,7 +328,7 @@ def together(
         completed, failed (counts), elapsed_ns, latencies_ns (of the first million calls), and how many
         batches and jobs this host's log writer carried out meanwhile; a batch is one fdatasync.
     """
-    cdef Together* t
+    cdef ConcurrentLoad* t
     cdef bytes kept
     cdef size_t limit = 1_000_000
     cdef int64_t elapsed_ns
@@ -336,7 +336,7 @@ def together(
     require_running(core)
     if not 1 <= callers <= MAX_CALLERS or (kind == SUBMIT_PROPOSE and commands is None):
         raise ValueError("there must be 1 to 4096 callers, and writes require commands")
-    t = <Together*>calloc(1, sizeof(Together))
+    t = <ConcurrentLoad*>calloc(1, sizeof(ConcurrentLoad))
     if t == NULL:
         raise MemoryError("cannot allocate memory for callers")
     kept = PyBytes_FromStringAndSize(NULL, limit * sizeof(int64_t))
@@ -356,7 +356,7 @@ def together(
         batches = core.host.writer.batches.load(memory_order_relaxed)
         jobs = core.host.writer.jobs.load(memory_order_relaxed)
         with nogil:
-            elapsed_ns = run_together(t, callers, duration_ns)
+            elapsed_ns = run_concurrent_load(t, callers, duration_ns)
         batches = core.host.writer.batches.load(memory_order_relaxed) - batches
         jobs = core.host.writer.jobs.load(memory_order_relaxed) - jobs
         latencies = array("q")
@@ -373,9 +373,9 @@ def together(
         free(t)
 
 
-cdef bint apply_some(StateMachine* target, Blob** commands, uint64_t index, size_t count) noexcept nogil:
+cdef bint apply_batch(StateMachine* target, Blob** commands, uint64_t index, size_t count) noexcept nogil:
     """Apply `count` committed entries starting at `index`, as a member would."""
-    cdef Committed entries[MAX_TOGETHER]
+    cdef CommittedEntry entries[MAX_APPLY_BATCH]
     cdef Blob* result = NULL
     cdef size_t i
     if count == 1:
@@ -384,21 +384,21 @@ cdef bint apply_some(StateMachine* target, Blob** commands, uint64_t index, size
         entries[i].index = index + i
         entries[i].bytes = commands[i].bytes()
         entries[i].size = commands[i].size
-    return target.evaluation.apply_together(target.self, entries, count, INT64_MAX) == count
+    return target.evaluation.apply_batch(target.self, entries, count, INT64_MAX) == count
 
 
 def apply_all(KeyValueMachine machine not None, Commands commands not None, *, bint singly=False) -> int:
     """Apply `evaluated` entries to a standalone machine, in batches or singly. Returns the elapsed ns."""
     cdef StateMachine* target = &machine.machine
     cdef int64_t begin_ns, end_ns
-    cdef size_t at = 0, step = 1 if singly else <size_t>MAX_TOGETHER
+    cdef size_t at = 0, step = 1 if singly else <size_t>MAX_APPLY_BATCH
     cdef bint applied = True
     if machine.machine.self == NULL:
         raise ValueError("a host runs this machine")
     with nogil:
         begin_ns = clock_monotonic_ns()
         while applied and at < commands.count:
-            applied = apply_some(target, commands.blobs + at, at + 1, min(step, commands.count - at))
+            applied = apply_batch(target, commands.blobs + at, at + 1, min(step, commands.count - at))
             at += step
         end_ns = clock_monotonic_ns()
     if not applied:
@@ -416,7 +416,7 @@ def ordered_map_ns(size_t count, *, uint32_t value_bytes, uint64_t key_space, ui
         raise ValueError("fewer keys than commands")
     with nogil:
         for i in range(count):
-            name_key(keys + 16 * i, next_distinct(&seed, key_space))
+            format_key(keys + 16 * i, next_distinct_key(&seed, key_space))
         spent_ns = fill_ordered_map_ns(keys, count, 16, value_bytes)
     if spent_ns < 0:
         raise MemoryError("cannot allocate memory for the map")

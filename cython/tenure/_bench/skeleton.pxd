@@ -61,7 +61,7 @@ cdef struct Skeleton:
     int epoll_fd
     int log_fd
     uint64_t log_size
-    uint64_t log_at                 # used only by the log writer
+    uint64_t log_offset             # used only by the log writer
     uint32_t read_bytes             # frame size
     uint32_t write_bytes
     char* record

@@ -49,12 +49,12 @@ cdef enum:
     FRAME_WRITE_ANSWER = 4
 
 cdef enum:
-    QUEUED = 4096
-    MAX_EPOLL = 64
+    JOB_QUEUE_CAPACITY = 4096
+    MAX_EPOLL_EVENTS = 64
     TICK_NS = 10_000_000
-    CALL_LIMIT_NS = 5_000_000_000
-    CHECK_NS = 100_000_000           # how often a caller checks for a failure
-    WAKEUP_TOKEN = 0                # peer i has the token i + 1
+    CALL_TIMEOUT_NS = 5_000_000_000
+    FAILURE_CHECK_INTERVAL_NS = 100_000_000  # how often a caller checks for a failure
+    WAKEUP_TOKEN = 0                         # peer i has the token i + 1
 
 SKELETON_READ = FRAME_READ
 SKELETON_WRITE = FRAME_WRITE
@@ -64,10 +64,10 @@ SKELETON_WRITE = FRAME_WRITE
 
 cdef void* writer_body(void* argument) noexcept nogil:
     cdef Skeleton* s = <Skeleton*>argument
-    cdef Job* jobs[QUEUED]
+    cdef Job* jobs[JOB_QUEUE_CAPACITY]
     cdef size_t count, i, _i
     while True:
-        count = queue_pop_batch(&s.threads.todo, <void**>jobs, QUEUED)
+        count = queue_pop_batch(&s.threads.todo, <void**>jobs, JOB_QUEUE_CAPACITY)
         if count == 0:
             # acquire: pairs with the release of `stop`
             if s.threads.stopping.load(memory_order_acquire):
@@ -75,11 +75,11 @@ cdef void* writer_body(void* argument) noexcept nogil:
             wakeup_wait(&s.threads.writer_wakeup, -1)
             continue
         for _i in range(count):
-            if s.log_at + s.write_bytes > s.log_size:
-                s.log_at = 0
-            if pwrite(s.log_fd, s.record, s.write_bytes, <long>s.log_at) != <ssize_t>s.write_bytes:
+            if s.log_offset + s.write_bytes > s.log_size:
+                s.log_offset = 0
+            if pwrite(s.log_fd, s.record, s.write_bytes, <long>s.log_offset) != <ssize_t>s.write_bytes:
                 s.threads.failed.store(errno or EIO, memory_order_relaxed)  # relaxed: ordered by the queue push below
-            s.log_at += s.write_bytes
+            s.log_offset += s.write_bytes
         if fdatasync(s.log_fd) != 0:
             s.threads.failed.store(errno, memory_order_relaxed)  # relaxed: as above
         for i in range(count):
@@ -118,7 +118,7 @@ cdef void flush(Skeleton* s) noexcept nogil:
         s.peers[i].output_size = 0
 
 
-cdef void hand_to_writer(Skeleton* s, uint64_t number) noexcept nogil:
+cdef void submit_write_job(Skeleton* s, uint64_t number) noexcept nogil:
     cdef Job* job = <Job*>calloc(1, sizeof(Job))
     if job == NULL:
         fail(s, ENOMEM)
@@ -131,7 +131,7 @@ cdef void hand_to_writer(Skeleton* s, uint64_t number) noexcept nogil:
     wakeup_notify(&s.threads.writer_wakeup)
 
 
-cdef void settle(Skeleton* s, Slot* slot) noexcept nogil:
+cdef void complete_on_quorum(Skeleton* s, Slot* slot) noexcept nogil:
     """Answer the caller once there is a quorum; later answers find an empty slot."""
     cdef SkeletonCall* call = slot.call
     if slot.answers == 0 or not slot.synced:
@@ -148,12 +148,12 @@ cdef void on_frame(Skeleton* s, Peer* peer, const Frame* frame) noexcept nogil:
     if frame.kind == FRAME_READ:
         put_frame(s, peer, FRAME_READ_ANSWER, frame.number)
     elif frame.kind == FRAME_WRITE:
-        hand_to_writer(s, frame.number)
+        submit_write_job(s, frame.number)
     else:
         slot = &s.slots[frame.number & (SLOTS - 1)]
         if slot.call != NULL and slot.number == frame.number:
             slot.answers += 1
-            settle(s, slot)
+            complete_on_quorum(s, slot)
 
 
 cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
@@ -168,7 +168,7 @@ cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
         if count <= 0:
             if count == 0 or errno != EAGAIN:
                 fail(s, ECONNRESET)
-                close_quietly(s, peer)
+                unwatch_peer(s, peer)
             break
         peer.input_size += count
         at = 0
@@ -184,13 +184,13 @@ cdef void on_readable(Skeleton* s, Peer* peer) noexcept nogil:
             break
 
 
-cdef void close_quietly(Skeleton* s, Peer* peer) noexcept nogil:
+cdef void unwatch_peer(Skeleton* s, Peer* peer) noexcept nogil:
     """Stop polling a broken connection, so the loop does not spin. Python closes it."""
     cdef epoll_event event
     epoll_ctl(s.epoll_fd, 2, peer.incoming, &event)
 
 
-cdef void take_submissions(Skeleton* s) noexcept nogil:
+cdef void handle_submissions(Skeleton* s) noexcept nogil:
     cdef SkeletonCall* calls[256]
     cdef Slot* slot
     cdef size_t count = queue_pop_batch(&s.threads.submissions, <void**>calls, 256), i, k
@@ -204,10 +204,10 @@ cdef void take_submissions(Skeleton* s) noexcept nogil:
         for k in range(s.peers_count):
             put_frame(s, &s.peers[k], calls[i].kind, slot.number)
         if calls[i].kind == FRAME_WRITE:
-            hand_to_writer(s, slot.number)
+            submit_write_job(s, slot.number)
 
 
-cdef void take_written(Skeleton* s) noexcept nogil:
+cdef void handle_finished_writes(Skeleton* s) noexcept nogil:
     cdef Job* jobs[256]
     cdef Slot* slot
     cdef size_t count = queue_pop_batch(&s.threads.done, <void**>jobs, 256), i
@@ -215,13 +215,13 @@ cdef void take_written(Skeleton* s) noexcept nogil:
         slot = &s.slots[jobs[i].number & (SLOTS - 1)]
         if slot.call != NULL and slot.number == jobs[i].number:
             slot.synced = True
-            settle(s, slot)
+            complete_on_quorum(s, slot)
         elif s.peers_count == 1:
             put_frame(s, &s.peers[0], FRAME_WRITE_ANSWER, jobs[i].number)
         free(jobs[i])
 
 
-cdef int sleep_ms(Skeleton* s, int64_t next_tick_ns) noexcept nogil:
+cdef int epoll_timeout_ms(Skeleton* s, int64_t next_tick_ns) noexcept nogil:
     cdef int64_t left
     if queue_size(&s.threads.submissions) or queue_size(&s.threads.done):
         return 0
@@ -231,13 +231,13 @@ cdef int sleep_ms(Skeleton* s, int64_t next_tick_ns) noexcept nogil:
 
 cdef void* loop_body(void* argument) noexcept nogil:
     cdef Skeleton* s = <Skeleton*>argument
-    cdef epoll_event events[MAX_EPOLL]
+    cdef epoll_event events[MAX_EPOLL_EVENTS]
     cdef int64_t next_tick_ns = clock_monotonic_ns() + TICK_NS, began
     cdef int count, i
     # acquire: pairs with the release of `stop`
     while s.threads.stopping.load(memory_order_acquire) == 0:
         loop_wakeup_arm(&s.threads.wakeup)
-        count = epoll_wait(s.epoll_fd, events, MAX_EPOLL, sleep_ms(s, next_tick_ns))
+        count = epoll_wait(s.epoll_fd, events, MAX_EPOLL_EVENTS, epoll_timeout_ms(s, next_tick_ns))
         loop_wakeup_disarm(&s.threads.wakeup)
         began = clock_monotonic_ns()
         if began >= next_tick_ns:
@@ -245,8 +245,8 @@ cdef void* loop_body(void* argument) noexcept nogil:
         for i in range(count):
             if events[i].data.u64 != WAKEUP_TOKEN:
                 on_readable(s, &s.peers[events[i].data.u64 - 1])
-        take_submissions(s)
-        take_written(s)
+        handle_submissions(s)
+        handle_finished_writes(s)
         flush(s)
     return NULL
 
@@ -255,7 +255,7 @@ cdef void* loop_body(void* argument) noexcept nogil:
 
 cdef int call_once(Skeleton* s, SkeletonCall* call, int32_t kind) noexcept nogil:
     """Return 0 or an errno. After an error, do not free `call`: the loop may still use it."""
-    cdef int64_t deadline_ns = clock_monotonic_ns() + CALL_LIMIT_NS
+    cdef int64_t deadline_ns = clock_monotonic_ns() + CALL_TIMEOUT_NS
     cdef int64_t now_ns
     cdef int failed
     call.kind = kind
@@ -263,7 +263,7 @@ cdef int call_once(Skeleton* s, SkeletonCall* call, int32_t kind) noexcept nogil
     if queue_push(&s.threads.submissions, call) != PUSHED:
         return EAGAIN
     loop_wakeup_notify(&s.threads.wakeup)
-    # acquire: pairs with the release in `settle`
+    # acquire: pairs with the release in `complete_on_quorum`
     while call.done.load(memory_order_acquire) == 0:
         failed = s.threads.failed.load(memory_order_relaxed)  # relaxed: only ends the wait
         if failed != 0 and call.done.load(memory_order_acquire) == 0:
@@ -271,7 +271,7 @@ cdef int call_once(Skeleton* s, SkeletonCall* call, int32_t kind) noexcept nogil
         now_ns = clock_monotonic_ns()
         if now_ns >= deadline_ns:
             return ETIMEDOUT
-        futex_wait(&call.done, 0, now_ns + CHECK_NS)
+        futex_wait(&call.done, 0, now_ns + FAILURE_CHECK_INTERVAL_NS)
     return 0
 
 
@@ -330,8 +330,8 @@ cdef class SkeletonHost:
         if (
             loop_wakeup_open(&s.threads.wakeup) != 0
             or not queue_open(&s.threads.submissions, 65536)
-            or not queue_open(&s.threads.todo, QUEUED)
-            or not queue_open(&s.threads.done, 4 * QUEUED)
+            or not queue_open(&s.threads.todo, JOB_QUEUE_CAPACITY)
+            or not queue_open(&s.threads.done, 4 * JOB_QUEUE_CAPACITY)
         ):
             raise MemoryError("cannot allocate memory for the skeleton's queues")
         memset(s.record, 0x5A, write_bytes)

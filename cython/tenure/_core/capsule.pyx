@@ -27,7 +27,7 @@ cdef extern from "tenure/capi.hpp":
         int64_t (*fence_try_local_read)(tenure_fence* handle) noexcept nogil
 
 
-cdef ReadHandle handle_of(object source):
+cdef ReadHandle read_handle_of(object source):
     """Return the read handle of a fence, store, engine or coordinator.
 
     This layer cannot import stores, engines or coordinators, so they supply their handles through `_read_handle`.
@@ -44,7 +44,7 @@ cdef ReadHandle handle_of(object source):
 
 
 cdef tenure_fence* api_from_object(object source) except NULL:
-    cdef ReadHandle owner = handle_of(source)
+    cdef ReadHandle owner = read_handle_of(source)
     return <tenure_fence*>retain(owner.handle)
 
 

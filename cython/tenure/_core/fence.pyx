@@ -49,8 +49,8 @@ cdef class Fence:
     @cython.annotation_typing(False)                      # avoids a run-time check of the result's type
     def try_local_read(self) -> int | None:
         """Like `try_lease_read`, but also accepts a grant (a follower's lease) if all received entries are applied."""
-        cdef Cover cover = cover_here(self.lease, self.grant, self.applied)
-        if not is_whole(cover):
+        cdef Cover cover = local_cover(self.lease, self.grant, self.applied)
+        if not covers_all_keys(cover):
             return None
         count_hit(&self.counts)
         return cover.applied
@@ -89,8 +89,8 @@ cdef class FencedRead:
         Raises:
             Timeout: no quorum confirmed in time.
         """
-        cdef Cover cover = cover_here(self.fence.lease, self.fence.grant, self.fence.applied)
-        if not is_whole(cover):
+        cdef Cover cover = local_cover(self.fence.lease, self.fence.grant, self.fence.applied)
+        if not covers_all_keys(cover):
             return self.fall_back(timeout=timeout)
         count_hit(&self.fence.counts)
         return cover.applied

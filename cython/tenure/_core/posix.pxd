@@ -5,7 +5,7 @@ from libcpp.atomic cimport atomic
 
 
 cdef enum:
-    STACK_BYTES = 4 << 20       # the stack size of threads that run scripts; some systems default to only 128 KiB
+    THREAD_STACK_BYTES = 4 << 20  # the stack size of threads that run scripts; some systems default to only 128 KiB
 
 
 cdef extern from "<errno.h>" nogil:

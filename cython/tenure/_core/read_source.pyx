@@ -33,8 +33,8 @@ if not generation_open():
 
 
 @cython.final
-# The garbage collector must not clear `self.keeps`, which owns the memory that C callers may be reading. Opting out
-# leaks nothing, because `keeps` forms no cycle with the source.
+# The garbage collector must not clear `self.target_owner`, which owns the memory that C callers may be reading. Opting
+# out leaks nothing, because `target_owner` forms no cycle with the source.
 @cython.no_gc
 cdef class ReadSource:
     """Exposes the lease and the applied index of `fence` to the C interface. Starts closed if `fence` is None.
@@ -52,16 +52,16 @@ cdef class ReadSource:
             source_open(self.source, &target)
 
     def __dealloc__(self):
-        # C handles may outlive this object. If `self.keeps` is set, it owns the memory that they read and may be freed
+        # C handles may outlive this object. If `self.target_owner` is set, it owns the memory that they read and may be freed
         # now, so close the source first. Otherwise they read only `source.fence`, which lives as long as the source.
-        if self.keeps is not None:
+        if self.target_owner is not None:
             source_withdraw(self.source)
         source_release(self.source)
 
     cdef ReadTarget own_target(self) noexcept:
         return fence_target(self.source.fence)
 
-    cdef void point_at(self, const ReadTarget* target, object keeps) noexcept:
+    cdef void set_target(self, const ReadTarget* target, object keeps) noexcept:
         # The GIL stays held during the wait for readers. Readers never need the GIL, and holding the GIL makes the change
         # of target atomic for other Python threads.
         with cython.critical_section(self):
@@ -69,12 +69,12 @@ cdef class ReadSource:
                 source_withdraw(self.source)
             else:
                 source_open(self.source, target)
-            # swap, so that the old `self.keeps` is freed on return, outside the critical section
-            self.keeps, keeps = keeps, self.keeps
+            # swap, so that the old `self.target_owner` is freed on return, outside the critical section
+            self.target_owner, keeps = keeps, self.target_owner
 
     def close(self):
         """Close the source: reads through all its handles return TENURE_ASK. May be called repeatedly."""
-        self.point_at(NULL, None)
+        self.set_target(NULL, None)
 
 
 @cython.final
@@ -123,7 +123,7 @@ cdef int64_t try_local_read(Handle* handle) noexcept nogil:
         return TENURE_ASK
     cdef Cover cover = target_cover(&handle.source.target)
     read_end(counter)
-    return cover.applied if is_whole(cover) else TENURE_ASK
+    return cover.applied if covers_all_keys(cover) else TENURE_ASK
 
 
 cdef int64_t applied_index(Handle* handle) noexcept nogil:

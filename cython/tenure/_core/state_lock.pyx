@@ -1,6 +1,6 @@
 """`StateLock`: a readers-writer lock between the readers of a Python state machine and the thread that applies to it.
 
-    word = WRITER bit | number of readers inside
+    word = WRITER_BIT | number of readers inside
 
 A reader enters only while the bit is clear. The apply thread sets the bit first and then waits for the count to fall to
 zero, so readers cannot starve it. A reader never waits here: it gets `BUSY`, and waits in its own way, as a thread, a
@@ -32,8 +32,8 @@ cdef extern from * nogil:
     HeldLocks held_locks        # the locks that this thread holds as a reader
 
 cdef enum:
-    MAX_HELD = 64
-    WRITER = 1 << 30
+    MAX_HELD_LOCKS = 64
+    WRITER_BIT = 1 << 30
 
 BUSY = object()
 cdef object busy = BUSY
@@ -42,14 +42,14 @@ cdef object generator_type = types.GeneratorType
 cdef object async_generator_type = types.AsyncGeneratorType
 
 
-cdef inline int position_of(const HeldLocks* held, const void* lock) noexcept nogil:
+cdef inline int find_held_lock(const HeldLocks* held, const void* lock) noexcept nogil:
     cdef int i = held.count - 1
     while i >= 0 and held.locks[i] != lock:
         i -= 1
     return i
 
 
-cdef object finished(object result):
+cdef object reject_lazy_result(object result):
     """Return `result`, but raise for a coroutine or a generator, whose code would run after the lock is released."""
     cdef object kind = type(result)
     if kind is coroutine_type:
@@ -93,7 +93,7 @@ cdef class StateLock:
 
     cdef inline bint enter(self, int64_t index) noexcept:
         cdef uint32_t word = self.word.load(memory_order_relaxed)       # relaxed: the compare-and-swap verifies it
-        while not word & WRITER:
+        while not word & WRITER_BIT:
             # acquire: pairs with the release in `unlock`, so the reader sees what was applied before
             if self.word.compare_exchange_weak(word, word + 1, memory_order_acquire, memory_order_relaxed):
                 # acquire: pairs with the store of `reached` in `unlock`, so the state at that index is visible
@@ -107,7 +107,7 @@ cdef class StateLock:
         """Release the read lock. Returns whether this reader kept the apply thread waiting for too long."""
         cdef bint was_overdue = self.is_overdue.load(memory_order_relaxed)  # relaxed: the flag only triggers a warning
         # release: pairs with `lock` and `drain`, so the reader's loads come before the next command's stores
-        if self.word.fetch_sub(1, memory_order_release) == WRITER + 1:
+        if self.word.fetch_sub(1, memory_order_release) == WRITER_BIT + 1:
             futex_wake(&self.word, 1)
         return was_overdue
 
@@ -120,19 +120,19 @@ cdef class StateLock:
         cdef int position
         if self.current_greenlet is not None:
             return self.call_from_greenlet(function, index)
-        if position_of(held, <void*>self) >= 0:
-            return finished(function(self.machine))
-        if held.count == MAX_HELD:
-            raise InvalidArgument(f"function: cannot nest reads of more than {MAX_HELD} machines", field="function")
+        if find_held_lock(held, <void*>self) >= 0:
+            return reject_lazy_result(function(self.machine))
+        if held.count == MAX_HELD_LOCKS:
+            raise InvalidArgument(f"function: cannot nest reads of more than {MAX_HELD_LOCKS} machines", field="function")
         if index < 0 or not self.enter(index):
             return busy
         held.locks[held.count] = <void*>self
         held.count += 1
         try:
-            return finished(function(self.machine))
+            return reject_lazy_result(function(self.machine))
         finally:
             # Search for the lock: it need not be the last in the list if the function has switched greenlets.
-            position = position_of(held, <void*>self)
+            position = find_held_lock(held, <void*>self)
             held.count -= 1
             held.locks[position] = held.locks[held.count]
             if self.leave():
@@ -141,12 +141,12 @@ cdef class StateLock:
     cdef object call_from_greenlet(self, object function, int64_t index):
         cdef object greenlet = self.current_greenlet()
         if greenlet in self.greenlets:
-            return finished(function(self.machine))
+            return reject_lazy_result(function(self.machine))
         if index < 0 or not self.enter(index):
             return busy
         try:
             self.greenlets.add(greenlet)
-            return finished(function(self.machine))
+            return reject_lazy_result(function(self.machine))
         finally:
             self.greenlets.discard(greenlet)
             if self.leave():
@@ -162,13 +162,13 @@ cdef class StateLock:
     def admits(self, int64_t index) -> bool:
         """Whether `try_call` would succeed now, for `index` >= 0 and a caller without the read lock."""
         # relaxed, both loads: the result is only a hint, and `try_call` checks again
-        return not self.word.load(memory_order_relaxed) & WRITER and self.reached.load(memory_order_relaxed) >= index
+        return not self.word.load(memory_order_relaxed) & WRITER_BIT and self.reached.load(memory_order_relaxed) >= index
 
     def is_reading(self) -> bool:
         """Whether the caller is inside a function that `try_call` has called."""
         if self.current_greenlet is not None:
             return self.current_greenlet() in self.greenlets
-        return position_of(&held_locks, <void*>self) >= 0
+        return find_held_lock(&held_locks, <void*>self) >= 0
 
     # ---- methods for the writer, the thread that applies commands
 
@@ -178,8 +178,8 @@ cdef class StateLock:
         After False, `drain` must succeed before the caller changes the state machine.
         """
         # acq_rel: pairs with the release in `leave`, so finished reads come before the changes to the state. A reader that
-        # finds the WRITER bit never enters.
-        return self.word.fetch_or(WRITER, memory_order_acq_rel) & ~WRITER == 0
+        # finds WRITER_BIT set never enters.
+        return self.word.fetch_or(WRITER_BIT, memory_order_acq_rel) & ~WRITER_BIT == 0
 
     def drain(self, int64_t limit_ns) -> bool:
         """Wait for the last reader to leave. Returns False after `limit_ns`."""
@@ -189,11 +189,11 @@ cdef class StateLock:
             while True:
                 # acquire: pairs with the release in `leave`, so finished reads come before the changes to the state
                 word = self.word.load(memory_order_acquire)
-                if word == WRITER or clock_monotonic_ns() >= deadline_ns:
+                if word == WRITER_BIT or clock_monotonic_ns() >= deadline_ns:
                     break
                 futex_wait(&self.word, word, deadline_ns)
-        self.is_overdue.store(word != WRITER, memory_order_relaxed)     # relaxed: the flag only triggers a warning
-        return word == WRITER
+        self.is_overdue.store(word != WRITER_BIT, memory_order_relaxed)  # relaxed: the flag only triggers a warning
+        return word == WRITER_BIT
 
     def unlock(self, int64_t index) -> None:
         """Record that the state has reached `index`, and admit readers again.
@@ -202,7 +202,7 @@ cdef class StateLock:
         """
         # release, both writes: they pair with the acquires in `enter`, so a reader sees everything that was applied
         self.reached.store(index, memory_order_release)
-        self.word.fetch_and(~<uint32_t>WRITER, memory_order_release)
+        self.word.fetch_and(~<uint32_t>WRITER_BIT, memory_order_release)
 
 
 cdef inline bint is_plain_number(object given) noexcept:
@@ -245,7 +245,7 @@ cdef class LeasedRead:
         cdef Cover cover
         if (timeout is None or is_plain_number(timeout)) and (max_age is None or (is_plain_number(max_age) and max_age >= 0)):
             cover = cover_unless_closed(self.fence)
-            if is_whole(cover):
+            if covers_all_keys(cover):
                 result = self.lock.call(function, cover.applied)
                 if result is not busy:
                     count_hit(&self.fence.fence.counts)

@@ -55,14 +55,14 @@ struct Vec {
 
     bool push(const T& value) noexcept {
         T copy = value;  // `value` may live inside this array, which can move
-        if (!provide(1)) return false;
+        if (!ensure_spare_capacity(1)) return false;
         data[size++] = copy;
         return true;
     }
 
     bool insert(std::size_t at, const T& value) noexcept {
         T copy = value;
-        if (!provide(1)) return false;
+        if (!ensure_spare_capacity(1)) return false;
         if (size != at)
             std::memmove(static_cast<void*>(data + at + 1), static_cast<void*>(data + at), (size - at) * sizeof(T));
         data[at] = copy;
@@ -94,7 +94,7 @@ struct Vec {
     bool is_filled() const noexcept { return !failed && size == capacity; }
 
     bool append(const void* elements, std::size_t count) noexcept {
-        if (!provide(count)) return false;
+        if (!ensure_spare_capacity(count)) return false;
         copy_in(elements, count);
         return true;
     }
@@ -105,7 +105,7 @@ struct Vec {
     }
 
     T* extend(std::size_t count) noexcept {
-        if ((data == nullptr && !grow(count)) || !provide(count)) return nullptr;
+        if ((data == nullptr && !grow(count)) || !ensure_spare_capacity(count)) return nullptr;
         size += count;
         return data + size - count;
     }
@@ -128,7 +128,7 @@ struct Vec {
 
     // Ensures capacity for `count` more elements. Differs from reserve(size + count) in two ways: the sum cannot
     // overflow, and under AddressSanitizer a larger, earlier reservation stays writable.
-    bool provide(std::size_t count) noexcept {
+    bool ensure_spare_capacity(std::size_t count) noexcept {
         if (__builtin_expect(count > capacity - size, 0) && !grow(count)) return false;
 #ifdef TENURE_POISONS
         if (size + count > capacity - poisoned) poison_from(size + count);
@@ -143,7 +143,7 @@ struct Vec {
         void* frame = __builtin_frame_address(0);
         __asan_report_error(__builtin_return_address(0), frame, frame, data + capacity, true, count * sizeof(T));
 #endif
-        if (provide(count)) return true;
+        if (ensure_spare_capacity(count)) return true;
         failed = true;
         return false;
     }

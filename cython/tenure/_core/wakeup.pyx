@@ -16,32 +16,32 @@ from tenure._core.posix cimport (
 )
 
 cdef enum:
-    QUIET = 0
-    TOLD = 1
-    ASLEEP = 2
+    WAKEUP_IDLE = 0
+    WAKEUP_NOTIFIED = 1
+    WAKEUP_ASLEEP = 2
 
 
 cdef void wakeup_notify(Wakeup* wakeup) noexcept nogil:
     # release: the sleeper sees what this thread wrote before notifying. No acquire is needed, because the old state
     # only decides whether to call `futex_wake`.
-    if wakeup.state.exchange(TOLD, memory_order_release) == ASLEEP:
+    if wakeup.state.exchange(WAKEUP_NOTIFIED, memory_order_release) == WAKEUP_ASLEEP:
         futex_wake(&wakeup.state, 1)
 
 
 cdef bint wakeup_wait(Wakeup* wakeup, int64_t deadline_ns) noexcept nogil:
-    cdef uint32_t seen = QUIET
+    cdef uint32_t seen = WAKEUP_IDLE
     cdef bint timed_out = False
     # acquire: pairs with the exchange in `wakeup_notify`, both if the swap succeeds and if it finds a notification
-    if not wakeup.state.compare_exchange_strong(seen, ASLEEP, memory_order_acquire):
+    if not wakeup.state.compare_exchange_strong(seen, WAKEUP_ASLEEP, memory_order_acquire):
         # acquire: consumes the notification, and makes the notifier's earlier writes visible
-        return wakeup.state.exchange(QUIET, memory_order_acquire) == TOLD
+        return wakeup.state.exchange(WAKEUP_IDLE, memory_order_acquire) == WAKEUP_NOTIFIED
     while not timed_out:
-        timed_out = futex_wait(&wakeup.state, ASLEEP, deadline_ns) == ETIMEDOUT
+        timed_out = futex_wait(&wakeup.state, WAKEUP_ASLEEP, deadline_ns) == ETIMEDOUT
         # acquire: pairs with the exchange in `wakeup_notify`
-        if wakeup.state.load(memory_order_acquire) == TOLD:
+        if wakeup.state.load(memory_order_acquire) == WAKEUP_NOTIFIED:
             break
     # acquire: consumes the notification with the notifier's earlier writes, even if the deadline has passed as well
-    return wakeup.state.exchange(QUIET, memory_order_acquire) == TOLD
+    return wakeup.state.exchange(WAKEUP_IDLE, memory_order_acquire) == WAKEUP_NOTIFIED
 
 
 cdef int loop_wakeup_open(LoopWakeup* wakeup) noexcept nogil:

@@ -7,7 +7,7 @@ from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport Transport
 from tenure._raft.types cimport Message as CMessage
 
-cdef struct Received:
+cdef struct ReceivedMessage:
     uint32_t group
     int64_t now_ns
     CMessage message            # owned
@@ -20,7 +20,7 @@ cdef struct Introduction:
 cdef struct Inbox:
     # State for the callbacks, which cannot use Python objects.
     Transport* transport
-    Vec[Received] received
+    Vec[ReceivedMessage] received
     Vec[uint64_t] unreachable
     Vec[Introduction] introductions
     Blob* greeting              # sent to each peer on connect; may be null

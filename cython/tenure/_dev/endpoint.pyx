@@ -14,12 +14,12 @@ from tenure._core.compiled cimport clock_monotonic_ns, clock_now_ns
 from tenure._core.posix cimport EINTR, EPOLL_CLOEXEC, close, epoll_create1, epoll_event, epoll_wait, errno
 from tenure._dev.raft.node cimport Message
 from tenure._net.compiled cimport (
-    CODEC_NO_MEMORY, CODEC_OK, NAME_BYTES, PROTOCOL_VERSION_MAX, ROUTE_DESTINATIONS, CodecResult, Destination,
-    PeerStatistics, Route, SecureContext, Transport, TransportCallbacks, TransportConfig, TransportStatistics, message_bytes,
-    message_decode, message_encode, transport_add_peer, transport_close, transport_flush, transport_on_event, transport_open,
-    transport_port, transport_remove_peer, transport_route, transport_send, transport_send_data,
-    transport_set_handshake_timeout, transport_set_identity, transport_set_peer_destinations, transport_set_tls,
-    transport_statistics, transport_tick, transport_totals,
+    CODEC_NO_MEMORY, CODEC_OK, HOST_NAME_BYTES, MAX_ROUTE_DESTINATIONS, PROTOCOL_VERSION_MAX, CodecResult, Destination,
+    PeerStatistics, Route, SecureContext, Transport, TransportCallbacks, TransportConfig, TransportStatistics,
+    message_bytes, message_decode, message_encode, transport_add_peer, transport_close, transport_flush, transport_on_event,
+    transport_open, transport_peer_statistics, transport_port, transport_remove_peer, transport_route, transport_send,
+    transport_send_data, transport_set_handshake_timeout, transport_set_identity, transport_set_peer_destinations,
+    transport_set_tls, transport_tick, transport_totals,
 )
 from tenure._raft.types cimport Message as CMessage, Snapshot, entries_push, message_release
 from tenure._net.compiled import CLOSE_REASON_NAMES, DIAL_ERRORS
@@ -28,7 +28,7 @@ import os
 
 cdef enum:
     EVENTS_PER_PASS = 64
-    GREETING = 9                # a kind of data that no host uses
+    DATA_GREETING = 9           # a kind of data that no host uses
 
 
 cdef bint share_message(const CMessage* source, CMessage* into) noexcept nogil:
@@ -52,7 +52,7 @@ cdef bint share_message(const CMessage* source, CMessage* into) noexcept nogil:
 
 cdef void on_deliver(void* context, uint32_t group, CMessage* message, int64_t now_ns) noexcept nogil:
     cdef Inbox* inbox = <Inbox*>context
-    cdef Received received
+    cdef ReceivedMessage received
     cdef int64_t until_ns
     received.group = group
     received.now_ns = now_ns
@@ -79,7 +79,7 @@ cdef void on_unreachable(void* context, uint64_t peer) noexcept nogil:
 
 cdef void on_connected(void* context, uint64_t peer) noexcept nogil:
     cdef Inbox* inbox = <Inbox*>context
-    transport_send_data(inbox.transport, peer, GREETING, inbox.greeting.bytes(), inbox.greeting.size, NULL, 0)
+    transport_send_data(inbox.transport, peer, DATA_GREETING, inbox.greeting.bytes(), inbox.greeting.size, NULL, 0)
 
 
 cdef void on_introduced(void* context, uint64_t host, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
@@ -113,7 +113,7 @@ cdef void pump_once(Inbox* inbox, int epoll_fd, int timeout_ms, int* result) noe
 
 cdef int fill_destination(Destination* destination, str host, uint16_t port) except -1:
     cdef bytes encoded = host.encode()
-    if len(encoded) >= NAME_BYTES:
+    if len(encoded) >= HOST_NAME_BYTES:
         raise ValueError("no host has so long a name")
     memset(destination, 0, sizeof(Destination))
     memcpy(destination.host, <const char*>encoded, len(encoded))
@@ -121,7 +121,7 @@ cdef int fill_destination(Destination* destination, str host, uint16_t port) exc
     return 0
 
 
-cdef tuple written_destination(const Destination* destination):
+cdef tuple destination_as_tuple(const Destination* destination):
     return (<bytes><const char*>destination.host).decode(), destination.port
 
 
@@ -133,7 +133,7 @@ cdef class Endpoint:
                   str address="127.0.0.1", uint16_t port=0, uint64_t max_frame_bytes=16 << 20,
                   uint64_t max_queued_bytes=64 << 20, bint meets_strangers=False, bytes greeting=None,
                   SecureContext tls=None):
-        """`greeting` is sent to each peer on connect, as GREETING data. Traffic is unencrypted without `tls`."""
+        """`greeting` is sent to each peer on connect, as DATA_GREETING data. Traffic is unencrypted without `tls`."""
         cdef TransportConfig config
         cdef TransportCallbacks callbacks
         cdef int error = 0
@@ -160,11 +160,11 @@ cdef class Endpoint:
         memset(&callbacks, 0, sizeof(callbacks))
         callbacks.context = &self.inbox
         callbacks.deliver = on_deliver
-        callbacks.unreachable = on_unreachable
+        callbacks.on_unreachable = on_unreachable
         if meets_strangers:
-            callbacks.introduced = on_introduced
+            callbacks.on_introduced = on_introduced
         if greeting is not None:
-            callbacks.connected = on_connected
+            callbacks.on_connected = on_connected
             self.inbox.greeting = blob_new(greeting, <uint32_t>len(greeting))
             if self.inbox.greeting == NULL:
                 raise MemoryError("no memory for a greeting")
@@ -207,10 +207,10 @@ cdef class Endpoint:
 
     def set_peer_destinations(self, uint64_t id, *destinations) -> None:
         """Set the addresses to try for the peer: (host, port), in order."""
-        cdef Destination known[ROUTE_DESTINATIONS]
+        cdef Destination known[MAX_ROUTE_DESTINATIONS]
         cdef uint32_t count = 0
         cdef int error
-        for host, port in destinations[:ROUTE_DESTINATIONS]:
+        for host, port in destinations[:MAX_ROUTE_DESTINATIONS]:
             fill_destination(&known[count], host, port)
             count += 1
         error = transport_set_peer_destinations(self.opened(), id, known, count)
@@ -226,8 +226,8 @@ cdef class Endpoint:
             raise KeyError(id)
         for i in range(route.count):
             destinations.append(
-                (*written_destination(&route.destinations[i].at), DIAL_ERRORS.get(route.destinations[i].last_error)))
-        return {"met": written_destination(&route.met), "places": destinations}
+                (*destination_as_tuple(&route.destinations[i].endpoint), DIAL_ERRORS.get(route.destinations[i].last_error)))
+        return {"met": destination_as_tuple(&route.reached_destination), "places": destinations}
 
     def remove_peer(self, uint64_t id) -> None:
         """Disconnect and remove a peer."""
@@ -307,7 +307,7 @@ cdef class Endpoint:
     def statistics(self, uint64_t peer) -> dict:
         """The counters of one peer."""
         cdef PeerStatistics statistics
-        if not transport_statistics(self.opened(), peer, &statistics):
+        if not transport_peer_statistics(self.opened(), peer, &statistics):
             raise KeyError(peer)
         return statistics
 

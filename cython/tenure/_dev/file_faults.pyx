@@ -25,7 +25,7 @@ from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_release
 
 from tenure._core.vec cimport Vec
 from tenure._storage.compiled cimport (
-    OPEN_CREATE, OPEN_EXISTING, PATH_BYTES, FileHooks, FileName, OpenHow, file_hooks_install, file_hooks_production,
+    OPEN_CREATE, OPEN_EXISTING, PATH_BYTES, FileHooks, FileName, OpenMode, file_hooks_install, file_hooks_production,
 )
 
 import errno as errno_names
@@ -85,68 +85,70 @@ cdef extern from *:
     int last_errno() noexcept nogil
     void sleep_ns(long long ns) noexcept nogil
 
-cdef enum Kind:
+cdef enum FileCallKind:
     SYNC = 0
     WRITE = 1
     RENAME = 2
     PREALLOCATE = 3
     OPEN = 4
     READ = 5
-    KINDS = 6
+    FILE_CALL_KINDS = 6
 
 KIND_NAMES = {"sync": SYNC, "write": WRITE, "rename": RENAME, "preallocate": PREALLOCATE, "open": OPEN, "read": READ}
 
 cdef struct InjectedError:
     uint64_t calls
-    uint64_t at                 # the call that fails, counted from 1; 0 = none
-    bint onwards                # later calls fail too
+    uint64_t failing_call       # the call that fails, counted from 1; 0 = none
+    bint is_persistent          # later calls fail too
     int32_t errno_value
 
-cdef enum HeldKind:
-    HELD_WRITE = 0
-    HELD_TRUNCATE = 1
-    HELD_PREALLOCATE = 2
-    HELD_CREATE = 3
-    HELD_RENAME = 4
-    HELD_UNLINK = 5
+cdef enum UnsyncedKind:
+    UNSYNCED_WRITE = 0
+    UNSYNCED_TRUNCATE = 1
+    UNSYNCED_PREALLOCATE = 2
+    UNSYNCED_CREATE = 3
+    UNSYNCED_RENAME = 4
+    UNSYNCED_UNLINK = 5
 
-cdef struct HeldChange:
+cdef struct UnsyncedChange:
     int kind
     uint64_t offset
     uint64_t size
     char* bytes
 
-cdef struct HeldFile:
+cdef struct UnsyncedFile:
     unsigned long long device
     unsigned long long inode
     int fd                      # a duplicate, which keeps the inode alive
     uint64_t size
-    Vec[HeldChange] changes
+    Vec[UnsyncedChange] changes
 
-cdef struct HeldName:
+cdef struct UnsyncedName:
     int kind
-    int fd                      # HELD_CREATE: our descriptor of the unnamed file
+    int fd                      # UNSYNCED_CREATE: our descriptor of the unnamed file
     char path[PATH_BYTES]
-    char to[PATH_BYTES]         # HELD_RENAME
+    char to[PATH_BYTES]         # UNSYNCED_RENAME
 
-cdef InjectedError injected_errors[KINDS]
+cdef InjectedError injected_errors[FILE_CALL_KINDS]
 cdef bint holding = False
 cdef size_t short_write = 0
 cdef uint64_t stall_at = 0
 cdef bint stall_onwards = False
 cdef int64_t stall_ns = 0       # negative: until `let_syncs_go`
 cdef atomic[int32_t] told
-cdef Vec[HeldFile] files
-cdef Vec[HeldName] names
+cdef Vec[UnsyncedFile] files
+cdef Vec[UnsyncedName] names
 cdef const FileHooks* real = file_hooks_production()
 
 
-cdef int meet(Kind kind, uint64_t* call) noexcept nogil:
+cdef int count_call(FileCallKind kind, uint64_t* call) noexcept nogil:
     """Count a call and return the errno to inject, or 0. Requires the mutex."""
     cdef InjectedError* injected = &injected_errors[<int> kind]
     injected.calls += 1
     call[0] = injected.calls
-    if injected.at and (injected.calls == injected.at or (injected.onwards and injected.calls > injected.at)):
+    if (injected.failing_call
+            and (injected.calls == injected.failing_call
+                 or (injected.is_persistent and injected.calls > injected.failing_call))):
         return injected.errno_value
     return 0
 
@@ -169,9 +171,9 @@ cdef void stall(uint64_t call) noexcept nogil:
 
 # ---- held files ----
 
-cdef HeldFile* held(int fd, bint create) noexcept nogil:
+cdef UnsyncedFile* get_unsynced_file(int fd, bint create) noexcept nogil:
     cdef size_t i
-    cdef HeldFile added
+    cdef UnsyncedFile added
     memset(&added, 0, sizeof(added))
     if not same_file(fd, &added.device, &added.inode):
         return NULL
@@ -186,7 +188,7 @@ cdef HeldFile* held(int fd, bint create) noexcept nogil:
     return &files.data[files.size - 1]
 
 
-cdef void forget(HeldFile* file) noexcept nogil:
+cdef void drop_unsynced_file(UnsyncedFile* file) noexcept nogil:
     cdef size_t i
     for i in range(file.changes.size):
         free(file.changes.data[i].bytes)
@@ -195,21 +197,21 @@ cdef void forget(HeldFile* file) noexcept nogil:
     files.remove(<size_t> (file - files.data))
 
 
-cdef int carry_out(HeldFile* file) noexcept nogil:
+cdef int apply_unsynced_changes(UnsyncedFile* file) noexcept nogil:
     """Apply the held operations to the real file, in order. 0 or an errno."""
     cdef size_t i
     cdef uint64_t done
     cdef ssize_t count
-    cdef HeldChange* change
+    cdef UnsyncedChange* change
     cdef int result = 0
     for i in range(file.changes.size):
         change = &file.changes.data[i]
         done = 0
-        if change.kind == HELD_TRUNCATE:
+        if change.kind == UNSYNCED_TRUNCATE:
             result = real.truncate(file.fd, change.size)
-        elif change.kind == HELD_PREALLOCATE:
+        elif change.kind == UNSYNCED_PREALLOCATE:
             result = real.preallocate(file.fd, change.size)
-        while change.kind == HELD_WRITE and done < change.size and result == 0:
+        while change.kind == UNSYNCED_WRITE and done < change.size and result == 0:
             count = real.write(file.fd, change.bytes + done, change.size - done, change.offset + done)
             if count <= 0:
                 result = -<int> count if count < 0 else EIO
@@ -219,22 +221,22 @@ cdef int carry_out(HeldFile* file) noexcept nogil:
     return result
 
 
-cdef int hold(int fd, int kind, const void* bytes, uint64_t size, uint64_t offset) noexcept nogil:
-    cdef HeldChange change
-    cdef HeldFile* file = held(fd, True)
+cdef int buffer_change(int fd, int kind, const void* bytes, uint64_t size, uint64_t offset) noexcept nogil:
+    cdef UnsyncedChange change
+    cdef UnsyncedFile* file = get_unsynced_file(fd, True)
     if file == NULL:
         return ENOMEM
     change.kind = kind
     change.offset = offset
     change.size = size
     change.bytes = NULL
-    if kind == HELD_WRITE:
+    if kind == UNSYNCED_WRITE:
         change.bytes = <char*> malloc(size + 1)
         if change.bytes == NULL:
             return ENOMEM
         memcpy(change.bytes, bytes, size)
         file.size = max(file.size, offset + size)
-    elif kind == HELD_TRUNCATE:
+    elif kind == UNSYNCED_TRUNCATE:
         file.size = size
     else:
         file.size = max(file.size, size)
@@ -244,10 +246,10 @@ cdef int hold(int fd, int kind, const void* bytes, uint64_t size, uint64_t offse
     return 0
 
 
-cdef ssize_t read_held(HeldFile* file, int fd, char* into, size_t size, uint64_t offset) noexcept nogil:
+cdef ssize_t read_unsynced(UnsyncedFile* file, int fd, char* into, size_t size, uint64_t offset) noexcept nogil:
     cdef size_t i
     cdef uint64_t begin, end
-    cdef HeldChange* change
+    cdef UnsyncedChange* change
     cdef ssize_t count
     if offset >= file.size:
         return 0
@@ -258,10 +260,10 @@ cdef ssize_t read_held(HeldFile* file, int fd, char* into, size_t size, uint64_t
     memset(into + count, 0, size - count)
     for i in range(file.changes.size):
         change = &file.changes.data[i]
-        if change.kind == HELD_TRUNCATE and change.size < offset + size:
+        if change.kind == UNSYNCED_TRUNCATE and change.size < offset + size:
             begin = max(change.size, offset)
             memset(into + (begin - offset), 0, offset + size - begin)
-        elif change.kind == HELD_WRITE:
+        elif change.kind == UNSYNCED_WRITE:
             begin = max(change.offset, offset)
             end = min(change.offset + change.size, offset + size)
             if begin < end:
@@ -271,15 +273,15 @@ cdef ssize_t read_held(HeldFile* file, int fd, char* into, size_t size, uint64_t
 
 # ---- held names ----
 
-cdef size_t folder_length(const char* path) noexcept nogil:
+cdef size_t folder_prefix_length(const char* path) noexcept nogil:
     cdef size_t length = strlen(path)
     while length > 0 and path[length - 1] != c"/":
         length -= 1
     return length
 
 
-cdef bint is_in(const char* path, const char* folder) noexcept nogil:
-    cdef size_t length = folder_length(path)
+cdef bint is_in_folder(const char* path, const char* folder) noexcept nogil:
+    cdef size_t length = folder_prefix_length(path)
     return length == strlen(folder) + 1 and strncmp(path, folder, length - 1) == 0
 
 
@@ -288,23 +290,23 @@ cdef void copy_path(char* into, const char* path) noexcept nogil:
     into[PATH_BYTES - 1] = 0
 
 
-cdef bint resolve(const char* path, char* name, int* fd) noexcept nogil:
+cdef bint resolve_path(const char* path, char* name, int* fd) noexcept nogil:
     """Resolve `path` through the buffered changes to a real name or an unnamed file. False if it was removed."""
     cdef size_t i = names.size
     fd[0] = -1
     copy_path(name, path)
     while i > 0:
         i -= 1
-        if names.data[i].kind == HELD_RENAME and strcmp(names.data[i].to, name) == 0:
+        if names.data[i].kind == UNSYNCED_RENAME and strcmp(names.data[i].to, name) == 0:
             copy_path(name, names.data[i].path)
         elif strcmp(names.data[i].path, name) == 0:
             fd[0] = names.data[i].fd
-            return names.data[i].kind == HELD_CREATE
+            return names.data[i].kind == UNSYNCED_CREATE
     return True
 
 
-cdef int hold_name(int kind, int fd, const char* path, const char* to) noexcept nogil:
-    cdef HeldName name
+cdef int buffer_name_change(int kind, int fd, const char* path, const char* to) noexcept nogil:
+    cdef UnsyncedName name
     name.kind = kind
     name.fd = fd
     copy_path(name.path, path)
@@ -312,19 +314,19 @@ cdef int hold_name(int kind, int fd, const char* path, const char* to) noexcept 
     return 0 if names.push(name) else ENOMEM
 
 
-cdef int carry_out_names(const char* folder) noexcept nogil:
+cdef int apply_unsynced_names(const char* folder) noexcept nogil:
     cdef size_t i = 0
-    cdef HeldName* name
+    cdef UnsyncedName* name
     cdef int result = 0
     while result == 0 and i < names.size:
         name = &names.data[i]
-        if not is_in(name.path, folder):
+        if not is_in_folder(name.path, folder):
             i += 1
             continue
-        if name.kind == HELD_CREATE:
+        if name.kind == UNSYNCED_CREATE:
             result = give_name(name.fd, name.path)
             close_duplicate(name.fd)
-        elif name.kind == HELD_RENAME:
+        elif name.kind == UNSYNCED_RENAME:
             result = real.rename(name.path, name.to)
         else:
             result = real.unlink(name.path)
@@ -332,10 +334,10 @@ cdef int carry_out_names(const char* folder) noexcept nogil:
     return result
 
 
-cdef void drop_everything() noexcept nogil:
+cdef void drop_all_unsynced() noexcept nogil:
     cdef size_t i
     while files.size:
-        forget(&files.data[0])
+        drop_unsynced_file(&files.data[0])
     for i in range(names.size):
         if names.data[i].fd >= 0:
             close_duplicate(names.data[i].fd)
@@ -344,17 +346,17 @@ cdef void drop_everything() noexcept nogil:
 
 # ---- hooks ----
 
-cdef int faulty_open(const char* path, OpenHow how, int* fd) noexcept nogil:
+cdef int faulty_open(const char* path, OpenMode how, int* fd) noexcept nogil:
     cdef char name[PATH_BYTES]
     cdef uint64_t call
     cdef int nameless, result, mine
     cdef bint exists = False
     faults_lock()
-    result = meet(OPEN, &call)
+    result = count_call(OPEN, &call)
     if result == 0 and not holding:
         result = real.open(path, how, fd)
     elif result == 0:
-        if resolve(path, name, &nameless):
+        if resolve_path(path, name, &nameless):
             result = 0
             if nameless >= 0:
                 fd[0] = open_again(nameless)
@@ -366,25 +368,25 @@ cdef int faulty_open(const char* path, OpenHow how, int* fd) noexcept nogil:
             if result == 0 and exists and fd[0] < 0:
                 result = last_errno()
             if result == 0 and exists and how == OPEN_CREATE:
-                result = hold(fd[0], HELD_TRUNCATE, NULL, 0, 0)
+                result = buffer_change(fd[0], UNSYNCED_TRUNCATE, NULL, 0, 0)
         if result == 0 and not exists:
             if how != OPEN_CREATE:
                 result = ENOENT
             else:
                 copy_path(name, path)
-                name[folder_length(name)] = 0
+                name[folder_prefix_length(name)] = 0
                 fd[0] = open_nameless(name)
                 mine = duplicate(fd[0]) if fd[0] >= 0 else -1
-                result = hold_name(HELD_CREATE, mine, path, b"") if mine >= 0 else last_errno()
+                result = buffer_name_change(UNSYNCED_CREATE, mine, path, b"") if mine >= 0 else last_errno()
     faults_unlock()
     return result
 
 
 cdef int faulty_size(int fd, uint64_t* size) noexcept nogil:
     cdef int result = 0
-    cdef HeldFile* file
+    cdef UnsyncedFile* file
     faults_lock()
-    file = held(fd, False)
+    file = get_unsynced_file(fd, False)
     if file != NULL:
         size[0] = file.size
     else:
@@ -396,12 +398,12 @@ cdef int faulty_size(int fd, uint64_t* size) noexcept nogil:
 cdef ssize_t faulty_read(int fd, void* into, size_t size, uint64_t offset) noexcept nogil:
     cdef uint64_t call
     cdef ssize_t count
-    cdef HeldFile* file
+    cdef UnsyncedFile* file
     faults_lock()
-    count = -meet(READ, &call)
+    count = -count_call(READ, &call)
     if count == 0:
-        file = held(fd, False)
-        count = read_held(file, fd, <char*> into, size, offset) if file != NULL else real.read(fd, into, size, offset)
+        file = get_unsynced_file(fd, False)
+        count = read_unsynced(file, fd, <char*> into, size, offset) if file != NULL else real.read(fd, into, size, offset)
     faults_unlock()
     return count
 
@@ -410,12 +412,12 @@ cdef ssize_t faulty_write(int fd, const void* data, size_t size, uint64_t offset
     cdef uint64_t call
     cdef ssize_t result
     faults_lock()
-    result = -meet(WRITE, &call)
+    result = -count_call(WRITE, &call)
     if result == 0:
         if short_write:
             size = min(size, short_write)
         if holding:
-            result = -hold(fd, HELD_WRITE, data, size, offset)
+            result = -buffer_change(fd, UNSYNCED_WRITE, data, size, offset)
             if result == 0:
                 result = size
         else:
@@ -428,9 +430,9 @@ cdef int faulty_preallocate(int fd, uint64_t size) noexcept nogil:
     cdef uint64_t call
     cdef int result
     faults_lock()
-    result = meet(PREALLOCATE, &call)
+    result = count_call(PREALLOCATE, &call)
     if result == 0:
-        result = hold(fd, HELD_PREALLOCATE, NULL, size, 0) if holding else real.preallocate(fd, size)
+        result = buffer_change(fd, UNSYNCED_PREALLOCATE, NULL, size, 0) if holding else real.preallocate(fd, size)
     faults_unlock()
     return result
 
@@ -438,25 +440,25 @@ cdef int faulty_preallocate(int fd, uint64_t size) noexcept nogil:
 cdef int faulty_truncate(int fd, uint64_t size) noexcept nogil:
     cdef int result
     faults_lock()
-    result = hold(fd, HELD_TRUNCATE, NULL, size, 0) if holding else real.truncate(fd, size)
+    result = buffer_change(fd, UNSYNCED_TRUNCATE, NULL, size, 0) if holding else real.truncate(fd, size)
     faults_unlock()
     return result
 
 
 cdef int faulty_sync(int fd) noexcept nogil:
     cdef uint64_t call
-    cdef HeldFile* file
+    cdef UnsyncedFile* file
     cdef int result
     faults_lock()
-    result = meet(SYNC, &call)
+    result = count_call(SYNC, &call)
     faults_unlock()
     stall(call)
     faults_lock()
-    file = held(fd, False)
+    file = get_unsynced_file(fd, False)
     if file != NULL:
         if result == 0:
-            result = carry_out(file)
-        forget(file)
+            result = apply_unsynced_changes(file)
+        drop_unsynced_file(file)
     faults_unlock()
     return result if result != 0 else real.sync(fd)
 
@@ -466,12 +468,12 @@ cdef int faulty_rename(const char* old, const char* new) noexcept nogil:
     cdef uint64_t call
     cdef int fd, result
     faults_lock()
-    result = meet(RENAME, &call)
+    result = count_call(RENAME, &call)
     if result == 0:
         if not holding:
             result = real.rename(old, new)
         else:
-            result = hold_name(HELD_RENAME, -1, old, new) if resolve(old, name, &fd) else ENOENT
+            result = buffer_name_change(UNSYNCED_RENAME, -1, old, new) if resolve_path(old, name, &fd) else ENOENT
     faults_unlock()
     return result
 
@@ -482,8 +484,8 @@ cdef int faulty_unlink(const char* path) noexcept nogil:
     faults_lock()
     if not holding:
         result = real.unlink(path)
-    elif resolve(path, name, &fd):
-        result = hold_name(HELD_UNLINK, -1, path, b"")
+    elif resolve_path(path, name, &fd):
+        result = buffer_name_change(UNSYNCED_UNLINK, -1, path, b"")
     faults_unlock()
     return result
 
@@ -492,7 +494,7 @@ cdef int faulty_exists(const char* path, bint* exists) noexcept nogil:
     cdef char name[PATH_BYTES]
     cdef int fd, result = 0
     faults_lock()
-    exists[0] = resolve(path, name, &fd)
+    exists[0] = resolve_path(path, name, &fd)
     if exists[0] and fd < 0:
         result = real.exists(name, exists)
     faults_unlock()
@@ -503,17 +505,17 @@ cdef int faulty_directory_sync(const char* path) noexcept nogil:
     cdef uint64_t call
     cdef int result
     faults_lock()
-    result = meet(SYNC, &call)
+    result = count_call(SYNC, &call)
     faults_unlock()
     stall(call)
     faults_lock()
     if result == 0:
-        result = carry_out_names(path)
+        result = apply_unsynced_names(path)
     faults_unlock()
     return result if result != 0 else real.directory_sync(path)
 
 
-cdef void list_without(Vec[FileName]* listed, const char* name) noexcept nogil:
+cdef void remove_from_listing(Vec[FileName]* listed, const char* name) noexcept nogil:
     cdef size_t i
     for i in range(listed.size):
         if strcmp(listed.data[i].text, name) == 0:
@@ -521,9 +523,9 @@ cdef void list_without(Vec[FileName]* listed, const char* name) noexcept nogil:
             return
 
 
-cdef int list_with(Vec[FileName]* listed, const char* name) noexcept nogil:
+cdef int add_to_listing(Vec[FileName]* listed, const char* name) noexcept nogil:
     cdef FileName added
-    list_without(listed, name)
+    remove_from_listing(listed, name)
     memset(&added, 0, sizeof(added))
     memcpy(added.text, name, min(strlen(name), sizeof(added.text) - 1))
     return 0 if listed.push(added) else ENOMEM
@@ -531,20 +533,20 @@ cdef int list_with(Vec[FileName]* listed, const char* name) noexcept nogil:
 
 cdef int faulty_directory_list(const char* path, Vec[FileName]* listed) noexcept nogil:
     cdef size_t i
-    cdef HeldName* name
+    cdef UnsyncedName* name
     cdef int result
     faults_lock()
     result = real.directory_list(path, listed)
     for i in range(names.size):
         name = &names.data[i]
-        if result != 0 or not is_in(name.path, path):
+        if result != 0 or not is_in_folder(name.path, path):
             continue
-        if name.kind != HELD_CREATE:
-            list_without(listed, name.path + folder_length(name.path))
-        if name.kind == HELD_CREATE:
-            result = list_with(listed, name.path + folder_length(name.path))
-        elif name.kind == HELD_RENAME:
-            result = list_with(listed, name.to + folder_length(name.to))
+        if name.kind != UNSYNCED_CREATE:
+            remove_from_listing(listed, name.path + folder_prefix_length(name.path))
+        if name.kind == UNSYNCED_CREATE:
+            result = add_to_listing(listed, name.path + folder_prefix_length(name.path))
+        elif name.kind == UNSYNCED_RENAME:
+            result = add_to_listing(listed, name.to + folder_prefix_length(name.to))
     faults_unlock()
     return result
 
@@ -561,7 +563,7 @@ faulty.sync = faulty_sync
 faulty.rename = faulty_rename
 faulty.unlink = faulty_unlink
 faulty.exists = faulty_exists
-faulty.has_lost_name = real.has_lost_name
+faulty.was_removed = real.was_removed
 faulty.directory_sync = faulty_directory_sync
 faulty.directory_list = faulty_directory_list
 
@@ -571,7 +573,7 @@ faulty.directory_list = faulty_directory_list
 UNITS_NS = {"ns": 1, "us": 1_000, "ms": 1_000_000, "s": 1_000_000_000}
 
 
-cdef tuple which_calls(str text):
+cdef tuple parse_call_range(str text):
     """Parse an optional `3:` or `3+:` prefix into (first call, onwards, remaining text)."""
     first, colon, rest = text.partition(":")
     if not colon:
@@ -579,7 +581,7 @@ cdef tuple which_calls(str text):
     return int(first.removesuffix("+")), first.endswith("+"), rest
 
 
-cdef int64_t duration_ns(str text) except? -2:
+cdef int64_t parse_duration_ns(str text) except? -2:
     if text == "until_told":
         return -1
     for unit, factor in UNITS_NS.items():
@@ -588,7 +590,7 @@ cdef int64_t duration_ns(str text) except? -2:
     raise ValueError(f"not a duration: {text!r}")
 
 
-cdef configure_item(str item):
+cdef apply_fault_setting(str item):
     global holding, short_write, stall_at, stall_onwards, stall_ns
     name, _, value = item.partition("=")
     if name == "hold_unsynced" and not value:
@@ -596,15 +598,16 @@ cdef configure_item(str item):
     elif name == "short_write":
         short_write = int(value)
     elif name == "stall_sync":
-        stall_at, stall_onwards, rest = which_calls(value)
-        stall_ns = duration_ns(rest)
+        stall_at, stall_onwards, rest = parse_call_range(value)
+        stall_ns = parse_duration_ns(rest)
     elif name.startswith("fail_") and name.removeprefix("fail_") in KIND_NAMES:
-        first, onwards, reason = which_calls(value)
+        first, onwards, reason = parse_call_range(value)
         number = getattr(errno_names, reason, None) if reason.startswith("E") else None
         if number is None:
             raise ValueError(f"not the name of an errno: {reason!r}")
         kind = <int> KIND_NAMES[name.removeprefix("fail_")]
-        injected_errors[kind].at, injected_errors[kind].onwards, injected_errors[kind].errno_value = first, onwards, number
+        injected_errors[kind].failing_call, injected_errors[kind].is_persistent, injected_errors[kind].errno_value = (
+            first, onwards, number)
     else:
         raise ValueError(f"not a storage fault: {item!r}")
 
@@ -614,7 +617,7 @@ def configure(str specification not None) -> None:
     clear()
     try:
         for item in specification.split(","):
-            configure_item(item.strip())
+            apply_fault_setting(item.strip())
     except BaseException:
         clear()
         raise
@@ -629,7 +632,7 @@ def clear() -> None:
     let_syncs_go()
     file_hooks_install(NULL)
     faults_lock()
-    drop_everything()
+    drop_all_unsynced()
     memset(injected_errors, 0, sizeof(injected_errors))
     holding = False
     short_write = stall_at = stall_ns = 0
@@ -639,7 +642,7 @@ def clear() -> None:
 def lose_power() -> None:
     """Discard all unsynced changes. The caller must reopen its files."""
     faults_lock()
-    drop_everything()
+    drop_all_unsynced()
     faults_unlock()
 
 
@@ -651,7 +654,7 @@ def let_syncs_go() -> None:
 
 def calls() -> dict[str, int]:
     """How often each kind of operation was called since `configure`."""
-    cdef InjectedError counted[<int> KINDS]
+    cdef InjectedError counted[<int> FILE_CALL_KINDS]
     faults_lock()
     memcpy(counted, injected_errors, sizeof(counted))
     faults_unlock()

@@ -4,9 +4,9 @@ from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._net.compiled cimport (
-    GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS,
+    GROUP_COUNT_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN, REFUSAL_CLUSTER, REFUSAL_CREDENTIALS,
     REFUSAL_DUPLICATE, REFUSAL_GROUPS, REFUSAL_MEMBER, REFUSAL_STALE, REFUSAL_TARGET, REFUSAL_VERSION, REFUSED_BYTES, Hello,
-    Refusal, Refused, hello_decode, hello_encode, refused_decode, refused_encode,
+    Refusal, RefusedFrame, hello_decode, hello_encode, refused_decode, refused_encode,
 )
 
 REFUSAL_NAMES = {
@@ -27,7 +27,7 @@ def build_hello(*, bytes cluster_id not None, uint64_t from_, uint64_t to, uint6
                 uint32_t groups=0) -> bytes:
     """The payload of a HELLO or WELCOME."""
     cdef Hello hello
-    cdef char encoded[HELLO_BYTES + GROUPS_BYTES]
+    cdef char encoded[HELLO_BYTES + GROUP_COUNT_BYTES]
     if len(cluster_id) != 16:
         raise ValueError("a cluster id has 16 bytes")
     memset(&hello, 0, sizeof(hello))
@@ -55,24 +55,24 @@ def parse_hello(bytes payload not None) -> dict | None:
 
 def parse_refused(bytes payload not None) -> dict | None:
     """The fields of a REFUSED, with its code by name, or None if it is invalid."""
-    cdef Refused refused
+    cdef RefusedFrame refused
     if not refused_decode(payload, <size_t>len(payload), &refused):
         return None
     return {
-        "code": REFUSAL_NAMES[refused.code], "alive": bool(refused.alive), "start_counter": refused.start_counter,
-        "word": (refused.word_term, refused.word_index), "group_nonce": refused.group_nonce,
+        "code": REFUSAL_NAMES[refused.code], "alive": bool(refused.is_duplicate_alive), "start_counter": refused.start_counter,
+        "word": (refused.acked_term, refused.acked_index), "group_nonce": refused.group_nonce,
     }
 
 
 def build_refused(int code, *, bint alive=False, uint64_t start_counter=0, tuple word=(0, 0),
                   uint64_t group_nonce=0) -> bytes:
     """The payload of a REFUSED."""
-    cdef Refused refused
+    cdef RefusedFrame refused
     cdef char encoded[REFUSED_BYTES]
     refused.code = <Refusal>code
-    refused.alive = alive
+    refused.is_duplicate_alive = alive
     refused.start_counter = start_counter
-    refused.word_term, refused.word_index = word
+    refused.acked_term, refused.acked_index = word
     refused.group_nonce = group_nonce
     refused.groups = 0
     return encoded[:refused_encode(&refused, encoded)]

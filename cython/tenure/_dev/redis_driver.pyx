@@ -9,12 +9,14 @@ from tenure._core.blob cimport Blob, blob_release
 from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_MAY_READ, FLAG_READ, FLAG_SESSION, Call, check_request, execute_atomic_write, execute_read, resume_atomic_write,
+    FLAG_READ, FLAG_SESSION, FLAG_TRY_READ_FIRST, Call, check_request, execute_atomic_write, execute_read,
+    resume_atomic_write,
 )
 from tenure._store.state.compiled cimport (
-    EFFECT_KINDS, Store, store_apply, store_digest, store_entry, store_lead, store_logged, store_new, store_release,
+    EFFECT_KIND_COUNT, Store, store_apply, store_become_leader, store_digest, store_new, store_on_entry_logged,
+    store_release, store_take_entry,
 )
-from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_tidy, versions_unpin
+from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_reclaim, versions_unpin
 
 import tenure._redis.commands.compiled  # no-cython-lint: registers the commands
 
@@ -34,8 +36,8 @@ cdef class RedisDriver:
         self.follower = store_new(0)
         if self.leader == NULL or self.follower == NULL:
             raise MemoryError("no memory for two stores")
-        store_lead(self.leader, 1, 0)
-        self.leader.head.kinds = EFFECT_KINDS - 1
+        store_become_leader(self.leader, 1, 0)
+        self.leader.head.max_effect_kind = EFFECT_KIND_COUNT - 1
 
     def __dealloc__(self):
         store_release(self.leader)
@@ -52,21 +54,22 @@ cdef class RedisDriver:
 
     cdef int commit(self) except -1:
         cdef bint failed
-        cdef Blob* entry = store_entry(self.leader, &failed)
+        cdef Blob* entry = store_take_entry(self.leader, &failed)
         if failed:
             raise MemoryError("no memory for an entry")
         if entry == NULL:
             return 0
         self.index += 1
         try:
-            if not store_logged(self.leader, self.index) or store_apply(self.leader, self.index, 1, entry.bytes(), entry.size):
+            if (not store_on_entry_logged(self.leader, self.index)
+                    or store_apply(self.leader, self.index, 1, entry.bytes(), entry.size)):
                 raise SystemError("the leader could not publish what it evaluated")
             if store_apply(self.follower, self.index, 1, entry.bytes(), entry.size):
                 raise SystemError("the follower could not apply what the leader evaluated")
         finally:
             blob_release(entry)
-        versions_tidy(self.leader.versions, 10_000)
-        versions_tidy(self.follower.versions, 10_000)
+        versions_reclaim(self.leader.versions, 10_000)
+        versions_reclaim(self.follower.versions, 10_000)
         if store_digest(self.leader) != store_digest(self.follower):
             raise SystemError("applying did not come to what evaluating did")
         return 0
@@ -76,7 +79,7 @@ cdef class RedisDriver:
         cdef const Root* root
         cdef int32_t slot
         cdef bint done
-        if c.command.flags & (FLAG_READ | FLAG_MAY_READ) and not as_atomic_write:
+        if c.command.flags & (FLAG_READ | FLAG_TRY_READ_FIRST) and not as_atomic_write:
             root = versions_pin(self.leader.versions, &slot)
             done = execute_read(c, self.leader.versions.base, root, self.now_ms)
             versions_unpin(self.leader.versions, slot)
@@ -133,7 +136,7 @@ cdef class RedisDriver:
             self.spent_ns = clock_monotonic_ns() - begin_ns
             if is_atomic_write:
                 self.commit()
-            if c.lost:
+            if c.out_of_memory:
                 raise MemoryError("no memory for a reply")
             return reply.data[:reply.size]
         finally:

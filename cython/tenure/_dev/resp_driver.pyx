@@ -7,9 +7,9 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport (
-    RESP_ERROR, RESP_MEMORY, RESP_MORE, RESP_REQUEST, RespLimits, RespParser, RespState, emit_array, emit_bulk, emit_error,
-    emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format, resp_integer, resp_next, resp_parse,
-    resp_release,
+    RESP_COMPLETE, RESP_ERROR, RESP_INCOMPLETE, RESP_OUT_OF_MEMORY, RespLimits, RespParser, RespState, emit_array,
+    emit_bulk, emit_error, emit_integer, emit_map, emit_nil, emit_raw, emit_set, emit_simple, resp_format_integer,
+    resp_parse, resp_parse_integer, resp_release, resp_reset,
 )
 
 
@@ -30,7 +30,7 @@ cdef class RequestParser:
                   uint64_t request_bytes=1_073_741_824, bint authenticated=True):
         memset(&self.parser, 0, sizeof(self.parser))
         memset(&self.input, 0, sizeof(self.input))
-        resp_next(&self.parser)
+        resp_reset(&self.parser)
         self.limits.arguments = arguments
         self.limits.argument_bytes = argument_bytes
         self.limits.request_bytes = request_bytes
@@ -46,7 +46,7 @@ cdef class RequestParser:
         Raises:
             ProtocolError: its `requests` holds those parsed before the error.
         """
-        cdef RespState state = RESP_MORE
+        cdef RespState state = RESP_INCOMPLETE
         cdef size_t begin = 0, i
         cdef list requests = []
         if not emit_raw(&self.input, data, len(data)):
@@ -54,7 +54,7 @@ cdef class RequestParser:
         while True:
             state = resp_parse(
                 &self.parser, self.input.data + begin, self.input.size - begin, &self.limits, self.authenticated)
-            if state != RESP_REQUEST:
+            if state != RESP_COMPLETE:
                 break
             requests.append([
                 PyBytes_FromStringAndSize(
@@ -62,9 +62,9 @@ cdef class RequestParser:
                 for i in range(self.parser.arguments.size)
             ])
             begin += self.parser.at
-            resp_next(&self.parser)
+            resp_reset(&self.parser)
         self.input.remove(0, begin)
-        if state == RESP_MEMORY:
+        if state == RESP_OUT_OF_MEMORY:
             raise MemoryError("no memory for a request")
         if state == RESP_ERROR:
             error = ProtocolError((<bytes>self.parser.error).decode("latin-1"))
@@ -121,10 +121,10 @@ cdef int append_reply(Vec[char]* out, object value, int protocol) except -1:
 def parse_integer(bytes text not None) -> int | None:
     """Parse an integer as commands do; None if invalid."""
     cdef int64_t value = 0
-    return value if resp_integer(text, len(text), &value) else None
+    return value if resp_parse_integer(text, len(text), &value) else None
 
 
 def format_integer(int64_t value) -> bytes:
     cdef char text[20]
-    cdef uint32_t size = resp_format(value, text)
+    cdef uint32_t size = resp_format_integer(value, text)
     return text[:size]

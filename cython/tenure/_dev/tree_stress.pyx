@@ -12,17 +12,17 @@ from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.tree.block_queue cimport BlockQueue
 from tenure._store.tree.compiled cimport (
-    BY_ALL, BY_KEY, ENTRIES, FORM_PLAIN, FORM_TREES, FRONT_BYTES, KEYSPACES, SHORT, Cursor, Database, Hold, Item, Key, Node,
-    Region, Root, Savepoint, Space, Trees, Versions, cursor_back, cursor_first, cursor_item, cursor_last, cursor_next,
-    cursor_seek, cursor_select, hold_end, inner_heads, item_at, item_content, item_key, item_value, key_compare, leaf_heads,
-    node_at, node_children, node_counts, node_items, node_prefix, retire_item, retire_tree, space_free, space_new,
-    space_take, tree_count, tree_find, tree_put, tree_rank, tree_remove, trees_in, versions_commit, versions_forget,
-    versions_free, versions_hold, versions_new, versions_pin, versions_ready, versions_return, versions_save, versions_seal,
-    versions_tidy, versions_unpin,
+    BY_FULL_KEY, BY_KEY, FORM_PLAIN, FORM_TREES, KEYSPACE_COUNT, MAX_NODE_ENTRIES, OMITS_SORT_PREFIX, SORT_PREFIX_BYTES,
+    CollectionTrees, Cursor, Database, Hold, Item, Key, Node, Region, Root, Savepoint, Space, Versions, cursor_first,
+    cursor_item, cursor_last, cursor_next, cursor_previous, cursor_seek, cursor_select, hold_end, inner_heads, item_at,
+    item_content, item_key, item_trees, item_value, key_compare, leaf_heads, node_at, node_children, node_counts,
+    node_items, node_prefix, retire_item, retire_tree, space_allocate, space_free, space_new, tree_count, tree_find,
+    tree_put, tree_rank, tree_remove, versions_commit, versions_discard_after, versions_free, versions_hold, versions_new,
+    versions_pin, versions_reclaim, versions_reserve, versions_roll_back, versions_save, versions_seal, versions_unpin,
 )
 
 
-cdef Key key_of(bytes data):
+cdef Key key_from_bytes(bytes data):
     cdef Key key
     key.bytes = data
     key.size = <uint32_t>len(data)
@@ -30,8 +30,8 @@ cdef Key key_of(bytes data):
 
 
 cdef Item* item_new(Versions* v, uint32_t shape, Key key, const char* value, uint32_t size) noexcept nogil:
-    cdef uint32_t cut = (shape & SHORT) * FRONT_BYTES
-    cdef Item* item = <Item*>space_take(v.space, sizeof(Item) + cut + key.size + size)
+    cdef uint32_t cut = (shape & OMITS_SORT_PREFIX) * SORT_PREFIX_BYTES
+    cdef Item* item = <Item*>space_allocate(v.space, sizeof(Item) + cut + key.size + size)
     item.birth = v.head.version
     item.key_size = cut + key.size
     item.value_size = <uint16_t>size
@@ -43,15 +43,15 @@ cdef Item* item_new(Versions* v, uint32_t shape, Key key, const char* value, uin
     return item
 
 
-cdef object bytes_of(Key key):
+cdef object key_to_bytes(Key key):
     return (<char*>key.bytes)[:key.size]
 
 
-cdef object value_of(const Item* item):
+cdef object value_to_bytes(const Item* item):
     return item_value(item)[:item.value_size]
 
 
-cdef uint32_t number_in(const Item* item) noexcept nogil:
+cdef uint32_t decode_item_number(const Item* item) noexcept nogil:
     """Return the number repeated in a value, or 0 if it is missing or torn."""
     cdef uint32_t number, other
     cdef uint32_t at
@@ -65,25 +65,25 @@ cdef uint32_t number_in(const Item* item) noexcept nogil:
     return number
 
 
-cdef str fault_of(const char* base, const Node* n, Key* low, Key* high, uint64_t* count):
+cdef str check_subtree(const char* base, const Node* n, Key* low, Key* high, uint64_t* count):
     """Describe the first defect in a subtree, or return None."""
     cdef int32_t i, begin = n.level != 0
     cdef uint64_t inside, total = 0
     cdef Key k, before, lower, upper
     cdef const Node* child
-    if n.count == 0 or n.count > n.capacity or n.capacity > ENTRIES + 4:
+    if n.count == 0 or n.count > n.capacity or n.capacity > MAX_NODE_ENTRIES + 4:
         return f"{n.count} entries in room for {n.capacity}"
     for i in range(begin, n.count):
         k = item_key(item_at(base, node_items(n)[i]), n.shape)
-        if k.size < n.skip or memcmp(k.bytes, node_prefix(n), n.skip):
-            return f"{bytes_of(k)} does not begin with its node's prefix"
+        if k.size < n.prefix_size or memcmp(k.bytes, node_prefix(n), n.prefix_size):
+            return f"{key_to_bytes(k)} does not begin with its node's prefix"
         if (inner_heads(n)[i] if n.level else leaf_heads(n)[i]) != (
-                int.from_bytes(bytes_of(k)[n.skip:].ljust(8, b"\0")[:8 if n.level else 4], "big")):
-            return f"the head of {bytes_of(k)} is not its own"
+                int.from_bytes(key_to_bytes(k)[n.prefix_size:].ljust(8, b"\0")[:8 if n.level else 4], "big")):
+            return f"the head of {key_to_bytes(k)} is not its own"
         if i > begin and key_compare(before, k) >= 0:
-            return f"{bytes_of(before)} stands before {bytes_of(k)}"
+            return f"{key_to_bytes(before)} stands before {key_to_bytes(k)}"
         if low != NULL and key_compare(low[0], k) > 0 or high != NULL and key_compare(k, high[0]) >= 0:
-            return f"{bytes_of(k)} stands outside of its node's range"
+            return f"{key_to_bytes(k)} stands outside of its node's range"
         before = k
     if n.level == 0:
         count[0] = n.count
@@ -96,7 +96,7 @@ cdef str fault_of(const char* base, const Node* n, Key* low, Key* high, uint64_t
             lower = item_key(item_at(base, node_items(n)[i]), n.shape)
         if i + 1 < n.count:
             upper = item_key(item_at(base, node_items(n)[i + 1]), n.shape)
-        fault = fault_of(base, child, &lower if i else low, &upper if i + 1 < n.count else high, &inside)
+        fault = check_subtree(base, child, &lower if i else low, &upper if i + 1 < n.count else high, &inside)
         if fault is not None:
             return fault
         if inside != node_counts(n)[i]:
@@ -106,21 +106,21 @@ cdef str fault_of(const char* base, const Node* n, Key* low, Key* high, uint64_t
     return None
 
 
-cdef str fault_of_tree(const char* base, uint32_t root):
+cdef str check_tree(const char* base, uint32_t root):
     cdef uint64_t count = 0
     if root == 0:
         return None
-    fault = fault_of(base, node_at(base, root), NULL, NULL, &count)
+    fault = check_subtree(base, node_at(base, root), NULL, NULL, &count)
     if fault is None and count != tree_count(base, root):
         return "the root counts wrongly"
     return fault
 
 
-cdef str fault_of_collection(const char* base, const Item* item):
-    cdef Trees trees = trees_in(item)
-    if trees.by_front and tree_count(base, trees.by_front) != tree_count(base, trees.root):
+cdef str check_collection(const char* base, const Item* item):
+    cdef CollectionTrees trees = item_trees(item)
+    if trees.by_sort_prefix and tree_count(base, trees.by_sort_prefix) != tree_count(base, trees.root):
         return "the two trees of a sorted set differ in size"
-    return fault_of_tree(base, trees.root) or fault_of_tree(base, trees.by_front)
+    return check_tree(base, trees.root) or check_tree(base, trees.by_sort_prefix)
 
 
 def store_fault(KeyValueMachine machine not None) -> str | None:
@@ -129,13 +129,13 @@ def store_fault(KeyValueMachine machine not None) -> str | None:
     cdef const Database* database
     cdef Cursor c
     cdef uint32_t i
-    for i in range(<uint32_t>KEYSPACES):
+    for i in range(<uint32_t>KEYSPACE_COUNT):
         database = &machine.store.versions.head.databases[i]
-        fault = fault_of_tree(base, database.keys) or fault_of_tree(base, database.ends)
+        fault = check_tree(base, database.keys) or check_tree(base, database.expiries)
         cursor_first(&c, base, database.keys)
         while fault is None and cursor_item(&c) != NULL:
             if cursor_item(&c).form == FORM_TREES:
-                fault = fault_of_collection(base, cursor_item(&c))
+                fault = check_collection(base, cursor_item(&c))
             cursor_next(&c)
         if fault is not None:
             return fault
@@ -145,7 +145,7 @@ def store_fault(KeyValueMachine machine not None) -> str | None:
 def slabs_taken(KeyValueMachine machine not None) -> int:
     """Count a store's allocated slabs, including any leaked by a load."""
     cdef const Region* region = machine.store.space.region
-    return region.slabs_cut - region.slabs_free
+    return region.slabs_high_water - region.slabs_free
 
 
 @cython.final
@@ -227,7 +227,7 @@ cdef class VersionedMap:
         self.versions = versions_new(self.space)
         if self.versions == NULL:
             raise MemoryError("no memory for versions")
-        self.shape = BY_KEY if short else BY_ALL
+        self.shape = BY_KEY if short else BY_FULL_KEY
         self.savepoints = []
 
     def __dealloc__(self):
@@ -243,11 +243,11 @@ cdef class VersionedMap:
             item = cursor_item(&c)
             if item == NULL:
                 return found
-            found.append((bytes_of(item_key(item, self.shape)), value_of(item)))
+            found.append((key_to_bytes(item_key(item, self.shape)), value_to_bytes(item)))
             cursor_next(&c)
 
     cdef int begin(self, uint64_t size) except -1:
-        if not versions_ready(self.versions, size, 1):
+        if not versions_reserve(self.versions, size, 1):
             raise MemoryError("the store is full")
         self.versions.head.version += 1
         return 0
@@ -258,10 +258,10 @@ cdef class VersionedMap:
         self.begin(len(key) + len(value) + 64 + 4096)      # new nodes included, so that a removal still fits afterwards
         old = tree_put(
             self.versions, &self.versions.head.databases[0].keys, self.shape,
-            item_new(self.versions, self.shape, key_of(key), value, <uint32_t>len(value)))
+            item_new(self.versions, self.shape, key_from_bytes(key), value, <uint32_t>len(value)))
         if old == NULL:
             return None
-        before = value_of(old)
+        before = value_to_bytes(old)
         retire_item(self.versions, old, True)
         return before
 
@@ -269,10 +269,10 @@ cdef class VersionedMap:
         """Remove a key in one atomic write, and return its value."""
         cdef Item* old
         self.begin(0)
-        old = tree_remove(self.versions, &self.versions.head.databases[0].keys, key_of(key))
+        old = tree_remove(self.versions, &self.versions.head.databases[0].keys, key_from_bytes(key))
         if old == NULL:
             return None
-        before = value_of(old)
+        before = value_to_bytes(old)
         retire_item(self.versions, old, True)
         return before
 
@@ -284,8 +284,8 @@ cdef class VersionedMap:
 
     def get(self, bytes key not None) -> bytes | None:
         """Read a key from the head."""
-        cdef Item* item = tree_find(self.space.base, self.versions.head.databases[0].keys, key_of(key))
-        return None if item == NULL else value_of(item)
+        cdef Item* item = tree_find(self.space.base, self.versions.head.databases[0].keys, key_from_bytes(key))
+        return None if item == NULL else value_to_bytes(item)
 
     def items(self) -> list:
         """The head's items, in order."""
@@ -304,23 +304,23 @@ cdef class VersionedMap:
         cdef uint32_t root = self.versions.head.databases[0].keys
         cdef Cursor c
         cdef Item* at
-        cdef uint64_t rank = tree_rank(self.space.base, root, key_of(key))
-        cursor_seek(&c, self.space.base, root, key_of(key))
+        cdef uint64_t rank = tree_rank(self.space.base, root, key_from_bytes(key))
+        cursor_seek(&c, self.space.base, root, key_from_bytes(key))
         at = cursor_item(&c)
-        found = None if at == NULL else bytes_of(item_key(at, self.shape))
+        found = None if at == NULL else key_to_bytes(item_key(at, self.shape))
         if at == NULL:
             cursor_last(&c, self.space.base, root)
         else:
-            cursor_back(&c)
+            cursor_previous(&c)
         at = cursor_item(&c)
-        before = None if at == NULL else bytes_of(item_key(at, self.shape))
+        before = None if at == NULL else key_to_bytes(item_key(at, self.shape))
         cursor_select(&c, self.space.base, root, rank)
         at = cursor_item(&c)
-        return rank, found, before, None if at == NULL else bytes_of(item_key(at, self.shape))
+        return rank, found, before, None if at == NULL else key_to_bytes(item_key(at, self.shape))
 
     def fault(self) -> str | None:
         """Check the head's tree and describe any defect."""
-        return fault_of_tree(self.space.base, self.versions.head.databases[0].keys)
+        return check_tree(self.space.base, self.versions.head.databases[0].keys)
 
     def save(self) -> None:
         """Set a savepoint for `undo`. May be nested."""
@@ -333,7 +333,7 @@ cdef class VersionedMap:
         cdef Savepoint savepoint
         cdef bytes saved = self.savepoints.pop()
         memcpy(&savepoint, <const char*>saved, sizeof(Savepoint))
-        versions_return(self.versions, &savepoint)
+        versions_roll_back(self.versions, &savepoint)
 
     def seal(self, uint64_t index) -> None:
         """Record that the head is the state after this entry."""
@@ -348,7 +348,7 @@ cdef class VersionedMap:
     def forget(self, uint64_t index) -> None:
         """Discard everything after that entry."""
         self.savepoints.clear()
-        versions_forget(self.versions, index)
+        versions_discard_after(self.versions, index)
 
     def hold(self) -> HeldMap:
         """Hold the committed state until it is released."""
@@ -373,17 +373,17 @@ cdef class VersionedMap:
 
     def tidy(self, uint32_t limit=1000) -> bool:
         """Free up to `limit` blocks that no reader can reach. Returns whether more are left."""
-        return versions_tidy(self.versions, limit)
+        return versions_reclaim(self.versions, limit)
 
     @property
     def version(self) -> int: return self.versions.head.version
     @property
-    def bytes_in_use(self) -> int: return self.space.in_use
+    def bytes_in_use(self) -> int: return self.space.used_bytes
 
     @property
     def blocks_freed(self) -> int:
         """Total nodes, items and roots freed."""
-        return self.space.given
+        return self.space.frees
 
     def write_rounds(self, uint32_t rounds, uint32_t keys, uint16_t value_size) -> None:
         """In each round, fill every key's value with the round number, then commit."""
@@ -401,7 +401,7 @@ cdef class VersionedMap:
                     value[at] = turn
                 self.versions.head.version += 1
                 for i in range(keys):
-                    if not versions_ready(self.versions, 2048, 1):
+                    if not versions_reserve(self.versions, 2048, 1):
                         break
                     key.bytes = <const char*>&i
                     old = tree_put(self.versions, &self.versions.head.databases[0].keys, self.shape,
@@ -428,8 +428,8 @@ cdef class VersionedMap:
                     key.bytes = <const char*>&i
                     item = tree_find(self.space.base, root.databases[0].keys, key)
                     if i == 0:
-                        turn = number_in(item)
-                    if number_in(item) != turn:
+                        turn = decode_item_number(item)
+                    if decode_item_number(item) != turn:
                         wrong += 1
                         break
                 versions_unpin(self.versions, slot)
@@ -455,7 +455,7 @@ cdef class VersionedMap:
             for i in range(first, first + count):
                 name[0] = i * scatter
                 name[1] = name[0] * 31
-                if not versions_ready(self.versions, 2048, 1):
+                if not versions_reserve(self.versions, 2048, 1):
                     break
                 self.versions.head.version += 1
                 old = tree_put(self.versions, &self.versions.head.databases[0].keys, self.shape,

@@ -24,12 +24,12 @@ from zlib import crc32
 from tenure.errors import TenureError
 
 cdef enum:
-    LONGEST = 1 << 16           # maximum request size
-    MAX_TABLES = 1024          # layout cache size
-    RECORD_HEADER = 5           # bytes before an item's JSON
-    NAMED_DIGITS = 36           # a request id's fixed prefix; a 16-digit counter follows
-    MAX_HEAD = 512             # response header bytes
-    MAX_HEADERS = 32           # per request
+    MAX_REQUEST_BYTES = 1 << 16    # maximum request size
+    MAX_CACHED_LAYOUTS = 1024      # layout cache size
+    RECORD_HEADER_BYTES = 5        # bytes before an item's JSON
+    REQUEST_ID_PREFIX_DIGITS = 36  # a request id's fixed prefix; a 16-digit counter follows
+    MAX_RESPONSE_HEAD_BYTES = 512  # response header bytes
+    MAX_HEADERS = 32               # per request
 
 cdef struct Attribute:
     Text name
@@ -39,19 +39,19 @@ cdef struct Attribute:
 cdef struct Request:
     const char* at              # next unread byte
     const char* end
-    Py_ssize_t length           # the declared body length; -1: not declared
-    bint gets_item
+    Py_ssize_t content_length   # the declared body length; -1: not declared
+    bint is_get_item
     Header headers[MAX_HEADERS]
     int header_count
     Text table
     Attribute key[2]
-    int attributes
+    int attribute_count
     int consistent              # -1: not given
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
 
-cdef inline bint takes(Request* r, const char* word) noexcept nogil:
+cdef inline bint consume_literal(Request* r, const char* word) noexcept nogil:
     """Consume `word` if it comes next. Returns whether it did."""
     cdef Py_ssize_t size = strlen(word)
     if r.end - r.at < size or memcmp(r.at, word, size) != 0:
@@ -60,29 +60,29 @@ cdef inline bint takes(Request* r, const char* word) noexcept nogil:
     return True
 
 
-cdef inline bint in_name(char letter) noexcept nogil:
+cdef inline bint is_header_name_char(char letter) noexcept nogil:
     return c"a" <= letter <= c"z" or c"A" <= letter <= c"Z" or c"0" <= letter <= c"9" or letter == c"-" or letter == c"_"
 
 
-cdef bint read_length(Request* r, Text value) noexcept nogil:
+cdef bint read_content_length(Request* r, Text value) noexcept nogil:
     cdef Py_ssize_t i
-    if r.length >= 0 or not 1 <= value.size <= 6:
+    if r.content_length >= 0 or not 1 <= value.size <= 6:
         return False
-    r.length = 0
+    r.content_length = 0
     for i in range(value.size):
         if not c"0" <= value.at[i] <= c"9":
             return False
-        r.length = r.length * 10 + value.at[i] - c"0"
+        r.content_length = r.content_length * 10 + value.at[i] - c"0"
     return True
 
 
 cdef bint read_header(Request* r) noexcept nogil:
     cdef Text name, value
     name.at = r.at
-    while r.at < r.end and in_name(r.at[0]):
+    while r.at < r.end and is_header_name_char(r.at[0]):
         r.at += 1
     name.size = r.at - name.at
-    if name.size == 0 or not takes(r, b":"):
+    if name.size == 0 or not consume_literal(r, b":"):
         return False
     while r.at < r.end and r.at[0] == c" ":
         r.at += 1
@@ -90,35 +90,35 @@ cdef bint read_header(Request* r) noexcept nogil:
     while r.at < r.end and 0x20 <= r.at[0] < 0x7F:
         r.at += 1
     value.size = r.at - value.at
-    if value.size == 0 or value.at[value.size - 1] == c" " or not takes(r, b"\r\n"):
+    if value.size == 0 or value.at[value.size - 1] == c" " or not consume_literal(r, b"\r\n"):
         return False
     if r.header_count == MAX_HEADERS:
         return False
     r.headers[r.header_count].name = name
     r.headers[r.header_count].value = value
     r.header_count += 1
-    if says(name, b"content-length"):
-        return read_length(r, value)
-    if says(name, b"x-amz-target"):
-        if r.gets_item or not equals_literal(value.at, value.size, b"DynamoDB_20120810.GetItem"):
+    if equals_nocase(name, b"content-length"):
+        return read_content_length(r, value)
+    if equals_nocase(name, b"x-amz-target"):
+        if r.is_get_item or not equals_literal(value.at, value.size, b"DynamoDB_20120810.GetItem"):
             return False
-        r.gets_item = True
+        r.is_get_item = True
         return True
-    if says(name, b"connection"):
-        return says(value, b"keep-alive")
+    if equals_nocase(name, b"connection"):
+        return equals_nocase(value, b"keep-alive")
     # These headers affect framing or access control, so use the general path.
-    return not (says(name, b"transfer-encoding") or says(name, b"expect") or says(name, b"upgrade") or says(name, b"origin")
-                or says(name, b"proxy-connection"))
+    return not (equals_nocase(name, b"transfer-encoding") or equals_nocase(name, b"expect") or equals_nocase(name, b"upgrade")
+                or equals_nocase(name, b"origin") or equals_nocase(name, b"proxy-connection"))
 
 
 cdef bint read_head(Request* r) noexcept nogil:
     """Like all `read_*` functions, returns False if the input needs the general path."""
-    if not takes(r, b"POST / HTTP/1.1\r\n"):
+    if not consume_literal(r, b"POST / HTTP/1.1\r\n"):
         return False
-    while not takes(r, b"\r\n"):
+    while not consume_literal(r, b"\r\n"):
         if not read_header(r):
             return False
-    return r.gets_item and r.length == r.end - r.at
+    return r.is_get_item and r.content_length == r.end - r.at
 
 
 cdef inline void skip_space(Request* r) noexcept nogil:
@@ -126,10 +126,10 @@ cdef inline void skip_space(Request* r) noexcept nogil:
         r.at += 1
 
 
-cdef inline bint takes_sign(Request* r, const char* sign) noexcept nogil:
+cdef inline bint consume_punctuation(Request* r, const char* sign) noexcept nogil:
     """Consume one JSON punctuation character and the space around it."""
     skip_space(r)
-    if not takes(r, sign):
+    if not consume_literal(r, sign):
         return False
     skip_space(r)
     return True
@@ -137,50 +137,51 @@ cdef inline bint takes_sign(Request* r, const char* sign) noexcept nogil:
 
 cdef bint read_text(Request* r, Text* text) noexcept nogil:
     """Read a printable ASCII string without escapes."""
-    if not takes(r, b'"'):
+    if not consume_literal(r, b'"'):
         return False
     text.at = r.at
     while r.at < r.end and 0x20 <= r.at[0] < 0x7F and r.at[0] != c'"' and r.at[0] != c"\\":
         r.at += 1
     text.size = r.at - text.at
-    return takes(r, b'"')
+    return consume_literal(r, b'"')
 
 
 cdef bint read_key(Request* r) noexcept nogil:
     cdef Attribute* one
-    if r.attributes or not takes_sign(r, b"{"):
+    if r.attribute_count or not consume_punctuation(r, b"{"):
         return False
-    while r.attributes < 2:
-        one = &r.key[r.attributes]
-        r.attributes += 1
-        if not (read_text(r, &one.name) and takes_sign(r, b":") and takes_sign(r, b"{") and read_text(r, &one.kind)
-                and takes_sign(r, b":") and read_text(r, &one.content) and takes_sign(r, b"}")):
+    while r.attribute_count < 2:
+        one = &r.key[r.attribute_count]
+        r.attribute_count += 1
+        if not (read_text(r, &one.name) and consume_punctuation(r, b":") and consume_punctuation(r, b"{")
+                and read_text(r, &one.kind)
+                and consume_punctuation(r, b":") and read_text(r, &one.content) and consume_punctuation(r, b"}")):
             return False
-        if not takes_sign(r, b","):
+        if not consume_punctuation(r, b","):
             break
-    return takes_sign(r, b"}")
+    return consume_punctuation(r, b"}")
 
 
-cdef bint read_member(Request* r) noexcept nogil:
+cdef bint read_json_member(Request* r) noexcept nogil:
     cdef Text name
-    if not (read_text(r, &name) and takes_sign(r, b":")):
+    if not (read_text(r, &name) and consume_punctuation(r, b":")):
         return False
     if equals_literal(name.at, name.size, b"TableName"):
         return r.table.size == 0 and read_text(r, &r.table) and r.table.size > 0
     if equals_literal(name.at, name.size, b"Key"):
         return read_key(r)
     if equals_literal(name.at, name.size, b"ConsistentRead") and r.consistent < 0:
-        r.consistent = takes(r, b"true")
-        return r.consistent or takes(r, b"false")
+        r.consistent = consume_literal(r, b"true")
+        return r.consistent or consume_literal(r, b"false")
     return False
 
 
 cdef bint read_body(Request* r) noexcept nogil:
-    if not takes_sign(r, b"{"):
+    if not consume_punctuation(r, b"{"):
         return False
-    while read_member(r):
-        if not takes_sign(r, b","):
-            return takes_sign(r, b"}") and r.at == r.end and r.table.size > 0 and r.attributes > 0
+    while read_json_member(r):
+        if not consume_punctuation(r, b","):
+            return consume_punctuation(r, b"}") and r.at == r.end and r.table.size > 0 and r.attribute_count > 0
     return False
 
 
@@ -226,7 +227,7 @@ cdef class PointReads:
         self.count_read = count_read
         self.layouts = {}
         self.signatures = signatures
-        self.name = os.urandom(NAMED_DIGITS // 2).hex().upper().encode()
+        self.name = os.urandom(REQUEST_ID_PREFIX_DIGITS // 2).hex().upper().encode()
 
     def answer(self, bytes data not None):
         """Answer the single request in `data`, or return None to use the general path."""
@@ -236,11 +237,11 @@ cdef class PointReads:
         cdef Text said
         r.at = PyBytes_AsString(data)
         r.end = r.at + len(data)
-        r.length = r.consistent = -1
-        r.gets_item = False
-        r.attributes = r.header_count = 0
+        r.content_length = r.consistent = -1
+        r.is_get_item = False
+        r.attribute_count = r.header_count = 0
         r.table.size = 0
-        if r.end - r.at > LONGEST or not read_head(&r):
+        if r.end - r.at > MAX_REQUEST_BYTES or not read_head(&r):
             return None
         said.at = r.at
         said.size = r.end - r.at
@@ -263,15 +264,15 @@ cdef class PointReads:
             return None
         if r.consistent == 1 and self.count_read is not None:
             self.count_read(True)
-        body = b"{}" if record is None else b'{"Item":' + record[RECORD_HEADER:] + b"}"
-        return self.with_head(body)
+        body = b"{}" if record is None else b'{"Item":' + record[RECORD_HEADER_BYTES:] + b"}"
+        return self.build_response(body)
 
     cdef Layout layout_of(self, bytes record):
         if record is None:
             return None
         found = self.layouts.get(record)
         if found is None:
-            if len(self.layouts) >= MAX_TABLES:
+            if len(self.layouts) >= MAX_CACHED_LAYOUTS:
                 self.layouts.clear()
             found = self.layouts[record] = self.layout(record)
         return found
@@ -282,13 +283,13 @@ cdef class PointReads:
         cdef Attribute* one
         cdef Text name
         cdef int at, i
-        if r.attributes != len(layout.names):
+        if r.attribute_count != len(layout.names):
             return None
-        for at in range(r.attributes):
+        for at in range(r.attribute_count):
             one = NULL
             name.at = layout.names[at]
             name.size = len(layout.names[at])
-            for i in range(r.attributes):
+            for i in range(r.attribute_count):
                 if r.key[i].name.size == name.size and memcmp(r.key[i].name.at, name.at, name.size) == 0:
                     one = &r.key[i]
             if one == NULL or one.kind.size != 1 or one.kind.at[:1] != layout.kinds[at] or one.kind.at[0] == c"B":
@@ -314,11 +315,11 @@ cdef class PointReads:
             self.second = now
         return self.date
 
-    cdef bytes with_head(self, bytes body):
-        cdef char head[MAX_HEAD]
+    cdef bytes build_response(self, bytes body):
+        cdef char head[MAX_RESPONSE_HEAD_BYTES]
         cdef Py_ssize_t size = len(body)
         cdef int head_size = snprintf(
-            head, MAX_HEAD,
+            head, MAX_RESPONSE_HEAD_BYTES,
             b"HTTP/1.1 200 OK\r\ndate: %s\r\nx-amzn-requestid: %s%016llX\r\ncontent-type: application/x-amz-json-1.0\r\n"
             b"x-amz-crc32: %u\r\ncontent-length: %zd\r\n\r\n",
             PyBytes_AsString(self.date_now()), PyBytes_AsString(self.name), <unsigned long long>self.answers,
@@ -326,7 +327,7 @@ cdef class PointReads:
         cdef bytes answer = PyBytes_FromStringAndSize(NULL, head_size + size)
         cdef Vec[char] out
         out.borrow(PyBytes_AsString(answer), len(answer))
-        out.put(head, min(head_size, MAX_HEAD - 1))
+        out.put(head, min(head_size, MAX_RESPONSE_HEAD_BYTES - 1))
         out.put(PyBytes_AsString(body), size)
         if not out.is_filled():
             raise SystemError("internal error: miscalculated the size of a response header")

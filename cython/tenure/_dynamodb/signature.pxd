@@ -24,8 +24,8 @@ cdef class Signatures:
     cdef object verifier, signer, signed_at
     cdef double max_skew_s
     cdef dict signers           # by the text before the signature in the Authorization header
-    cdef dict instants          # Unix times by X-Amz-Date value
+    cdef dict timestamps        # Unix times by X-Amz-Date value
     cdef Signer signer_of(self, bytes authorization)
-    cdef double instant_of(self, bytes moment) except? -1
+    cdef double timestamp_of(self, bytes moment) except? -1
     # Checks a POST to "/" without a query. False means that the general path must decide.
     cdef bint accept(self, const Header* headers, int count, Text body) except -1

@@ -12,7 +12,7 @@ cimport cython
 from libc.string cimport strlen
 
 from tenure._core.compiled cimport (
-    SHA256_BYTES, SHA256_LETTERS, Sha256, hmac_begin, hmac_end, sha256_add, sha256_begin, sha256_end, sha256_text,
+    SHA256_BYTES, SHA256_HEX_DIGITS, Sha256, hmac_begin, hmac_end_hex, sha256_add, sha256_begin, sha256_end_hex, sha256_hex,
 )
 
 import time
@@ -22,11 +22,11 @@ cdef extern from "<string.h>" nogil:
     void* memmem(const void* text, size_t size, const void* part, size_t part_size) noexcept
 
 cdef enum:
-    SIGNATURE = SHA256_LETTERS
-    MAX_KEPT = 256             # entries per cache
+    SIGNATURE_LENGTH = SHA256_HEX_DIGITS
+    MAX_CACHE_ENTRIES = 256    # entries per cache
 
 
-cdef bint says(Text text, const char* word) noexcept nogil:
+cdef bint equals_nocase(Text text, const char* word) noexcept nogil:
     """Compare case-insensitively. `word` must be lowercase."""
     cdef Py_ssize_t i
     if text.size != <Py_ssize_t>strlen(word):
@@ -37,40 +37,40 @@ cdef bint says(Text text, const char* word) noexcept nogil:
     return True
 
 
-cdef const Text* only(const Header* headers, int count, const char* name) noexcept nogil:
+cdef const Text* unique_header(const Header* headers, int count, const char* name) noexcept nogil:
     """The value of the header with that name; null if it is missing or repeated."""
     cdef const Text* found = NULL
     cdef int i
     for i in range(count):
-        if says(headers[i].name, name):
+        if equals_nocase(headers[i].name, name):
             if found != NULL:
                 return NULL
             found = &headers[i].value
     return found
 
 
-cdef inline void add(Sha256* hash, bytes text) noexcept:
+cdef inline void hash_bytes(Sha256* hash, bytes text) noexcept:
     sha256_add(hash, text, len(text))
 
 
-cdef bint add_headers(Sha256* hash, tuple names, const Header* headers, int count) except -1:
+cdef bint hash_headers(Sha256* hash, tuple names, const Header* headers, int count) except -1:
     """Hash the signed headers. False if one is missing, repeated, or has whitespace that signing removes."""
     cdef const Text* value
     cdef bytes name
     for name in names:
-        value = only(headers, count, name)
+        value = unique_header(headers, count, name)
         if value == NULL or memmem(value.at, value.size, <const char*>b"  ", strlen(b"  ")) != NULL:
             return False
-        add(hash, name)
-        add(hash, b":")
+        hash_bytes(hash, name)
+        hash_bytes(hash, b":")
         sha256_add(hash, value.at, value.size)
-        add(hash, b"\n")
+        hash_bytes(hash, b"\n")
     return True
 
 
-cdef int keep(dict kept, bytes name, what) except -1:
+cdef int cache_put(dict kept, bytes name, what) except -1:
     if name not in kept:
-        if len(kept) >= MAX_KEPT:
+        if len(kept) >= MAX_CACHE_ENTRIES:
             kept.clear()
         kept[name] = what
     return 0
@@ -107,49 +107,49 @@ cdef class Signatures:
         self.signed_at = signed_at
         self.max_skew_s = max_skew_s
         self.signers = {}
-        self.instants = {}
+        self.timestamps = {}
 
     cdef bint accept(self, const Header* headers, int count, Text body) except -1:
-        cdef const Text* said = only(headers, count, b"authorization")
-        cdef const Text* stamp = only(headers, count, b"x-amz-date")
+        cdef const Text* said = unique_header(headers, count, b"authorization")
+        cdef const Text* stamp = unique_header(headers, count, b"x-amz-date")
         cdef Signer signer
         cdef bytes authorization, moment
         cdef double signed_s, now_s
         cdef Sha256 hash
-        cdef char letters[SHA256_LETTERS]
-        if said == NULL or stamp == NULL or said.size <= SIGNATURE:
+        cdef char letters[SHA256_HEX_DIGITS]
+        if said == NULL or stamp == NULL or said.size <= SIGNATURE_LENGTH:
             return False
-        authorization = said.at[:said.size - SIGNATURE]
+        authorization = said.at[:said.size - SIGNATURE_LENGTH]
         moment = stamp.at[:stamp.size]
         signer = self.signer_of(authorization)
         if signer is None or not moment.startswith(signer.day):
             return False
-        signed_s = self.instant_of(moment)
+        signed_s = self.timestamp_of(moment)
         now_s = time.time()
         if signed_s < now_s - self.max_skew_s or signed_s > now_s + self.max_skew_s:
             return False
         # hash the canonical request
-        sha256_text(body.at, body.size, letters)
+        sha256_hex(body.at, body.size, letters)
         sha256_begin(&hash)
-        add(&hash, b"POST\n/\n\n")
-        if not add_headers(&hash, signer.names, headers, count):
+        hash_bytes(&hash, b"POST\n/\n\n")
+        if not hash_headers(&hash, signer.names, headers, count):
             return False
-        add(&hash, b"\n")
-        add(&hash, signer.joined)
-        add(&hash, b"\n")
-        sha256_add(&hash, letters, SHA256_LETTERS)
-        sha256_end(&hash, letters)
+        hash_bytes(&hash, b"\n")
+        hash_bytes(&hash, signer.joined)
+        hash_bytes(&hash, b"\n")
+        sha256_add(&hash, letters, SHA256_HEX_DIGITS)
+        sha256_end_hex(&hash, letters)
         # sign the hash
         hash = signer.derived.inner
-        add(&hash, b"AWS4-HMAC-SHA256\n")
-        add(&hash, moment)
-        add(&hash, signer.scope)
-        sha256_add(&hash, letters, SHA256_LETTERS)
-        hmac_end(&signer.derived, &hash, letters)
-        if not compare_digest(letters[:SHA256_LETTERS], said.at[said.size - SIGNATURE:said.size]):
+        hash_bytes(&hash, b"AWS4-HMAC-SHA256\n")
+        hash_bytes(&hash, moment)
+        hash_bytes(&hash, signer.scope)
+        sha256_add(&hash, letters, SHA256_HEX_DIGITS)
+        hmac_end_hex(&signer.derived, &hash, letters)
+        if not compare_digest(letters[:SHA256_HEX_DIGITS], said.at[said.size - SIGNATURE_LENGTH:said.size]):
             return False
-        keep(self.signers, authorization, signer)
-        keep(self.instants, moment, signed_s)
+        cache_put(self.signers, authorization, signer)
+        cache_put(self.timestamps, moment, signed_s)
         return True
 
     cdef Signer signer_of(self, bytes authorization):
@@ -160,6 +160,6 @@ cdef class Signatures:
             del self.signers[authorization]
         return self.signer(authorization)
 
-    cdef double instant_of(self, bytes moment) except? -1:
-        instant = self.instants.get(moment)
+    cdef double timestamp_of(self, bytes moment) except? -1:
+        instant = self.timestamps.get(moment)
         return self.signed_at(moment) if instant is None else instant

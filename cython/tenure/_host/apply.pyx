@@ -17,16 +17,17 @@ from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release
 from tenure._core.compiled cimport applied_publish, clock_monotonic_coarse_ns, clock_monotonic_ns, clock_now_ns
-from tenure._core.evaluation cimport MAX_TOGETHER, Committed
+from tenure._core.evaluation cimport MAX_APPLY_BATCH, CommittedEntry
 from tenure._host.group.compiled cimport (
-    answer_reads, divergence_note, member_fail, member_watch_lease, publish_freshness, publish_gauges, take_ready,
+    answer_reads, divergence_record, member_fail, member_record_lease_state, process_ready, publish_freshness,
+    publish_gauges,
 )
 from tenure._host.machines.compiled cimport (
-    DECISION_SKIP, code_note_propose, python_caught_up, python_hand, skip_decision, skipping_step,
+    DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_step,
 )
 from tenure._host.state.compiled cimport (
-    OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, Applied, Member, PendingProposal,
-    caller_answer, histogram_add, roster_learn,
+    OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, ApplyResult, Member, PendingProposal,
+    caller_answer, histogram_add, roster_apply_change,
 )
 from tenure._host.state.gauges cimport gauge_add, gauge_set
 from tenure._host.workers.compiled cimport WriteJob, write_job_free, writer_has_capacity, writer_push
@@ -35,8 +36,8 @@ from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
 
 cdef enum:
-    MAX_WRITES_IN_FLIGHT = 1024     # the limit on one member's pending log writes
-    ENTRY_COSTS_BYTES = 256         # the memory overhead of an entry, in addition to its command
+    MAX_WRITES_IN_FLIGHT = 1024        # the limit on one member's pending log writes
+    ENTRY_MEMORY_OVERHEAD_BYTES = 256  # the memory overhead of an entry, in addition to its command
     ENTRIES_PER_CLOCK_READING = 64
 
 
@@ -97,7 +98,7 @@ cdef void publish_and_answer(Member* m, uint64_t last, int64_t now_ns) noexcept 
     cdef size_t i
     applied_publish(m.applied, last)
     raft_applied(m.raft, last, now_ns)
-    divergence_note(m)
+    divergence_record(m)
     # publish the member's status before answering, so that a caller that has its answer never reads an older status
     publish_gauges(m)
     cdef int64_t applied_ns = clock_now_ns() if m.answers.size else 0
@@ -110,7 +111,7 @@ cdef void publish_and_answer(Member* m, uint64_t last, int64_t now_ns) noexcept 
     answer_reads(m)
 
 
-cdef void drop_applied(Member* m) noexcept nogil:
+cdef void drop_applied_entries(Member* m) noexcept nogil:
     if m.apply_head == m.to_apply.size:
         m.to_apply.clear()
         m.apply_head = 0
@@ -123,7 +124,7 @@ cdef inline int32_t count_voters(const Raft* r) noexcept nogil:
     return r.configuration.voters_count + r.configuration.outgoing_count
 
 
-cdef void store_commit(Member* m, uint64_t applied) noexcept nogil:
+cdef void persist_commit_index(Member* m, uint64_t applied) noexcept nogil:
     """Write the commit index, which is normally only piggybacked on other writes.
 
     Call this after voters are removed. Otherwise, after a restart, this member would still wait for their votes.
@@ -133,10 +134,11 @@ cdef void store_commit(Member* m, uint64_t applied) noexcept nogil:
     if job == NULL:
         return
     job.group = m.group
-    job.has_hard = True
-    job.hard = m.raft.told_hard     # the entries up to its commit index are queued already
+    job.has_hard_state = True
+    job.hard = m.raft.reported_hard_state  # the entries up to its commit index are queued already
     if m.python.present:
-        job.hard.commit = min(job.hard.commit, max(m.python.passed, applied))   # see `write_out` in member.pyx
+        # see `queue_log_write` in member.pyx
+        job.hard.commit = min(job.hard.commit, max(m.python.leader_applied_index, applied))
     job.queued_ns = now_ns
     if not writer_push(m.writer, job):
         write_job_free(job)
@@ -146,7 +148,7 @@ cdef void store_commit(Member* m, uint64_t applied) noexcept nogil:
         m.oldest_write_ns = now_ns
 
 
-cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
+cdef bint apply_membership_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
     """Apply a committed change of membership. Returns False if the change has made this member fail.
 
     If the Raft core rejects the change, every member ignores it. The proposer still gets OUTCOME_OK.
@@ -154,9 +156,9 @@ cdef bint follow_change(Member* m, const Entry* entry, int64_t now_ns) noexcept 
     cdef int32_t voters = count_voters(m.raft)
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
         # record the peer addresses that the entry carries; an invalid address only makes that peer unreachable
-        roster_learn(m.roster, entry)
+        roster_apply_change(m.roster, entry)
     if m.raft.failed == OK and count_voters(m.raft) < voters:
-        store_commit(m, entry.index)
+        persist_commit_index(m, entry.index)
     return m.raft.failed == OK
 
 
@@ -165,7 +167,7 @@ cdef inline void finish_entry(Member* m, int32_t code, Blob* value) noexcept nog
     cdef Entry* entry = &m.to_apply.data[m.apply_head]
     m.apply_head += 1
     m.unapplied_bytes -= entry_bytes(entry)
-    m.snapshots.total_bytes += ENTRY_COSTS_BYTES + entry_bytes(entry)
+    m.snapshots.total_bytes += ENTRY_MEMORY_OVERHEAD_BYTES + entry_bytes(entry)
     resolve_proposals(m, entry, code, value)
     blob_release(entry.data)
 
@@ -181,15 +183,15 @@ cdef size_t apply_batch(Member* m, int64_t deadline_ns) noexcept nogil:
 
     After 0, the caller must apply the entries one by one, with `apply_entry`.
     """
-    cdef Committed batch[MAX_TOGETHER]
+    cdef CommittedEntry batch[MAX_APPLY_BATCH]
     cdef const Entry* waiting = &m.to_apply.data[m.apply_head]
-    cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_TOGETHER), i
+    cdef size_t count = 0, limit = min(m.to_apply.size - m.apply_head, <size_t>MAX_APPLY_BATCH), i
     while count < limit and is_command(&waiting[count]):
         batch[count].index = waiting[count].index
         batch[count].bytes = waiting[count].data.bytes()
         batch[count].size = waiting[count].data.size
         count += 1
-    count = m.machine.evaluation.apply_together(m.machine.self, batch, count, deadline_ns)
+    count = m.machine.evaluation.apply_batch(m.machine.self, batch, count, deadline_ns)
     for i in range(count):
         m.snapshots.applied_bytes += batch[i].size
         finish_entry(m, OUTCOME_OK, NULL)
@@ -201,20 +203,20 @@ cdef inline int apply_entry(Member* m, int64_t now_ns) noexcept nogil:
     cdef const Entry* entry = &m.to_apply.data[m.apply_head]
     cdef Blob* value = NULL
     if is_change(entry):
-        if not follow_change(m, entry, now_ns):
+        if not apply_membership_change(m, entry, now_ns):
             return m.raft.failed
     elif is_command(entry):
         if not m.machine.apply(m.machine.self, entry.index, entry.term, entry.data.bytes(), entry.data.size, &value):
             blob_release(value)
-            return ERR_MEMORY if is_understood(m, entry) else <int>OUTCOME_NEWER
+            return ERR_MEMORY if can_decode(m, entry) else <int>OUTCOME_NEWER
         m.snapshots.applied_bytes += entry.data.size
     finish_entry(m, OUTCOME_OK, value)
     return OK
 
 
-cdef inline bint is_understood(const Member* m, const Entry* entry) noexcept nogil:
+cdef inline bint can_decode(const Member* m, const Entry* entry) noexcept nogil:
     """Whether this version of tenure can decode the command. If not, a newer version has written the command."""
-    return m.machine.evaluation == NULL or m.machine.evaluation.understands(
+    return m.machine.evaluation == NULL or m.machine.evaluation.can_decode(
         m.machine.self, entry.data.bytes(), entry.data.size)
 
 
@@ -248,34 +250,34 @@ cdef bint apply_native(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept 
         if is_past_deadline(deadline_ns, takes_batches or count % ENTRIES_PER_CLOCK_READING == 0):
             break
     if count:
-        end_pass(m, count, now_ns)
+        finish_applying(m, count, now_ns)
     if code != OK:
         member_fail(m, m.raft.failed if m.raft.failed != OK else code, OUTCOME_UNKNOWN)
     return code == OK and m.apply_head < m.to_apply.size
 
 
-cdef inline void end_pass(Member* m, size_t count, int64_t now_ns) noexcept nogil:
+cdef inline void finish_applying(Member* m, size_t count, int64_t now_ns) noexcept nogil:
     cdef uint64_t last = m.to_apply.data[m.apply_head - 1].index
     gauge_add(&m.gauges.applied_entries, count)
-    drop_applied(m)
+    drop_applied_entries(m)
     publish_and_answer(m, last, now_ns)
 
 
 # ------------------------------------------------------------------------------------------------ a machine in Python
 
-cdef int32_t outcome_of(const Member* m, const Entry* entry, const Applied* result) noexcept nogil:
-    if entry.kind == ENTRY_NORMAL and m.python.marks.size and skip_decision(m, entry.index) == DECISION_SKIP:
+cdef int32_t entry_outcome(const Member* m, const Entry* entry, const ApplyResult* result) noexcept nogil:
+    if entry.kind == ENTRY_NORMAL and m.python.skip_entries.size and skip_decision(m, entry.index) == DECISION_SKIP:
         return OUTCOME_SKIPPED
     return result.code
 
 
-cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t count, int64_t now_ns) noexcept nogil:
+cdef void member_applied(Member* m, uint64_t index, ApplyResult* results, size_t count, int64_t now_ns) noexcept nogil:
     """Records that the Python thread has applied all entries up to `index`, and answers their callers. `results` has one
     result for each entry, in log order. Takes ownership of the results' values.
     """
     cdef Entry* entry
-    cdef Applied none
-    cdef Applied* result
+    cdef ApplyResult none
+    cdef ApplyResult* result
     cdef size_t used = 0, i
     cdef uint64_t last = 0
     memset(&none, 0, sizeof(none))
@@ -288,32 +290,32 @@ cdef void member_applied(Member* m, uint64_t index, Applied* results, size_t cou
         last = entry.index
         m.snapshots.applied_bytes += entry_bytes(entry)
         if is_change(entry):
-            follow_change(m, entry, now_ns)
+            apply_membership_change(m, entry, now_ns)
         result = &results[used] if used < count else &none
-        finish_entry(m, outcome_of(m, entry, result), result.value)
+        finish_entry(m, entry_outcome(m, entry, result), result.value)
         result.value = NULL
         used += 1
     for i in range(count):
         blob_release(results[i].value)
     if last != 0:
         gauge_add(&m.gauges.applied_entries, count)
-        drop_applied(m)
-    python_caught_up(m, index, now_ns)
+        drop_applied_entries(m)
+    python_on_applied(m, index, now_ns)
     if last != 0:
         publish_and_answer(m, last, now_ns)
     else:
         answer_reads(m)
 
 
-cdef bint process_python(Member* m, int64_t now_ns) noexcept nogil:
+cdef bint process_python_machine(Member* m, int64_t now_ns) noexcept nogil:
     cdef bint more = False
     cdef int code = OK
     if m.python.first_term == 0 and m.raft.lead != 0:
         gauge_set(&m.python.first_term, m.raft.term)
-    if m.python.raised or m.python.marks.size:
+    if m.python.raised_index or m.python.skip_entries.size:
         code = skipping_step(m, now_ns, clock_monotonic_ns(), &more)
     if code == OK:
-        code = python_hand(m)
+        code = python_dispatch(m)
     if code != OK:
         member_fail(m, code, OUTCOME_UNKNOWN)
     return more
@@ -334,13 +336,13 @@ cdef bint member_send_early(Member* m, int64_t now_ns) noexcept nogil:
     if there are entries to write or apply, or if the role or leader has changed. Returns whether the messages were sent.
     """
     cdef const Raft* r = m.raft
-    if r.told_role != r.role or r.told_lead != r.lead:
+    if r.reported_role != r.role or r.reported_lead != r.lead:
         # The role or leader has changed since the last Ready. Taking a Ready now would announce the change to event
         # listeners long before the member's published status shows it.
         return False
     return (
         r.log.persisting >= raft_last_index(r) and r.log.applied >= r.log.committed and may_take_ready(m)
-        and take_ready(m, now_ns))
+        and process_ready(m, now_ns))
 
 
 cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcept nogil:
@@ -351,7 +353,7 @@ cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcep
     if m.python.present:
         code_note_propose(m, now_ns)
     while may_take_ready(m) and raft_has_ready(m.raft):
-        if not take_ready(m, now_ns):
+        if not process_ready(m, now_ns):
             break
         if not m.python.present and apply_native(m, now_ns, deadline_ns):
             more = True
@@ -360,12 +362,12 @@ cdef bint member_process(Member* m, int64_t now_ns, int64_t deadline_ns) noexcep
         member_fail(m, m.raft.failed, OUTCOME_UNKNOWN)
         return False
     if m.python.present:
-        more = process_python(m, now_ns)
+        more = process_python_machine(m, now_ns)
     elif m.apply_head < m.to_apply.size and not more:
         more = apply_native(m, now_ns, deadline_ns)
     if not m.stopped:
         publish_freshness(m, m.raft.fresh_ns)
-    member_watch_lease(m, now_ns)
+    member_record_lease_state(m, now_ns)
     publish_gauges(m)
     answer_reads(m)
     return more

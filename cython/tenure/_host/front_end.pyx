@@ -46,16 +46,16 @@ cdef void do_nothing(void* self) noexcept nogil:
 cdef class FrontEnd:
     """A protocol server on a host's loop. Compiled subclasses implement `open`."""
 
-    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCallbacks* calls) except -1:
         """Fill `calls` with callbacks that do nothing. A subclass then replaces the callbacks that it needs."""
         calls.start = start_nothing
         calls.on_event = ignore_event
-        calls.has_mail = calls.is_busy = has_no_work
+        calls.has_queued_work = calls.is_busy = has_no_work
         calls.serve = calls.tick = ignore_time
         calls.flush = flush_nothing
         calls.due_ns = never_due
-        calls.reached = ignore_peer
-        calls.data = ignore_data
+        calls.peer_connected = ignore_peer
+        calls.on_data = ignore_data
         calls.set_tls = ignore_tls
-        calls.stop = calls.end = calls.close = calls.free = calls.let_go = do_nothing
+        calls.stop = calls.end = calls.close = calls.free = calls.after_fork = do_nothing
         return 0

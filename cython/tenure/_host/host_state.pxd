@@ -23,7 +23,7 @@ cdef struct HostConfig:
     int64_t busy_poll_ns        # how long the loop polls for work before it sleeps; 0 disables polling
     # After an upgrade, the leader logs a new kind of store change only once all members have run, for this long, a
     # version of tenure that knows that kind.
-    int64_t trial_ns
+    int64_t upgrade_trial_ns
 
 
 cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
@@ -54,23 +54,23 @@ cdef struct Host:
     Directory* directory
     Wal* wal
     Writer* writer
-    FrontCalls fronts[MAX_FRONT_ENDS]
+    FrontCallbacks fronts[MAX_FRONT_ENDS]
     uint32_t fronts_count
     Snapshotter* snapshotter
     Vec[Replica] replicas       # indexed by group number
-    size_t turn                 # the group that the loop's next iteration processes first
-    int64_t check_ns             # CLOCK_MONOTONIC: when the loop next processes every group, even the idle ones
+    size_t next_group           # the group that the loop's next iteration processes first
+    int64_t full_pass_due_ns    # CLOCK_MONOTONIC: when the loop next processes every group, even the idle ones
     PeerLinks peer_links
     PeerInfos peer_infos
     Identity identity
 
 
-cdef inline Member* own_member(const Host* host) noexcept nogil:
+cdef inline Member* first_member(const Host* host) noexcept nogil:
     """The member of the host's first group."""
     return host.replicas.data[0].member
 
 
-cdef inline Replica* replica_of(Host* host, uint32_t group) noexcept nogil:
+cdef inline Replica* wake_replica(Host* host, uint32_t group) noexcept nogil:
     """Return a group's replica, and mark it so that the loop processes it. Null if the host has no such group."""
     if group >= host.replicas.size:
         return NULL

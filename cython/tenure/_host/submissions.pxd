@@ -6,8 +6,8 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.compiled cimport LeaseWord, PushResult
-from tenure._host.machines.compiled cimport Pieces
-from tenure._host.state.compiled cimport Applied, Waiter
+from tenure._host.machines.compiled cimport DumpChunks
+from tenure._host.state.compiled cimport ApplyResult, Waiter
 from tenure._net.compiled cimport TlsContext
 
 cdef enum SubmissionKind:
@@ -19,8 +19,8 @@ cdef enum SubmissionKind:
     SUBMIT_APPLIED = 6          # argument: the last index that a Python state machine has applied; see `results`
     # payload: a change of membership. argument: bit 0 is set if the change must not use joint consensus; the higher
     # bits hold the index of the configuration that the change was checked against
-    SUBMIT_CHANGE = 8
-    SUBMIT_MEMBERS = 9          # answered with the configuration and the members' addresses (`member_members`)
+    SUBMIT_CONF_CHANGE = 8
+    SUBMIT_MEMBERS = 9          # answered with the configuration and the members' addresses (`member_encode_membership`)
     SUBMIT_SNAPSHOT = 10        # asks for a snapshot; answered at once with the index that it will cover
     # stops the member because its Python state machine, or that machine's thread, cannot continue; argument: the error
     # code
@@ -29,13 +29,13 @@ cdef enum SubmissionKind:
     SUBMIT_DROP_DEPENDENT = 12
     # answered with the latest diagnosis of this host's membership, such as why it waits (`peer_info_report`)
     SUBMIT_MEMBERSHIP_STATUS = 15
-    # assigns a member id to a peer. payload: an Assignment (`peers/peer_info.pxd`); argument: the peer to send it to
-    SUBMIT_ASSIGN = 16
+    # assigns a member id to a peer. payload: an IdAssignment (`peers/peer_info.pxd`); argument: the peer to send it to
+    SUBMIT_ASSIGN_ID = 16
     # asks the host at an address for its identity. payload: the address; argument: the expected member id
-    SUBMIT_MEET = 17
+    SUBMIT_PROBE = 17
     # like SUBMIT_PROPOSE, but forwarded to the leader; answered once the command is applied here
     SUBMIT_DELIVER = 13
-    SUBMIT_PEERS = 21           # answered with the state of each peer's connection (`links_peers`)
+    SUBMIT_PEERS = 21           # answered with the state of each peer's connection (`links_encode_peers`)
     SUBMIT_CREDENTIALS = 20     # replaces the TLS contexts with `members_tls` and `clients_tls`
     SUBMIT_RELEASE_GRANT = 22   # gives up this follower's permission to read locally, until the next quorum read
     # a Python state machine raised an exception. argument: the index of the command that raised, or 0 if it may have
@@ -50,7 +50,7 @@ cdef enum MachineFlag:
     FROM_ENVIRONMENT = 1        # SUBMIT_RAISED: see `PythonMachine.is_from_environment`
     DUMP_AFTER_ROLLBACK = 2     # SUBMIT_RAISED
     AWAITS_CHECK = 4            # SUBMIT_DUMPED: a SUBMIT_CHECKED follows
-    IS_SOUND = 8                # SUBMIT_CHECKED
+    PASSED_CHECK = 8            # SUBMIT_CHECKED
 
 cdef struct Submission:
     int32_t kind
@@ -61,10 +61,10 @@ cdef struct Submission:
     # if `generation` is not the current one, which means that the restore of a snapshot has begun since.
     uint32_t generation
     uint32_t flags              # of `MachineFlag`
-    int64_t rest_ns             # see `snapshots_checked`
-    Applied* results
+    int64_t cooldown_ns         # see `snapshots_on_dump_checked`
+    ApplyResult* results
     size_t results_count
-    Pieces* dump
+    DumpChunks* dump
     uint64_t hash
     LeaseWord* lease            # for SUBMIT_ADD_DEPENDENT and SUBMIT_DROP_DEPENDENT; an owned reference
     Waiter* waiter
@@ -79,5 +79,5 @@ cdef bint host_submit(Host* host, Submission* submission) noexcept nogil
 # Like `host_submit`, but leaves it to the caller to wake the loop.
 cdef bint host_enqueue(Host* host, Submission* submission) noexcept nogil
 # Queues a Python state machine's report. Accepted even after `close`, until the loop exits, because pending calls need it.
-cdef PushResult host_report(Host* host, Submission* submission) noexcept nogil
+cdef PushResult host_submit_report(Host* host, Submission* submission) noexcept nogil
 cdef void submission_free(Submission* submission) noexcept nogil

@@ -4,7 +4,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memmove
 
 cdef enum:
-    SMALLEST_BYTES = 4096
+    MIN_BUFFER_BYTES = 4096
 
 
 cdef char* buffer_reserve(Buffer* buffer, size_t count, size_t limit) noexcept nogil:
@@ -18,7 +18,7 @@ cdef char* buffer_reserve(Buffer* buffer, size_t count, size_t limit) noexcept n
         memmove(buffer.data, buffer.data + buffer.begin, size)
     else:
         # with a capacity of twice the limit, compaction always suffices, so never grow beyond that
-        grown = max(buffer.capacity * 2, <size_t>SMALLEST_BYTES)
+        grown = max(buffer.capacity * 2, <size_t>MIN_BUFFER_BYTES)
         if grown > limit * 2:
             grown = limit * 2
         if grown < size + count:

@@ -7,9 +7,10 @@ cdef enum:
     RESOLVER_SLOT = 0xFFFFFE
     BACKOFF_START_NS = 20 * 1000 * 1000
 
-# Wrap code that may run callbacks in `enter` and `leave`. The outermost `leave` frees whatever was closed, even the transport.
-cdef inline void enter(Transport* t) noexcept nogil:
-    t.depth += 1
+# Wrap code that may run callbacks in `transport_enter` and `transport_leave`. The outermost `transport_leave` frees
+# whatever was closed, even the transport.
+cdef inline void transport_enter(Transport* t) noexcept nogil:
+    t.call_depth += 1
 
 
 # Returns null if there is no such peer.

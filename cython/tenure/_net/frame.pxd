@@ -27,7 +27,7 @@ cdef enum FrameType:
     FRAME_DATA = 5              # the host's own data; the group field holds its kind
 
 cdef enum FrameResult:
-    FRAME_WHOLE = 0
+    FRAME_COMPLETE = 0
     FRAME_INCOMPLETE = 1
     FRAME_BAD_MAGIC = 2
     FRAME_BAD_VERSION = 3

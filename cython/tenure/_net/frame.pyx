@@ -13,12 +13,12 @@ cdef enum:
     FRAME_FLAGS_OFFSET = 6
     FRAME_GROUP_OFFSET = 8
     FRAME_LENGTH_OFFSET = 12
-    CHECKSUM_OFFSET = 16
+    FRAME_CHECKSUM_OFFSET = 16
 
 cdef const char* MAGIC = b"TNRE"
 
 RESULT_NAMES = {
-    FRAME_WHOLE: "whole",
+    FRAME_COMPLETE: "whole",
     FRAME_INCOMPLETE: "incomplete",
     FRAME_BAD_MAGIC: "bad_magic",
     FRAME_BAD_VERSION: "bad_version",
@@ -33,7 +33,7 @@ HEADER_BYTES = int(FRAME_HEADER_BYTES)
 
 
 cdef uint32_t checksum(const char* frame, uint32_t payload_bytes) noexcept nogil:
-    return crc32c(crc32c(0, frame, CHECKSUM_OFFSET), frame + FRAME_HEADER_BYTES, payload_bytes)
+    return crc32c(crc32c(0, frame, FRAME_CHECKSUM_OFFSET), frame + FRAME_HEADER_BYTES, payload_bytes)
 
 
 cdef FrameResult frame_parse(const char* data, size_t size, uint64_t max_frame_bytes, Frame* into) noexcept nogil:
@@ -57,9 +57,9 @@ cdef FrameResult frame_parse(const char* data, size_t size, uint64_t max_frame_b
     into.bytes = <uint64_t>into.payload_bytes + FRAME_HEADER_BYTES
     if size < into.bytes:
         return FRAME_INCOMPLETE
-    if wire_get32(data + CHECKSUM_OFFSET) != checksum(data, into.payload_bytes):
+    if wire_get32(data + FRAME_CHECKSUM_OFFSET) != checksum(data, into.payload_bytes):
         return FRAME_BAD_CHECKSUM
-    return FRAME_WHOLE
+    return FRAME_COMPLETE
 
 
 cdef void frame_seal(char* frame, uint8_t type, uint32_t group, uint32_t payload_bytes) noexcept nogil:
@@ -69,7 +69,7 @@ cdef void frame_seal(char* frame, uint8_t type, uint32_t group, uint32_t payload
     wire_put16(frame + FRAME_FLAGS_OFFSET, 0)
     wire_put32(frame + FRAME_GROUP_OFFSET, group)
     wire_put32(frame + FRAME_LENGTH_OFFSET, payload_bytes)
-    wire_put32(frame + CHECKSUM_OFFSET, checksum(frame, payload_bytes))
+    wire_put32(frame + FRAME_CHECKSUM_OFFSET, checksum(frame, payload_bytes))
 
 
 def build(uint8_t type, uint32_t group, bytes payload not None) -> bytes:
@@ -83,6 +83,6 @@ def parse(bytes data not None, uint64_t max_frame_bytes) -> tuple:
     """(result, frame bytes, type, group, payload); the last three are None unless the result is "whole"."""
     cdef Frame frame
     cdef FrameResult result = frame_parse(data, <size_t>len(data), max_frame_bytes, &frame)
-    if result != FRAME_WHOLE:
+    if result != FRAME_COMPLETE:
         return RESULT_NAMES[result], frame.bytes, None, None, None
     return RESULT_NAMES[result], frame.bytes, frame.type, frame.group, frame.payload[:frame.payload_bytes]

@@ -22,15 +22,15 @@ cdef enum:
     REFUSED_GROUP_NONCE_OFFSET = 32
 
 
-cdef uint32_t append_groups(char* frame, uint32_t size, uint32_t groups) noexcept nogil:
+cdef uint32_t append_group_count(char* frame, uint32_t size, uint32_t groups) noexcept nogil:
     if groups == 0:
         return size
     wire_put32(frame + size, groups)
-    return size + GROUPS_BYTES
+    return size + GROUP_COUNT_BYTES
 
 
-cdef uint32_t groups_after(const char* frame, size_t size, size_t offset) noexcept nogil:
-    return wire_get32(frame + offset) if size >= offset + GROUPS_BYTES else 0
+cdef uint32_t read_group_count(const char* frame, size_t size, size_t offset) noexcept nogil:
+    return wire_get32(frame + offset) if size >= offset + GROUP_COUNT_BYTES else 0
 
 
 cdef uint32_t hello_encode(const Hello* hello, char* into) noexcept nogil:
@@ -42,7 +42,7 @@ cdef uint32_t hello_encode(const Hello* hello, char* into) noexcept nogil:
     wire_put64(into + HELLO_TO_OFFSET, hello.to)
     wire_put64(into + HELLO_START_COUNTER_OFFSET, hello.start_counter)
     wire_put64(into + HELLO_NONCE_OFFSET, hello.nonce)
-    return append_groups(into, HELLO_BYTES, hello.groups)
+    return append_group_count(into, HELLO_BYTES, hello.groups)
 
 
 cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogil:
@@ -55,21 +55,21 @@ cdef bint hello_decode(const char* data, size_t size, Hello* into) noexcept nogi
     into.to = wire_get64(data + HELLO_TO_OFFSET)
     into.start_counter = wire_get64(data + HELLO_START_COUNTER_OFFSET)
     into.nonce = wire_get64(data + HELLO_NONCE_OFFSET)
-    into.groups = groups_after(data, size, HELLO_BYTES)
+    into.groups = read_group_count(data, size, HELLO_BYTES)
     return into.version_min <= into.version_max
 
 
-cdef uint32_t refused_encode(const Refused* refused, char* into) noexcept nogil:
+cdef uint32_t refused_encode(const RefusedFrame* refused, char* into) noexcept nogil:
     wire_put32(into, refused.code)
-    wire_put32(into + REFUSED_ALIVE_OFFSET, refused.alive)
+    wire_put32(into + REFUSED_ALIVE_OFFSET, refused.is_duplicate_alive)
     wire_put64(into + REFUSED_START_COUNTER_OFFSET, refused.start_counter)
-    wire_put64(into + REFUSED_TERM_OFFSET, refused.word_term)
-    wire_put64(into + REFUSED_INDEX_OFFSET, refused.word_index)
+    wire_put64(into + REFUSED_TERM_OFFSET, refused.acked_term)
+    wire_put64(into + REFUSED_INDEX_OFFSET, refused.acked_index)
     wire_put64(into + REFUSED_GROUP_NONCE_OFFSET, refused.group_nonce)
-    return append_groups(into, REFUSED_BYTES, refused.groups)
+    return append_group_count(into, REFUSED_BYTES, refused.groups)
 
 
-cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept nogil:
+cdef bint refused_decode(const char* data, size_t size, RefusedFrame* into) noexcept nogil:
     cdef char known[REFUSED_BYTES]
     cdef uint32_t code, alive
     if size < sizeof(code):
@@ -81,13 +81,13 @@ cdef bint refused_decode(const char* data, size_t size, Refused* into) noexcept 
     if code == REFUSAL_NONE or alive > 1:
         return False
     # a later build may have reasons that this one does not know
-    into.code = <Refusal>code if code < REFUSAL_CODES else REFUSAL_VERSION
-    into.alive = alive
+    into.code = <Refusal>code if code < REFUSAL_CODE_COUNT else REFUSAL_VERSION
+    into.is_duplicate_alive = alive
     into.start_counter = wire_get64(known + REFUSED_START_COUNTER_OFFSET)
-    into.word_term = wire_get64(known + REFUSED_TERM_OFFSET)
-    into.word_index = wire_get64(known + REFUSED_INDEX_OFFSET)
+    into.acked_term = wire_get64(known + REFUSED_TERM_OFFSET)
+    into.acked_index = wire_get64(known + REFUSED_INDEX_OFFSET)
     into.group_nonce = wire_get64(known + REFUSED_GROUP_NONCE_OFFSET)
-    into.groups = groups_after(data, size, REFUSED_BYTES)
+    into.groups = read_group_count(data, size, REFUSED_BYTES)
     return True
 
 

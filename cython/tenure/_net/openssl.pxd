@@ -29,8 +29,8 @@ cdef enum:
     TLS1_2_VERSION = 0x0303
     TLS1_3_VERSION = 0x0304
     # The reason bits of an error code, which are the same in every version for the reasons used here.
-    ERR_REASONS = 0xFFF
-    ERR_ALERT = 1000                        # reasons from here to 1255 are alerts from the other side
+    ERR_REASON_MASK = 0xFFF
+    ERR_FIRST_ALERT_REASON = 1000           # reasons from here to 1255 are alerts from the other side
 
 ctypedef int (*UseSession)(
     void* ssl, const void* digest, const unsigned char** identity, size_t* size, void** session) noexcept nogil

@@ -23,7 +23,7 @@ NAMES = (
     "SSL_SESSION_set_cipher", "SSL_SESSION_set_protocol_version", "ERR_clear_error", "ERR_peek_error",
     "ERR_reason_error_string",
 )
-cdef const char* FIRST = b"TLS_method"
+cdef const char* PROBE_SYMBOL = b"TLS_method"
 
 # The system's libraries, for an interpreter that hides its own or has none.
 SYSTEM_LIBRARIES = ("libssl.so.3", "libssl.so.1.1")
@@ -44,12 +44,12 @@ cdef int openssl_load() except -1:
     global loaded
     with _loading:
         if not loaded:
-            fill_table()
+            resolve_openssl_symbols()
             loaded = True
     return 0
 
 
-cdef void* own_library():
+cdef void* find_python_openssl():
     """Return a handle to the OpenSSL that Python's `ssl` uses, or null if its symbols are hidden."""
     cdef bytes path
     cdef void* library
@@ -63,13 +63,13 @@ cdef void* own_library():
     else:
         path = os.fsencode(file)
         library = dlopen(path, RTLD_LAZY | RTLD_NOLOAD)
-    return library if library != NULL and dlsym(library, FIRST) != NULL else NULL
+    return library if library != NULL and dlsym(library, PROBE_SYMBOL) != NULL else NULL
 
 
-cdef int fill_table() except -1:
+cdef int resolve_openssl_symbols() except -1:
     """Resolve the functions. The library is never unloaded."""
     cdef void** entries = <void**>&table
-    cdef void* library = own_library()
+    cdef void* library = find_python_openssl()
     cdef bytes name
     cdef Py_ssize_t i
     if <Py_ssize_t>sizeof(table) != len(NAMES) * <Py_ssize_t>sizeof(void*):

@@ -18,7 +18,7 @@ struct Resolver {
     LoopWakeup loop;
     Wakeup ended;
     pthread_t thread;
-    uint32_t under_way;
+    uint32_t in_flight;
     uint64_t last_number;
     std::atomic<uint32_t> stopping;
     std::atomic<uint32_t> owners;

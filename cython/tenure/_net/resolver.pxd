@@ -10,16 +10,16 @@ from tenure._core.compiled cimport LoopWakeup, Queue, Wakeup
 from tenure._core.posix cimport pthread_t
 
 cdef enum:
-    NAME_BYTES = 256            # a name has at most 253 characters, and a terminating zero
-    NAME_ADDRESSES = 8          # per name; further ones are ignored
+    HOST_NAME_BYTES = 256       # a name has at most 253 characters, and a terminating zero
+    MAX_NAME_ADDRESSES = 8      # per name; further ones are ignored
 
 cdef struct Lookup:
-    uint64_t peer               # the caller's tag
+    uint64_t peer                                   # the caller's tag
     uint64_t number
-    char name[NAME_BYTES]
-    int code                    # the result of getaddrinfo: 0 or an EAI_ code
+    char name[HOST_NAME_BYTES]
+    int code                                        # the result of getaddrinfo: 0 or an EAI_ code
     uint32_t count
-    SocketAddress found[NAME_ADDRESSES]     # in the order in which they should be tried; without a port
+    SocketAddress addresses[MAX_NAME_ADDRESSES]     # in the order in which they should be tried; without a port
 
 
 cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
@@ -30,7 +30,7 @@ cdef extern from "tenure/_net/resolver.hpp" namespace "tenure" nogil:
         LoopWakeup loop
         Wakeup ended
         pthread_t thread
-        uint32_t under_way      # requested and not collected yet; only the loop uses it
+        uint32_t in_flight      # requested and not collected yet; only the loop uses it
         uint64_t last_number    # loop thread only
         atomic[uint32_t] stopping
         atomic[uint32_t] owners     # reference count: the loop and the thread

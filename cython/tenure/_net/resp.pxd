@@ -9,10 +9,10 @@ from tenure._core.vec cimport Vec
 
 
 cdef enum RespState:
-    RESP_MORE = 0               # the request is incomplete
-    RESP_REQUEST = 1            # a complete request of `at` bytes is in `arguments`, which may be empty
+    RESP_INCOMPLETE = 0         # the request is incomplete
+    RESP_COMPLETE = 1           # a complete request of `at` bytes is in `arguments`, which may be empty
     RESP_ERROR = 2              # `error` says why; the rest of the stream cannot be parsed
-    RESP_MEMORY = 3
+    RESP_OUT_OF_MEMORY = 3
 
 cdef enum:
     RESP_MAX_INLINE_BYTES = 65536
@@ -32,7 +32,7 @@ cdef struct RespArgument:
 cdef struct RespParser:
     # A zeroed parser is at the start of a request.
     size_t at                   # bytes of the request parsed so far
-    size_t looked               # bytes after `at` already scanned for a line ending
+    size_t scanned              # bytes after `at` already scanned for a line ending
     int64_t arguments_left      # 0 between requests
     int64_t argument_bytes      # the next argument's length; negative until its header arrives
     bint inline_request         # the request is an inline command
@@ -40,14 +40,14 @@ cdef struct RespParser:
     char error[96]
 
 
-# Continues parsing the request that starts at `data`. After RESP_REQUEST: take `at` bytes from the front, then
-# resp_next. An inline request is unquoted in place, so `data` is written to.
+# Continues parsing the request that starts at `data`. After RESP_COMPLETE: take `at` bytes from the front, then
+# resp_reset. An inline request is unquoted in place, so `data` is written to.
 cdef RespState resp_parse(
     RespParser* parser, char* data, size_t size, const RespLimits* limits, bint authenticated) noexcept nogil
-cdef void resp_next(RespParser* parser) noexcept nogil
+cdef void resp_reset(RespParser* parser) noexcept nogil
 cdef void resp_release(RespParser* parser) noexcept nogil
 # Returns how many more input bytes are known to be needed, or 0. A hint for sizing the buffer.
-cdef size_t resp_wanted(const RespParser* parser, size_t size) noexcept nogil
+cdef size_t resp_missing_bytes(const RespParser* parser, size_t size) noexcept nogil
 
 # Reply builders. `protocol` is 2 or 3. They return False if out of memory.
 cdef bint emit_raw(Vec[char]* out, const char* bytes, size_t size) noexcept nogil
@@ -64,8 +64,8 @@ cdef bint emit_set(Vec[char]* out, int64_t count, int32_t protocol) noexcept nog
 cdef bint emit_text(Vec[char]* out, const char* bytes, size_t size, int32_t protocol) noexcept nogil
 
 # Parses an integer as Redis does: decimal, 64 bits, with no plus sign, spaces, leading zeros or minus zero.
-cdef bint resp_integer(const char* text, size_t size, int64_t* value) noexcept nogil
+cdef bint resp_parse_integer(const char* text, size_t size, int64_t* value) noexcept nogil
 # Writes at most 20 characters and returns their count.
-cdef uint32_t resp_format(int64_t value, char* into) noexcept nogil
+cdef uint32_t resp_format_integer(int64_t value, char* into) noexcept nogil
 # Whether `text` equals the lower-case `word`, ignoring case.
-cdef bint resp_is(const char* text, size_t size, const char* word) noexcept nogil
+cdef bint resp_equals_nocase(const char* text, size_t size, const char* word) noexcept nogil

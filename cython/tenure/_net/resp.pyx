@@ -16,8 +16,8 @@ from tenure._core.literals cimport append_literal, put_literal
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    MAX_NUMBER_LINE = 65536     # the maximum length of a `*` or `$` header line
-    REDIS_BULK_BYTES = 1 << 29  # no server accepts a larger length
+    MAX_HEADER_LINE_BYTES = 65536   # the maximum length of a `*` or `$` header line
+    REDIS_MAX_BULK_BYTES = 1 << 29  # no server accepts a larger length
 
 
 cdef extern from *:
@@ -36,7 +36,7 @@ cdef extern from *:
 
 # ----------------------------------------------------------------------------------------------------------- numbers
 
-cdef bint resp_integer(const char* text, size_t size, int64_t* value) noexcept nogil:
+cdef bint resp_parse_integer(const char* text, size_t size, int64_t* value) noexcept nogil:
     cdef uint64_t number = 0, digit
     cdef bint negative = False
     cdef size_t i = 0
@@ -65,7 +65,7 @@ cdef bint resp_integer(const char* text, size_t size, int64_t* value) noexcept n
     return True
 
 
-cdef uint32_t resp_format(int64_t value, char* into) noexcept nogil:
+cdef uint32_t resp_format_integer(int64_t value, char* into) noexcept nogil:
     cdef char backwards[20]
     cdef uint64_t number = <uint64_t>value
     cdef uint32_t count = 0, size = 0
@@ -86,7 +86,7 @@ cdef uint32_t resp_format(int64_t value, char* into) noexcept nogil:
     return size
 
 
-cdef bint resp_is(const char* text, size_t size, const char* word) noexcept nogil:
+cdef bint resp_equals_nocase(const char* text, size_t size, const char* word) noexcept nogil:
     cdef size_t i
     cdef char c
     for i in range(size):
@@ -100,14 +100,14 @@ cdef bint resp_is(const char* text, size_t size, const char* word) noexcept nogi
 
 # ---------------------------------------------------------------------------------------------------------- requests
 
-cdef RespState fail(RespParser* p, const char* text) noexcept nogil:
+cdef RespState fail_parse(RespParser* p, const char* text) noexcept nogil:
     snprintf(p.error, sizeof(p.error), b"%s", text)
     return RESP_ERROR
 
 
-cdef void resp_next(RespParser* p) noexcept nogil:
+cdef void resp_reset(RespParser* p) noexcept nogil:
     p.at = 0
-    p.looked = 0
+    p.scanned = 0
     p.arguments_left = 0
     p.argument_bytes = -1
     p.inline_request = False
@@ -118,49 +118,49 @@ cdef void resp_release(RespParser* p) noexcept nogil:
     p.arguments.release()
 
 
-cdef size_t resp_wanted(const RespParser* p, size_t size) noexcept nogil:
+cdef size_t resp_missing_bytes(const RespParser* p, size_t size) noexcept nogil:
     if p.arguments_left > 0 and p.argument_bytes >= 0 and p.at + <size_t>p.argument_bytes + 2 > size:
         return p.at + <size_t>p.argument_bytes + 2 - size
     return 0
 
 
-cdef bint push(RespParser* p, size_t offset, size_t size) noexcept nogil:
+cdef bint push_argument(RespParser* p, size_t offset, size_t size) noexcept nogil:
     cdef RespArgument argument
     argument.offset = offset
     argument.size = <uint32_t>size
     return p.arguments.push(argument)
 
 
-cdef const char* line_end(RespParser* p, const char* data, size_t size, char mark) noexcept nogil:
+cdef const char* find_line_end(RespParser* p, const char* data, size_t size, char mark) noexcept nogil:
     """Find the terminator `mark` of the line at `at`, or return null. Resumes where the last search stopped."""
-    cdef const char* end = <const char*>memchr(data + p.at + p.looked, mark, size - p.at - p.looked)
+    cdef const char* end = <const char*>memchr(data + p.at + p.scanned, mark, size - p.at - p.scanned)
     if end == NULL:
-        p.looked = size - p.at
+        p.scanned = size - p.at
     return end
 
 
-cdef RespState number_line(
+cdef RespState parse_length_line(
         RespParser* p, const char* data, size_t size, int64_t* number, const char* too_long, const char* invalid
 ) noexcept nogil:
-    """Parse the number after the type byte at `at`. On RESP_REQUEST, `number` is set and `at` is past the line."""
-    cdef const char* end = line_end(p, data, size, c"\r")
+    """Parse the number after the type byte at `at`. On RESP_COMPLETE, `number` is set and `at` is past the line."""
+    cdef const char* end = find_line_end(p, data, size, c"\r")
     cdef size_t length
     if end == NULL:
-        return fail(p, too_long) if size - p.at > MAX_NUMBER_LINE else RESP_MORE
+        return fail_parse(p, too_long) if size - p.at > MAX_HEADER_LINE_BYTES else RESP_INCOMPLETE
     length = <size_t>(end - data) - p.at
-    if length > MAX_NUMBER_LINE:                          # the same error as for an unterminated line
-        return fail(p, too_long)
+    if length > MAX_HEADER_LINE_BYTES:                    # the same error as for an unterminated line
+        return fail_parse(p, too_long)
     if <size_t>(end - data) + 1 >= size:
-        p.looked = length                                 # got CR; still waiting for LF
-        return RESP_MORE
-    if not resp_integer(data + p.at + 1, length - 1, number):
-        return fail(p, invalid)
+        p.scanned = length                                # got CR; still waiting for LF
+        return RESP_INCOMPLETE
+    if not resp_parse_integer(data + p.at + 1, length - 1, number):
+        return fail_parse(p, invalid)
     p.at += length + 2
-    p.looked = 0
-    return RESP_REQUEST
+    p.scanned = 0
+    return RESP_COMPLETE
 
 
-cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* limits) noexcept nogil:
+cdef RespState split_inline_command(RespParser* p, char* data, size_t end, const RespLimits* limits) noexcept nogil:
     """Split and unquote the inline command in data[0 .. end). Works in place, because unquoting never grows an argument."""
     cdef size_t i = 0, begin, into
     cdef char quote
@@ -169,7 +169,7 @@ cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* 
         while i < end and is_space(data[i]):
             i += 1
         if i == end:
-            return RESP_REQUEST
+            return RESP_COMPLETE
         begin = into = i
         while i < end and not is_space(data[i]) and data[i] != 0:
             if data[i] != c'"' and data[i] != c"'":
@@ -186,7 +186,7 @@ cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* 
                     data[into] = <char>(hex_digit(data[i + 2]) * 16 + hex_digit(data[i + 3]))
                     i += 4
                 elif quote == c'"' and data[i] == c"\\" and i + 1 < end:
-                    data[into] = escaped(data[i + 1])
+                    data[into] = unescape_char(data[i + 1])
                     i += 2
                 elif quote == c"'" and data[i] == c"\\" and i + 1 < end and data[i + 1] == c"'":
                     data[into] = c"'"
@@ -200,17 +200,17 @@ cdef RespState unquote(RespParser* p, char* data, size_t end, const RespLimits* 
                     i += 1
                 into += 1
             if not closed or (i < end and not is_space(data[i])):
-                return fail(p, b"Protocol error: unbalanced quotes in request")
+                return fail_parse(p, b"Protocol error: unbalanced quotes in request")
             break
         if p.arguments.size >= limits.arguments:
-            return fail(p, b"Protocol error: invalid multibulk length")
-        if not push(p, begin, into - begin):
-            return RESP_MEMORY
+            return fail_parse(p, b"Protocol error: invalid multibulk length")
+        if not push_argument(p, begin, into - begin):
+            return RESP_OUT_OF_MEMORY
         if i < end and data[i] == 0:
-            return RESP_REQUEST                           # a NUL byte ends an inline command
+            return RESP_COMPLETE                          # a NUL byte ends an inline command
 
 
-cdef char escaped(char c) noexcept nogil:
+cdef char unescape_char(char c) noexcept nogil:
     if c == c"n":
         return c"\n"
     if c == c"r":
@@ -225,20 +225,20 @@ cdef char escaped(char c) noexcept nogil:
 
 
 cdef RespState parse_inline(RespParser* p, char* data, size_t size, const RespLimits* limits) noexcept nogil:
-    cdef const char* end = line_end(p, data, size, c"\n")
+    cdef const char* end = find_line_end(p, data, size, c"\n")
     cdef size_t length
     cdef RespState state
     if end == NULL:
-        return fail(p, b"Protocol error: too big inline request") if size > RESP_MAX_INLINE_BYTES else RESP_MORE
+        return fail_parse(p, b"Protocol error: too big inline request") if size > RESP_MAX_INLINE_BYTES else RESP_INCOMPLETE
     length = <size_t>(end - data)
     if length > RESP_MAX_INLINE_BYTES:                     # the same error as for an unterminated line
-        return fail(p, b"Protocol error: too big inline request")
+        return fail_parse(p, b"Protocol error: too big inline request")
     p.at = length + 1
-    p.looked = 0
+    p.scanned = 0
     p.inline_request = True
     if length and data[length - 1] == c"\r":
         length -= 1
-    state = unquote(p, data, length, limits)
+    state = split_inline_command(p, data, length, limits)
     return state
 
 
@@ -248,35 +248,35 @@ cdef RespState parse_argument(
     cdef RespState state
     if p.argument_bytes < 0:
         if p.at >= size:
-            return RESP_MORE
+            return RESP_INCOMPLETE
         if data[p.at] != c"$":
-            return expected_dollar(p, data[p.at])
-        state = number_line(
+            return fail_expected_dollar(p, data[p.at])
+        state = parse_length_line(
             p, data, size, &number, b"Protocol error: too big bulk count string", b"Protocol error: invalid bulk length")
-        if state != RESP_REQUEST:
+        if state != RESP_COMPLETE:
             return state
-        if number < 0 or number > REDIS_BULK_BYTES:
-            return fail(p, b"Protocol error: invalid bulk length")
+        if number < 0 or number > REDIS_MAX_BULK_BYTES:
+            return fail_parse(p, b"Protocol error: invalid bulk length")
         if number > <int64_t>limits.argument_bytes:
-            return fail(p, b"Protocol error: bulk length above max_unit_bytes, the maximum size of a request")
+            return fail_parse(p, b"Protocol error: bulk length above max_unit_bytes, the maximum size of a request")
         if not authenticated and number > RESP_UNAUTHENTICATED_BYTES:
-            return fail(p, b"Protocol error: unauthenticated bulk length")
+            return fail_parse(p, b"Protocol error: unauthenticated bulk length")
         if p.at + <uint64_t>number + 2 > limits.request_bytes:
-            return fail(p, b"Protocol error: the request is too large")
+            return fail_parse(p, b"Protocol error: the request is too large")
         p.argument_bytes = number
     if size - p.at < <size_t>p.argument_bytes + 2:
-        return RESP_MORE
-    if not push(p, p.at, <size_t>p.argument_bytes):
-        return RESP_MEMORY
+        return RESP_INCOMPLETE
+    if not push_argument(p, p.at, <size_t>p.argument_bytes):
+        return RESP_OUT_OF_MEMORY
     p.at += <size_t>p.argument_bytes + 2
     p.argument_bytes = -1
     p.arguments_left -= 1
-    return RESP_REQUEST
+    return RESP_COMPLETE
 
 
-cdef RespState expected_dollar(RespParser* p, char got) noexcept nogil:
+cdef RespState fail_expected_dollar(RespParser* p, char got) noexcept nogil:
     cdef const char* text = b"Protocol error: expected '$', got '?'"
-    fail(p, text)
+    fail_parse(p, text)
     # Replace characters that would end the error reply with a space.
     p.error[strlen(text) - 2] = c" " if got == c"\r" or got == c"\n" or got == 0 else got
     return RESP_ERROR
@@ -288,28 +288,28 @@ cdef RespState resp_parse(
     cdef RespState state
     if p.arguments_left == 0:
         if size == 0:
-            return RESP_MORE
+            return RESP_INCOMPLETE
         if data[0] != c"*":
             return parse_inline(p, data, size, limits)
-        state = number_line(
+        state = parse_length_line(
             p, data, size, &number, b"Protocol error: too big mbulk count string", b"Protocol error: invalid multibulk length")
-        if state != RESP_REQUEST:
+        if state != RESP_COMPLETE:
             return state
         if number > INT32_MAX:
-            return fail(p, b"Protocol error: invalid multibulk length")
+            return fail_parse(p, b"Protocol error: invalid multibulk length")
         if number > <int64_t>limits.arguments:
-            return fail(p, b"Protocol error: invalid multibulk length: too many arguments, so split the command")
+            return fail_parse(p, b"Protocol error: invalid multibulk length: too many arguments, so split the command")
         if not authenticated and number > RESP_UNAUTHENTICATED_ARGUMENTS:
-            return fail(p, b"Protocol error: unauthenticated multibulk length")
+            return fail_parse(p, b"Protocol error: unauthenticated multibulk length")
         p.argument_bytes = -1
         if number <= 0:
-            return RESP_REQUEST                           # an empty request has no effect and no reply
+            return RESP_COMPLETE                          # an empty request has no effect and no reply
         p.arguments_left = number
     while p.arguments_left:
         state = parse_argument(p, data, size, limits, authenticated)
-        if state != RESP_REQUEST:
+        if state != RESP_COMPLETE:
             return state
-    return RESP_REQUEST
+    return RESP_COMPLETE
 
 
 # ----------------------------------------------------------------------------------------------------------- replies

@@ -9,4 +9,4 @@ cdef struct SocketAddress:
     socklen_t bytes             # 0: none
 
 # Parses a numeric address, never a name. False if it is invalid.
-cdef bint tcp_resolve(const char* address, uint16_t port, sockaddr_storage* into, socklen_t* bytes) noexcept nogil
+cdef bint tcp_parse_address(const char* address, uint16_t port, sockaddr_storage* into, socklen_t* bytes) noexcept nogil

@@ -30,7 +30,7 @@ cdef bint tcp_set_port(sockaddr_storage* address, uint16_t port) noexcept nogil:
     return True
 
 
-cdef bint tcp_resolve(const char* address, uint16_t port, sockaddr_storage* into, socklen_t* bytes) noexcept nogil:
+cdef bint tcp_parse_address(const char* address, uint16_t port, sockaddr_storage* into, socklen_t* bytes) noexcept nogil:
     cdef addrinfo hints
     cdef addrinfo* found = NULL
     memset(&hints, 0, sizeof(hints))
@@ -50,7 +50,7 @@ cdef void set_option(int fd, int level, int name, int value) noexcept nogil:
     setsockopt(fd, level, name, &value, sizeof(value))
 
 
-cdef void tcp_set_sending(int fd) noexcept nogil:
+cdef void tcp_set_sender_options(int fd) noexcept nogil:
     """Sets the options of a connection that carries messages to another host, so that it ends when that host is gone.
 
     This connection is never idle, since hosts send their roster every two seconds. Unacknowledged data shows that it is
@@ -60,7 +60,7 @@ cdef void tcp_set_sending(int fd) noexcept nogil:
     set_option(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUT_MS)
 
 
-cdef void tcp_set_receiving(int fd) noexcept nogil:
+cdef void tcp_set_receiver_options(int fd) noexcept nogil:
     """Sets the options of a connection that carries messages from another host, so that it ends when that host is gone.
 
     TCP_USER_TIMEOUT is not set, because it would override the probe count and drop the connection after one lost probe.

@@ -35,39 +35,39 @@ cdef extern from "tenure/_net/tls.hpp" namespace "tenure" nogil:
 
 
 cdef enum TlsState:
-    TLS_SILENT = 0                  # accepted, but no data received yet
-    TLS_SHAKING = 1
+    TLS_AWAITING_DATA = 0           # accepted, but no data received yet
+    TLS_IN_HANDSHAKE = 1
     TLS_SECURE = 2
     TLS_ENDED = 3                   # the other side has closed the session
     # permanent failures
-    TLS_IN_THE_CLEAR = 4            # the other side does not speak TLS
-    TLS_REFUSED = 5                 # the peer failed to authenticate
-    TLS_WAS_REFUSED = 6             # the peer rejected this side's credentials
+    TLS_PLAINTEXT_PEER = 4          # the other side does not speak TLS
+    TLS_REFUSED_LOCALLY = 5         # the peer failed to authenticate
+    TLS_REFUSED_BY_PEER = 6         # the peer rejected this side's credentials
     TLS_BROKEN = 7                  # the connection broke, or data was corrupted
 
 cdef struct Tls:
-    void* ssl                       # SSL*; null in TLS_SILENT
+    void* ssl                       # SSL*; null in TLS_AWAITING_DATA
     TlsContext* context             # an owned reference
     int fd
     int32_t state                   # TlsState
-    uint32_t choice                 # for a dialler: which secret it presents
+    uint32_t secret_index           # for a dialler: which secret it presents
     bint dialled
-    bint heard                      # the other side has sent something
+    bint has_received               # the other side has sent something
     bint reads_ahead                # OpenSSL may read past the end of the current record
 
 
 cdef void tls_context_release(TlsContext* context) noexcept nogil
-# Returns null if out of memory. `choice`, modulo the number of secrets, selects the secret that a dialler presents.
-cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t choice) noexcept nogil
+# Returns null if out of memory. `secret_index`, modulo the number of secrets, selects the secret that a dialler presents.
+cdef Tls* tls_new(TlsContext* context, int fd, bint dialled, uint32_t secret_index) noexcept nogil
 cdef ssize_t tls_receive(Tls* tls, void* into, size_t capacity) noexcept nogil
 cdef ssize_t tls_send(Tls* tls, const void* bytes, size_t count) noexcept nogil
 # Whether OpenSSL has buffered input, which epoll will not report. If that is only part of a record, the next receive fails
 # with EAGAIN.
-cdef bint tls_holds_bytes(const Tls* tls) noexcept nogil
+cdef bint tls_has_pending(const Tls* tls) noexcept nogil
 # Whether a handshake step is waiting for the socket to become writable.
 cdef bint tls_wants_writable(const Tls* tls) noexcept nogil
 # Sends close_notify. Best effort.
-cdef void tls_goodbye(Tls* tls) noexcept nogil
+cdef void tls_shutdown(Tls* tls) noexcept nogil
 # Does not close the socket. Accepts null.
 cdef void tls_free(Tls* tls) noexcept nogil
 
@@ -88,7 +88,7 @@ cdef inline bint stream_drained(const Tls* tls, size_t count, size_t capacity) n
     """Whether a receive of `count` out of `capacity` bytes drained the stream, so that it is safe to wait for epoll."""
     if tls == NULL:
         return count < capacity
-    return count < TLS_RECORD_BYTES and not tls_holds_bytes(tls)
+    return count < TLS_RECORD_BYTES and not tls_has_pending(tls)
 
 
 cdef class SecureContext:

@@ -9,10 +9,11 @@
 # never blocks, starts no thread except the resolver, and never lets an unknown host dictate an allocation.
 #
 # A host that is not a peer yet, but knows the ids of the cluster and of this host, may send its roster before it is refused
-# (`introduced`). So a member can rejoin even if all members that it knew were replaced.
+# (`on_introduced`). So a member can rejoin even if all members that it knew were replaced.
 #
-# Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`unreachable`, `disconnected` and
-# `fell_silent`), never from inside `transport_send`. A callback may call everything here, `transport_close` included.
+# Callbacks come from `transport_on_event` (all), `transport_flush` and `transport_tick` (`on_unreachable`,
+# `on_disconnected` and `on_silence`), never from inside `transport_send`. A callback may call everything here,
+# `transport_close` included.
 
 from libc.stdint cimport int64_t, uint16_t, uint32_t, uint64_t
 
@@ -46,7 +47,7 @@ cdef void transport_tick(Transport* t, int64_t monotonic_ns) noexcept nogil
 # When the next tick is due (CLOCK_MONOTONIC): 0 for immediately, or INT64_MAX if none is needed.
 cdef int64_t transport_due_ns(const Transport* t) noexcept nogil
 # Returns False for an unknown peer.
-cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil
+cdef bint transport_peer_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil
 # How long either direction of the link has been down, or 0 for an unknown peer. Values up to two seconds are normal.
 cdef int64_t transport_outage_ns(Transport* t, uint64_t peer) noexcept nogil
 # Call when a peer reports that nothing arrives from this host. Replaces the connection to that peer.
@@ -61,7 +62,7 @@ cdef void transport_set_tls(Transport* t, TlsContext* context) noexcept nogil
 # How long either side of a handshake may take (2 s unless set).
 cdef void transport_set_handshake_timeout(Transport* t, int64_t timeout_ns) noexcept nogil
 # Closes every connection, so that peers notice that this host has stopped reading.
-cdef void transport_hang_up(Transport* t) noexcept nogil
+cdef void transport_disconnect_all(Transport* t) noexcept nogil
 # Closes everything; accepts null. Inside a callback the memory lives until the outermost call returns. Nothing may be
 # called on the transport afterwards, and it makes no more callbacks.
 cdef void transport_close(Transport* t) noexcept nogil

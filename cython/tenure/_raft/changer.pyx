@@ -7,8 +7,8 @@ Any other change goes through a joint configuration. There a decision needs a ma
     (A)  --enter joint-->  (B, A)  --leave joint-->  (B)
 
 A member that is demoted while it is still an outgoing voter waits in `learners_next` until the joint configuration ends. The
-steps of a change are applied in order, and atomically. The functions are pure and thread-safe. Groups are small, so sets are
-sorted arrays.
+steps of a change are applied in order, and either all of them take effect or none. The functions are pure and
+thread-safe. Groups are small, so sets are sorted arrays.
 
     learners & (voters | outgoing) = 0      learners_next <= outgoing - voters      not joint => no learners_next, no auto_leave
 """
@@ -25,7 +25,7 @@ from tenure._raft.types cimport (
 
 # ------------------------------------------------------------------------------------------------------- sets of members
 
-cdef int32_t position(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
+cdef int32_t ids_lower_bound(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
     """The position of `id` in the sorted array, or the position at which to insert it."""
     cdef int32_t at = 0
     while at < count and ids[at] < id:
@@ -34,13 +34,13 @@ cdef int32_t position(const uint64_t* ids, int32_t count, uint64_t id) noexcept 
 
 
 cdef bint ids_contain(const uint64_t* ids, int32_t count, uint64_t id) noexcept nogil:
-    cdef int32_t at = position(ids, count, id)
+    cdef int32_t at = ids_lower_bound(ids, count, id)
     return at < count and ids[at] == id
 
 
-cdef bint put(uint64_t* ids, int32_t* count, uint64_t id) noexcept nogil:
+cdef bint ids_insert(uint64_t* ids, int32_t* count, uint64_t id) noexcept nogil:
     """Insert `id` into the sorted array, unless it is present. Returns False if the array is full."""
-    cdef int32_t at = position(ids, count[0], id)
+    cdef int32_t at = ids_lower_bound(ids, count[0], id)
     if at < count[0] and ids[at] == id:
         return True
     if count[0] == MAX_MEMBERS:
@@ -51,15 +51,15 @@ cdef bint put(uint64_t* ids, int32_t* count, uint64_t id) noexcept nogil:
     return True
 
 
-cdef void take(uint64_t* ids, int32_t* count, uint64_t id) noexcept nogil:
-    cdef int32_t at = position(ids, count[0], id)
+cdef void ids_remove(uint64_t* ids, int32_t* count, uint64_t id) noexcept nogil:
+    cdef int32_t at = ids_lower_bound(ids, count[0], id)
     if at < count[0] and ids[at] == id:
         memmove(&ids[at], &ids[at + 1], <size_t>(count[0] - at - 1) * sizeof(uint64_t))
         count[0] -= 1
         ids[count[0]] = 0
 
 
-cdef bint sorted_ids(const uint64_t* ids, int32_t count) noexcept nogil:
+cdef bint are_ids_sorted(const uint64_t* ids, int32_t count) noexcept nogil:
     cdef int32_t i
     if count < 0 or count > MAX_MEMBERS:
         return False
@@ -86,10 +86,10 @@ cdef bint is_tracked(const Configuration* c, uint64_t id) noexcept nogil:
 cdef bint configuration_is_sane(const Configuration* c) noexcept nogil:
     cdef int32_t i
     if not (
-        sorted_ids(c.voters, c.voters_count)
-        and sorted_ids(c.outgoing, c.outgoing_count)
-        and sorted_ids(c.learners, c.learners_count)
-        and sorted_ids(c.learners_next, c.learners_next_count)
+        are_ids_sorted(c.voters, c.voters_count)
+        and are_ids_sorted(c.outgoing, c.outgoing_count)
+        and are_ids_sorted(c.learners, c.learners_count)
+        and are_ids_sorted(c.learners_next, c.learners_next_count)
     ):
         return False
     for i in range(c.learners_count):
@@ -107,7 +107,7 @@ cdef bint configuration_is_sane(const Configuration* c) noexcept nogil:
     return is_joint(c) or not c.auto_leave
 
 
-cdef int32_t voters_moved(const Configuration* a, const Configuration* b) noexcept nogil:
+cdef int32_t count_changed_voters(const Configuration* a, const Configuration* b) noexcept nogil:
     """Count the incoming voters that are in only one of the two configurations."""
     cdef int32_t i, moved = 0
     for i in range(a.voters_count):
@@ -119,12 +119,12 @@ cdef int32_t voters_moved(const Configuration* a, const Configuration* b) noexce
 
 # --------------------------------------------------------------------------------------------------------------- changes
 
-cdef void begin_change(Changed* into, const Configuration* c) noexcept nogil:
-    memset(into, 0, sizeof(Changed))
+cdef void begin_change(ChangeResult* into, const Configuration* c) noexcept nogil:
+    memset(into, 0, sizeof(ChangeResult))
     into.configuration = c[0]
 
 
-cdef void note_dropped(Changed* into, uint64_t id) noexcept nogil:
+cdef void record_dropped_member(ChangeResult* into, uint64_t id) noexcept nogil:
     cdef int32_t i
     for i in range(into.dropped_count):
         if into.dropped[i] == id:
@@ -133,34 +133,34 @@ cdef void note_dropped(Changed* into, uint64_t id) noexcept nogil:
     into.dropped_count += 1
 
 
-cdef void remove(Changed* into, uint64_t id, bint for_good) noexcept nogil:
+cdef void remove_member(ChangeResult* into, uint64_t id, bint permanently) noexcept nogil:
     cdef Configuration* c = &into.configuration
     if not is_tracked(c, id):
         return
-    take(c.voters, &c.voters_count, id)
-    take(c.learners, &c.learners_count, id)
-    take(c.learners_next, &c.learners_next_count, id)
-    if for_good and not is_tracked(c, id):
-        note_dropped(into, id)
+    ids_remove(c.voters, &c.voters_count, id)
+    ids_remove(c.learners, &c.learners_count, id)
+    ids_remove(c.learners_next, &c.learners_next_count, id)
+    if permanently and not is_tracked(c, id):
+        record_dropped_member(into, id)
 
 
 cdef bint make_voter(Configuration* c, uint64_t id) noexcept nogil:
-    take(c.learners, &c.learners_count, id)
-    take(c.learners_next, &c.learners_next_count, id)
-    return put(c.voters, &c.voters_count, id)
+    ids_remove(c.learners, &c.learners_count, id)
+    ids_remove(c.learners_next, &c.learners_next_count, id)
+    return ids_insert(c.voters, &c.voters_count, id)
 
 
-cdef bint make_learner(Changed* into, uint64_t id) noexcept nogil:
+cdef bint make_learner(ChangeResult* into, uint64_t id) noexcept nogil:
     cdef Configuration* c = &into.configuration
     if ids_contain(c.learners, c.learners_count, id):
         return True
-    remove(into, id, False)
+    remove_member(into, id, False)
     if ids_contain(c.outgoing, c.outgoing_count, id):
-        return put(c.learners_next, &c.learners_next_count, id)
-    return put(c.learners, &c.learners_count, id)
+        return ids_insert(c.learners_next, &c.learners_next_count, id)
+    return ids_insert(c.learners, &c.learners_count, id)
 
 
-cdef int work_through(Changed* into, const MemberChange* changes, int32_t count) noexcept nogil:
+cdef int apply_member_changes(ChangeResult* into, const MemberChange* changes, int32_t count) noexcept nogil:
     cdef bint enough = True
     cdef int32_t i
     if count < 0 or count > MAX_CHANGES:
@@ -173,7 +173,7 @@ cdef int work_through(Changed* into, const MemberChange* changes, int32_t count)
         elif changes[i].kind == CHANGE_ADD_LEARNER:
             enough = make_learner(into, changes[i].id)
         elif changes[i].kind == CHANGE_REMOVE:
-            remove(into, changes[i].id, True)
+            remove_member(into, changes[i].id, True)
         elif changes[i].kind != CHANGE_UPDATE:
             return ERR_BAD_CHANGE
         if not enough:
@@ -185,19 +185,19 @@ cdef int work_through(Changed* into, const MemberChange* changes, int32_t count)
 
 
 cdef int change_simple(
-        const Configuration* c, const MemberChange* changes, int32_t count, Changed* into) noexcept nogil:
+        const Configuration* c, const MemberChange* changes, int32_t count, ChangeResult* into) noexcept nogil:
     cdef int code
     if is_joint(c):
         return ERR_SIMPLE_IN_JOINT
     begin_change(into, c)
-    code = work_through(into, changes, count)
-    if code == OK and voters_moved(c, &into.configuration) > 1:
+    code = apply_member_changes(into, changes, count)
+    if code == OK and count_changed_voters(c, &into.configuration) > 1:
         code = ERR_NEEDS_JOINT
     return code
 
 
 cdef int change_enter_joint(
-        const Configuration* c, bint auto_leave, const MemberChange* changes, int32_t count, Changed* into) noexcept nogil:
+        const Configuration* c, bint auto_leave, const MemberChange* changes, int32_t count, ChangeResult* into) noexcept nogil:
     cdef Configuration* joint = &into.configuration
     cdef int32_t i
     if is_joint(c):
@@ -209,17 +209,17 @@ cdef int change_enter_joint(
         joint.outgoing[i] = c.voters[i]
     joint.outgoing_count = c.voters_count
     joint.auto_leave = auto_leave
-    return work_through(into, changes, count)
+    return apply_member_changes(into, changes, count)
 
 
-cdef int change_leave_joint(const Configuration* c, Changed* into) noexcept nogil:
+cdef int change_leave_joint(const Configuration* c, ChangeResult* into) noexcept nogil:
     cdef Configuration* final = &into.configuration
     cdef int32_t i
     if not is_joint(c):
         return ERR_NOT_JOINT
     begin_change(into, c)
     for i in range(c.learners_next_count):
-        if not put(final.learners, &final.learners_count, c.learners_next[i]):
+        if not ids_insert(final.learners, &final.learners_count, c.learners_next[i]):
             return ERR_TOO_MANY_MEMBERS
     memset(final.outgoing, 0, sizeof(final.outgoing))
     memset(final.learners_next, 0, sizeof(final.learners_next))
@@ -228,7 +228,7 @@ cdef int change_leave_joint(const Configuration* c, Changed* into) noexcept nogi
     return OK
 
 
-cdef int change_apply(const Configuration* c, const ConfChange* change, Changed* into) noexcept nogil:
+cdef int change_apply(const Configuration* c, const ConfChange* change, ChangeResult* into) noexcept nogil:
     if change.count == 0:
         return change_leave_joint(c, into) if change.transition == TRANSITION_AUTO else ERR_BAD_CHANGE
     if change.transition != TRANSITION_AUTO or change.count > 1:

@@ -19,9 +19,9 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    VERSION = 1
+    CONF_CHANGE_VERSION = 1
     CHANGE_HEADER_BYTES = 4
-    CHANGE_BYTES = 12
+    MEMBER_CHANGE_BYTES = 12
 
 
 cdef void put_number(Vec[char]* out, uint64_t number, int32_t width) noexcept nogil:
@@ -64,12 +64,12 @@ cdef Blob* conf_change_encode(const ConfChange* change, int* code) noexcept nogi
     if change.count == 0:
         return NULL
     for i in range(change.count):
-        size += CHANGE_BYTES + change.changes[i].context_bytes
+        size += MEMBER_CHANGE_BYTES + change.changes[i].context_bytes
     blob = blob_begin(&out, size)
     if blob == NULL:
         code[0] = ERR_MEMORY
         return NULL
-    out.put_byte(VERSION)
+    out.put_byte(CONF_CHANGE_VERSION)
     out.put_byte(<char>change.transition)
     put_number(&out, <uint64_t>change.count, 2)
     for i in range(change.count):
@@ -98,7 +98,7 @@ cdef int conf_change_decode(const Entry* entry, ConfChange* into) noexcept nogil
         return conf_change_check(into)
     at = entry.data.bytes()
     end = at + entry.data.size
-    if end - at < CHANGE_HEADER_BYTES or at[0] != VERSION:
+    if end - at < CHANGE_HEADER_BYTES or at[0] != CONF_CHANGE_VERSION:
         return ERR_BAD_CHANGE
     into.transition = <uint8_t>at[1]
     into.count = <int32_t>get_number(at + 2, 2)
@@ -106,13 +106,13 @@ cdef int conf_change_decode(const Entry* entry, ConfChange* into) noexcept nogil
         return ERR_BAD_CHANGE
     at += CHANGE_HEADER_BYTES
     for i in range(into.count):
-        if end - at < CHANGE_BYTES or at[9] != 0:
+        if end - at < MEMBER_CHANGE_BYTES or at[9] != 0:
             return ERR_BAD_CHANGE
         each = &into.changes[i]
         each.id = get_number(at, 8)
         each.kind = <uint8_t>at[8]
         each.context_bytes = <uint32_t>get_number(at + 10, 2)
-        at += CHANGE_BYTES
+        at += MEMBER_CHANGE_BYTES
         if end - at < <ptrdiff_t>each.context_bytes:
             return ERR_BAD_CHANGE
         each.context = at

@@ -10,4 +10,4 @@ from libc.stdint cimport uint64_t
 from tenure._raft.state cimport Raft
 
 # Call when a part of a frame has arrived from member `id`. On a leader, also call when `id` reports such an arrival.
-cdef void raft_note_progress(Raft* r, uint64_t id) noexcept nogil
+cdef void raft_record_frame_progress(Raft* r, uint64_t id) noexcept nogil

@@ -6,4 +6,4 @@ from tenure._raft.state cimport Raft
 
 # Records that nothing above `index` was committed when this process's clock showed `clock_ns`. A host calls this for a
 # confirmed ReadIndex read.
-cdef void freshness_note(Raft* r, int64_t clock_ns, uint64_t index) noexcept nogil
+cdef void freshness_record(Raft* r, int64_t clock_ns, uint64_t index) noexcept nogil

@@ -5,8 +5,9 @@
 
 A grant is *outstanding* until it has expired by the leader's clock. Meanwhile the leader commits no entry that the holder has
 not reported. So the holder has received every entry that any member can apply, store as committed, or return in a quorum
-read. A grant expires within the lease, and the leader neither votes nor releases promises until then, so no other leader can
-commit anything meanwhile. G is the grant's length, r the bound on the clock rate error, and g the clock's resolution.
+read. A grant expires within the lease. Until then the member that gave it neither votes nor releases promises, even if
+it no longer leads, so no other leader can commit anything meanwhile. G is the grant's length, r the bound on the clock
+rate error, and g the clock's resolution.
 
 A member that lacks committed entries is first given time to catch up: commits wait for it, but it has no grant yet.
 
@@ -20,63 +21,63 @@ from tenure._core.compiled cimport lease_expiry_ns
 from tenure._raft.guards cimport (
     GUARD_GRANT_CHANGE, GUARD_GRANT_IN_LEASE, GUARD_GRANT_PAUSE, GUARD_GRANT_RECEIVED, GUARD_GRANT_SYNC, guard_on,
 )
-from tenure._raft.state cimport REPLICATE, Given, Progress, Raft, grant_stands
+from tenure._raft.state cimport REPLICATE, IssuedGrant, Progress, Raft, grant_is_outstanding
 from tenure._raft.types cimport ERR_MEMORY, MSG_GRANT, NO_MEMBER, Message
 
 cdef enum:
-    BEATS = 3                   # the length of a grant, in heartbeats
-    # a follower's grants are paused if it delays commits by more than 1 / LATE_PART of a heartbeat interval on average
-    LATE_PART = 10
+    GRANT_HEARTBEATS = 3         # the length of a grant, in heartbeats
+    # a follower's grants are paused if it delays commits by more than 1 / MAX_DELAY_DIVISOR of a heartbeat interval on average
+    MAX_DELAY_DIVISOR = 10
     # The leader keeps a moving average of how long each holder delays commits. A sample above the average has the
-    # weight 1 / LATE_SAMPLES. Each sample is capped at four times the allowed delay.
-    LATE_SAMPLES = 16
-    # A sample below the average delay has the weight 1 / TIMELY_SAMPLES. The average must fall slowly: a holder may
+    # weight 1 / DELAY_RISE_DIVISOR. Each sample is capped at four times the allowed delay.
+    DELAY_RISE_DIVISOR = 16
+    # A sample below the average delay has the weight 1 / DELAY_DECAY_DIVISOR. The average must fall slowly: a holder may
     # stall commits most of the time, and still allow many quick commits between two stalls.
-    TIMELY_SAMPLES = 256
-    FIRST_PAUSE_BEATS = 10      # heartbeats for which a member gets no grant after it first delays commits
-    LONGEST_PAUSE_BEATS = 640
+    DELAY_DECAY_DIVISOR = 256
+    FIRST_PAUSE_HEARTBEATS = 10  # heartbeats for which a member gets no grant after it first delays commits
+    MAX_PAUSE_HEARTBEATS = 640
 
 
-cdef inline int64_t beat_ns(const Raft* r) noexcept nogil:
-    return r.config.grant_ns // BEATS
+cdef inline int64_t heartbeat_interval_ns(const Raft* r) noexcept nogil:
+    return r.config.grant_ns // GRANT_HEARTBEATS
 
 
-cdef Given* given_to(Raft* r, uint64_t id) noexcept nogil:
+cdef IssuedGrant* find_issued_grant(Raft* r, uint64_t id) noexcept nogil:
     cdef size_t i
-    for i in range(r.given.size):
-        if r.given.data[i].id == id:
-            return &r.given.data[i]
+    for i in range(r.issued_grants.size):
+        if r.issued_grants.data[i].id == id:
+            return &r.issued_grants.data[i]
     return NULL
 
 
-cdef inline bint is_changing(const Raft* r) noexcept nogil:
+cdef inline bint is_changing_membership(const Raft* r) noexcept nogil:
     return r.pending_change_index > r.log.applied and guard_on(r.config.guards_off, GUARD_GRANT_CHANGE)
 
 
-cdef inline bint all_must_end(const Raft* r) noexcept nogil:
+cdef inline bint must_recall_grants(const Raft* r) noexcept nogil:
     """Whether all grants must end (rule 16), as this leader gives up its lease, hands over, or changes membership.
 
     Grants rely on the voters' promises to elect no other leader. In these cases the promises will be released, or the
     voters will change.
     """
-    return r.lease_cleared or r.transferee != NO_MEMBER or is_changing(r)
+    return r.lease_withdrawn or r.transferee != NO_MEMBER or is_changing_membership(r)
 
 
 # ---------------------------------------------------------------------------------------------------------------- commits
 
-cdef uint64_t grants_allow(Raft* r, uint64_t stored) noexcept nogil:
+cdef uint64_t grants_commit_limit(Raft* r, uint64_t stored) noexcept nogil:
     """Return the highest index that the grants allow to be committed. A quorum has stored the log up to `stored`."""
     cdef uint64_t allowed = stored
-    cdef Given* g
+    cdef IssuedGrant* g
     cdef size_t i
-    for i in range(r.given.size):
-        g = &r.given.data[i]
-        if not grant_stands(r, g):
+    for i in range(r.issued_grants.size):
+        g = &r.issued_grants.data[i]
+        if not grant_is_outstanding(r, g):
             continue
-        if is_changing(r):
+        if is_changing_membership(r):
             allowed = min(allowed, r.pending_change_index - 1)
-        allowed = min(allowed, g.received)
-        if g.received < stored and stored > r.log.committed and g.awaited_index == 0:
+        allowed = min(allowed, g.received_index)
+        if g.received_index < stored and stored > r.log.committed and g.awaited_index == 0:
             g.awaited_index, g.awaited_ns = stored, r.now_ns
     return allowed
 
@@ -86,97 +87,98 @@ cdef bint grants_are_awaited(const Raft* r) noexcept nogil:
     expire without any message, so the host must keep ticking meanwhile.
     """
     cdef size_t i
-    for i in range(r.given.size):
-        if r.given.data[i].until_ns != 0 and (r.given.data[i].awaited_index != 0 or all_must_end(r)):
+    for i in range(r.issued_grants.size):
+        if r.issued_grants.data[i].until_ns != 0 and (r.issued_grants.data[i].awaited_index != 0 or must_recall_grants(r)):
             return True
     return False
 
 
 # ----------------------------------------------------------------------------------------------------------------- expiry
 
-cdef void send_grant(Raft* r, const Given* g, int64_t clock_ns, int64_t length_ns) noexcept nogil:
+cdef void send_grant(Raft* r, const IssuedGrant* g, int64_t clock_ns, int64_t length_ns) noexcept nogil:
     cdef Message* m = outbox(r, MSG_GRANT, g.id)
     if m != NULL:
         m.instance, m.peer_clock_ns, m.grant_ns = g.instance, clock_ns, length_ns
 
 
-cdef void end(Given* g) noexcept nogil:
+cdef void end_grant(IssuedGrant* g) noexcept nogil:
     g.until_ns = g.clock_ns = 0
     g.awaited_index = 0
     g.recalled = False
 
 
-cdef void pause(Raft* r, Given* g) noexcept nogil:
+cdef void pause_grants(Raft* r, IssuedGrant* g) noexcept nogil:
     """Stop giving grants, for a while, to a follower that has delayed commits (lease rule 17).
 
     A repeated pause lasts twice as long as the previous one, up to a limit.
     """
-    cdef int64_t longest_ns = LONGEST_PAUSE_BEATS * beat_ns(r)
+    cdef int64_t longest_ns = MAX_PAUSE_HEARTBEATS * heartbeat_interval_ns(r)
     if r.now_ns < g.paused_until_ns or not guard_on(r.config.guards_off, GUARD_GRANT_PAUSE):
         return
     if g.pause_ns == 0 or r.now_ns - g.paused_until_ns > longest_ns:
-        g.pause_ns = FIRST_PAUSE_BEATS * beat_ns(r)
+        g.pause_ns = FIRST_PAUSE_HEARTBEATS * heartbeat_interval_ns(r)
     else:
         g.pause_ns = min(2 * g.pause_ns, longest_ns)
     g.paused_until_ns = r.now_ns + g.pause_ns
-    g.late_ns = 0
+    g.average_delay_ns = 0
     r.grant_pauses += 1
 
 
-cdef void review(Raft* r, Given* g) noexcept nogil:
+cdef void expire_or_recall_grant(Raft* r, IssuedGrant* g) noexcept nogil:
     if g.until_ns == 0:
         return
-    if not grant_stands(r, g):
+    if not grant_is_outstanding(r, g):
         if g.awaited_index != 0:
-            pause(r, g)
-        end(g)
+            pause_grants(r, g)
+        end_grant(g)
     # The holder has left the group while its grant was valid (hazard H44). That is possible only in the simulator, with
     # GUARD_GRANT_CHANGE off.
     elif progress_of(r, g.id) == NULL:
-        end(g)
-    elif not g.recalled and (all_must_end(r) or r.now_ns < g.paused_until_ns):
+        end_grant(g)
+    elif not g.recalled and (must_recall_grants(r) or r.now_ns < g.paused_until_ns):
         # ask the holder to give up its grant, but only once: if the message is lost, the grant expires anyway
         g.recalled = True
         send_grant(r, g, 0, 0)
 
 
-cdef void grants_review(Raft* r) noexcept nogil:
+cdef void grants_expire_or_recall(Raft* r) noexcept nogil:
     """Ends expired grants, and recalls those that must end early."""
-    cdef size_t i = r.given.size
+    cdef size_t i = r.issued_grants.size
     while i > 0:
         i -= 1
-        review(r, &r.given.data[i])
-        if r.given.data[i].until_ns == 0 and progress_of(r, r.given.data[i].id) == NULL:
-            r.given.remove(i)
+        expire_or_recall_grant(r, &r.issued_grants.data[i])
+        if r.issued_grants.data[i].until_ns == 0 and progress_of(r, r.issued_grants.data[i].id) == NULL:
+            r.issued_grants.remove(i)
 
 
 # ----------------------------------------------------------------------------------------------------------------- giving
 
-cdef void note_received(Raft* r, Given* g, uint64_t index) noexcept nogil:
-    cdef int64_t limit_ns = beat_ns(r) // LATE_PART, late_ns = 0
-    if index <= g.received:
+cdef void record_holder_receipt(Raft* r, IssuedGrant* g, uint64_t index) noexcept nogil:
+    cdef int64_t limit_ns = heartbeat_interval_ns(r) // MAX_DELAY_DIVISOR, late_ns = 0
+    if index <= g.received_index:
         return
-    g.received = index
+    g.received_index = index
     if g.awaited_index > index:
         return
     if g.awaited_index != 0:
         late_ns = max(0, min(r.now_ns - g.awaited_ns, 4 * limit_ns))
         g.awaited_index = 0
-    g.late_ns += (late_ns - g.late_ns) // (<int64_t>LATE_SAMPLES if late_ns > g.late_ns else <int64_t>TIMELY_SAMPLES)
-    if g.late_ns > limit_ns:
-        pause(r, g)
+    g.average_delay_ns += (late_ns - g.average_delay_ns) // (
+        <int64_t>DELAY_RISE_DIVISOR if late_ns > g.average_delay_ns else <int64_t>DELAY_DECAY_DIVISOR)
+    if g.average_delay_ns > limit_ns:
+        pause_grants(r, g)
 
 
-cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nogil:
+cdef int64_t next_grant_length_ns(Raft* r, const Progress* p, const IssuedGrant* g) noexcept nogil:
     """Return the duration of the grant that the peer may get now (lease rule 13). Zero or less means no grant."""
     cdef int64_t left_ns
-    if r.config.grant_ns == 0 or r.lease == NULL or r.now_ns <= 0 or p.rate_refused or all_must_end(r):
+    if r.config.grant_ns == 0 or r.lease == NULL or r.now_ns <= 0 or p.rate_refused or must_recall_grants(r):
         return 0
     if g != NULL and r.now_ns < g.paused_until_ns:
         return 0
-    if g != NULL and g.awaited_index != 0 and r.now_ns - g.awaited_ns > 2 * beat_ns(r):
+    if g != NULL and g.awaited_index != 0 and r.now_ns - g.awaited_ns > 2 * heartbeat_interval_ns(r):
         return 0
-    if not promise_covers(r, r.config.grant_ns):
+    if not ensure_promise_bound(r, r.config.grant_ns):
         return 0
     left_ns = lease_expiry_ns(r.lease) - r.now_ns
     if not guard_on(r.config.guards_off, GUARD_GRANT_IN_LEASE) and r.log.applied >= r.own_term_index:
@@ -184,30 +186,30 @@ cdef int64_t length_now(Raft* r, const Progress* p, const Given* g) noexcept nog
     return min(r.config.grant_ns, left_ns)
 
 
-cdef Given* begin_grant(Raft* r, Given* g, const Message* m) noexcept nogil:
+cdef IssuedGrant* begin_grant(Raft* r, IssuedGrant* g, const Message* m) noexcept nogil:
     """Make commits wait for the follower that requests a grant in `m`, so that it can catch up. Returns its record.
 
     The result is null if out of memory. The wait ends after one heartbeat, unless the sender gets a grant.
     """
-    cdef Given new
+    cdef IssuedGrant new
     if g == NULL:
         memset(&new, 0, sizeof(new))
         new.id = m.from_
-        if not r.given.push(new):
-            fail(r, ERR_MEMORY)
+        if not r.issued_grants.push(new):
+            fail_member(r, ERR_MEMORY)
             return NULL
-        g = &r.given.data[r.given.size - 1]
-    g.instance, g.received, g.until_ns = m.instance, m.index, r.now_ns + beat_ns(r)
+        g = &r.issued_grants.data[r.issued_grants.size - 1]
+    g.instance, g.received_index, g.until_ns = m.instance, m.index, r.now_ns + heartbeat_interval_ns(r)
     return g
 
 
-cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept nogil:
+cdef void on_grant_request(Raft* r, Progress* p, IssuedGrant* g, const Message* m) noexcept nogil:
     cdef bint stands = g != NULL and g.until_ns != 0
     cdef int64_t length_ns
     if stands:
-        note_received(r, g, m.index)
-        review(r, g)
-    length_ns = length_now(r, p, g)
+        record_holder_receipt(r, g, m.index)
+        expire_or_recall_grant(r, g)
+    length_ns = next_grant_length_ns(r, p, g)
     if length_ns <= 0 or m.peer_clock_ns <= 0:
         return
     if not stands:
@@ -215,13 +217,13 @@ cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept 
         if p.state != REPLICATE or p.next <= r.log.committed:
             return
         g = begin_grant(r, g, m)
-    if g == NULL or (g.received < r.log.committed and guard_on(r.config.guards_off, GUARD_GRANT_RECEIVED)):
+    if g == NULL or (g.received_index < r.log.committed and guard_on(r.config.guards_off, GUARD_GRANT_RECEIVED)):
         return
-    if g.clock_ns != 0 and not g.recalled and r.now_ns - g.given_ns < beat_ns(r) // 2:
+    if g.clock_ns != 0 and not g.recalled and r.now_ns - g.issued_ns < heartbeat_interval_ns(r) // 2:
         return
     g.until_ns = max(g.until_ns, r.now_ns + length_ns)
     g.clock_ns = max(g.clock_ns, m.peer_clock_ns)
-    g.given_ns = r.now_ns
+    g.issued_ns = r.now_ns
     g.recalled = False
     send_grant(r, g, m.peer_clock_ns, length_ns)
 
@@ -229,22 +231,22 @@ cdef void on_request(Raft* r, Progress* p, Given* g, const Message* m) noexcept 
 cdef void grants_on_report(Raft* r, const Message* m) noexcept nogil:
     """Handles a follower's message that requests or gives up a grant.
 
-    After this or `grants_review`, the caller must retry whatever the grants had blocked: commits, and the release of
+    After this or `grants_expire_or_recall`, the caller must retry whatever the grants had blocked: commits, and the release of
     promises.
     """
     cdef Progress* p = progress_of(r, m.from_)
-    cdef Given* g = given_to(r, m.from_)
+    cdef IssuedGrant* g = find_issued_grant(r, m.from_)
     if p == NULL or p.id == r.config.id or m.instance == 0 or m.index > log_last_index(&r.log):
         return
     if g != NULL:
-        review(r, g)
+        expire_or_recall_grant(r, g)
         # A holder reports entries as received before it syncs them, so a restart may lose those entries. If the holder
         # has restarted, ignore the new process's reports until the old process's grant has expired.
         if g.until_ns != 0 and g.instance != m.instance:
             return
     if not guard_on(r.config.guards_off, GUARD_GRANT_SYNC):
-        progress_matched(p, m.index)
+        progress_maybe_update(p, m.index)
     if not m.reject:
-        on_request(r, p, g, m)
+        on_grant_request(r, p, g, m)
     elif g != NULL and m.peer_clock_ns >= g.clock_ns:
-        end(g)
+        end_grant(g)

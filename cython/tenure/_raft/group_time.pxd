@@ -10,11 +10,11 @@ from tenure._raft.state cimport Raft
 
 # Supplies this machine's wall clock, in nanoseconds since 1970 (0: unreadable). Between calls, the wall clock is
 # extrapolated with this member's clock.
-cdef void raft_tell_wall(Raft* r, int64_t wall_ns, int64_t now_ns) noexcept nogil
+cdef void raft_set_wall_clock(Raft* r, int64_t wall_ns, int64_t now_ns) noexcept nogil
 # Restores the group's time from `ahead_ns`: the group's time minus this member's clock, as saved by an earlier process
 # since the same boot.
 cdef void raft_restore_time(Raft* r, int64_t ahead_ns) noexcept nogil
-cdef bint raft_knows_time(const Raft* r) noexcept nogil
+cdef bint raft_is_time_known(const Raft* r) noexcept nogil
 # Returns the group's time when this member's clock shows `now_ns`. Returns 0 if the group's time is not known yet, or
 # the clock could not be read.
 cdef int64_t raft_time_ns(const Raft* r, int64_t now_ns) noexcept nogil

@@ -13,7 +13,7 @@ Neither check can fail between members with healthy disks, however late a messag
   member had committed before the read.
 
 A recovered or restored group has a different nonce, so its messages never get here (admission.pyx). A new or replaced member
-has committed nothing. The checks run only with `found_by_all`; etcd/raft has no equivalent.
+has committed nothing. The checks run only with `found_by_all`, which hosts always set; etcd/raft has no equivalent.
 """
 
 from libc.stdint cimport uint64_t
@@ -22,7 +22,7 @@ from tenure._raft.state cimport Raft
 from tenure._raft.types cimport ERR_LEADER_LACKS, Message
 
 
-cdef bint contradicts(const Raft* r, uint64_t index, uint64_t term, uint64_t leader_commit) noexcept nogil:
+cdef bint conflicts_with_committed(const Raft* r, uint64_t index, uint64_t term, uint64_t leader_commit) noexcept nogil:
     """Whether the leader's entry at `index`, of `term`, differs from one that is committed here."""
     if index == 0 or index > r.log.committed:
         return False
@@ -43,14 +43,14 @@ cdef bint leader_check_entries(Raft* r, const Message* m) noexcept nogil:
     if not r.config.found_by_all:
         return True
     if m.snapshot != NULL:
-        lacks = contradicts(r, m.snapshot.index, m.snapshot.term, m.snapshot.index)
+        lacks = conflicts_with_committed(r, m.snapshot.index, m.snapshot.term, m.snapshot.index)
     else:
-        lacks = contradicts(r, m.index, m.log_term, m.commit)
+        lacks = conflicts_with_committed(r, m.index, m.log_term, m.commit)
     while not lacks and i < m.entries.size and m.entries.data[i].index <= r.log.committed:
-        lacks = contradicts(r, m.entries.data[i].index, m.entries.data[i].term, m.commit)
+        lacks = conflicts_with_committed(r, m.entries.data[i].index, m.entries.data[i].term, m.commit)
         i += 1
     if lacks:
-        fail(r, ERR_LEADER_LACKS)
+        fail_member(r, ERR_LEADER_LACKS)
     return not lacks
 
 
@@ -58,5 +58,5 @@ cdef bint leader_check_read(Raft* r, uint64_t committed, uint64_t read_index) no
     # Only a newer leader can lack the entry: the leader of the entry's own term wrote it.
     if read_index >= committed or not r.config.found_by_all or log_matches(&r.log, committed, r.term):
         return True
-    fail(r, ERR_LEADER_LACKS)
+    fail_member(r, ERR_LEADER_LACKS)
     return False

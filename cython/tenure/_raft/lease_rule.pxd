@@ -14,5 +14,5 @@ cdef void lease_drop_dependent(Raft* r, LeaseWord* word) noexcept nogil
 # closes every lease word that `lease_add_dependent` added, and drops the references to them
 cdef void lease_close_dependents(Raft* r) noexcept nogil
 # Counts a vote towards the lease, which is unsafe (hazard H27). Called only in the simulator's build, with
-# GUARD_ACKNOWLEDGEMENT off.
+# GUARD_VOTE_NOT_PROMISE off.
 cdef void lease_on_vote(Raft* r, Progress* p) noexcept nogil

@@ -18,8 +18,8 @@ cdef int32_t raft_missing_founders(const Raft* r, uint64_t* ids) noexcept nogil
 # part under this id again.
 cdef bint raft_is_blank(const Raft* r) noexcept nogil
 # Whether the log ends before an entry that this member once acknowledged.
-cdef bint raft_is_behind(const Raft* r) noexcept nogil
-# Why peer `id` rejected this member's request in its last reply (`Refusal` in types.pxd); REFUSED_NOT if the peer gave no
+cdef bint raft_has_lost_entries(const Raft* r) noexcept nogil
+# Why peer `id` rejected this member's request in its last reply (`Refusal` in types.pxd); REFUSED_NONE if the peer gave no
 # such reason.
 cdef Refusal raft_refusal(const Raft* r, uint64_t id) noexcept nogil
 # Sets `term` and `index` to the last entry that peer `id` acknowledged to this process. Returns False if none is known.

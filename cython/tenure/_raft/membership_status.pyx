@@ -1,7 +1,7 @@
 """A member's membership status (lease rules 9 to 11), and the founding entry that begins every log.
 
 A *founder* is listed as a voter and has no entry yet. A member is *blank* if it has neither an entry nor a founding vote. A
-founding vote stores a digest of the list of founders, and that digest outlasts the term. `word_term` and `word_index` name
+founding vote stores a digest of the list of founders, and that digest outlasts the term. `acked_term` and `acked_index` name
 the last entry that a member has acknowledged, as a peer remembers it. The member is *behind* if its log ends before that
 entry, compared as in votes: by term, then index.
 
@@ -19,7 +19,7 @@ from tenure._core.vec cimport Vec
 from tenure._raft.guards cimport GUARD_FOUNDED_BY_ALL, guard_on
 from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport (
-    ENTRY_FOUNDING, ERR_BAD_CHANGE, FOUNDERS_LOST_DISK, MAX_MEMBERS, NO_MEMBER, OK, REFUSED_NOT, Configuration, Entry,
+    ENTRY_FOUNDING, ERR_BAD_CHANGE, FOUNDERS_LOST_DISK, MAX_MEMBERS, NO_MEMBER, OK, REFUSED_NONE, Configuration, Entry,
     Refusal,
 )
 
@@ -58,7 +58,7 @@ cdef int32_t raft_missing_founders(const Raft* r, uint64_t* ids) noexcept nogil:
         return 1
     for i in range(r.progress.size):
         p = &r.progress.data[i]
-        if p.id != r.config.id and not p.is_learner and p.agreed == 0:
+        if p.id != r.config.id and not p.is_learner and p.consent_rounds_left == 0:
             ids[count] = p.id
             count += 1
     return count
@@ -68,11 +68,11 @@ cdef bint raft_is_blank(const Raft* r) noexcept nogil:
     return r.founders <= FOUNDERS_LOST_DISK and log_last_index(&r.log) == 0
 
 
-cdef bint raft_is_behind(const Raft* r) noexcept nogil:
-    return r.word_term != 0
+cdef bint raft_has_lost_entries(const Raft* r) noexcept nogil:
+    return r.acked_term != 0
 
 
-cdef const Progress* find(const Raft* r, uint64_t id) noexcept nogil:
+cdef const Progress* find_progress(const Raft* r, uint64_t id) noexcept nogil:
     cdef size_t i
     for i in range(r.progress.size):
         if r.progress.data[i].id == id:
@@ -81,49 +81,49 @@ cdef const Progress* find(const Raft* r, uint64_t id) noexcept nogil:
 
 
 cdef Refusal raft_refusal(const Raft* r, uint64_t id) noexcept nogil:
-    cdef const Progress* p = find(r, id)
-    return REFUSED_NOT if p == NULL else <Refusal>p.refusal
+    cdef const Progress* p = find_progress(r, id)
+    return REFUSED_NONE if p == NULL else <Refusal>p.refusal
 
 
 cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint64_t* index) noexcept nogil:
-    cdef const Progress* p = find(r, id)
-    if p == NULL or p.word_term == 0:
+    cdef const Progress* p = find_progress(r, id)
+    if p == NULL or p.acked_term == 0:
         return False
-    term[0] = p.word_term
-    index[0] = p.word_index
+    term[0] = p.acked_term
+    index[0] = p.acked_index
     return True
 
 
 # ---- lost acknowledgements
 
-cdef bint ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:
+cdef bint log_ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     """Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes."""
     cdef uint64_t last_term = log_last_term(&r.log)
     return term > last_term or (term == last_term and index > log_last_index(&r.log))
 
 
-cdef void lost_ack_note(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
+cdef void lost_ack_record(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
     """Record that the log has lost the acknowledged entry (term, index).
 
     The member may also have lost a vote, and a promise to the leader of that time. So it acts as if it had made both.
     """
     if r.term == term and r.vote == NO_MEMBER:
         r.vote = r.config.id    # use up this term's vote, which may have been cast and forgotten
-    if r.word_term == 0:
-        promise_forgotten(r)
-    if term > r.word_term or (term == r.word_term and index > r.word_index):
-        r.word_term = term
-        r.word_index = index
+    if r.acked_term == 0:
+        assume_longest_promise(r)
+    if term > r.acked_term or (term == r.acked_term and index > r.acked_index):
+        r.acked_term = term
+        r.acked_index = index
 
 
-cdef void ack_remember(Raft* r, Progress* p) noexcept nogil:
+cdef void record_last_ack(Raft* r, Progress* p) noexcept nogil:
     """Records the last entry that peer `p` has acknowledged. Call this when `p.match` has grown."""
     cdef uint64_t term
     if not log_term(&r.log, p.match, &term):
         return
-    if term > p.word_term or (term == p.word_term and p.match > p.word_index):
-        p.word_term = term
-        p.word_index = p.match
+    if term > p.acked_term or (term == p.acked_term and p.match > p.acked_index):
+        p.acked_term = term
+        p.acked_index = p.match
 
 
 cdef void lost_ack_clear(Raft* r) noexcept nogil:
@@ -133,9 +133,9 @@ cdef void lost_ack_clear(Raft* r) noexcept nogil:
     its peers remember. A log with an entry of the current leader's term has all entries that were committed before that
     leader's election.
     """
-    if r.word_term == 0 or ends_before(r, r.word_term, r.word_index) or log_last_term(&r.log) != r.term:
+    if r.acked_term == 0 or log_ends_before(r, r.acked_term, r.acked_index) or log_last_term(&r.log) != r.term:
         return
-    r.word_term = r.word_index = 0
+    r.acked_term = r.acked_index = 0
     if r.vote == NO_MEMBER:
         r.vote = r.lead             # use up this term's vote, which may have been cast and forgotten
 
@@ -150,7 +150,7 @@ cdef bint founding_is_unapplied(const Raft* r) noexcept nogil:
     )
 
 
-cdef uint64_t mixed(uint64_t digest, uint64_t number) noexcept nogil:
+cdef uint64_t fnv1a_add(uint64_t digest, uint64_t number) noexcept nogil:
     """FNV-1a over the bytes of a number."""
     for _ in range(8):
         digest = (digest ^ (number & 255)) * <uint64_t>0x100000001B3
@@ -162,10 +162,10 @@ cdef uint64_t founders_digest(const Configuration* c) noexcept nogil:
     cdef uint64_t digest = <uint64_t>0xCBF29CE484222325
     cdef int32_t i
     for i in range(c.voters_count):
-        digest = mixed(digest, c.voters[i])
-    digest = mixed(digest, 0)   # not a valid id: separates voters from learners
+        digest = fnv1a_add(digest, c.voters[i])
+    digest = fnv1a_add(digest, 0)  # not a valid id: separates voters from learners
     for i in range(c.learners_count):
-        digest = mixed(digest, c.learners[i])
+        digest = fnv1a_add(digest, c.learners[i])
     return digest if digest > FOUNDERS_LOST_DISK else 2
 
 

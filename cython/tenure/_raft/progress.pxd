@@ -17,5 +17,5 @@ cdef inline Progress* progress_of(Raft* r, uint64_t id) noexcept nogil:
 
 # Updates `all` to a new configuration. Remaining members keep their progress. For a new or re-added member, appends start
 # at index `next`, and the member counts as recently active. Returns False if out of memory.
-cdef bint progress_follow(Vec[Progress]* all, const Changed* to, uint64_t next, uint64_t self_id) noexcept nogil
+cdef bint progress_apply_change(Vec[Progress]* all, const ChangeResult* to, uint64_t next, uint64_t self_id) noexcept nogil
 cdef void progress_release(Vec[Progress]* all) noexcept nogil

@@ -16,12 +16,12 @@ This file implements lease rules 2 to 4.
 
 from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 
-from tenure._raft.guards cimport GUARD_GRANT_BINDS, GUARD_OWN_FIELD, GUARD_RESTART, guard_on
+from tenure._raft.guards cimport GUARD_GRANT_BINDS, GUARD_LEADERLESS_PROMISE, GUARD_RESTART, guard_on
 from tenure._raft.state cimport Raft, grants_remaining_ns
 from tenure._raft.types cimport MAX_PROMISE_NS, NO_MEMBER, Message
 
 
-cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
+cdef void adjust_promise_bound(Raft* r, int64_t asked) noexcept nogil:
     """Move the limit on promise lengths to `asked`: up at once, but down only after all longer promises expire."""
     if asked >= r.promise_bound_ns:
         r.promise_bound_ns = asked
@@ -38,7 +38,7 @@ cdef void grow_or_shrink_bound(Raft* r, int64_t asked) noexcept nogil:
             r.bound_shrink_at_ns = 0
 
 
-cdef int64_t durable_bound(const Raft* r) noexcept nogil:
+cdef int64_t durable_promise_bound(const Raft* r) noexcept nogil:
     cdef int64_t bound = min(r.promise_bound_ns, r.promise_bound_durable_ns)
     cdef size_t i
     for i in range(r.writes.size):  # after a crash, the disk may hold the bound of any of these pending writes
@@ -46,13 +46,13 @@ cdef int64_t durable_bound(const Raft* r) noexcept nogil:
     return bound
 
 
-cdef bint promise_covers(Raft* r, int64_t length_ns) noexcept nogil:
+cdef bint ensure_promise_bound(Raft* r, int64_t length_ns) noexcept nogil:
     """Raises `promise_bound_ns`, the time for which this member will not vote after a restart, to at least `length_ns`.
     Returns whether such a value is already durable.
     """
     r.promise_bound_ns = max(r.promise_bound_ns, length_ns)
     r.bound_shrink_at_ns = 0
-    return durable_bound(r) >= length_ns
+    return durable_promise_bound(r) >= length_ns
 
 
 cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
@@ -60,8 +60,8 @@ cdef int64_t promise_make(Raft* r, const Message* m) noexcept nogil:
     cdef int64_t promised
     if m.promise_ns <= 0 or m.promise_ns > MAX_PROMISE_NS or r.now_ns <= 0:
         return 0
-    grow_or_shrink_bound(r, m.promise_ns)
-    promised = min(m.promise_ns, durable_bound(r))
+    adjust_promise_bound(r, m.promise_ns)
+    promised = min(m.promise_ns, durable_promise_bound(r))
     if promised > 0:
         r.promise_until_ns = max(r.promise_until_ns, r.now_ns + promised)
         r.promised_to = m.from_
@@ -82,7 +82,7 @@ cdef int64_t promise_remaining(
         return 0
     if release_term != 0 and term == release_term + 1 and r.promise_term <= release_term:
         return 0
-    if r.lead == NO_MEMBER and not guard_on(r.config.guards_off, GUARD_OWN_FIELD):
+    if r.lead == NO_MEMBER and not guard_on(r.config.guards_off, GUARD_LEADERLESS_PROMISE):
         return 0
     return r.promise_until_ns - r.now_ns
 
@@ -107,7 +107,7 @@ cdef void promise_on_clock(Raft* r) noexcept nogil:
         r.restart_wait_ns = 0
 
 
-cdef void promise_forgotten(Raft* r) noexcept nogil:
+cdef void assume_longest_promise(Raft* r) noexcept nogil:
     """Forbids this member to vote for the length of the longest possible promise. Call this when the disk has lost data,
     because the stored `promise_bound_ns` may then be shorter than a promise that this member has made.
     """

@@ -11,7 +11,7 @@ from tenure._raft.state cimport Vote
 from tenure._raft.types cimport VOTE_LOST, VOTE_PENDING, VOTE_WON, VoteResult
 
 
-cdef int64_t quorum_selection(int64_t* values, int32_t count) noexcept nogil:
+cdef int64_t quorum_value(int64_t* values, int32_t count) noexcept nogil:
     cdef int32_t i, j
     cdef int64_t value
     if count == 0:

@@ -45,12 +45,12 @@ cdef int raft_tick(Raft* r, int64_t now_ns) noexcept nogil
 # How many ticks the caller may sleep through, and then deliver at once. All but the last of those ticks would only
 # advance counters. The result is at least 1. Ask again after any input (such as a message), which may shorten the
 # sleep.
-cdef int32_t raft_rest_ticks(const Raft* r) noexcept nogil
+cdef int32_t raft_idle_ticks(const Raft* r) noexcept nogil
 # Whether heartbeats become due within the next `ticks` ticks.
-cdef bint raft_beats(const Raft* r, int32_t ticks) noexcept nogil
+cdef bint raft_heartbeat_due(const Raft* r, int32_t ticks) noexcept nogil
 # Aligns heartbeats, so that a host with many groups wakes each peer only once. Call this when other groups send
 # heartbeats. If half of this group's heartbeat interval has passed, its heartbeats go out at the next tick.
-cdef void raft_beat_along(Raft* r) noexcept nogil
+cdef void raft_align_heartbeat(Raft* r) noexcept nogil
 cdef int raft_campaign(Raft* r, int64_t now_ns) noexcept nogil
 # Appends one entry per payload, and takes its own references. `first_index` (may be null) receives the first entry's index.
 cdef int raft_propose(Raft* r, Blob** payloads, size_t count, int64_t now_ns, uint64_t* first_index) noexcept nogil
@@ -60,9 +60,9 @@ cdef int raft_propose_host(Raft* r, Blob* payload, int64_t now_ns) noexcept nogi
 # is OK too, the entry carries the change. Otherwise the entry is empty, and `refused` says why: ERR_CHANGE_PENDING (an
 # earlier change may be unapplied here: try again when more is applied), ERR_ALREADY_JOINT (first leave the joint
 # configuration, by proposing an empty change), or ERR_NOT_JOINT (an empty change, but no joint configuration to leave). Any
-# other result means that nothing was appended: ERR_NOT_LEADER, ERR_REMOVED, ERR_TRANSFER, ERR_OVERLOADED or ERR_TOO_LARGE,
-# as with `raft_propose`; ERR_BAD_CHANGE (malformed); or ERR_NEEDS_JOINT, ERR_NO_VOTERS, ERR_TOO_MANY_MEMBERS or
-# ERR_LEARNER_FIRST (the change cannot be applied to this configuration).
+# other result means that nothing was appended: ERR_NOT_LEADER, ERR_REMOVED, ERR_TRANSFER, ERR_OVERLOADED or
+# ERR_TOO_LARGE, as with `raft_propose`; ERR_BAD_CHANGE (malformed); or ERR_NEEDS_JOINT, ERR_NO_VOTERS,
+# ERR_TOO_MANY_MEMBERS or ERR_LEARNER_FIRST (the change cannot be applied to this configuration).
 cdef int raft_propose_conf_change(
     Raft* r, const ConfChange* change, int64_t now_ns, uint64_t* index, int32_t* refused) noexcept nogil
 # Starts a quorum read. A later Ready has a ReadState with this id and the outcome, unless the request is forwarded to the
@@ -98,7 +98,7 @@ cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noe
 # Reports a durable snapshot of the state machine at `index` <= applied. The leader sends this snapshot to lagging members.
 # `configuration` is the one at `index`. Null means the current configuration; the result is then ERR_UNAVAILABLE if the
 # current configuration is of a later index.
-cdef int raft_note_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
+cdef int raft_record_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
 # Drops the entries up to and including `index`, which must not exceed the latest snapshot's.
 cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil
 

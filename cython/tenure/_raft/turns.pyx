@@ -4,7 +4,7 @@ Random timeouts add a third of the election timeout T to a failover on average, 
 know each other, so a fixed order can keep them apart without that delay:
 
     order       the voters without the leader, by id, rotated by term + group
-    first turn  T + MARGIN_TICKS + position x T / 10 of silence
+    first turn  T + TURN_MARGIN_TICKS + position x T / 10 of silence
     next turns  the order repeats after every voter has had its turn, until 2 T of silence
 
 A turn only asks for pre-votes, which does not advance the term. So a voter that is behind or dead costs one turn (H61).
@@ -23,14 +23,14 @@ from tenure._raft.types cimport NO_MEMBER
 cdef enum:
     # Delays the first turn beyond the election timeout. Otherwise a voter whose ticks lag would still consider the
     # leader alive, and ignore the first pre-vote (H60).
-    MARGIN_TICKS = 2
+    TURN_MARGIN_TICKS = 2
     TURNS_PER_TIMEOUT = 10
 
 
-cdef bint takes_turns(const Raft* r) noexcept nogil:
+cdef bint is_taking_turns(const Raft* r) noexcept nogil:
     """Whether the fixed order of turns decides when this member campaigns. Otherwise the random election timeout does."""
     return (
-        r.config.has_turns
+        r.config.campaigns_in_turns
         and r.config.pre_vote
         and r.heard_leader != NO_MEMBER
         and r.configuration.outgoing_count == 0
@@ -38,7 +38,7 @@ cdef bint takes_turns(const Raft* r) noexcept nogil:
     )
 
 
-cdef int64_t position_of(const Raft* r, uint64_t id, int64_t* count) noexcept nogil:
+cdef int64_t turn_position(const Raft* r, uint64_t id, int64_t* count) noexcept nogil:
     """A voter's position in the order in which voters campaign. `count` receives the number of positions."""
     cdef int64_t rank = 0
     cdef uint64_t voter
@@ -52,16 +52,16 @@ cdef int64_t position_of(const Raft* r, uint64_t id, int64_t* count) noexcept no
     return (rank + count[0] - <int64_t>((r.term + r.config.group) % <uint64_t>count[0])) % count[0]
 
 
-cdef bint goes_first(const Raft* r, uint64_t voter) noexcept nogil:
+cdef bint has_earlier_turn(const Raft* r, uint64_t voter) noexcept nogil:
     """Whether the turn of `voter` comes before this member's."""
     cdef int64_t count
-    return position_of(r, voter, &count) < position_of(r, r.config.id, &count)
+    return turn_position(r, voter, &count) < turn_position(r, r.config.id, &count)
 
 
 cdef int32_t ticks_until_turn(const Raft* r) noexcept nogil:
     """Ticks until this member's next turn to campaign, or until random timeouts take over if that is sooner; 0 = now."""
     cdef int64_t count, timeout = r.config.election_ticks, step = max(1, timeout // TURNS_PER_TIMEOUT)
-    cdef int64_t left = timeout + MARGIN_TICKS + position_of(r, r.config.id, &count) * step - r.leader_silent_ticks
+    cdef int64_t left = timeout + TURN_MARGIN_TICKS + turn_position(r, r.config.id, &count) * step - r.leader_silent_ticks
     if left < 0:
         left = count * step - 1 - (-left - 1) % (count * step)
     return <int32_t>min(left, 2 * timeout - r.leader_silent_ticks)

@@ -9,16 +9,16 @@ from tenure._store.state.compiled cimport Type
 from tenure._store.tree.compiled cimport Key
 
 # Whether this request may block.
-cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
+cdef bint request_may_block(const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # Parses a timeout in seconds. If the timeout is invalid, replies with an error and returns False.
-cdef bint take_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil
+cdef bint parse_block_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil
 # Blocks the command. Returns False if the command may not block or has timed out; it must then give its empty reply.
-# A `timeout_ms` of 0 means no limit. With `even_gone`, the deletion of a key also wakes the command. When the command runs
-# again, `noted` returns `note`.
-cdef bint wait_for(
-    Call* c, const Key* keys, uint32_t count, int64_t timeout_ms, bint even_gone, Key note) noexcept nogil
+# A `timeout_ms` of 0 means no limit. With `wake_on_delete`, the deletion of a key also wakes the command. When the command runs
+# again, `saved_block_note` returns `note`.
+cdef bint block_on_keys(
+    Call* c, const Key* keys, uint32_t count, int64_t timeout_ms, bint wake_on_delete, Key note) noexcept nogil
 # The note that the command saved when it blocked; empty on its first attempt.
-cdef Key noted(const Call* c) noexcept nogil
+cdef Key saved_block_note(const Call* c) noexcept nogil
 # Whether the command was blocked and `key` is now missing or not of this `type`. A blocked command skips such a key and keeps
 # waiting: only a new command is refused for a wrong type.
-cdef bint still_lacks(Call* c, Key key, Type type) noexcept nogil
+cdef bint should_keep_waiting(Call* c, Key key, Type type) noexcept nogil

@@ -2,22 +2,22 @@
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t
 
-from tenure._store.state.compiled cimport Waiter, blocked_add, blocked_named
+from tenure._store.state.compiled cimport Waiter, blocked_add, blocked_find_retrying
 from tenure._store.tree.compiled cimport Item
 
 
-cdef bint asks_to_wait(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
+cdef bint request_may_block(const Command* command, const Key* arguments, uint32_t count) noexcept nogil:
     cdef uint32_t i = 1
     if not command.flags & FLAG_BLOCKING or command.group != GROUP_STREAM:
         return (command.flags & FLAG_BLOCKING) != 0
-    while i < count and not is_word(arguments[i], b"streams"):
-        if is_word(arguments[i], b"block"):
+    while i < count and not is_keyword(arguments[i], b"streams"):
+        if is_keyword(arguments[i], b"block"):
             return True
-        i += 3 if is_word(arguments[i], b"group") else 1        # a group or consumer may have the same name as an option
+        i += 3 if is_keyword(arguments[i], b"group") else 1     # a group or consumer may have the same name as an option
     return False
 
 
-cdef bint take_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil:
+cdef bint parse_block_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogil:
     cdef double seconds
     if not parse_float(argument, &seconds) or not seconds < 1e15:
         reply_error(c, b"ERR timeout is not a float or out of range")
@@ -30,32 +30,32 @@ cdef bint take_timeout(Call* c, Key argument, int64_t* timeout_ms) noexcept nogi
     return True
 
 
-cdef inline const Waiter* before(const Call* c) noexcept nogil:
+cdef inline const Waiter* retried_waiter(const Call* c) noexcept nogil:
     if c.store == NULL or c.ticket == 0:
         return NULL
-    return blocked_named(&c.store.head.blocked, c.ticket)
+    return blocked_find_retrying(&c.store.head.blocked, c.ticket)
 
 
-cdef bint wait_for(
-        Call* c, const Key* keys, uint32_t count, int64_t timeout_ms, bint even_gone, Key note) noexcept nogil:
-    cdef const Waiter* waited = before(c)
+cdef bint block_on_keys(
+        Call* c, const Key* keys, uint32_t count, int64_t timeout_ms, bint wake_on_delete, Key note) noexcept nogil:
+    cdef const Waiter* waited = retried_waiter(c)
     cdef int64_t until_ms = INT64_MAX
     if c.store == NULL:
         c.undecided = True
         return True
-    if c.ticket == 0 or (waited != NULL and c.store.head.blocked.over):
+    if c.ticket == 0 or (waited != NULL and c.store.head.blocked.timed_out):
         return False
     if waited != NULL:
-        until_ms = waited.until_ms
+        until_ms = waited.deadline_ms
     elif timeout_ms and timeout_ms < INT64_MAX - c.now_ms - 1:
         until_ms = c.now_ms + timeout_ms + 1        # the current millisecond is already partly over
-    c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, even_gone, c.database, keys, count, note)
-    c.full = not c.blocked
+    c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, wake_on_delete, c.database, keys, count, note)
+    c.store_full = not c.blocked
     return True
 
 
-cdef Key noted(const Call* c) noexcept nogil:
-    cdef const Waiter* waited = before(c)
+cdef Key saved_block_note(const Call* c) noexcept nogil:
+    cdef const Waiter* waited = retried_waiter(c)
     cdef Key nothing
     if waited != NULL:
         return waited.note
@@ -64,9 +64,9 @@ cdef Key noted(const Call* c) noexcept nogil:
     return nothing
 
 
-cdef bint still_lacks(Call* c, Key key, Type type) noexcept nogil:
+cdef bint should_keep_waiting(Call* c, Key key, Type type) noexcept nogil:
     cdef const Item* item
-    if before(c) == NULL:
+    if retried_waiter(c) == NULL:
         return False
     item = peek_key(c, key)
     return item == NULL or item.type != type

@@ -1,8 +1,8 @@
 # A call: one command with its arguments, the state that it runs on, and its reply.
 #
 # A call is either a *read* of a committed state, on any thread, or (part of) an *atomic write* on the head, on the evaluating
-# thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through `changed`, and
-# reply with `reply_...`. A read-only command gives the same reply both ways.
+# thread. Command functions do not know which. They find keys with `find_key`, make changes with effects through
+# `record_write_result`, and reply with `reply_...`. A read-only command gives the same reply both ways.
 #
 # An error before the first change needs no rollback. So a command checks its arguments first, as Redis does, then reads, then
 # writes.
@@ -15,54 +15,54 @@
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.state.compiled cimport ReadLog, Share, Store, Type
+from tenure._store.state.compiled cimport ReadLog, SlotShare, Store, Type
 from tenure._store.tree.compiled cimport Item, Key, Root, Savepoint
 
 cdef enum:
-    MAX_REPLY = 256 << 20      # in bytes; a call whose reply is longer sets `lost`
+    MAX_REPLY_BYTES = 256 << 20  # in bytes; a call whose reply is longer sets `out_of_memory`
 
 cdef enum CommandFlags:
-    FLAG_WRITE = 1 << 0         # may change the state
-    FLAG_READ = 1 << 1          # only reads the state
-    FLAG_GROWS = 1 << 2         # refused when the store is full (Redis: denyoom)
-    FLAG_MANY = 1 << 3          # makes several changes, which are all undone if the store has no space for one
-    FLAG_BLOCKING = 1 << 4      # may wait for a key
-    FLAG_FAST = 1 << 5          # reported to clients, as in Redis
-    FLAG_NO_SCRIPT = 1 << 6     # refused in scripts
-    FLAG_NO_MULTI = 1 << 7      # refused between MULTI and EXEC
+    FLAG_WRITE = 1 << 0             # may change the state
+    FLAG_READ = 1 << 1              # only reads the state
+    FLAG_DENY_OOM = 1 << 2          # refused when the store is full (Redis: denyoom)
+    FLAG_COMPOUND = 1 << 3          # makes several changes, which are all undone if the store has no space for one
+    FLAG_BLOCKING = 1 << 4          # may wait for a key
+    FLAG_FAST = 1 << 5              # reported to clients, as in Redis
+    FLAG_NO_SCRIPT = 1 << 6         # refused in scripts
+    FLAG_NO_MULTI = 1 << 7          # refused between MULTI and EXEC
     FLAG_ADMIN = 1 << 8
     FLAG_PUBSUB = 1 << 9
     FLAG_MOVABLE_KEYS = 1 << 10     # the positions of its keys depend on its arguments
-    FLAG_SESSION = 1 << 11      # concerns the connection or the server, not the state; the front end runs it
-    FLAG_DANGEROUS = 1 << 12    # in the ACL category @dangerous
-    FLAG_MAY_READ = 1 << 13     # may turn out to change nothing, so it is first tried as a read
-    FLAG_WHILE_PAUSED = 1 << 14       # runs while a script is paused, and changes nothing (Redis: allow-busy)
-    FLAG_DEDUPLICATED = 1 << 15         # the command deduplicates its own retries
-    FLAG_NO_TOUCH = 1 << 16     # does not count as an access to the key (LRU and LFU)
-    FLAG_SHOWS_USE = 1 << 17    # reports the leader's access statistics, so this member first sends its own reads there
+    FLAG_SESSION = 1 << 11          # concerns the connection or the server, not the state; the front end runs it
+    FLAG_DANGEROUS = 1 << 12        # in the ACL category @dangerous
+    FLAG_TRY_READ_FIRST = 1 << 13   # may turn out to change nothing, so it is first tried as a read
+    FLAG_WHILE_PAUSED = 1 << 14     # runs while a script is paused, and changes nothing (Redis: allow-busy)
+    FLAG_DEDUPLICATED = 1 << 15     # the command deduplicates its own retries
+    FLAG_NO_TOUCH = 1 << 16         # does not count as an access to the key (LRU and LFU)
+    FLAG_ACCESS_STATS = 1 << 17     # reports the leader's access statistics, so this member first sends its own reads there
     # For a command with keys: whatever its options, it replies with a number, a status or an id, or with numbers for each
     # argument. So the size of the reply does not depend on what is stored.
     FLAG_SHORT_REPLY = 1 << 18
-    FLAG_LINEAR = 1 << 19       # with FLAG_SHORT_REPLY: each call may still copy or search a whole value
+    FLAG_LINEAR = 1 << 19           # with FLAG_SHORT_REPLY: each call may still copy or search a whole value
 
 cdef enum CommandGroup:
     GROUP_GENERIC, GROUP_STRING, GROUP_BITMAP, GROUP_HASH, GROUP_LIST, GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM
     GROUP_HYPERLOGLOG, GROUP_GEO, GROUP_PUBSUB, GROUP_TRANSACTIONS, GROUP_SCRIPTING, GROUP_CONNECTION, GROUP_SERVER
-    GROUP_CLUSTER, GROUPS
+    GROUP_CLUSTER, COMMAND_GROUP_COUNT
 
 cdef struct Call
 
 cdef struct Command:
-    const char* name            # lower case; "container|name" for a subcommand
-    void (*run)(Call* call) noexcept nogil      # null for a FLAG_SESSION command, and for a container of subcommands
-    const char* since           # the version of Redis that introduced the command
+    const char* name                        # lower case; "container|name" for a subcommand
+    void (*run)(Call* call) noexcept nogil  # null for a FLAG_SESSION command, and for a container of subcommands
+    const char* since_version               # the version of Redis that introduced the command
     const char* summary
     uint32_t flags
-    int32_t arity               # the argument count including the name; -N means at least N
-    int32_t first_key           # the position of the first key among the arguments; 0 if none
-    int32_t last_key            # counted from the end if negative
+    int32_t arity                           # the argument count including the name; -N means at least N
+    int32_t first_key                       # the position of the first key among the arguments; 0 if none
+    int32_t last_key                        # counted from the end if negative
     int32_t key_step
-    int32_t session             # for a connection command, its number in connections/state/types.pxd; else 0
+    int32_t session                         # for a connection command, its number in connections/state/types.pxd; else 0
     CommandGroup group
 
 cdef struct Call:
@@ -77,23 +77,23 @@ cdef struct Call:
     int64_t now_ms              # the group's time
     Vec[char]* reply
     bint undecided              # a read cannot answer, and must run again as an atomic write
-    bint full                   # the store is full, or the value is too large: the call's changes must be undone
-    bint lost                   # out of memory while building the reply
+    bint store_full             # the store is full, or the value is too large: the call's changes must be undone
+    bint out_of_memory          # the reply did not fit into memory, or exceeds MAX_REPLY_BYTES
     uint64_t ticket             # identifies a call that may block; 0 if it must not block
     bint blocked                # the call has blocked, and has not replied
-    ReadLog* reads              # records the keys that the call finds; null if accesses are not recorded
-    uint32_t found              # keyspace hits of a read; a write's hits are counted in the store
-    uint32_t absent             # keyspace misses of a read
-    bint undone                 # the call was aborted and its changes must be undone; the reply has the reason
+    ReadLog* read_log           # records the keys that the call finds; null if accesses are not recorded
+    uint32_t hits               # keyspace hits of a read; a write's hits are counted in the store
+    uint32_t misses             # keyspace misses of a read
+    bint aborted                # the call was aborted and its changes must be undone; the reply has the reason
     # If the caller sets `pausable`, a long atomic write may pause, and continues with `resume_atomic_write`. Until then, the
     # caller keeps the call and its reply, and evaluates nothing else in this store.
     bint pausable
-    void (*resume)(Call* call, bint give_up) noexcept nogil         # not null while the call is paused
-    void* paused                # while paused: the state that `resume` needs
-    Savepoint* before           # while paused: the savepoint to roll back to if the call is aborted
-    Call* paused_call                # for a command with FLAG_WHILE_PAUSED: the paused call, or null
-    Key for_user                # for a script: the user whose permissions apply (users.pxd); empty if unrestricted
-    Share share                 # for a script: the hash slots that it may use
+    void (*resume)(Call* call, bint give_up) noexcept nogil  # not null while the call is paused
+    void* paused_state          # while paused: the state that `resume` needs
+    Savepoint* savepoint        # while paused: the savepoint to roll back to if the call is aborted
+    Call* paused_call           # for a command with FLAG_WHILE_PAUSED: the paused call, or null
+    Key acl_user                # for a script: the user whose permissions apply (users.pxd); empty if unrestricted
+    SlotShare slot_share        # for a script: the hash slots that it may use
 
 
 # ---- key lookup
@@ -120,29 +120,29 @@ cdef Item* find_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
 # Like `find_key` and `find_typed`, but a write command counts the hit or miss too. Typically used for source keys.
 cdef Item* read_key(Call* c, Key key) noexcept nogil
 cdef Item* read_typed(Call* c, Key key, Type type, bint* refused) noexcept nogil
-cdef Key string_of(Call* c, const Item* item) noexcept nogil       # the bytes of a string; empty for a null item
-cdef const char* type_name(uint32_t type) noexcept nogil           # the name that TYPE replies with
+cdef Key string_or_empty(Call* c, const Item* item) noexcept nogil  # the bytes of a string; empty for a null item
+cdef const char* type_name(uint32_t type) noexcept nogil            # the name that TYPE replies with
 # Copies the bytes of `keys` into `copies`, so that changes to the store do not affect them. The caller releases `copies`.
 # False if out of memory.
 cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 
-# ---- changes. Pass each change's result to `changed`. False means that the call is `full`, and the command must return.
+# ---- changes. Pass each change's result to `record_write_result`. False means `store_full`, and the command must return.
 
-cdef bint changed(Call* c, bint done) noexcept nogil
-# Replies with the reason why a call is `full`. Returns True if the call exceeded a size limit, so other writes may succeed.
+cdef bint record_write_result(Call* c, bint done) noexcept nogil
+# Replies with the reason for `store_full`. Returns True if the call exceeded a size limit, so other writes may succeed.
 cdef bint reply_store_full(Call* c) noexcept nogil
 
 # ---- time. The state and `now_ms` use the group's time. Clients use the *date*: Unix time as the group sees it.
 
-cdef int64_t date_of_time(const Call* c, int64_t time_ms) noexcept nogil
-cdef int64_t time_of_date(const Call* c, int64_t date_ms) noexcept nogil       # may be negative
+cdef int64_t time_to_date(const Call* c, int64_t time_ms) noexcept nogil
+cdef int64_t date_to_time(const Call* c, int64_t date_ms) noexcept nogil       # may be negative
 
 # ---- arguments. If an argument is invalid, the `take_` functions reply with an error and return False.
 
-cdef bint is_word(Key argument, const char* word) noexcept nogil   # ignores case; `word` is in lower case
-cdef bint take_integer(Call* c, Key argument, int64_t* value) noexcept nogil
-cdef bint take_float(Call* c, Key argument, double* value) noexcept nogil
-cdef bint parse_integer(Key text, int64_t* value) noexcept nogil   # as take_integer, without a reply
+cdef bint is_keyword(Key argument, const char* word) noexcept nogil  # ignores case; `word` is in lower case
+cdef bint parse_integer_or_reply(Call* c, Key argument, int64_t* value) noexcept nogil
+cdef bint parse_float_or_reply(Call* c, Key argument, double* value) noexcept nogil
+cdef bint parse_integer(Key text, int64_t* value) noexcept nogil     # as parse_integer_or_reply, without a reply
 cdef bint parse_float(Key text, double* value) noexcept nogil
 cdef bint parse_unsigned(Key text, uint64_t* value) noexcept nogil      # only digits, up to 64 bits
 
@@ -155,23 +155,23 @@ cdef void reply_bulk(Call* c, Key bytes) noexcept nogil
 cdef void reply_text(Call* c, const char* text) noexcept nogil       # as a bulk string
 cdef void reply_float(Call* c, double value) noexcept nogil          # RESP3: a double; RESP2: a bulk string
 # like `reply_float`, for a number that is already formatted
-cdef void reply_number(Call* c, Key encoded) noexcept nogil
+cdef void reply_formatted_float(Call* c, Key encoded) noexcept nogil
 cdef void reply_nil(Call* c) noexcept nogil
 cdef void reply_nil_array(Call* c) noexcept nogil                    # RESP2 has a separate nil for arrays
 cdef void reply_array(Call* c, uint64_t count) noexcept nogil
 cdef void reply_map(Call* c, uint64_t pairs) noexcept nogil
 # Wraps the reply from offset `begin` in an array or map, for a count that was not known in advance.
-cdef void reply_array_around(Call* c, size_t begin, uint64_t count) noexcept nogil
-cdef void reply_map_around(Call* c, size_t begin, uint64_t pairs) noexcept nogil
+cdef void insert_array_header(Call* c, size_t begin, uint64_t count) noexcept nogil
+cdef void insert_map_header(Call* c, size_t begin, uint64_t pairs) noexcept nogil
 cdef void reply_set(Call* c, uint64_t count) noexcept nogil
 cdef void reply_boolean(Call* c, bint value) noexcept nogil          # RESP2: 0 or 1
 cdef void reply_error(Call* c, const char* text) noexcept nogil      # `text` begins with the error code: "ERR ..."
-cdef void reply_syntax(Call* c) noexcept nogil
+cdef void reply_syntax_error(Call* c) noexcept nogil
 cdef void reply_wrong_arity(Call* c) noexcept nogil
 cdef void reply_wrong_type(Call* c) noexcept nogil
 cdef void reply_not_an_integer(Call* c) noexcept nogil
 
 # Format a number as Redis does, in at most 32 and 64 characters. Each returns the length.
-cdef uint32_t encode_integer(int64_t value, char* into) noexcept nogil
+cdef uint32_t format_redis_integer(int64_t value, char* into) noexcept nogil
 # %.17g as in Redis 7, which parses back to the same value
-cdef uint32_t encode_float(double value, char* into) noexcept nogil
+cdef uint32_t format_redis_float(double value, char* into) noexcept nogil

@@ -10,10 +10,10 @@ from tenure._store.state.compiled cimport (
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
-    OTHER_NAMES = 34
+    EVENT_OVERRIDE_COUNT = 34
 
-cdef const char* other_names[2 * OTHER_NAMES]       # (command, event) pairs whose names differ; "" means no event
-other_names[:] = [
+cdef const char* event_overrides[2 * EVENT_OVERRIDE_COUNT]  # (command, event) pairs whose names differ; "" means no event
+event_overrides[:] = [
     b"setex", b"set", b"psetex", b"set", b"setnx", b"set", b"getset", b"set", b"mset", b"set", b"msetnx", b"set",
     b"bitop", b"set", b"incr", b"incrby", b"decr", b"incrby", b"decrby", b"incrby", b"bitfield", b"setbit",
     b"lpushx", b"lpush", b"rpushx", b"rpush", b"blpop", b"lpop", b"brpop", b"rpop", b"hmset", b"hset",
@@ -25,15 +25,15 @@ other_names[:] = [
 ]
 
 
-cdef const char* event_of(const Command* command) noexcept nogil:
+cdef const char* command_event_name(const Command* command) noexcept nogil:
     cdef int i
-    for i in range(OTHER_NAMES):
-        if strcmp(command.name, other_names[2 * i]) == 0:
-            return other_names[2 * i + 1]
+    for i in range(EVENT_OVERRIDE_COUNT):
+        if strcmp(command.name, event_overrides[2 * i]) == 0:
+            return event_overrides[2 * i + 1]
     return command.name
 
 
-cdef uint32_t class_of(const Command* command) noexcept nogil:
+cdef uint32_t command_event_class(const Command* command) noexcept nogil:
     if command.group == GROUP_GENERIC:
         return NOTIFY_LIST if strcmp(command.name, b"sort") == 0 else NOTIFY_GENERIC
     if command.group == GROUP_LIST:
@@ -47,16 +47,16 @@ cdef uint32_t class_of(const Command* command) noexcept nogil:
     return NOTIFY_STREAM if command.group == GROUP_STREAM else NOTIFY_STRING
 
 
-cdef void announce_changes(Call* c, const char* event) noexcept nogil:
-    if c.store.head.changed.size and event[0] and not c.full:
-        changed(c, put_change_events(&c.store.head, class_of(c.command), event))
-    c.store.head.changed.clear()
+cdef void emit_change_events(Call* c, const char* event) noexcept nogil:
+    if c.store.head.changed_keys.size and event[0] and not c.store_full:
+        record_write_result(c, put_change_events(&c.store.head, command_event_class(c.command), event))
+    c.store.head.changed_keys.clear()
 
 
-cdef void announce_command(Call* c) noexcept nogil:
-    announce_changes(c, event_of(c.command))
+cdef void emit_command_events(Call* c) noexcept nogil:
+    emit_change_events(c, command_event_name(c.command))
 
 
-cdef void announce(Call* c, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
-    c.store.head.changed.clear()
-    changed(c, put_event(&c.store.head, event_class, event, database, key))
+cdef void emit_event(Call* c, uint32_t event_class, const char* event, uint32_t database, Key key) noexcept nogil:
+    c.store.head.changed_keys.clear()
+    record_write_result(c, put_event(&c.store.head, event_class, event, database, key))

@@ -3,10 +3,10 @@
 from libc.stdint cimport uint32_t
 
 cdef enum:
-    MAX_WILD_BYTES = 4096
+    MAX_GLOB_BYTES = 4096
 
 
-cdef bint class_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
+cdef bint class_matches(Key pattern, uint32_t* at, char letter) noexcept nogil:
     """`at` is after the opening bracket on entry, and after the class on return.
 
     An unclosed class ends with the pattern.
@@ -31,7 +31,7 @@ cdef bint class_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
     return found != inverted
 
 
-cdef bint letter_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
+cdef bint character_matches(Key pattern, uint32_t* at, char letter) noexcept nogil:
     """Match the item at `at`, which is not a star, against one character, and move `at` past it."""
     cdef char wanted
     if at[0] >= pattern.size:
@@ -41,14 +41,14 @@ cdef bint letter_fits(Key pattern, uint32_t* at, char letter) noexcept nogil:
     if wanted == c"?":
         return True
     if wanted == c"[":
-        return class_fits(pattern, at, letter)
+        return class_matches(pattern, at, letter)
     if wanted == c"\\" and at[0] < pattern.size:
         wanted = pattern.bytes[at[0]]
         at[0] += 1
     return wanted == letter
 
 
-cdef bint pattern_fits(Key pattern, Key text) noexcept nogil:
+cdef bint pattern_matches(Key pattern, Key text) noexcept nogil:
     cdef uint32_t p = 0, t = 0, behind_star = 0, tried = 0
     cdef bint starred = False
     while t < text.size:
@@ -57,7 +57,7 @@ cdef bint pattern_fits(Key pattern, Key text) noexcept nogil:
             starred = True
             behind_star = p
             tried = t
-        elif letter_fits(pattern, &p, text.bytes[t]):
+        elif character_matches(pattern, &p, text.bytes[t]):
             t += 1
         elif starred:
             tried += 1
@@ -78,7 +78,7 @@ cdef Key pattern_prefix(Key pattern) noexcept nogil:
     return pattern
 
 
-cdef const char* pattern_refusal(Key pattern) noexcept nogil:
-    if pattern.size <= MAX_WILD_BYTES or pattern.size - pattern_prefix(pattern).size <= MAX_WILD_BYTES:
+cdef const char* pattern_error(Key pattern) noexcept nogil:
+    if pattern.size <= MAX_GLOB_BYTES or pattern.size - pattern_prefix(pattern).size <= MAX_GLOB_BYTES:
         return NULL
     return b"ERR a pattern has at most 4096 bytes from its first special character on: use a shorter one"

@@ -21,15 +21,15 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 
 
 cdef enum:
-    FEW = 256
-    SPARSE = 32                 # with more candidates per result than this, sorting is cheaper than a pass over all candidates
+    MAX_FLOYD_SAMPLE = 256
+    SPARSE_RATIO = 32           # with more candidates per result than this, sorting is cheaper than a pass over all candidates
 
 
 cdef uint64_t random_below(uint64_t bound) noexcept nogil:
     return next_random() % bound        # the bias is below bound / 2^64
 
 
-cdef bint is_among(const uint64_t* ranks, uint64_t count, uint64_t rank) noexcept nogil:
+cdef bint contains_rank(const uint64_t* ranks, uint64_t count, uint64_t rank) noexcept nogil:
     cdef uint64_t i
     for i in range(count):
         if ranks[i] == rank:
@@ -37,17 +37,17 @@ cdef bint is_among(const uint64_t* ranks, uint64_t count, uint64_t rank) noexcep
     return False
 
 
-cdef void choose_few(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
+cdef void sample_floyd(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
     """Floyd's algorithm (Bentley, Programming Pearls, column 12): one random number per result."""
     cdef uint64_t taken = 0, top = all - wanted, at
     while taken < wanted:
         at = random_below(top + 1)
-        ranks[taken] = top if is_among(ranks, taken, at) else at
+        ranks[taken] = top if contains_rank(ranks, taken, at) else at
         taken += 1
         top += 1
 
 
-cdef void choose_sparse(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
+cdef void sample_by_rejection(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
     """Draw all numbers independently, and draw again to replace duplicates, which are rare."""
     cdef uint64_t taken = 0, i
     while taken < wanted:
@@ -57,7 +57,7 @@ cdef void choose_sparse(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept
         taken = <uint64_t>(unique(ranks, ranks + wanted) - ranks)
 
 
-cdef void choose_many(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
+cdef void sample_by_selection(uint64_t* ranks, uint64_t all, uint64_t wanted) noexcept nogil:
     """Selection sampling (Knuth, TAOCP 2, 3.4.2 S): one pass over all candidates."""
     cdef uint64_t taken = 0, i = 0
     while taken < wanted:
@@ -72,12 +72,12 @@ cdef uint64_t* sample_ranks(uint64_t all, uint64_t count) noexcept nogil:
     cdef uint64_t* ranks = <uint64_t*>malloc((wanted + 1) * sizeof(uint64_t))
     if ranks == NULL:
         return NULL
-    if wanted <= FEW:
-        choose_few(ranks, all, wanted)
-    elif wanted < all // SPARSE:
-        choose_sparse(ranks, all, wanted)
+    if wanted <= MAX_FLOYD_SAMPLE:
+        sample_floyd(ranks, all, wanted)
+    elif wanted < all // SPARSE_RATIO:
+        sample_by_rejection(ranks, all, wanted)
     else:
-        choose_many(ranks, all, wanted)
+        sample_by_selection(ranks, all, wanted)
     i = wanted
     while i > 1:                # shuffle, since no method gives a random order
         at = random_below(i)

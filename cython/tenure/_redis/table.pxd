@@ -4,8 +4,8 @@
 # `declare` for each command. COMMAND, the checks of every request, the documentation and the tests read this table, so a new
 # command needs only a row and a function.
 #
-# The table is filled while `commands` and `connections/local` are imported, and does not change afterwards. Any thread
-# may read it.
+# The table is filled while `commands` and `connections` are imported, which must happen before a thread reads it without
+# the GIL (`load_request_languages`). It does not change afterwards, so any thread may read it.
 
 from libc.stdint cimport int32_t, uint32_t
 
@@ -22,9 +22,9 @@ cdef int declare_session(
     const char* summary) except -1
 
 # Finds a request's command or subcommand, ignoring case. Null if there is none.
-cdef const Command* command_of(const Key* arguments, uint32_t count) noexcept nogil
+cdef const Command* lookup_command(const Key* arguments, uint32_t count) noexcept nogil
 cdef uint32_t commands_count() noexcept nogil
 cdef const Command* command_at(uint32_t i) noexcept nogil       # commands are sorted by name
 # Runs the HELP subcommand of a container command: replies with each subcommand's name and summary.
 cdef void reply_help(Call* c) noexcept nogil
-cdef bint arity_fits(const Command* command, uint32_t count) noexcept nogil
+cdef bint has_valid_arity(const Command* command, uint32_t count) noexcept nogil

@@ -11,11 +11,11 @@ cdef enum:
     INDEX_SLOTS = 2048                # the size of the hash index, which is at most half full
 
 FLAG_NAMES = {
-    FLAG_WRITE: "write", FLAG_READ: "readonly", FLAG_GROWS: "denyoom", FLAG_MANY: "many", FLAG_BLOCKING: "blocking",
+    FLAG_WRITE: "write", FLAG_READ: "readonly", FLAG_DENY_OOM: "denyoom", FLAG_COMPOUND: "many", FLAG_BLOCKING: "blocking",
     FLAG_FAST: "fast",
     FLAG_NO_SCRIPT: "noscript", FLAG_NO_MULTI: "no_multi", FLAG_ADMIN: "admin", FLAG_PUBSUB: "pubsub",
     FLAG_MOVABLE_KEYS: "movablekeys", FLAG_SESSION: "session", FLAG_DANGEROUS: "dangerous",
-    FLAG_MAY_READ: "may_read", FLAG_WHILE_PAUSED: "allow_busy", FLAG_SHORT_REPLY: "short_reply",
+    FLAG_TRY_READ_FIRST: "may_read", FLAG_WHILE_PAUSED: "allow_busy", FLAG_SHORT_REPLY: "short_reply",
 }
 GROUP_NAMES = (
     "generic", "string", "bitmap", "hash", "list", "set", "sorted-set", "stream", "hyperloglog", "geo", "pubsub",
@@ -28,7 +28,7 @@ memset(&table, 0, sizeof(table))
 cdef uint16_t slots[INDEX_SLOTS]      # a row's position plus one, or 0; collisions take the next free slot
 
 
-cdef inline uint32_t index_slot_of(const char* name) noexcept nogil:
+cdef inline uint32_t find_index_slot(const char* name) noexcept nogil:
     """The slot that holds this name, or the free one where it belongs."""
     cdef uint32_t slot = 0
     cdef const char* letter = name
@@ -46,10 +46,10 @@ cdef void index_row(uint32_t at) noexcept nogil:
     cdef uint32_t i
     for i in range(<uint32_t>INDEX_SLOTS):
         slots[i] += slots[i] > at
-    slots[index_slot_of(table.data[at].name)] = <uint16_t>(at + 1)
+    slots[find_index_slot(table.data[at].name)] = <uint16_t>(at + 1)
 
 
-cdef uint32_t position_of(const char* name) noexcept nogil:
+cdef uint32_t command_lower_bound(const char* name) noexcept nogil:
     """The position of the first command whose name is not less than this one."""
     cdef uint32_t low = 0, high = <uint32_t>table.size, middle
     while low < high:
@@ -65,13 +65,13 @@ cdef int declare(
         const char* name, void (*run)(Call* call) noexcept nogil, int32_t arity, uint32_t flags, int32_t first_key,
         int32_t last_key, int32_t key_step, CommandGroup group, const char* since, const char* summary) except -1:
     cdef Command row
-    cdef uint32_t at = position_of(name)
+    cdef uint32_t at = command_lower_bound(name)
     memset(&row, 0, sizeof(row))
     if strlen(name) >= NAME_BYTES or (at < table.size and strcmp(table.data[at].name, name) == 0):
         raise ValueError(f"{(<bytes>name).decode()} is declared twice, or too long")
     row.name = name
     row.run = run
-    row.since = since
+    row.since_version = since
     row.summary = summary
     row.flags = flags
     row.arity = arity
@@ -89,11 +89,11 @@ cdef int declare_session(
         const char* name, int32_t session, int32_t arity, uint32_t flags, CommandGroup group, const char* since,
         const char* summary) except -1:
     declare(name, NULL, arity, flags | FLAG_SESSION, 0, 0, 0, group, since, summary)
-    table.data[position_of(name)].session = session
+    table.data[command_lower_bound(name)].session = session
     return 0
 
 
-cdef inline uint32_t put_lower(char* into, uint32_t at, Key word) noexcept nogil:
+cdef inline uint32_t put_lowercase(char* into, uint32_t at, Key word) noexcept nogil:
     cdef uint32_t i
     cdef char letter
     for i in range(word.size):
@@ -102,30 +102,30 @@ cdef inline uint32_t put_lower(char* into, uint32_t at, Key word) noexcept nogil
     return at + word.size
 
 
-cdef inline const Command* exactly(const char* name, uint32_t size) noexcept nogil:
+cdef inline const Command* find_exact(const char* name, uint32_t size) noexcept nogil:
     cdef uint32_t at
     if strlen(name) != size:
         return NULL             # no command's name contains a zero byte
-    at = slots[index_slot_of(name)]
+    at = slots[find_index_slot(name)]
     return &table.data[at - 1] if at else NULL
 
 
-cdef const Command* command_of(const Key* arguments, uint32_t count) noexcept nogil:
+cdef const Command* lookup_command(const Key* arguments, uint32_t count) noexcept nogil:
     cdef char name[2 * NAME_BYTES]
     cdef const Command* container
     cdef const Command* found
     cdef uint32_t size
     if count == 0 or arguments[0].size == 0 or arguments[0].size >= NAME_BYTES:
         return NULL
-    size = put_lower(name, 0, arguments[0])
+    size = put_lowercase(name, 0, arguments[0])
     name[size] = 0
-    container = exactly(name, size)
+    container = find_exact(name, size)
     if count < 2 or arguments[1].size >= NAME_BYTES or (container != NULL and container.run != NULL):
         return container
     name[size] = c"|"
-    size = put_lower(name, size + 1, arguments[1])
+    size = put_lowercase(name, size + 1, arguments[1])
     name[size] = 0
-    found = exactly(name, size)
+    found = find_exact(name, size)
     return container if found == NULL else found
 
 
@@ -137,7 +137,7 @@ cdef const Command* command_at(uint32_t i) noexcept nogil:
     return &table.data[i]
 
 
-cdef bint arity_fits(const Command* command, uint32_t count) noexcept nogil:
+cdef bint has_valid_arity(const Command* command, uint32_t count) noexcept nogil:
     return count == <uint32_t>command.arity if command.arity > 0 else count >= <uint32_t>-command.arity
 
 
@@ -165,7 +165,7 @@ def commands() -> list:
         row = &table.data[i]
         found.append({
             "name": (<bytes>row.name).decode(), "arity": row.arity, "first_key": row.first_key, "last_key": row.last_key,
-            "key_step": row.key_step, "group": GROUP_NAMES[row.group], "since": (<bytes>row.since).decode(),
+            "key_step": row.key_step, "group": GROUP_NAMES[row.group], "since": (<bytes>row.since_version).decode(),
             "summary": (<bytes>row.summary).decode(), "flags": {name for flag, name in FLAG_NAMES.items() if row.flags & flag},
         })
     return found

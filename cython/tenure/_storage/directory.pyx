@@ -56,7 +56,7 @@ cdef int write_identity(const Directory* directory) noexcept nogil:
     return result
 
 
-cdef bint is_ours(const char* name) noexcept nogil:
+cdef bint is_allowed_without_identity(const char* name) noexcept nogil:
     """Whether this file may exist in a directory that has no identity yet."""
     return (
         strcmp(name, b"lock") == 0 or strcmp(name, b"identity.new") == 0 or strcmp(name, b"lost+found") == 0
@@ -75,10 +75,10 @@ cdef bint check_empty(const Directory* directory, StorageError* error) noexcept 
     memset(&names, 0, sizeof(names))
     result = directory_list(directory.path, &names)
     if result != 0:
-        storage_error_set(error, storage_code_of(result), result, 0, directory.path)
+        storage_error_set(error, storage_code_from_errno(result), result, 0, directory.path)
     else:
         for i in range(names.size):
-            if not is_ours(names.data[i].text):
+            if not is_allowed_without_identity(names.data[i].text):
                 path_join(path, directory.path, names.data[i].text)
                 storage_error_set(error, STORAGE_BAD_DIRECTORY, ENOTEMPTY, 0, path)
                 result = -1
@@ -105,7 +105,7 @@ cdef bint load_identity(const char* path, IdentityFile* identity, bint* exists, 
                 result = file_read(fd, identity, sizeof(IdentityFile), 0, &got)
             file_close(fd)
     if result != 0:
-        storage_error_set(error, storage_code_of(result), result, 0, path)
+        storage_error_set(error, storage_code_from_errno(result), result, 0, path)
         return False
     if (
             got < sizeof(IdentityFile) or memcmp(identity.magic, b"tenureID", sizeof(identity.magic)) != 0
@@ -139,7 +139,7 @@ cdef bint read_identity(Directory* directory, StorageError* error) noexcept nogi
     path_join(path, directory.path, b"identity")
     if not load_identity(path, &identity, &exists, error):
         return False
-    directory.fresh = not exists
+    directory.was_empty = not exists
     if not exists:
         return check_empty(directory, error)
     if memcmp(identity.cluster_id, directory.cluster_id, 16) != 0 or directory.host_id not in (
@@ -159,7 +159,7 @@ cdef bint take_lock(Directory* directory, StorageError* error) noexcept nogil:
         storage_error_set(error, STORAGE_LOCKED, result, 0, path)
         return False
     if result != 0:
-        storage_error_set(error, storage_code_of(result), result, 0, path)
+        storage_error_set(error, storage_code_from_errno(result), result, 0, path)
     return result == 0
 
 
@@ -190,24 +190,24 @@ cdef Directory* directory_open(
     directory.sync = sync
     result = directory_make(path)
     if result != 0:
-        storage_error_set(error, storage_code_of(result), result, 0, path)
+        storage_error_set(error, storage_code_from_errno(result), result, 0, path)
     # checked before the lock file is created, so that a foreign directory stays untouched, and again under the lock
     elif read_identity(directory, error) and take_lock(directory, error) and read_identity(directory, error):
-        file_lock_sign(directory.lock_fd)
+        file_lock_write_pid(directory.lock_fd)
         directory.start_counter += 1
         directory.has_mark = directory.has_mark and sync
-        if directory.fresh and sync:
+        if directory.was_empty and sync:
             # Sync even if the directory existed: a killed process may have created it without syncing.
-            result = directory_sync_name(path)
+            result = directory_sync_parent(path)
             if result not in (0, EIO, ENOSPC, EDQUOT, ENOMEM):
                 # The disk works, but the parent belongs to another user, is read-only, or does not support syncing.
-                directory.name_error = result
+                directory.parent_sync_error = result
                 result = 0
         if result == 0:
             result = write_identity(directory)
         if result == 0:
             return directory
-        storage_error_set(error, storage_code_of(result), result, 0, path)
+        storage_error_set(error, storage_code_from_errno(result), result, 0, path)
     directory_close(directory)
     return NULL
 
@@ -227,7 +227,7 @@ cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageErro
     path_join(lock, path, b"lock")
     result = 0 if holds_lock else file_is_locked(lock, &locked)
     if result != 0:
-        storage_error_set(error, storage_code_of(result), result, 0, lock)
+        storage_error_set(error, storage_code_from_errno(result), result, 0, lock)
     elif locked:
         storage_error_set(error, STORAGE_LOCKED, 0, 0, lock)
     else:
@@ -241,7 +241,7 @@ cdef Directory* directory_inspect(const char* path, bint holds_lock, StorageErro
     return NULL
 
 
-cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t start_counter) noexcept nogil:
+cdef int directory_set_identity(Directory* directory, uint64_t member_id, uint64_t start_counter) noexcept nogil:
     cdef Directory next = directory[0]
     cdef int result
     next.member_id = member_id
@@ -253,7 +253,7 @@ cdef int directory_identify(Directory* directory, uint64_t member_id, uint64_t s
     return result
 
 
-cdef int directory_mark_log(Directory* directory) noexcept nogil:
+cdef int directory_set_has_log(Directory* directory) noexcept nogil:
     """Record that a durable log exists, so that a missing log is detected as data loss. Returns 0 or an errno."""
     if directory.has_log:
         return 0
@@ -261,7 +261,7 @@ cdef int directory_mark_log(Directory* directory) noexcept nogil:
     return write_identity(directory)
 
 
-cdef int directory_note_mark(Directory* directory) noexcept nogil:
+cdef int directory_set_has_mark(Directory* directory) noexcept nogil:
     """Record that the log and its sync mark exist and are durable. Returns 0 or an errno."""
     directory.has_log = directory.has_mark = True
     return write_identity(directory)
@@ -325,7 +325,7 @@ cdef class DirectoryLock:
         if not taken:
             raise storage_exception(&error)
         self.fd = directory.lock_fd
-        file_lock_sign(self.fd)
+        file_lock_write_pid(self.fd)
 
     def __dealloc__(self):
         self.close()

@@ -30,7 +30,7 @@ cdef void storage_error_set(
             error.path[i] = path[i]
 
 
-cdef int32_t storage_code_of(int32_t errno_value) noexcept nogil:
+cdef int32_t storage_code_from_errno(int32_t errno_value) noexcept nogil:
     if errno_value == EMFILE or errno_value == ENFILE:
         return STORAGE_DESCRIPTORS
     return STORAGE_FULL if errno_value == ENOSPC or errno_value == EDQUOT else STORAGE_IO
@@ -43,10 +43,11 @@ cdef object storage_exception(const StorageError* error):
     if error.code == STORAGE_FULL:
         return errors.DiskFull(f"no space left for {path}", path=path, errno=number)
     if error.code == STORAGE_CORRUPT:
-        return errors.CorruptLog(f"{path} {finding_of(error)}; nothing was changed", path=path, offset=error.offset)
+        return errors.CorruptLog(f"{path} {describe_corruption(error)}; nothing was changed", path=path, offset=error.offset)
     if error.code == STORAGE_NEWER_FORMAT:
         return errors.NewerFormat(
-            f"{path} was written by a newer tenure{version_of(path)}; nothing was changed: start it with that version",
+            f"{path} was written by a newer tenure{describe_writer_version(path)}; nothing was changed: "
+            "start it with that version",
             path=path, found=error.offset, supported=error.errno_value)
     if error.code == STORAGE_OLDER_FORMAT:
         return errors.OlderFormat(
@@ -58,7 +59,7 @@ cdef object storage_exception(const StorageError* error):
             f"{path} belongs to another cluster, or to another member of this one: check the cluster name and member id",
             path=path, found="another", expected="this one")
     if error.code == STORAGE_LOCKED:
-        return locked_by(locking_pid(path), path)
+        return directory_locked_error(locking_pid(path), path)
     if error.code == STORAGE_MEMORY:
         return MemoryError(f"cannot allocate memory for the log in {path}")
     if error.detail == DETAIL_IDENTITY:
@@ -72,64 +73,65 @@ cdef object storage_exception(const StorageError* error):
     return errors.StorageError(f"{path}: {reason or 'storage failed'}{owner_of(path, number)}", path=path, errno=number)
 
 
-cdef str bad_directory_of(const StorageError* error):
-    """Return the directory that a STORAGE_BAD_DIRECTORY refers to. With ENOTEMPTY, `error.path` is a file in it."""
+cdef str bad_directory_path(const StorageError* error):
+    """Return the directory that a STORAGE_BAD_DIRECTORY refers to. With ENOTEMPTY, `error.path` is an entry in it."""
     path = os.fsdecode(error.path)
     return os.path.dirname(path) if error.errno_value == ENOTEMPTY else path
 
 
 cdef str describe_bad_directory(const StorageError* error):
-    directory = bad_directory_of(error)
-    if error.errno_value != ENOTEMPTY or has_files_of_tenure(directory):
+    directory = bad_directory_path(error)
+    if error.errno_value != ENOTEMPTY or has_tenure_files(directory):
         return f"{directory}: not a complete tenure data directory"
     return (
         f"{directory} is not a tenure data directory, and already contains {os.path.basename(os.fsdecode(error.path))!r}; "
         "nothing was changed: give the store a new or empty directory of its own")
 
 
-cdef str finding_of(const StorageError* error):
+cdef str describe_corruption(const StorageError* error):
     """Describe what is wrong with the file in a STORAGE_CORRUPT error."""
-    if error.detail == DETAIL_OTHER_MACHINE:
+    if error.detail == DETAIL_UNLOADABLE_SNAPSHOT:
         return (
             "is intact, but this state machine cannot load it. Open the directory with the code that wrote it: a `Replicated` "
             "class, another state machine of your own, or a newer tenure")
-    if error.detail == DETAIL_NONSENSE:
+    if error.detail == DETAIL_INCONSISTENT:
         return f"has a batch at offset {error.offset} whose checksums are valid, but whose records do not fit the log"
     where = f"is damaged at offset {error.offset}"
-    if error.detail == DETAIL_SHORT:
+    if error.detail == DETAIL_SHORT_SEGMENT:
         return f"{where}: the file is shorter than its header says"
-    if error.detail == DETAIL_BEFORE_MARK:
+    if error.detail == DETAIL_ENDS_BEFORE_MARK:
         return f"{where}: the log ends there, but later writes had been synced"
     return where
 
 
-cdef object refusal_to_start(const StorageError* error):
+cdef object startup_exception(const StorageError* error):
     refusal = storage_exception(error)
     if (
-            (error.code == STORAGE_CORRUPT and error.detail != DETAIL_OTHER_MACHINE)
+            (error.code == STORAGE_CORRUPT and error.detail != DETAIL_UNLOADABLE_SNAPSHOT)
             or (error.code == STORAGE_IO and error.errno_value == EIO)
-            or (error.code == STORAGE_BAD_DIRECTORY and error.detail == DETAIL_NONE and had_member(bad_directory_of(error)))):
+            or (error.code == STORAGE_BAD_DIRECTORY and error.detail == DETAIL_NONE
+                and has_member_files(bad_directory_path(error)))):
         refusal.args = (f"{refusal}. {REMEDIES}", *refusal.args[1:])
     return refusal
 
 
-cdef list names_in(directory):
+cdef list list_file_names(directory):
     try:
         return os.listdir(directory)
     except OSError:
         return []
 
 
-cdef bint has_files_of_tenure(directory) except -1:
-    for name in names_in(directory):
+cdef bint has_tenure_files(directory) except -1:
+    for name in list_file_names(directory):
         if name in WORK_FOLDERS or name.startswith(("wal-", "snap-", "snapnew-")):
             return True
     return False
 
 
-cdef bint had_member(directory) except -1:
+cdef bint has_member_files(directory) except -1:
     """Whether the directory contains a member's files. If not, the user must not be advised to empty it."""
-    names = names_in(directory)
+    names = list_file_names(directory)
     if WORK_FOLDERS.intersection(names):
         return False    # a command was interrupted, and must be repeated
     for name in names:
@@ -138,7 +140,7 @@ cdef bint had_member(directory) except -1:
     return False
 
 
-cdef object version_of(path):
+cdef object describe_writer_version(path):
     """Describe the version that last wrote to the directory, if it is recorded: see `engine/_directory/version_file.py`."""
     try:
         with open(os.path.join(os.path.dirname(path), "version"), encoding="utf-8", errors="replace") as text:
@@ -163,18 +165,18 @@ def owner_of(path, number) -> str:
     return f": {path} belongs to user {owner}, and this process runs as {user}: {remedy}"
 
 
-cdef object locked_by(pid, path):
+cdef object directory_locked_error(pid, path):
     directory = os.path.dirname(path)
     if pid == os.getpid():
         message = f"this process has {directory} open already: reuse the open store or engine, or close it first"
     elif pid is None:
         message = f"another process is using {directory}"
     else:
-        message = f"process {pid}{name_of(pid)} is using {directory}: stop that process, or use another directory"
+        message = f"process {pid}{describe_process(pid)} is using {directory}: stop that process, or use another directory"
     return errors.DirectoryLocked(message, path=path, pid=pid)
 
 
-cdef object name_of(pid):
+cdef object describe_process(pid):
     """The name of a process in brackets, if the system reports it."""
     try:
         with open(f"/proc/{pid}/comm", encoding="utf-8", errors="replace") as name:

@@ -1,7 +1,7 @@
 # All file operations of the storage package. They are thread-safe, and return 0 or an errno.
 #
-# In production these are system calls, retried after EINTR and short counts, at the extra cost of one null check. Tests
-# install hooks to inject faults; see `file_seam.pyx`.
+# In production these are system calls, at the extra cost of one null check. Reads and writes continue after EINTR and
+# short counts, but a sync is never retried. Tests install hooks to inject faults; see `file_seam.pyx`.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
@@ -11,7 +11,7 @@ from tenure._core.vec cimport Vec
 cdef enum:
     PATH_BYTES = 512
 
-cdef enum OpenHow:
+cdef enum OpenMode:
     OPEN_EXISTING = 0           # read-write
     OPEN_CREATE = 1             # read-write; creates or truncates the file
     OPEN_READ_ONLY = 2
@@ -20,14 +20,15 @@ cdef struct FileName:
     char text[256]
 
 
-# Makes the calling thread wait for a free descriptor, until `stop` is set, instead of failing with EMFILE or ENFILE.
-cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil
+# Makes this thread's later file operations wait for a free descriptor, until `stop` is set, instead of failing with
+# EMFILE or ENFILE. Other threads still get the errno.
+cdef void file_enable_descriptor_wait(atomic[uint32_t]* stop) noexcept nogil
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil
 
 
 # The hooks with which tests replace the system calls. Only `file_faults.pyx` installs any.
 cdef struct FileHooks:
-    int (*open)(const char* path, OpenHow how, int* fd) noexcept nogil
+    int (*open)(const char* path, OpenMode how, int* fd) noexcept nogil
     void (*close)(int fd) noexcept nogil
     int (*size)(int fd, uint64_t* size) noexcept nogil
     ssize_t (*read)(int fd, void* into, size_t size, uint64_t offset) noexcept nogil            # or -errno
@@ -38,7 +39,7 @@ cdef struct FileHooks:
     int (*rename)(const char* old, const char* new) noexcept nogil
     int (*unlink)(const char* path) noexcept nogil
     int (*exists)(const char* path, bint* exists) noexcept nogil
-    bint (*has_lost_name)(int fd, const char* path, uint64_t* inode) noexcept nogil             # optional
+    bint (*was_removed)(int fd, const char* path, uint64_t* inode) noexcept nogil               # optional
     int (*directory_sync)(const char* path) noexcept nogil
     int (*directory_list)(const char* path, Vec[FileName]* names) noexcept nogil
 

@@ -66,7 +66,7 @@ cdef extern from *:
         return 0;
     }
     // Other errors say nothing about the name: a process that has dropped its privileges may be unable to look it up.
-    static int has_lost_name(int fd, const char* path, uint64_t* inode) noexcept {
+    static int was_removed(int fd, const char* path, uint64_t* inode) noexcept {
         struct stat found;
         if (*inode == 0 && fstat(fd, &found) == 0) *inode = found.st_ino;
         uint64_t named = 0;
@@ -105,21 +105,21 @@ cdef extern from *:
     const short F_UNLCK
     int lock_whole_file(int fd, short how) noexcept nogil
     int holds_lock(int fd, bint* locked) noexcept nogil
-    void* stop_of_thread        # see file_await_descriptors
+    void* stop_of_thread        # see file_enable_descriptor_wait
     void forget_errno() noexcept nogil
     int size_of_file(int fd, unsigned long long* size) noexcept nogil
-    bint has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil
+    bint was_removed(int fd, const char* path, uint64_t* inode) noexcept nogil
 
 
 # ---- the system calls ----
 
-cdef int system_open(const char* path, OpenHow how, int* fd) noexcept nogil:
+cdef int system_open(const char* path, OpenMode how, int* fd) noexcept nogil:
     cdef int flags = O_CLOEXEC | (O_RDONLY if how == OPEN_READ_ONLY else O_RDWR)
     while True:
         fd[0] = posix_open(path, flags | (O_CREAT | O_TRUNC if how == OPEN_CREATE else 0), 0o600)
         if fd[0] >= 0:
             if how == OPEN_CREATE:
-                pass_to_owner(path)
+                chown_to_owner(path)
             return 0
         if errno != EINTR:
             return errno
@@ -228,7 +228,7 @@ production.sync = system_sync
 production.rename = system_rename
 production.unlink = system_unlink
 production.exists = system_exists
-production.has_lost_name = has_lost_name
+production.was_removed = was_removed
 production.directory_sync = system_directory_sync
 production.directory_list = system_directory_list
 
@@ -244,7 +244,7 @@ cdef const FileHooks* file_hooks_production() noexcept nogil:
     return &production
 
 
-cdef inline const FileHooks* table() noexcept nogil:
+cdef inline const FileHooks* active_hooks() noexcept nogil:
     # acquire: pairs with the release above
     cdef const FileHooks* hooks = installed.load(memory_order_acquire)
     return hooks if hooks != NULL else &production
@@ -268,12 +268,12 @@ cdef void path_join(char* into, const char* folder, const char* name) noexcept n
     into[at] = 0
 
 
-cdef void file_await_descriptors(atomic[uint32_t]* stop) noexcept nogil:
+cdef void file_enable_descriptor_wait(atomic[uint32_t]* stop) noexcept nogil:
     global stop_of_thread
     stop_of_thread = stop
 
 
-cdef bint waited_for_descriptor(int result) noexcept nogil:
+cdef bint wait_if_out_of_descriptors(int result) noexcept nogil:
     """Sleep if out of descriptors, and return whether to retry. The failed call had no effect, so no sync is repeated."""
     if (result != EMFILE and result != ENFILE) or stop_of_thread == NULL:
         return False
@@ -281,25 +281,25 @@ cdef bint waited_for_descriptor(int result) noexcept nogil:
     return (<atomic[uint32_t]*>stop_of_thread).load(memory_order_relaxed) == 0      # relaxed: only a polled flag
 
 
-cdef int file_open(const char* path, OpenHow how, int* fd) noexcept nogil:
-    cdef int result = table().open(path, how, fd)
-    while waited_for_descriptor(result):
-        result = table().open(path, how, fd)
+cdef int file_open(const char* path, OpenMode how, int* fd) noexcept nogil:
+    cdef int result = active_hooks().open(path, how, fd)
+    while wait_if_out_of_descriptors(result):
+        result = active_hooks().open(path, how, fd)
     return result
 
 
 cdef void file_close(int fd) noexcept nogil:
-    table().close(fd)
+    active_hooks().close(fd)
 
 
-cdef bint file_has_lost_name(int fd, const char* path, uint64_t* inode) noexcept nogil:
+cdef bint file_was_removed(int fd, const char* path, uint64_t* inode) noexcept nogil:
     """Whether `path` definitely no longer refers to the open file. `inode` caches the file's inode, and must start as 0."""
-    cdef const FileHooks* hooks = table()
-    return hooks.has_lost_name != NULL and hooks.has_lost_name(fd, path, inode)
+    cdef const FileHooks* hooks = active_hooks()
+    return hooks.was_removed != NULL and hooks.was_removed(fd, path, inode)
 
 
 cdef int file_size(int fd, uint64_t* size) noexcept nogil:
-    return table().size(fd, size)
+    return active_hooks().size(fd, size)
 
 
 cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got) noexcept nogil:
@@ -307,7 +307,7 @@ cdef int file_read(int fd, void* into, size_t size, uint64_t offset, size_t* got
     cdef ssize_t count
     got[0] = 0
     while got[0] < size:
-        count = table().read(fd, <char*> into + got[0], size - got[0], offset + got[0])
+        count = active_hooks().read(fd, <char*> into + got[0], size - got[0], offset + got[0])
         if count == 0:
             break
         if count > 0:
@@ -322,7 +322,7 @@ cdef int file_write(int fd, const void* data, size_t size, uint64_t offset) noex
     cdef ssize_t count
     cdef size_t done = 0
     while done < size:
-        count = table().write(fd, <const char*> data + done, size - done, offset + done)
+        count = active_hooks().write(fd, <const char*> data + done, size - done, offset + done)
         if count > 0:
             done += count
         elif count == 0:
@@ -337,7 +337,7 @@ cdef int file_preallocate(int fd, uint64_t size) noexcept nogil:
     cdef char zeros[4096]
     cdef uint64_t at = 0
     cdef size_t part
-    cdef int result = table().preallocate(fd, size)
+    cdef int result = active_hooks().preallocate(fd, size)
     if result != EOPNOTSUPP and result != EINVAL:
         return result
     memset(zeros, 0, sizeof(zeros))
@@ -350,38 +350,38 @@ cdef int file_preallocate(int fd, uint64_t size) noexcept nogil:
 
 
 cdef int file_truncate(int fd, uint64_t size) noexcept nogil:
-    return table().truncate(fd, size)
+    return active_hooks().truncate(fd, size)
 
 
 cdef int file_sync(int fd) noexcept nogil:
-    return table().sync(fd)
+    return active_hooks().sync(fd)
 
 
 cdef int file_rename(const char* old, const char* new) noexcept nogil:
     """Rename a file. The new name is durable only after the directory is synced."""
-    return table().rename(old, new)
+    return active_hooks().rename(old, new)
 
 
 cdef int file_unlink(const char* path) noexcept nogil:
     """A missing file is not an error."""
-    return table().unlink(path)
+    return active_hooks().unlink(path)
 
 
 cdef int file_exists(const char* path, bint* exists) noexcept nogil:
-    return table().exists(path, exists)
+    return active_hooks().exists(path, exists)
 
 
 cdef int directory_sync(const char* path) noexcept nogil:
-    cdef int result = table().directory_sync(path)
-    while waited_for_descriptor(result):
-        result = table().directory_sync(path)
+    cdef int result = active_hooks().directory_sync(path)
+    while wait_if_out_of_descriptors(result):
+        result = active_hooks().directory_sync(path)
     return result
 
 
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil:
-    cdef int result = table().directory_list(path, names)
-    while waited_for_descriptor(result):
-        result = table().directory_list(path, names)
+    cdef int result = active_hooks().directory_list(path, names)
+    while wait_if_out_of_descriptors(result):
+        result = active_hooks().directory_list(path, names)
     return result
 
 
@@ -389,11 +389,11 @@ cdef int directory_make(const char* path) noexcept nogil:
     """An existing directory is not an error."""
     if posix_mkdir(path, 0o700) != 0:
         return 0 if errno == EEXIST else errno
-    pass_to_owner(path)
+    chown_to_owner(path)
     return 0
 
 
-cdef int directory_sync_name(const char* path) noexcept nogil:
+cdef int directory_sync_parent(const char* path) noexcept nogil:
     """Sync the parent of `path`, so that the directory entry for `path` is durable."""
     cdef char above[PATH_BYTES]
     cdef size_t length = strlen(path), i
@@ -423,7 +423,7 @@ cdef int file_lock(const char* path, int* fd) noexcept nogil:
     if fd[0] < 0:
         return errno
     if lock_whole_file(fd[0], F_WRLCK) == 0:
-        pass_to_owner(path)
+        chown_to_owner(path)
         return 0
     result = EAGAIN if errno == EACCES else errno       # POSIX allows either for a lock that is held
     posix_close(fd[0])
@@ -449,7 +449,7 @@ cdef int file_is_locked(const char* path, bint* locked) noexcept nogil:
     return result
 
 
-cdef void file_lock_sign(int fd) noexcept nogil:
+cdef void file_lock_write_pid(int fd) noexcept nogil:
     """Write this process's id into the lock file, for diagnostics. Errors are ignored."""
     # Bypass the hooks: a hook that buffers writes would keep the descriptor open, and the lock held.
     cdef char owner[32]

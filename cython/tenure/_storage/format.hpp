@@ -32,8 +32,8 @@ constexpr uint16_t RECORD_SNAPSHOT = 3;
 constexpr uint16_t RECORD_LAST_INDEX = 4;     // a group's last index; part of a segment's base
 constexpr uint16_t RECORD_OLDEST_NEEDED = 5;  // segments before this one may be gone
 
-constexpr uint8_t RECORD_IS_BASE = 1;  // summarises older segments; replayed only if they were deleted
-constexpr uint8_t SNAPSHOT_VOIDS = 2;  // the snapshot conflicts with the log, so later entries are discarded
+constexpr uint8_t RECORD_IS_BASE = 1;         // summarises older segments; replayed only if they were deleted
+constexpr uint8_t SNAPSHOT_DISCARDS_LOG = 2;  // the snapshot conflicts with the log, so later entries are discarded
 
 // The size and the first 16 bytes of these two headers and of the snapshot header must never change, so that an older release
 // can distinguish corruption from a newer format.
@@ -75,7 +75,7 @@ struct MarkFile {
 
 struct BatchHeader {
     uint32_t magic;
-    uint32_t checksum;  // covers the rest of this header, including `body_checksum`
+    uint32_t checksum;  // covers the rest of this header and, through `body_checksum`, the whole batch
     uint64_t salt;
     uint64_t offset;  // of this header in its file
     uint64_t synced;  // everything below was known to be durable when this was written; <= offset
@@ -108,8 +108,8 @@ struct HardStatePayload {
     int64_t promise_bound_ns;
     uint64_t founders;
     uint64_t group_nonce;
-    uint64_t word_term;
-    uint64_t word_index;
+    uint64_t acked_term;
+    uint64_t acked_index;
 };
 
 struct SnapshotPayload {  // member ids follow: voters, outgoing, learners, learners_next
@@ -164,7 +164,7 @@ inline uint32_t batch_header_checksum(const BatchHeader* header) noexcept {
 // Whether a batch header is valid at this offset, regardless of what precedes it. A writer cannot know that later bytes
 // are durable, so synced <= offset. Trusting a header that claims more would turn the zeros that a repair appends into
 // damage.
-inline bool batch_header_stands(const BatchHeader* header, uint64_t salt, uint64_t offset) noexcept {
+inline bool batch_header_is_valid(const BatchHeader* header, uint64_t salt, uint64_t offset) noexcept {
     return header->magic == BATCH_MAGIC && header->salt == salt && header->offset == offset && header->synced <= offset &&
            header->checksum == batch_header_checksum(header);
 }

@@ -19,7 +19,7 @@ cdef extern from "tenure/_storage/format.hpp" namespace "tenure" nogil:
     const uint16_t RECORD_LAST_INDEX
     const uint16_t RECORD_OLDEST_NEEDED
     const uint8_t RECORD_IS_BASE
-    const uint8_t SNAPSHOT_VOIDS
+    const uint8_t SNAPSHOT_DISCARDS_LOG
     const uint32_t SNAPSHOT_VERSION
 
     cdef struct IdentityFile:
@@ -83,8 +83,8 @@ cdef extern from "tenure/_storage/format.hpp" namespace "tenure" nogil:
         int64_t promise_bound_ns
         uint64_t founders
         uint64_t group_nonce
-        uint64_t word_term
-        uint64_t word_index
+        uint64_t acked_term
+        uint64_t acked_index
 
     cdef struct SnapshotPayload:
         uint64_t index
@@ -115,5 +115,5 @@ cdef extern from "tenure/_storage/format.hpp" namespace "tenure" nogil:
 
     uint32_t file_header_checksum(const void* header, size_t size) noexcept
     uint32_t batch_header_checksum(const BatchHeader* header) noexcept
-    bint batch_header_stands(const BatchHeader* header, uint64_t salt, uint64_t offset) noexcept
+    bint batch_header_is_valid(const BatchHeader* header, uint64_t salt, uint64_t offset) noexcept
     size_t padded(size_t size) noexcept

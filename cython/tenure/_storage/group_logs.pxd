@@ -11,7 +11,7 @@ cdef struct TermRun:
 
 cdef struct GroupLog:
     uint32_t group
-    bint has_hard
+    bint has_hard_state
     bint hard_changed           # in the batch under construction
     HardState hard
     uint64_t durable_commit     # the commit index of the last hard state written with all preceding entries on disk
@@ -19,7 +19,7 @@ cdef struct GroupLog:
     uint64_t last_index         # the snapshot's index if there are no entries
     Vec[TermRun] terms          # of the entries above the snapshot
 
-cdef inline uint64_t group_base(const GroupLog* log) noexcept nogil:
+cdef inline uint64_t group_base_index(const GroupLog* log) noexcept nogil:
     """The index after which the log starts."""
     return log.snapshot.index if log.snapshot != NULL else 0
 

@@ -38,9 +38,9 @@ cdef void groups_release(Vec[GroupLog]* groups) noexcept nogil:
     groups.release()
 
 
-cdef bint group_fits(const GroupLog* log, const Entry* entry) noexcept nogil:
+cdef bint group_can_append(const GroupLog* log, const Entry* entry) noexcept nogil:
     """Whether `entry` may come next: it replaces an existing entry or directly follows the last."""
-    return group_base(log) < entry.index <= log.last_index + 1
+    return group_base_index(log) < entry.index <= log.last_index + 1
 
 
 cdef bint group_append(GroupLog* log, const Entry* entry) noexcept nogil:
@@ -68,10 +68,10 @@ cdef uint64_t term_at(const GroupLog* log, uint64_t index) noexcept nogil:
     return 0
 
 
-cdef bint group_snapshot(GroupLog* log, const Snapshot* snapshot, bint* voids) noexcept nogil:
+cdef bint group_set_snapshot(GroupLog* log, const Snapshot* snapshot, bint* voids) noexcept nogil:
     """Record a snapshot. If it conflicts with the log, drop all entries and set `voids`. False if out of memory."""
     cdef size_t covered = 0
-    voids[0] = snapshot.index > group_base(log) and term_at(log, snapshot.index) != snapshot.term
+    voids[0] = snapshot.index > group_base_index(log) and term_at(log, snapshot.index) != snapshot.term
     if log.snapshot == NULL:
         log.snapshot = <Snapshot*> malloc(sizeof(Snapshot))
         if log.snapshot == NULL:

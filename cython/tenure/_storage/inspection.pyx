@@ -13,7 +13,7 @@ from tenure._core.crc32c cimport crc32c
 from tenure._core.vec cimport Vec
 from tenure._storage.format cimport (
     BATCH_CLOSES, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED, RECORD_SNAPSHOT,
-    BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader, SnapshotPayload, batch_header_stands,
+    BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader, SnapshotPayload, batch_header_is_valid,
     file_header_checksum, padded,
 )
 
@@ -28,7 +28,7 @@ WHAT = {
 }
 
 
-cdef tuple stored_ids(const char* at, size_t count):
+cdef tuple decode_ids(const char* at, size_t count):
     cdef uint64_t member
     found = []
     for _ in range(count):
@@ -38,7 +38,7 @@ cdef tuple stored_ids(const char* at, size_t count):
     return tuple(found)
 
 
-cdef object snapshot_value(const char* at, uint32_t size):
+cdef object decode_snapshot_payload(const char* at, uint32_t size):
     cdef SnapshotPayload head
     cdef int i
     memcpy(&head, at, sizeof(head))
@@ -48,13 +48,13 @@ cdef object snapshot_value(const char* at, uint32_t size):
     for i in range(4):
         if size < 8 * <uint32_t> head.counts[i]:
             return None
-        members.append(stored_ids(at, head.counts[i]))
+        members.append(decode_ids(at, head.counts[i]))
         at += 8 * head.counts[i]
         size -= 8 * head.counts[i]
     return records.Snapshot(head.index, head.term, *members, bool(head.auto_leave)) if size == 0 else None
 
 
-cdef object value_of(const RecordHeader* record, const char* at, bint with_data):
+cdef object decode_record(const RecordHeader* record, const char* at, bint with_data):
     """Decode a record's payload; None if it is malformed."""
     cdef EntryPayload entry
     cdef HardStatePayload hard
@@ -66,17 +66,17 @@ cdef object value_of(const RecordHeader* record, const char* at, bint with_data)
     if record.kind == RECORD_HARD_STATE and record.length == sizeof(hard):
         memcpy(&hard, at, sizeof(hard))
         return records.HardState(
-            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.word_term,
-            hard.word_index)
+            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.acked_term,
+            hard.acked_index)
     if record.kind == RECORD_SNAPSHOT and record.length >= sizeof(SnapshotPayload):
-        return snapshot_value(at, record.length)
+        return decode_snapshot_payload(at, record.length)
     if (record.kind == RECORD_LAST_INDEX or record.kind == RECORD_OLDEST_NEEDED) and record.length == sizeof(number):
         memcpy(&number, at, sizeof(number))
         return number
     return None
 
 
-cdef list records_of(const Vec[char]* body, uint32_t count, bint with_data):
+cdef list decode_records(const Vec[char]* body, uint32_t count, bint with_data):
     """Decode the records of a verified batch. Returns None if they are malformed or do not fill it exactly."""
     cdef RecordHeader header
     cdef uint64_t at = 0
@@ -88,7 +88,7 @@ cdef list records_of(const Vec[char]* body, uint32_t count, bint with_data):
         at += sizeof(header)
         if padded(header.length) > body.size - at:
             return None
-        value = value_of(&header, body.data + at, with_data)
+        value = decode_record(&header, body.data + at, with_data)
         if value is None:
             return None
         at += padded(header.length)
@@ -129,14 +129,14 @@ def intact_batches(bytes content not None) -> list[records.Batch]:
         begin = at + sizeof(header)
         if not knows_salt:
             segment.salt = header.salt
-        if not batch_header_stands(&header, segment.salt, at) or header.body_bytes > size - begin:
+        if not batch_header_is_valid(&header, segment.salt, at) or header.body_bytes > size - begin:
             at += 8
             continue
         knows_salt = True
         if crc32c(header.previous, data + begin, header.body_bytes) == header.body_checksum:
             body.borrow(<char*> data + begin, header.body_bytes)
             body.size = header.body_bytes
-            taken = records_of(&body, header.record_count, True)
+            taken = decode_records(&body, header.record_count, True)
             if taken is not None:
                 found.append(records.Batch(
                     at, sizeof(header) + header.body_bytes, header.number, header.synced,
@@ -155,7 +155,7 @@ cdef class LogReader:
     cdef Directory* directory
     cdef Wal* wal
     cdef Vec[uint64_t] sequences
-    cdef Scan scan
+    cdef SegmentScan scan
     cdef Vec[char] body
     cdef readonly str path
     cdef bint at_end
@@ -172,7 +172,7 @@ cdef class LogReader:
             raise storage_exception(&error)
         self.renew()
         with nogil:
-            recovery_list(self.wal, &self.sequences)
+            recovery_list_segments(self.wal, &self.sequences)
         self.check()
 
     def __dealloc__(self):
@@ -240,11 +240,11 @@ cdef class LogReader:
                 raise storage_exception(&error)
             return {}, 0
         with nogil:
-            self.wal.reached = mark_read(self.directory)
+            self.wal.marked_batch = mark_read(self.directory)
             recovery_run(self.wal, &self.sequences)
         self.check()
         found = {
-            wal_recovered(self.wal, i).group: recovered_group(wal_recovered(self.wal, i))
+            wal_recovered(self.wal, i).group: recovered_group_to_python(wal_recovered(self.wal, i))
             for i in range(wal_recovered_count(self.wal))
         }
         return found, wal_torn_offset(self.wal)
@@ -262,7 +262,7 @@ cdef class LogReader:
         """Return the next batch, or None at the segment's end or a torn tail. With `data`, include entry payloads."""
         cdef BatchHeader header
         cdef bint found = False
-        cdef uint64_t offset = self.scan.at
+        cdef uint64_t offset = self.scan.valid_end
         if self.scan.fd < 0:
             raise InvalidArgument("no segment is open")
         self.check()
@@ -271,19 +271,19 @@ cdef class LogReader:
         with nogil:
             scan_read(self.wal, &self.scan, &header, &self.body, &found)
             if self.wal.error.code == 0 and not found:
-                scan_rest(self.wal, &self.scan)
+                scan_tail(self.wal, &self.scan)
                 if self.scan.batches == 0 and self.wal.error.code == 0:
-                    wal_fail(self.wal, STORAGE_CORRUPT, 0, self.scan.at, self.scan.path)
+                    wal_fail(self.wal, STORAGE_CORRUPT, 0, self.scan.valid_end, self.scan.path)
         self.check()
         if not found:
             self.at_end = True
             return None
-        taken = records_of(&self.body, header.record_count, data)
+        taken = decode_records(&self.body, header.record_count, data)
         if taken is None:
             wal_fail(self.wal, STORAGE_CORRUPT, 0, offset, self.scan.path)
-            self.wal.error.detail = DETAIL_NONSENSE
+            self.wal.error.detail = DETAIL_INCONSISTENT
             self.check()
-        scan_step(&self.scan, &header)
+        scan_advance(&self.scan, &header)
         if header.flags & BATCH_CLOSES:
             self.scan.closed = self.at_end = True
         return records.Batch(
@@ -297,7 +297,7 @@ cdef class LogReader:
             raise InvalidArgument("no segment is open")
         return records.Segment(
             os.path.basename(os.fsdecode(self.scan.path)), self.scan.sequence, self.scan.size, self.scan.capacity,
-            self.wal.oldest_needed, self.scan.at, self.scan.batches, bool(self.scan.closed), bool(self.scan.dirty))
+            self.wal.oldest_needed, self.scan.valid_end, self.scan.batches, bool(self.scan.closed), bool(self.scan.dirty))
 
     def close(self) -> None:
         """Close the open segment."""

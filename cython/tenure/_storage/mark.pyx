@@ -21,7 +21,7 @@ cdef void mark_path(const Directory* directory, char* into) noexcept nogil:
     path_join(into, directory.path, b"reached")
 
 
-cdef void encode(MarkFile* file, const Directory* directory, uint64_t number) noexcept nogil:
+cdef void mark_encode(MarkFile* file, const Directory* directory, uint64_t number) noexcept nogil:
     memset(file, 0, sizeof(MarkFile))
     memcpy(file.magic, b"tenureRE", sizeof(file.magic))
     file.version = MARK_VERSION
@@ -31,14 +31,14 @@ cdef void encode(MarkFile* file, const Directory* directory, uint64_t number) no
     file.checksum = file_header_checksum(file, sizeof(MarkFile))
 
 
-cdef int write_number(int fd, const Directory* directory, uint64_t number) noexcept nogil:
+cdef int write_mark_file(int fd, const Directory* directory, uint64_t number) noexcept nogil:
     cdef MarkFile file
-    encode(&file, directory, number)
+    mark_encode(&file, directory, number)
     return file_write(fd, &file, sizeof(file), 0)
 
 
-cdef inline int unless_full(int result) noexcept nogil:
-    return 0 if storage_code_of(result) == STORAGE_FULL else result
+cdef inline int ignore_disk_full(int result) noexcept nogil:
+    return 0 if storage_code_from_errno(result) == STORAGE_FULL else result
 
 
 cdef uint64_t mark_read(const Directory* directory) noexcept nogil:
@@ -54,11 +54,11 @@ cdef uint64_t mark_read(const Directory* directory) noexcept nogil:
     file_close(fd)
     if result != 0 or got != sizeof(found):
         return 0
-    encode(&expected, directory, found.number)
+    mark_encode(&expected, directory, found.number)
     return found.number if memcmp(&found, &expected, sizeof(found)) == 0 else 0
 
 
-cdef int create(const Directory* directory, const char* path, int* fd) noexcept nogil:
+cdef int create_mark_file(const Directory* directory, const char* path, int* fd) noexcept nogil:
     """Create an empty file. An existing file is truncated if possible, so that syncing the file erases the old number."""
     cdef int result = file_open(path, OPEN_CREATE, fd)
     if result == 0:
@@ -77,17 +77,17 @@ cdef int mark_open(Mark* mark, Directory* directory, uint64_t number) noexcept n
     mark_path(directory, path)
     is_new = mark_read(directory) == 0 or file_open(path, OPEN_EXISTING, &mark.fd) != 0
     if is_new:
-        result = create(directory, path, &mark.fd)
+        result = create_mark_file(directory, path, &mark.fd)
     if result == 0:
         mark.is_open = mark.is_synced = True
-        result = write_number(mark.fd, directory, number)
+        result = write_mark_file(mark.fd, directory, number)
     if result == 0:
         result = file_sync(mark.fd)
     if result == 0 and is_new:
-        result = directory_sync(directory.path) if directory.has_mark else directory_note_mark(directory)
+        result = directory_sync(directory.path) if directory.has_mark else directory_set_has_mark(directory)
     if result != 0:
         mark_close(mark)
-    return unless_full(result)
+    return ignore_disk_full(result)
 
 
 cdef int mark_write(Mark* mark, const Directory* directory, uint64_t number) noexcept nogil:
@@ -95,14 +95,14 @@ cdef int mark_write(Mark* mark, const Directory* directory, uint64_t number) noe
     if not mark.is_open:
         return 0
     mark.is_synced = False
-    return unless_full(write_number(mark.fd, directory, number))
+    return ignore_disk_full(write_mark_file(mark.fd, directory, number))
 
 
 cdef int mark_sync(Mark* mark) noexcept nogil:
     if not mark.is_open or mark.is_synced:
         return 0
     mark.is_synced = True
-    return unless_full(file_sync(mark.fd))
+    return ignore_disk_full(file_sync(mark.fd))
 
 
 cdef void mark_close(Mark* mark) noexcept nogil:

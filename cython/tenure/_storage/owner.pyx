@@ -18,7 +18,7 @@ cdef enum:
     PATH_MAX_BYTES = 4096
 
 
-cdef bint stat_beside(const char* path, const char* name, struct_stat* found) noexcept nogil:
+cdef bint stat_sibling(const char* path, const char* name, struct_stat* found) noexcept nogil:
     """Look up `name` in the directory that contains `path`."""
     cdef char beside[PATH_MAX_BYTES]
     cdef const char* slash = strrchr(path, c"/")
@@ -28,15 +28,15 @@ cdef bint stat_beside(const char* path, const char* name, struct_stat* found) no
 
 cdef bint find_owner(const char* path, struct_stat* owner) noexcept nogil:
     cdef struct_stat file
-    if not stat_beside(path, b".", owner) or owner.st_mode & S_ISVTX:       # as in /tmp, any user could claim to be the owner
+    if not stat_sibling(path, b".", owner) or owner.st_mode & S_ISVTX:      # as in /tmp, any user could claim to be the owner
         return False
-    if not stat_beside(path, b"identity", &file) or not S_ISREG(file.st_mode):
+    if not stat_sibling(path, b"identity", &file) or not S_ISREG(file.st_mode):
         return not owner.st_mode & S_IWOTH
     owner[0] = file
     return True
 
 
-cdef void pass_to_owner(const char* path) noexcept nogil:
+cdef void chown_to_owner(const char* path) noexcept nogil:
     """When running as root, chown a newly created file or directory to the data directory's owner."""
     cdef struct_stat owner, made
     if geteuid() != 0 or not find_owner(path, &owner) or owner.st_uid == 0 or lstat(path, &made) != 0:
@@ -47,6 +47,6 @@ cdef void pass_to_owner(const char* path) noexcept nogil:
 
 
 def keep_owner(path) -> None:
-    """When running as root, chown a newly created file or directory to the data directory's owner."""
+    """When running as root, chown a newly created file or directory to the owner of the directory that contains it."""
     cdef bytes name = os.fsencode(path)
-    pass_to_owner(name)
+    chown_to_owner(name)

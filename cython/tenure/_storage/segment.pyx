@@ -24,7 +24,7 @@ cdef enum:
 cdef char zeros[ZERO_AHEAD_BYTES]   # never written
 
 
-cdef uint64_t segment_reserve(uint64_t capacity) noexcept nogil:
+cdef uint64_t segment_reserve_bytes(uint64_t capacity) noexcept nogil:
     return min(<uint64_t> RESERVE_BYTES, capacity // 8)
 
 
@@ -34,7 +34,7 @@ cdef void segment_path(const Wal* wal, uint64_t sequence, char* into) noexcept n
     path_join(into, wal.directory.path, name)
 
 
-cdef bint segment_sequence(const char* name, uint64_t* sequence) noexcept nogil:
+cdef bint parse_segment_name(const char* name, uint64_t* sequence) noexcept nogil:
     """Parse the sequence number from a file name. Returns False if the file is not a segment."""
     cdef size_t i
     cdef uint64_t value = 0
@@ -59,7 +59,7 @@ cdef int wal_fail(Wal* wal, int code, int errno_value, uint64_t offset, const ch
 
 
 cdef int wal_fail_errno(Wal* wal, int errno_value, uint64_t offset, const char* path) noexcept nogil:
-    return wal_fail(wal, storage_code_of(errno_value), errno_value, offset, path)
+    return wal_fail(wal, storage_code_from_errno(errno_value), errno_value, offset, path)
 
 
 cdef void batch_seal(
@@ -69,11 +69,11 @@ cdef void batch_seal(
     batch.magic = BATCH_MAGIC
     batch.salt = wal.salt
     batch.offset = wal.tail
-    batch.synced = wal.synced
+    batch.synced = wal.synced_offset
     batch.body_bytes = body_bytes
-    batch.number = wal.number
-    batch.previous = wal.previous
-    batch.body_checksum = crc32c(wal.previous, batch + 1, body_bytes)
+    batch.number = wal.next_batch_number
+    batch.previous = wal.previous_checksum
+    batch.body_checksum = crc32c(wal.previous_checksum, batch + 1, body_bytes)
     batch.record_count = record_count
     batch.flags = flags
     batch.checksum = batch_header_checksum(batch)
@@ -83,15 +83,15 @@ cdef int zero_ahead(Wal* wal, uint64_t size, uint64_t end) noexcept nogil:
     """Zero-fill the blocks after a small batch that ends at `end`. Returns 0 or an errno."""
     cdef int result = 0
     cdef uint64_t until
-    if end <= wal.zeroed:
+    if end <= wal.zeroed_offset:
         return 0
-    wal.zeroed = end
+    wal.zeroed_offset = end
     if wal.sync and size <= SMALL_BATCH_BYTES and end < wal.capacity:
         until = min((end + ZERO_AHEAD_BYTES) & ~<uint64_t> 4095, wal.capacity)
         result = file_write(wal.fd, zeros, until - end, end)
-        wal.zeroed = until
+        wal.zeroed_offset = until
     # the zeros are optional, so lacking space for them (on a copy-on-write file system) is not a failure
-    return 0 if storage_code_of(result) == STORAGE_FULL else result
+    return 0 if storage_code_from_errno(result) == STORAGE_FULL else result
 
 
 cdef int batch_write(Wal* wal, BatchHeader* batch) noexcept nogil:
@@ -102,15 +102,15 @@ cdef int batch_write(Wal* wal, BatchHeader* batch) noexcept nogil:
         result = zero_ahead(wal, size, wal.tail + size)
     if result == 0 and wal.sync:
         result = file_sync(wal.fd)
-        wal.syncs += 1
+        wal.sync_count += 1
     if result != 0:
         return result
     wal.tail += size
     wal.bytes += size
     if wal.sync:
-        wal.synced = wal.tail
-    wal.number += 1
-    wal.previous = batch.checksum
+        wal.synced_offset = wal.tail
+    wal.next_batch_number += 1
+    wal.previous_checksum = batch.checksum
     return 0
 
 

@@ -1,6 +1,7 @@
 # Saves each group's time in the data directory, so that it survives a process restart (but not a reboot).
 #
-#     file `time`    magic "tenureTM" 8, version u32 = 1, zero u32, boot id 40; then for each group: ahead i64, taken i64
+#     file `time`    magic "tenureTM" 8, version u32 = 1, offset_low u32, boot id 36, offset_high u32;
+#                    then for each group: ahead i64, taken i64
 #
 # `ahead` is the group's time minus the lease clock, and `taken` is the lease clock at the time of writing. A note is valid
 # only if the boot id matches and `taken` is not in the future, so it is ignored after a reboot or on another machine. The

@@ -8,22 +8,22 @@ cdef extern from "tenure/_core/time_namespace.hpp" namespace "tenure" nogil:
     int64_t clock_offset_ns() noexcept
 
 cdef enum:
-    VERSION = 1
+    TIME_NOTE_VERSION = 1
     BOOT_ID_BYTES = 36
 
-cdef struct NoteHead:
+cdef struct TimeNoteHeader:
     char magic[8]
     uint32_t version
     uint32_t offset_low         # the writer's time namespace offset; earlier releases leave both halves zero
     char boot_id[36]
     uint32_t offset_high
 
-cdef struct Note:
+cdef struct TimeNote:
     int64_t ahead_ns
-    int64_t taken_ns
+    int64_t written_at_ns
 
 
-cdef bint head_now(NoteHead* head) noexcept nogil:
+cdef bint build_time_note_header(TimeNoteHeader* head) noexcept nogil:
     """Fill in the file header for the current boot. Returns False if the boot id is unavailable.
 
     A different time namespace has a different clock, and is treated like a different boot.
@@ -31,9 +31,9 @@ cdef bint head_now(NoteHead* head) noexcept nogil:
     cdef uint64_t offset_ns = <uint64_t>clock_offset_ns()
     cdef size_t got = 0
     cdef int fd
-    memset(head, 0, sizeof(NoteHead))
+    memset(head, 0, sizeof(TimeNoteHeader))
     memcpy(head.magic, b"tenureTM", sizeof(head.magic))
-    head.version = VERSION
+    head.version = TIME_NOTE_VERSION
     head.offset_low = <uint32_t>offset_ns
     head.offset_high = <uint32_t>(offset_ns >> 32)
     if file_open(b"/proc/sys/kernel/random/boot_id", OPEN_READ_ONLY, &fd) != 0:
@@ -44,29 +44,29 @@ cdef bint head_now(NoteHead* head) noexcept nogil:
     return got == BOOT_ID_BYTES
 
 
-cdef inline uint64_t offset_of(uint32_t group) noexcept nogil:
-    return sizeof(NoteHead) + group * <uint64_t>sizeof(Note)
+cdef inline uint64_t time_note_offset(uint32_t group) noexcept nogil:
+    return sizeof(TimeNoteHeader) + group * <uint64_t>sizeof(TimeNote)
 
 
-cdef bint is_of_this_boot(int fd, const NoteHead* now) noexcept nogil:
-    cdef NoteHead head
+cdef bint matches_current_boot(int fd, const TimeNoteHeader* now) noexcept nogil:
+    cdef TimeNoteHeader head
     cdef size_t got = 0
     return file_read(fd, &head, sizeof(head), 0, &got) == 0 and got == sizeof(head) and memcmp(&head, now, got) == 0
 
 
 cdef bint time_note_read(const char* directory, uint32_t group, int64_t now_ns, int64_t* ahead_ns) noexcept nogil:
     cdef char path[PATH_BYTES]
-    cdef NoteHead now
-    cdef Note note
+    cdef TimeNoteHeader now
+    cdef TimeNote note
     cdef size_t got = 0
     cdef int fd = -1
     path_join(path, directory, b"time")
-    if not head_now(&now) or file_open(path, OPEN_READ_ONLY, &fd) != 0:
+    if not build_time_note_header(&now) or file_open(path, OPEN_READ_ONLY, &fd) != 0:
         return False
-    if not is_of_this_boot(fd, &now) or file_read(fd, &note, sizeof(note), offset_of(group), &got) != 0:
+    if not matches_current_boot(fd, &now) or file_read(fd, &note, sizeof(note), time_note_offset(group), &got) != 0:
         got = 0
     file_close(fd)
-    if got != sizeof(note) or not 0 < note.taken_ns <= now_ns:
+    if got != sizeof(note) or not 0 < note.written_at_ns <= now_ns:
         return False
     ahead_ns[0] = note.ahead_ns
     return True
@@ -74,13 +74,13 @@ cdef bint time_note_read(const char* directory, uint32_t group, int64_t now_ns, 
 
 cdef void time_note_write(const char* directory, uint32_t group, int64_t now_ns, int64_t ahead_ns) noexcept nogil:
     cdef char path[PATH_BYTES]
-    cdef NoteHead now
-    cdef Note note
+    cdef TimeNoteHeader now
+    cdef TimeNote note
     cdef int fd = -1
     path_join(path, directory, b"time")
-    if not head_now(&now):
+    if not build_time_note_header(&now):
         return
-    if file_open(path, OPEN_EXISTING, &fd) != 0 or not is_of_this_boot(fd, &now):
+    if file_open(path, OPEN_EXISTING, &fd) != 0 or not matches_current_boot(fd, &now):
         if fd >= 0:
             file_close(fd)
         if file_open(path, OPEN_CREATE, &fd) != 0:
@@ -89,8 +89,8 @@ cdef void time_note_write(const char* directory, uint32_t group, int64_t now_ns,
             file_close(fd)
             return
     note.ahead_ns = ahead_ns
-    note.taken_ns = now_ns
-    file_write(fd, &note, sizeof(note), offset_of(group))
+    note.written_at_ns = now_ns
+    file_write(fd, &note, sizeof(note), time_note_offset(group))
     file_close(fd)
 
 

@@ -36,7 +36,7 @@ from tenure._core.vec cimport Vec
 from tenure._raft.types cimport MAX_MEMBERS, Configuration, Entry, HardState, Snapshot, entries_release
 from tenure._storage.format cimport (
     FORMAT_VERSION, RECORD_ENTRY, RECORD_HARD_STATE, RECORD_IS_BASE, RECORD_LAST_INDEX, RECORD_OLDEST_NEEDED,
-    RECORD_SNAPSHOT, SNAPSHOT_VOIDS, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader,
+    RECORD_SNAPSHOT, SNAPSHOT_DISCARDS_LOG, BatchHeader, EntryPayload, HardStatePayload, RecordHeader, SegmentHeader,
     SnapshotPayload, file_header_checksum, padded,
 )
 
@@ -52,7 +52,7 @@ cdef extern from "<sys/random.h>" nogil:
 cdef enum:
     MIN_SEGMENT_BYTES = 16384
     MAX_PAYLOAD_BYTES = 1 << 30
-    KEPT_BATCH_BYTES = 1 << 22  # a larger buffer is freed after the flush
+    MAX_RETAINED_BATCH_BYTES = 1 << 22  # a larger buffer is freed after the flush
 
 
 # ---- encoding records ----
@@ -83,12 +83,12 @@ cdef bint put_hard_state(Vec[char]* into, uint8_t flags, uint32_t group, const H
     payload.promise_bound_ns = hard.promise_bound_ns
     payload.founders = hard.founders
     payload.group_nonce = hard.group_nonce
-    payload.word_term = hard.word_term
-    payload.word_index = hard.word_index
+    payload.acked_term = hard.acked_term
+    payload.acked_index = hard.acked_index
     return put_record(into, RECORD_HARD_STATE, flags, 0, group, &payload, sizeof(payload), NULL, 0)
 
 
-cdef bint put_number(Vec[char]* into, uint16_t kind, uint8_t flags, uint32_t group, uint64_t number) noexcept nogil:
+cdef bint put_number_record(Vec[char]* into, uint16_t kind, uint8_t flags, uint32_t group, uint64_t number) noexcept nogil:
     return put_record(into, kind, flags, 0, group, &number, sizeof(number), NULL, 0)
 
 
@@ -118,13 +118,13 @@ cdef bint put_snapshot(Vec[char]* into, uint8_t flags, uint32_t group, const Sna
     return put_record(into, RECORD_SNAPSHOT, flags, 0, group, &payload, sizeof(payload), members, count * 8)
 
 
-cdef bint put_base(Wal* wal, Vec[char]* into, uint32_t* records) noexcept nogil:
+cdef bint put_base_records(Wal* wal, Vec[char]* into, uint32_t* records) noexcept nogil:
     """Write the base, which summarises the earlier segments."""
     cdef size_t i
     cdef GroupLog* log
     for i in range(wal.groups.size):
         log = &wal.groups.data[i]
-        if log.has_hard:
+        if log.has_hard_state:
             if not put_hard_state(into, RECORD_IS_BASE, log.group, &log.hard):
                 return False
             records[0] += 1
@@ -132,7 +132,7 @@ cdef bint put_base(Wal* wal, Vec[char]* into, uint32_t* records) noexcept nogil:
             if not put_snapshot(into, RECORD_IS_BASE, log.group, log.snapshot):
                 return False
             records[0] += 1
-        if not put_number(into, RECORD_LAST_INDEX, RECORD_IS_BASE, log.group, log.last_index):
+        if not put_number_record(into, RECORD_LAST_INDEX, RECORD_IS_BASE, log.group, log.last_index):
             return False
         records[0] += 1
     return True
@@ -161,15 +161,16 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
         image.release()
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, temporary)
     memset(image.data, 0, image.size)
-    if not put_base(wal, &image, &records) or not image.append(body.data, body.size):
+    if not put_base_records(wal, &image, &records) or not image.append(body.data, body.size):
         image.release()
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, temporary)
     capacity = image.size + sizeof(BatchHeader)
     capacity = max(wal.segment_bytes, (capacity + capacity // 4 + 4095) & ~<uint64_t> 4095)
     next.sequence = wal.sequence + 1
     next.capacity = capacity
-    next.tail = next.synced = sizeof(SegmentHeader)
-    next.number = wal.number + (1 if wal.fd >= 0 else 0)    # skip the number of the old segment's closing batch
+    next.tail = next.synced_offset = sizeof(SegmentHeader)
+    # skip the number of the old segment's closing batch
+    next.next_batch_number = wal.next_batch_number + (1 if wal.fd >= 0 else 0)
     header = <SegmentHeader*> image.data
     memcpy(header.magic, b"tenureWL", sizeof(header.magic))
     header.version = FORMAT_VERSION
@@ -180,7 +181,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     header.capacity = capacity
     header.oldest_needed = wal.oldest_needed
     header.checksum = file_header_checksum(header, sizeof(SegmentHeader))
-    next.previous = header.checksum
+    next.previous_checksum = header.checksum
     batch = <BatchHeader*> (image.data + sizeof(SegmentHeader))
     batch_seal(&next, batch, image.size - head, records, 0)
 
@@ -191,15 +192,15 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     result = file_preallocate(next.fd, capacity)
     if result == 0:
         result = file_write(next.fd, image.data, image.size, 0)
-    next.zeroed = 0
+    next.zeroed_offset = 0
     if result == 0:
         result = zero_ahead(&next, image.size, image.size)
     if result == 0 and wal.sync:
         result = file_sync(next.fd)
-        wal.syncs += 1
-    next.tail = next.synced = image.size
-    next.previous = batch.checksum
-    next.number += 1
+        wal.sync_count += 1
+    next.tail = next.synced_offset = image.size
+    next.previous_checksum = batch.checksum
+    next.next_batch_number += 1
     image.release()
     if result != 0:
         file_close(next.fd)
@@ -209,7 +210,7 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
     result = file_rename(temporary, next.path)
     if result == 0 and wal.sync:
         result = directory_sync(wal.directory.path)
-        wal.syncs += 1
+        wal.sync_count += 1
     if result == 0 and wal.fd >= 0:
         result = segment_close(wal)
     if result != 0:
@@ -217,10 +218,10 @@ cdef int begin_segment(Wal* wal, const Vec[char]* body, uint32_t body_records) n
         file_close(next.fd)
         wal_fail_errno(wal, result, 0, next.path)
         return result
-    return turn_to(wal, &next)
+    return switch_to_segment(wal, &next)
 
 
-cdef int turn_to(Wal* wal, const Wal* next) noexcept nogil:
+cdef int switch_to_segment(Wal* wal, const Wal* next) noexcept nogil:
     """Switch to the new segment, and record which entries the old one holds. Returns 0, or a code if the log failed."""
     cdef ClosedSegment closed
     cdef SegmentUse use
@@ -232,9 +233,9 @@ cdef int turn_to(Wal* wal, const Wal* next) noexcept nogil:
         for i in range(wal.groups.size):
             use.group = wal.groups.data[i].group
             use.highest_index = wal.groups.data[i].last_index
-            if use.highest_index > group_base(&wal.groups.data[i]) and not closed.uses.push(use):
+            if use.highest_index > group_base_index(&wal.groups.data[i]) and not closed.uses.push(use):
                 kept = False
-        if not kept or not wal.closed.push(closed):
+        if not kept or not wal.closed_segments.push(closed):
             closed.uses.release()
             file_close(next.fd)
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
@@ -245,10 +246,10 @@ cdef int turn_to(Wal* wal, const Wal* next) noexcept nogil:
     wal.salt = next.salt
     wal.capacity = next.capacity
     wal.tail = next.tail
-    wal.synced = next.synced
-    wal.zeroed = next.zeroed
-    wal.number = next.number
-    wal.previous = next.previous
+    wal.synced_offset = next.synced_offset
+    wal.zeroed_offset = next.zeroed_offset
+    wal.next_batch_number = next.next_batch_number
+    wal.previous_checksum = next.previous_checksum
     wal.bytes += next.tail
     memcpy(wal.path, next.path, sizeof(wal.path))
     return 0
@@ -260,28 +261,28 @@ cdef bint segment_is_needed(Wal* wal, const ClosedSegment* closed, uint32_t* by)
     for i in range(closed.uses.size):
         log = groups_find(&wal.groups, closed.uses.data[i].group, False)
         # entries above the current last index have been overwritten
-        if log != NULL and min(closed.uses.data[i].highest_index, log.last_index) > group_base(log):
+        if log != NULL and min(closed.uses.data[i].highest_index, log.last_index) > group_base_index(log):
             by[0] = log.group
             return True
     return False
 
 
-cdef uint64_t first_needed(Wal* wal) noexcept nogil:
+cdef uint64_t first_needed_segment(Wal* wal) noexcept nogil:
     cdef size_t i
     cdef uint32_t by
-    for i in range(wal.closed.size):
-        if segment_is_needed(wal, &wal.closed.data[i], &by):
-            return wal.closed.data[i].sequence
+    for i in range(wal.closed_segments.size):
+        if segment_is_needed(wal, &wal.closed_segments.data[i], &by):
+            return wal.closed_segments.data[i].sequence
     return wal.sequence
 
 
-cdef int delete_unneeded(Wal* wal) noexcept nogil:
+cdef int delete_unneeded_segments(Wal* wal) noexcept nogil:
     """Delete the segments that a durable record declared unneeded, oldest first. Returns 0 or an errno."""
     cdef char path[PATH_BYTES]
     cdef size_t gone = 0, i
     cdef int result = 0
-    while gone < wal.closed.size and wal.closed.data[gone].sequence < wal.oldest_needed:
-        segment_path(wal, wal.closed.data[gone].sequence, path)
+    while gone < wal.closed_segments.size and wal.closed_segments.data[gone].sequence < wal.oldest_needed:
+        segment_path(wal, wal.closed_segments.data[gone].sequence, path)
         result = file_unlink(path)
         if result != 0:
             break
@@ -289,11 +290,11 @@ cdef int delete_unneeded(Wal* wal) noexcept nogil:
     if gone == 0:
         return result
     for i in range(gone):
-        wal.closed.data[i].uses.release()
-    wal.closed.remove(0, gone)
+        wal.closed_segments.data[i].uses.release()
+    wal.closed_segments.remove(0, gone)
     if result == 0 and wal.sync:
         result = directory_sync(wal.directory.path)
-        wal.syncs += 1
+        wal.sync_count += 1
     return result
 
 
@@ -305,16 +306,16 @@ cdef Wal* wal_open(
 
 
 cdef Wal* wal_open_marked(
-        const Directory* directory, uint64_t segment_bytes, bint sync, MayLose may_lose, void* context,
+        const Directory* directory, uint64_t segment_bytes, bint sync, AcceptLossCallback accepts_loss, void* context,
         StorageError* error) noexcept nogil:
     if not sync:
         mark_remove(directory)
-    return open_log(directory, segment_bytes, sync, sync, may_lose, context, error)
+    return open_log(directory, segment_bytes, sync, sync, accepts_loss, context, error)
 
 
 cdef Wal* open_log(
-        const Directory* directory, uint64_t segment_bytes, bint sync, bint is_marked, MayLose may_lose, void* context,
-        StorageError* error) noexcept nogil:
+        const Directory* directory, uint64_t segment_bytes, bint sync, bint is_marked, AcceptLossCallback accepts_loss,
+        void* context, StorageError* error) noexcept nogil:
     cdef Wal* wal = <Wal*> calloc(1, sizeof(Wal))
     cdef Vec[uint64_t] sequences
     cdef bint opened = False
@@ -327,12 +328,12 @@ cdef Wal* open_log(
     wal.segment_bytes = (max(segment_bytes, <uint64_t> MIN_SEGMENT_BYTES) + 4095) & ~<uint64_t> 4095
     wal.sync = sync
     wal.fd = -1
-    wal.reached = mark_read(directory) if is_marked else 0
-    wal.may_lose = may_lose
-    wal.may_lose_context = context
+    wal.marked_batch = mark_read(directory) if is_marked else 0
+    wal.accepts_loss = accepts_loss
+    wal.accepts_loss_context = context
     if reset_batch(wal) != STORAGE_OK:
         pass
-    elif recovery_list(wal, &sequences):
+    elif recovery_list_segments(wal, &sequences):
         if sequences.size:
             opened = recovery_run(wal, &sequences)
         elif directory.has_log:
@@ -341,9 +342,9 @@ cdef Wal* open_log(
             opened = begin_log(wal)
     sequences.release()
     if opened and is_marked:
-        check_mark(wal, mark_open(&wal.mark, wal.directory, wal.number - 1))
+        fail_on_mark_errno(wal, mark_open(&wal.mark, wal.directory, wal.next_batch_number - 1))
     if opened and wal.error.code == 0:
-        fail_if(wal, directory_mark_log(wal.directory), directory.path)
+        fail_on_errno(wal, directory_set_has_log(wal.directory), directory.path)
     if opened and wal.error.code == 0:
         return wal
     memcpy(error, &wal.error, sizeof(StorageError))
@@ -355,18 +356,18 @@ cdef bint begin_log(Wal* wal) noexcept nogil:
     """Create the first segment of a new log."""
     cdef Vec[char] nothing
     memset(&nothing, 0, sizeof(nothing))
-    wal.number = 1
+    wal.next_batch_number = 1
     wal.oldest_needed = 1
-    return fail_if(wal, begin_segment(wal, &nothing, 0), wal.directory.path) == STORAGE_OK
+    return fail_on_errno(wal, begin_segment(wal, &nothing, 0), wal.directory.path) == STORAGE_OK
 
 
-cdef int fail_if(Wal* wal, int errno_value, const char* path) noexcept nogil:
+cdef int fail_on_errno(Wal* wal, int errno_value, const char* path) noexcept nogil:
     """Stop the log unless `errno_value` is 0. Returns the log's code."""
     return wal.error.code if errno_value == 0 else wal_fail_errno(wal, errno_value, 0, path)
 
 
-cdef int check_mark(Wal* wal, int errno_value) noexcept nogil:
-    """Like `fail_if`, for an operation on the mark."""
+cdef int fail_on_mark_errno(Wal* wal, int errno_value) noexcept nogil:
+    """Like `fail_on_errno`, for an operation on the mark."""
     cdef char path[PATH_BYTES]
     if errno_value == 0:
         return wal.error.code
@@ -375,7 +376,7 @@ cdef int check_mark(Wal* wal, int errno_value) noexcept nogil:
 
 
 cdef int wal_sync_mark(Wal* wal) noexcept nogil:
-    return wal.error.code if wal.error.code != 0 else check_mark(wal, mark_sync(&wal.mark))
+    return wal.error.code if wal.error.code != 0 else fail_on_mark_errno(wal, mark_sync(&wal.mark))
 
 
 cdef void wal_close(Wal* wal) noexcept nogil:
@@ -387,9 +388,9 @@ cdef void wal_close(Wal* wal) noexcept nogil:
     mark_close(&wal.mark)
     if wal.fd >= 0:
         file_close(wal.fd)
-    for i in range(wal.closed.size):
-        wal.closed.data[i].uses.release()
-    wal.closed.release()
+    for i in range(wal.closed_segments.size):
+        wal.closed_segments.data[i].uses.release()
+    wal.closed_segments.release()
     groups_release(&wal.groups)
     wal.batch.release()
     free(wal)
@@ -420,7 +421,7 @@ cdef uint64_t wal_torn_offset(Wal* wal) noexcept nogil:
 
 cdef int reset_batch(Wal* wal) noexcept nogil:
     cdef size_t i
-    if wal.batch.capacity > KEPT_BATCH_BYTES:
+    if wal.batch.capacity > MAX_RETAINED_BATCH_BYTES:
         wal.batch.release()
     wal.batch.clear()
     if wal.batch.extend(sizeof(BatchHeader)) == NULL:
@@ -449,16 +450,16 @@ cdef int wal_add(Wal* wal, uint32_t group, const HardState* hard, const Entry* e
         if hard.term != log.hard.term or hard.vote != log.hard.vote or hard.promise_bound_ns != log.hard.promise_bound_ns:
             wal.has_vote = True
         memcpy(&log.hard, hard, sizeof(HardState))
-        log.has_hard = log.hard_changed = True
+        log.has_hard_state = log.hard_changed = True
         if not put_hard_state(&wal.batch, 0, group, hard):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
         wal.record_count += 1
     for i in range(count):
         entry = &entries[i]
         size = entry.data.size if entry.data != NULL else 0
-        if entry.index <= group_base(log):
+        if entry.index <= group_base_index(log):
             continue            # already covered by the snapshot
-        if not group_fits(log, entry) or (i > 0 and entry.index != entries[i - 1].index + 1) or size > MAX_PAYLOAD_BYTES:
+        if not group_can_append(log, entry) or (i > 0 and entry.index != entries[i - 1].index + 1) or size > MAX_PAYLOAD_BYTES:
             return wal_fail(wal, STORAGE_MISUSE, 0, entry.index, wal.path)
         head.term = entry.term
         head.index = entry.index
@@ -479,11 +480,11 @@ cdef int wal_add_snapshot(Wal* wal, uint32_t group, const Snapshot* snapshot) no
     log = groups_find(&wal.groups, group, True)
     if log == NULL:
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
-    if snapshot.index < group_base(log):
+    if snapshot.index < group_base_index(log):
         return STORAGE_OK       # a newer snapshot is already recorded
     if (
-            not group_snapshot(log, snapshot, &voids)
-            or not put_snapshot(&wal.batch, SNAPSHOT_VOIDS if voids else 0, group, log.snapshot)):
+            not group_set_snapshot(log, snapshot, &voids)
+            or not put_snapshot(&wal.batch, SNAPSHOT_DISCARDS_LOG if voids else 0, group, log.snapshot)):
         return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
     wal.record_count += 1
     wal.has_snapshots = True
@@ -509,13 +510,13 @@ cdef int write_hard_states_only(Wal* wal) noexcept nogil:
             if not put_hard_state(&wal.batch, 0, log.group, &hard):
                 return -1
             records += 1
-    if records == 0 or not fits(wal, 0):
+    if records == 0 or not batch_fits(wal, 0):
         return 0
     batch_seal(wal, <BatchHeader*> wal.batch.data, wal.batch.size - sizeof(BatchHeader), records, 0)
     return batch_write(wal, <BatchHeader*> wal.batch.data)
 
 
-cdef bint fits(const Wal* wal, uint64_t spared) noexcept nogil:
+cdef bint batch_fits(const Wal* wal, uint64_t spared) noexcept nogil:
     """Whether the batch fits in the segment, leaving `spared` bytes plus space for the closing batch."""
     return wal.tail + wal.batch.size + sizeof(BatchHeader) + spared <= wal.capacity
 
@@ -525,32 +526,32 @@ cdef int write_batch(Wal* wal) noexcept nogil:
     return batch_write(wal, <BatchHeader*> wal.batch.data)
 
 
-cdef int wal_check_name(Wal* wal) noexcept nogil:
-    if wal.error.code == 0 and wal.fd >= 0 and file_has_lost_name(wal.fd, wal.path, &wal.inode):
+cdef int wal_check_not_removed(Wal* wal) noexcept nogil:
+    if wal.error.code == 0 and wal.fd >= 0 and file_was_removed(wal.fd, wal.path, &wal.inode):
         return wal_fail(wal, STORAGE_REMOVED, 0, 0, wal.path)
     return wal.error.code
 
 
-cdef int write_or_turn_over(Wal* wal) noexcept nogil:
+cdef int write_or_rotate(Wal* wal) noexcept nogil:
     """Write and sync the batch, rotating the segment if needed. Any result but STORAGE_OK means that the log has failed."""
     cdef int result
     cdef Vec[char] body
-    if fits(wal, segment_reserve(wal.capacity)):
+    if batch_fits(wal, segment_reserve_bytes(wal.capacity)):
         result = write_batch(wal)
         return STORAGE_OK if result == 0 else wal_fail_errno(wal, result, wal.tail, wal.path)
-    if wal_check_name(wal) != STORAGE_OK:       # the path may lead into another member's directory by now
+    if wal_check_not_removed(wal) != STORAGE_OK:  # the path may lead into another member's directory by now
         return wal.error.code
     body.borrow(wal.batch.data + sizeof(BatchHeader), wal.batch.size - sizeof(BatchHeader))
     body.size = body.capacity
     result = begin_segment(wal, &body, wal.record_count)
     if result == 0 or wal.error.code != 0:
         return wal.error.code
-    if storage_code_of(result) != STORAGE_FULL:
+    if storage_code_from_errno(result) != STORAGE_FULL:
         return wal_fail_errno(wal, result, 0, wal.path)
     if wal.has_entries:
         write_hard_states_only(wal)     # best effort: the result is STORAGE_FULL either way
         return wal_fail(wal, STORAGE_FULL, result, wal.tail, wal.path)
-    if not fits(wal, 0):
+    if not batch_fits(wal, 0):
         return wal_fail(wal, STORAGE_FULL, result, wal.tail, wal.path)
     result = write_batch(wal)
     return STORAGE_OK if result == 0 else wal_fail_errno(wal, result, wal.tail, wal.path)
@@ -563,20 +564,20 @@ cdef int wal_flush(Wal* wal) noexcept nogil:
         return wal.error.code
     if wal.record_count == 0:
         return STORAGE_OK
-    needed = first_needed(wal) if wal.has_snapshots else wal.oldest_needed
+    needed = first_needed_segment(wal) if wal.has_snapshots else wal.oldest_needed
     if needed != wal.oldest_needed:
-        if not put_number(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, needed):
+        if not put_number_record(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, needed):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
         wal.record_count += 1
-    if write_or_turn_over(wal) != STORAGE_OK or wal_check_name(wal) != STORAGE_OK:
+    if write_or_rotate(wal) != STORAGE_OK or wal_check_not_removed(wal) != STORAGE_OK:
         return wal.error.code
-    if check_mark(wal, mark_write(&wal.mark, wal.directory, wal.number - 1)) != STORAGE_OK:
+    if fail_on_mark_errno(wal, mark_write(&wal.mark, wal.directory, wal.next_batch_number - 1)) != STORAGE_OK:
         return wal.error.code
     if wal.has_vote and wal_sync_mark(wal) != STORAGE_OK:
         return wal.error.code
     if needed != wal.oldest_needed:
         wal.oldest_needed = needed
-        result = delete_unneeded(wal)
+        result = delete_unneeded_segments(wal)
         if result != 0:
             return wal_fail_errno(wal, result, 0, wal.directory.path)
     return reset_batch(wal)
@@ -584,26 +585,26 @@ cdef int wal_flush(Wal* wal) noexcept nogil:
 
 cdef int wal_compact(Wal* wal) noexcept nogil:
     """Delete the segments that no group needs. A flush with a snapshot record does this automatically."""
-    if wal.error.code == 0 and first_needed(wal) != wal.oldest_needed:
-        if not put_number(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, wal.oldest_needed):
+    if wal.error.code == 0 and first_needed_segment(wal) != wal.oldest_needed:
+        if not put_number_record(&wal.batch, RECORD_OLDEST_NEEDED, 0, 0, wal.oldest_needed):
             return wal_fail(wal, STORAGE_MEMORY, 0, 0, wal.path)
         wal.record_count += 1
         wal.has_snapshots = True        # so that the flush checks for unneeded segments
     return wal_flush(wal)
 
 
-cdef size_t wal_segments(Wal* wal, uint32_t* pinned_by) noexcept nogil:
-    if wal.closed.size:
-        segment_is_needed(wal, &wal.closed.data[0], pinned_by)
-    return wal.closed.size + 1
+cdef size_t wal_segment_count(Wal* wal, uint32_t* pinned_by) noexcept nogil:
+    if wal.closed_segments.size:
+        segment_is_needed(wal, &wal.closed_segments.data[0], pinned_by)
+    return wal.closed_segments.size + 1
 
 
 cdef const StorageError* wal_error(Wal* wal) noexcept nogil:
     return &wal.error
 
 
-cdef uint64_t wal_syncs(Wal* wal) noexcept nogil:
-    return wal.syncs
+cdef uint64_t wal_sync_count(Wal* wal) noexcept nogil:
+    return wal.sync_count
 
 
 cdef uint64_t wal_bytes(Wal* wal) noexcept nogil:
@@ -612,16 +613,16 @@ cdef uint64_t wal_bytes(Wal* wal) noexcept nogil:
 
 # ---- Python interface, for tests and tools ----
 
-cdef object recovered_group(RecoveredGroup* found):
+cdef object recovered_group_to_python(RecoveredGroup* found):
     cdef size_t i
     cdef Entry* entry
     cdef Configuration* members = &found.snapshot.configuration
     snapshot = None
     if found.has_snapshot:
         snapshot = shapes.Snapshot(
-            found.snapshot.index, found.snapshot.term, ids(members.voters, members.voters_count),
-            ids(members.outgoing, members.outgoing_count), ids(members.learners, members.learners_count),
-            ids(members.learners_next, members.learners_next_count), bool(members.auto_leave))
+            found.snapshot.index, found.snapshot.term, ids_to_python(members.voters, members.voters_count),
+            ids_to_python(members.outgoing, members.outgoing_count), ids_to_python(members.learners, members.learners_count),
+            ids_to_python(members.learners_next, members.learners_next_count), bool(members.auto_leave))
     entries = []
     for i in range(found.entries.size):
         entry = &found.entries.data[i]
@@ -629,7 +630,7 @@ cdef object recovered_group(RecoveredGroup* found):
         entries.append(shapes.Entry(entry.term, entry.index, data, entry.kind))
     hard = shapes.HardState(
         found.hard.term, found.hard.vote, found.hard.commit, found.hard.promise_bound_ns, found.hard.founders,
-        found.hard.group_nonce, found.hard.word_term, found.hard.word_index)
+        found.hard.group_nonce, found.hard.acked_term, found.hard.acked_index)
     return shapes.RecoveredGroup(hard, snapshot, entries)
 
 
@@ -637,8 +638,8 @@ cdef object recovered_group(RecoveredGroup* found):
 cdef class WriteAheadLog:
     """A host's directory and its log, opened together. Not thread-safe.
 
-    Errors are subclasses of `StorageError`. After a failure, every call raises the same error. With `marked`, the sync mark
-    is checked and maintained as in a group of three members.
+    Storage failures raise subclasses of `StorageError`. After a failure, every call raises the same error. With
+    `marked`, the sync mark is checked and maintained as in a group of three members.
     """
 
     cdef Directory* directory
@@ -691,7 +692,7 @@ cdef class WriteAheadLog:
             memset(&state, 0, sizeof(state))
             state.term, state.vote, state.commit, state.promise_bound_ns = hard[:4]
             if len(hard) > 4:
-                state.founders, state.group_nonce, state.word_term, state.word_index = hard[4:]
+                state.founders, state.group_nonce, state.acked_term, state.acked_index = hard[4:]
         try:
             for item in entries:
                 entry.term, entry.index = item[0], item[1]
@@ -746,7 +747,7 @@ cdef class WriteAheadLog:
         cdef Wal* wal = self.alive()
         cdef size_t i
         return {
-            wal_recovered(wal, i).group: recovered_group(wal_recovered(wal, i))
+            wal_recovered(wal, i).group: recovered_group_to_python(wal_recovered(wal, i))
             for i in range(wal_recovered_count(wal))
         }
 
@@ -757,7 +758,7 @@ cdef class WriteAheadLog:
 
     @property
     def syncs(self) -> int:
-        return wal_syncs(self.alive())
+        return wal_sync_count(self.alive())
 
     @property
     def bytes_written(self) -> int:
@@ -776,13 +777,13 @@ cdef class WriteAheadLog:
     @property
     def segments(self) -> int:
         cdef uint32_t group = 0
-        return wal_segments(self.alive(), &group)
+        return wal_segment_count(self.alive(), &group)
 
     @property
     def pinned_by(self) -> int | None:
         """The group that keeps the oldest segment alive because it lacks a snapshot."""
         cdef uint32_t group = 0
-        return group if wal_segments(self.alive(), &group) > 1 else None
+        return group if wal_segment_count(self.alive(), &group) > 1 else None
 
     @property
     def member_id(self) -> int:
@@ -796,9 +797,9 @@ cdef class WriteAheadLog:
         cdef int result
         self.alive()
         with nogil:
-            result = directory_identify(self.directory, member_id, start_counter)
+            result = directory_set_identity(self.directory, member_id, start_counter)
         if result != 0:
-            storage_error_set(&error, storage_code_of(result), result, 0, self.directory.path)
+            storage_error_set(&error, storage_code_from_errno(result), result, 0, self.directory.path)
             raise storage_exception(&error)
 
     @property
@@ -810,7 +811,7 @@ cdef class WriteAheadLog:
     def fresh(self) -> bool:
         """Whether the directory was empty, meaning that this host has never joined a group."""
         self.alive()
-        return self.directory.fresh
+        return self.directory.was_empty
 
     def close(self) -> None:
         """Close the log and unlock the directory. Unflushed records are lost."""

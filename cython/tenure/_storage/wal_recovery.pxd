@@ -2,18 +2,18 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-cdef struct Scan:
+cdef struct SegmentScan:
     # The state of a scan through one segment.
     int fd
     uint64_t size
     uint64_t sequence
     uint64_t salt
     uint64_t capacity
-    uint64_t at                 # the end of the valid batches so far
-    uint64_t number             # the next batch's expected number
+    uint64_t valid_end          # the end of the valid batches so far
+    uint64_t next_batch_number  # the next batch's expected number
     uint64_t batches
-    uint64_t synced             # the highest synced offset that any header records
-    uint32_t previous
+    uint64_t synced_offset      # the highest synced offset that any header records
+    uint32_t previous_checksum
     bint closed
     bint dirty                  # non-zero bytes follow the end
     uint64_t dirty_end

@@ -21,41 +21,41 @@ cdef struct ClosedSegment:
     Vec[SegmentUse] uses
 
 # Decides whether to open a log that ends before its sync mark. `groups` holds what was recovered.
-ctypedef bint (*MayLose)(void* context, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
+ctypedef bint (*AcceptLossCallback)(void* context, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
 
 cdef struct Wal:
-    # Private to wal.pyx, segment.pyx and wal_recovery.pyx. Offsets of the current segment: synced <= tail <= capacity.
+    # Private to wal.pyx, segment.pyx and wal_recovery.pyx. Offsets of the current segment: synced_offset <= tail <= capacity.
     Directory* directory
     uint64_t segment_bytes
     bint sync
-    bint read_only              # nothing is repaired
-    StorageError error          # code 0 until the log fails
-    int fd                      # the current segment
+    bint read_only                      # nothing is repaired
+    StorageError error                  # code 0 until the log fails
+    int fd                              # the current segment
     char path[512]
-    uint64_t inode              # 0 = not looked up yet
+    uint64_t inode                      # 0 = not looked up yet
     uint64_t sequence
     uint64_t salt
     uint64_t capacity
-    uint64_t tail               # where the next batch goes
-    uint64_t synced             # everything below is durable
-    uint64_t zeroed             # blocks below this offset have been written at least once; >= tail if known
-    uint64_t number             # the next batch's number
-    uint32_t previous           # the last header's checksum, which the next batch stores and uses to seed `body_checksum`
+    uint64_t tail                       # where the next batch goes
+    uint64_t synced_offset              # everything below is durable
+    uint64_t zeroed_offset              # blocks below this offset have been written at least once; >= tail if known
+    uint64_t next_batch_number          # the next batch's number
+    uint32_t previous_checksum    # the last header's checksum, which the next batch stores and uses to seed `body_checksum`
     Vec[GroupLog] groups
-    Vec[ClosedSegment] closed   # older segments that are still there, oldest first
-    uint64_t oldest_needed      # the first segment that recovery needs
-    Vec[char] batch             # space for a BatchHeader, then records
+    Vec[ClosedSegment] closed_segments  # older segments that are still there, oldest first
+    uint64_t oldest_needed              # the first segment that recovery needs
+    Vec[char] batch                     # space for a BatchHeader, then records
     uint32_t record_count
-    bint has_entries            # a batch with entries may not use the reserve
+    bint has_entries                    # a batch with entries may not use the reserve
     bint has_snapshots
     Vec[RecoveredGroup] recovered
     uint64_t torn_offset
     Mark mark
-    bint has_vote               # the batch changes a term, a vote or a promise bound, so its mark is synced
-    uint64_t reached            # the mark that recovery compares the log with; 0 = none
-    MayLose may_lose            # if null, no loss is accepted
-    void* may_lose_context
-    StorageError tolerated      # damage that recovery tolerated; code 0 = none
-    uint64_t lost_batches       # the number of synced batches that are missing
-    uint64_t syncs
+    bint has_vote                       # the batch changes a term, a vote or a promise bound, so its mark is synced
+    uint64_t marked_batch               # the mark that recovery compares the log with; 0 = none
+    AcceptLossCallback accepts_loss     # if null, no loss is accepted
+    void* accepts_loss_context
+    StorageError tolerated_damage       # damage that recovery tolerated; code 0 = none
+    uint64_t lost_batches               # the number of synced batches that are missing
+    uint64_t sync_count
     uint64_t bytes

@@ -5,9 +5,9 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from tenure._core.compiled cimport NativeMachine
 
 cdef class EarlierMachine(NativeMachine):
-    cdef bytes dumped           # the open dump; None if there is none
-    cdef Py_ssize_t dumped_to   # the offset up to which `dumped` was read
-    cdef int check_ours(self) except -1
+    cdef bytes dumped            # the open dump; None if there is none
+    cdef Py_ssize_t dump_offset  # the offset up to which `dumped` was read
+    cdef int check_not_in_use(self) except -1
 
     # `KeyValueMachine` implements the next three methods. Expiries are dates in milliseconds, or 0 for none. `held` returns
     # (value, expiry) or None for each key, all from one state. Expiry is checked against the date `now_ms`, or against

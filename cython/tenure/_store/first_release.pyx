@@ -17,7 +17,7 @@ cdef enum:
     FIRST_STORE_CHUNK_BYTES = 1 << 16
     # The highest value of `read`'s argument `basis`. It means that the reader has just run a command through the group,
     # which confirmed what has expired.
-    SETTLED = 2
+    BASIS_COMMAND = 2
 
 
 cdef class EarlierMachine(NativeMachine):
@@ -48,11 +48,11 @@ cdef class EarlierMachine(NativeMachine):
         `basis` says how the caller made the read linearizable: 0 by a lease, 1 by a quorum read, 2 by running a command
         through the group. That command confirmed what has expired, so with 2 the result is never UNDECIDED.
         """
-        return self.get(key, is_settled(basis, wall_ms), now_ms=wall_ms)
+        return self.get(key, is_expiry_confirmed(basis, wall_ms), now_ms=wall_ms)
 
     def read_many(self, list keys not None, int basis, *, wall_ms: int | None = None):
         """Like `read`, for several keys at one instant. Returns UNDECIDED if any key's expiry is undecided."""
-        return self.get_many(keys, is_settled(basis, wall_ms), now_ms=wall_ms)
+        return self.get_many(keys, is_expiry_confirmed(basis, wall_ms), now_ms=wall_ms)
 
     def life(self, bytes key not None, bint settled=True, uint32_t database=0):
         """The old name of `ttl_ms`."""
@@ -61,9 +61,9 @@ cdef class EarlierMachine(NativeMachine):
     def read_life(self, bytes key not None, int basis, *, wall_ms: int | None = None):
         """Like `read`, for the key's remaining TTL in milliseconds: -1 if it has none, None if the key does not exist."""
         if wall_ms is None:
-            return self.ttl_ms(key, is_settled(basis, wall_ms))
-        end_ms = self.expiry(key, now_ms=wall_ms)
-        return end_ms - wall_ms if end_ms else -1 if end_ms == 0 else None
+            return self.ttl_ms(key, is_expiry_confirmed(basis, wall_ms))
+        expiry_ms = self.expiry(key, now_ms=wall_ms)
+        return expiry_ms - wall_ms if expiry_ms else -1 if expiry_ms == 0 else None
 
     def find_expired(
             self, int64_t now_ms, *, uint32_t limit=100, int64_t cursor=0, uint32_t steps=10_000) -> tuple[int, list[bytes]]:
@@ -104,24 +104,24 @@ cdef class EarlierMachine(NativeMachine):
 
     # ---- direct calls, allowed only while the machine is not in use by a running member
 
-    cdef int check_ours(self) except -1:
+    cdef int check_not_in_use(self) except -1:
         if self.is_taken():
             raise RuntimeError("this call is not allowed while an engine runs this machine")
         return 0
 
     def apply(self, bytes command not None) -> bytes:
         """Execute a request of a `KeyValue`, and return the encoded answer. Raises ValueError for anything else."""
-        self.check_ours()
+        self.check_not_in_use()
         return HostDriver(self, lent=True).propose(command) if command else b""
 
     def lead(self, uint64_t term) -> None:
         """Notify the machine that its member has become the leader."""
-        self.check_ours()
-        self.machine.evaluation.lead(self.machine.self, term, self.index)
+        self.check_not_in_use()
+        self.machine.evaluation.become_leader(self.machine.self, term, self.index)
 
     def pend(self, int64_t hint_ms) -> int:
         """Return the Unix time in ms for a command proposed now: `date_ms()`, but at least `hint_ms`."""
-        self.check_ours()
+        self.check_not_in_use()
         return max(hint_ms, self.date_ms())
 
     def begin_dump(self) -> None:
@@ -129,14 +129,14 @@ cdef class EarlierMachine(NativeMachine):
         if self.dumped is not None:
             raise RuntimeError("a dump is already open")
         self.dumped = self.dump()
-        self.dumped_to = 0
+        self.dump_offset = 0
 
     def read_dump(self, size_t goal_bytes=FIRST_STORE_CHUNK_BYTES) -> bytes:
         """Return the next chunk of the open dump. An empty chunk marks the end, and closes the dump."""
         if self.dumped is None:
             raise RuntimeError("no dump is open")
-        piece = self.dumped[self.dumped_to:self.dumped_to + (goal_bytes or 1)]
-        self.dumped_to += len(piece)
+        piece = self.dumped[self.dump_offset:self.dump_offset + (goal_bytes or 1)]
+        self.dump_offset += len(piece)
         if not piece:
             self.close_dump()
         return piece
@@ -150,7 +150,7 @@ cdef class EarlierMachine(NativeMachine):
         cdef Vec[char] out
         cdef int code = MACHINE_OK
         cdef void* dump
-        self.check_ours()
+        self.check_not_in_use()
         dump = self.machine.dump_begin(self.machine.self)
         if dump == NULL:
             raise MemoryError("cannot allocate memory for a dump")
@@ -173,7 +173,7 @@ cdef class EarlierMachine(NativeMachine):
         """
         cdef void* load
         cdef int code = MACHINE_OK
-        self.check_ours()
+        self.check_not_in_use()
         load = self.machine.load_begin(self.machine.self)
         if load == NULL:
             raise MemoryError("cannot allocate memory for a store")
@@ -194,7 +194,7 @@ cdef class EarlierMachine(NativeMachine):
             self.machine.load_close(load)
 
 
-cdef bint is_settled(int basis, object wall_ms) except -1:
-    if not 0 <= basis <= SETTLED:
+cdef bint is_expiry_confirmed(int basis, object wall_ms) except -1:
+    if not 0 <= basis <= BASIS_COMMAND:
         raise ValueError("invalid basis for a read")
-    return basis == SETTLED or wall_ms is not None
+    return basis == BASIS_COMMAND or wall_ms is not None

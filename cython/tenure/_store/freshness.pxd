@@ -21,9 +21,9 @@ cdef struct Instant:
 
 cdef struct Freshness:
     # This struct is in the store's memory, so that other processes that map the store see it.
-    Instant complete                    # readers see everything that was committed before this instant
+    Instant complete_as_of              # readers see everything that was committed before this instant
     # The lease expiry of each key prefix. No key with that prefix is written before then.
-    Instant leased[MAX_PREFIXES]
+    Instant lease_expiries[MAX_PREFIXES]
 
 
 cdef inline int64_t coarse_wall_ns() noexcept nogil:
@@ -32,7 +32,7 @@ cdef inline int64_t coarse_wall_ns() noexcept nogil:
     return <int64_t>now.tv_sec * 1_000_000_000 + now.tv_nsec
 
 
-cdef inline double at_most_real_s(int64_t measured_ns) noexcept nogil:
+cdef inline double max_real_duration_s(int64_t measured_ns) noexcept nogil:
     """Convert a measured duration to an upper bound in real seconds, for a clock that runs up to 1/8 slow."""
     return measured_ns * (1e-9 * 8 / 7)
 
@@ -43,10 +43,10 @@ cdef inline double copy_age_s(const Freshness* f) noexcept nogil:
     The bound holds for any state that the caller pins after this call.
     """
     # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
-    cdef int64_t lease_ns = f.complete.lease_ns.load(memory_order_acquire)
-    cdef int64_t wall_ns = f.complete.wall_ns.load(memory_order_acquire)
+    cdef int64_t lease_ns = f.complete_as_of.lease_ns.load(memory_order_acquire)
+    cdef int64_t wall_ns = f.complete_as_of.wall_ns.load(memory_order_acquire)
     cdef int64_t now_ns = clock_now_ns()
-    return at_most_real_s(max(now_ns - lease_ns, coarse_wall_ns() - wall_ns)) if 0 < lease_ns <= now_ns else INFINITY
+    return max_real_duration_s(max(now_ns - lease_ns, coarse_wall_ns() - wall_ns)) if 0 < lease_ns <= now_ns else INFINITY
 
 
 cdef inline bint is_leased(const Freshness* f, int prefix) noexcept nogil:
@@ -55,6 +55,6 @@ cdef inline bint is_leased(const Freshness* f, int prefix) noexcept nogil:
     If so, a state that the caller pins after this call has the linearizable values of all keys with that prefix.
     """
     # acquire: pairs with the stores in `set_instant` (driver.pyx), so the state published before them is visible
-    cdef int64_t lease_ns = f.leased[prefix].lease_ns.load(memory_order_acquire)
-    cdef int64_t wall_ns = f.leased[prefix].wall_ns.load(memory_order_acquire)
+    cdef int64_t lease_ns = f.lease_expiries[prefix].lease_ns.load(memory_order_acquire)
+    cdef int64_t wall_ns = f.lease_expiries[prefix].wall_ns.load(memory_order_acquire)
     return 0 < clock_now_ns() < lease_ns and coarse_wall_ns() < wall_ns

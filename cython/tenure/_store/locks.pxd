@@ -35,11 +35,11 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.blob cimport Blob, blob_begin, blob_finish, blob_new
 from tenure._core.vec cimport Vec
-from tenure._store.tree.compiled cimport Reader, number_bytes, put_number, reader_of, take_bytes, take_number
+from tenure._store.tree.compiled cimport Reader, decode_bytes, decode_varint, make_reader, put_varint, varint_bytes
 
 cdef enum:
-    LOCK_NAME = 4               # the first byte of a request, which names its format: LANGUAGE_LOCK (machine.pxd)
-    LONGEST_MS = 0x10000000000000       # a request that asks to wait at least this long never times out
+    LOCK_LANGUAGE_BYTE = 4              # the first byte of a request, which names its format: LANGUAGE_LOCK (machine.pxd)
+    WAIT_FOREVER_MS = 0x10000000000000  # a request that asks to wait at least this long never times out
 
 cdef enum LockRequest:
     LOCK_TAKE = 1               # acquire the lock; earlier requests for the lock are served first
@@ -47,42 +47,42 @@ cdef enum LockRequest:
     LOCK_GIVE_BACK = 3
 
 
-cdef inline Reader reader_at_wait(const char* request, uint32_t size) noexcept nogil:
-    """Return a reader positioned at a LOCK_TAKE's wait timeout. For any other request, the reader's `bad` is set."""
-    cdef Reader r = reader_of(request, size)
-    if size < 2 or request[0] != LOCK_NAME or request[1] != LOCK_TAKE:
-        r.bad = True
+cdef inline Reader seek_wait_timeout(const char* request, uint32_t size) noexcept nogil:
+    """Return a reader positioned at a LOCK_TAKE's wait timeout. For any other request, the reader's `failed` is set."""
+    cdef Reader r = make_reader(request, size)
+    if size < 2 or request[0] != LOCK_LANGUAGE_BYTE or request[1] != LOCK_TAKE:
+        r.failed = True
         return r
     r.at += 2
-    take_bytes(&r)
-    take_number(&r)
-    take_number(&r)
+    decode_bytes(&r)
+    decode_varint(&r)
+    decode_varint(&r)
     return r
 
 
 cdef inline uint64_t lock_wait_ms(const char* request, uint32_t size) noexcept nogil:
     """Return how long a request may wait for a lock; 0 if it does not wait, or is not a LOCK_TAKE."""
-    cdef Reader r = reader_at_wait(request, size)
-    return 0 if r.bad else take_number(&r)
+    cdef Reader r = seek_wait_timeout(request, size)
+    return 0 if r.failed else decode_varint(&r)
 
 
-cdef inline Blob* lock_shortened(const char* request, uint32_t size, uint64_t waited_ms) noexcept nogil:
+cdef inline Blob* lock_with_reduced_wait(const char* request, uint32_t size, uint64_t waited_ms) noexcept nogil:
     """Copy the request with its wait timeout reduced by `waited_ms`, to no less than 1 ms. Null if out of memory."""
-    cdef Reader r = reader_at_wait(request, size)
+    cdef Reader r = seek_wait_timeout(request, size)
     cdef size_t before = r.at - request
-    cdef uint64_t wait_ms = 0 if r.bad else take_number(&r)
+    cdef uint64_t wait_ms = 0 if r.failed else decode_varint(&r)
     cdef Vec[char] out
     cdef Blob* shorter
-    if not 0 < wait_ms < LONGEST_MS:
+    if not 0 < wait_ms < WAIT_FOREVER_MS:
         return blob_new(request, size)
-    cdef bint padded = is_padded(r.at)
+    cdef bint padded = is_varint_padded(r.at)
     wait_ms -= min(waited_ms, wait_ms - 1)
-    shorter = blob_begin(&out, before + number_bytes(wait_ms) + padded + (r.end - r.at))
+    shorter = blob_begin(&out, before + varint_bytes(wait_ms) + padded + (r.end - r.at))
     if shorter == NULL:
         return NULL
     out.put(request, before)
-    put_number(&out, wait_ms)
+    put_varint(&out, wait_ms)
     if padded:
-        pad(&out)
+        pad_varint(&out)
     out.put(r.at, r.end - r.at)
     return blob_finish(shorter, &out)

@@ -3,12 +3,12 @@
 from libc.stdint cimport int32_t, uint64_t
 
 from tenure._store.state.compiled cimport (
-    SETTING_LIMIT, Eviction, MemorySettings, Store, evictable_bytes, eviction_of, kept_states_limit, memory_settings_in,
-    reachable_limit,
+    SETTING_LIMIT, EvictionConfig, MemorySettings, Store, effective_eviction, effective_memory_limit, evictable_bytes,
+    hard_memory_limit, load_memory_settings,
 )
 from tenure._store.state.state_size cimport state_bytes
 from tenure._store.tree.compiled cimport Root, versions_pin, versions_unpin
-from tenure._store.views.compiled cimport View, is_ours
+from tenure._store.views.compiled cimport View, is_from_this_process
 
 
 cdef extern from * nogil:
@@ -17,17 +17,17 @@ cdef extern from * nogil:
 
 
 cdef uint64_t bytes_in_use(const Store* store) noexcept nogil:
-    return load(&store.space.in_use, RELAXED)       # relaxed: a statistic
+    return load(&store.space.used_bytes, RELAXED)   # relaxed: a statistic
 
 
 cdef struct CommittedMemory:
     uint64_t limit
     uint64_t bytes
-    uint64_t evictable
-    bint evicts
+    uint64_t evictable_bytes
+    bint eviction_enabled
 
 
-cdef CommittedMemory committed_of(KeyValueMachine machine):
+cdef CommittedMemory read_committed_memory(KeyValueMachine machine):
     """Read the memory settings and sizes from the newest committed state.
 
     Settings and sizes come from the same state, so they are consistent even before the member's loop thread has put
@@ -36,11 +36,11 @@ cdef CommittedMemory committed_of(KeyValueMachine machine):
     cdef Store* s = machine.store
     cdef MemorySettings settings
     cdef int32_t slot
-    if not is_ours(<View>machine.view):     # a forked child must not touch the store's memory
+    if not is_from_this_process(<View>machine.view):  # a forked child must not touch the store's memory
         return CommittedMemory(s.max_bytes, 0, 0, False)
     cdef const Root* root = versions_pin(s.versions, &slot)
-    memory_settings_in(s.versions.base, root, &s.started, &settings)
-    cdef Eviction eviction = eviction_of(&settings)
+    load_memory_settings(s.versions.base, root, &s.startup_settings, &settings)
+    cdef EvictionConfig eviction = effective_eviction(&settings)
     cdef CommittedMemory found = CommittedMemory(
         settings.values[<int>SETTING_LIMIT], state_bytes(root), evictable_bytes(root, eviction), eviction.databases != 0)
     versions_unpin(s.versions, slot)
@@ -49,29 +49,29 @@ cdef CommittedMemory committed_of(KeyValueMachine machine):
 
 def memory_of(KeyValueMachine machine not None) -> tuple[int, int, int]:
     """Return the bytes in use, the memory limit, and the bytes that fit into the store's reserved address range."""
-    cdef uint64_t limit = committed_of(machine).limit, addresses = machine.store.space.addresses
-    cdef uint64_t unusable = load(&machine.store.space.unusable, RELAXED)       # relaxed: a statistic
-    cdef uint64_t reachable = reachable_limit(min(limit, addresses), addresses, unusable)
+    cdef uint64_t limit = read_committed_memory(machine).limit, addresses = machine.store.space.address_space_bytes
+    cdef uint64_t unusable = load(&machine.store.space.unusable_bytes, RELAXED)  # relaxed: a statistic
+    cdef uint64_t reachable = effective_memory_limit(min(limit, addresses), addresses, unusable)
     return bytes_in_use(machine.store), limit, reachable if reachable < limit else addresses - unusable
 
 
 def evictable_bytes_of(KeyValueMachine machine not None) -> int:
     """Estimate how many bytes eviction could free in the committed state."""
-    return committed_of(machine).evictable
+    return read_committed_memory(machine).evictable_bytes
 
 
 def lasting_bytes_of(KeyValueMachine machine not None) -> int:
     """Return the memory use that decides whether writes are refused.
 
     For a store that evicts, the result excludes the evictable keys, and the older states that snapshots keep. But once the
-    memory in use exceeds `kept_states_limit`, all of that memory counts.
+    memory in use exceeds `hard_memory_limit`, all of that memory counts.
     """
-    cdef CommittedMemory state = committed_of(machine)
+    cdef CommittedMemory state = read_committed_memory(machine)
     cdef uint64_t used = bytes_in_use(machine.store)
-    cdef uint64_t former = max(load(&machine.store.former_bytes, RELAXED), state.bytes)      # relaxed: a statistic
-    if not state.evicts or used > kept_states_limit(state.limit, former):
+    cdef uint64_t former = max(load(&machine.store.bytes_when_limited, RELAXED), state.bytes)  # relaxed: a statistic
+    if not state.eviction_enabled or used > hard_memory_limit(state.limit, former):
         return used
-    return min(state.bytes - state.evictable, used)
+    return min(state.bytes - state.evictable_bytes, used)
 
 
 def evicted_keys_of(KeyValueMachine machine not None) -> int:

@@ -13,19 +13,19 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
         ("frame", ["frame_parse", "frame_seal"]),
         ("handshake", ["hello_encode", "hello_decode", "hello_check", "incarnation_check"]),
         ("message_codec", ["message_bytes", "message_encode", "message_decode", "get_entries", "get_snapshot"]),
-        ("resolver", ["look_up", "resolver_body", "resolver_ask", "resolver_take", "resolver_stop"]),
-        ("route", ["route_set", "route_next", "route_answer", "route_failed", "route_reached"]),
+        ("resolver", ["look_up", "resolver_body", "resolver_submit", "resolver_take", "resolver_stop"]),
+        ("route", ["route_set", "route_next", "route_on_lookup", "route_failed", "route_reached"]),
         (
             "tls",
             [
                 "tls_new",
                 "tls_free",
-                "tls_shake",
+                "tls_handshake_step",
                 "tls_receive",
                 "tls_send",
                 "translate_error",
-                "hears_tls",
-                "show_secret",
+                "peek_tls_start",
+                "present_secret",
                 "find_secret",
             ],
         ),
@@ -44,8 +44,11 @@ from tests.harness.generated_cpp import function_body, generated_file, python_ca
                 "transport_set_tls",
             ],
         ),
-        ("connections", ["leave", "connection_close", "dial", "take_answers", "accept_some"]),
-        ("peer_authentication", ["on_hello", "on_welcome", "on_introduction", "secure", "insecure_close"]),
+        ("connections", ["transport_leave", "connection_close", "dial", "handle_lookups", "accept_connections"]),
+        (
+            "peer_authentication",
+            ["on_hello", "on_welcome", "on_introduction", "advance_tls_handshake", "close_after_tls_failure"],
+        ),
     ],
 )
 def test_network_functions_do_not_call_the_python_api(module: str, names: list[str]) -> None:

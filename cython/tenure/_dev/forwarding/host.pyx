@@ -11,16 +11,16 @@ from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.compiled cimport NativeMachine
-from tenure._core.evaluation cimport HEARD_ALL
+from tenure._core.evaluation cimport REPORTED_ALL
 from tenure._core.vec cimport Vec
 from tenure._dev.forwarding.compiled cimport (
     Evaluator, Forwarder, PeerRequests, evaluator_end, evaluator_free, evaluator_new, evaluator_step, evaluator_tick,
-    forwarder_answer, forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free, forwarder_new,
-    forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick, peer_requests_cancel, peer_requests_data,
-    peer_requests_free, peer_requests_new, peer_requests_tick,
+    forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free, forwarder_new, forwarder_on_answer,
+    forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick, peer_requests_cancel, peer_requests_free,
+    peer_requests_new, peer_requests_on_data, peer_requests_tick,
 )
 from tenure._dev.forwarding.stage cimport (
-    MAX_MEMBER_ID, OUTCOME_CLOSED, OUTCOME_LOST, OUTCOME_OK, OUTCOME_UNKNOWN, Member, Proposal, StagedRaft, Transport,
+    MAX_MEMBER_ID, OUTCOME_CLOSED, OUTCOME_LOST, OUTCOME_OK, OUTCOME_UNKNOWN, FakeRaft, Member, Proposal, Transport,
     clock_now_ns, clock_set,
 )
 from tenure._host.requests.forward_frames cimport DATA_ANSWER
@@ -28,8 +28,8 @@ from tenure._host.requests.repetition cimport AWAIT_APPLY, NUMBERED, REPEATABLE
 from tenure._host.state.compiled cimport PHASE_GIVEN_UP, Caller, Completion, caller_answer, caller_gave_up
 from tenure._host.state.gauges cimport MemberGauges
 from tenure._raft.types cimport ERR_NOT_LEADER, FOLLOWER, LEADER, NO_MEMBER
-from tenure._redis.commands.compiled cimport FixedIds, fix_stream_ids, repetition_envelope, repetition_flags, request_new
-from tenure._redis.compiled cimport Call, asks_to_wait, command_of
+from tenure._redis.commands.compiled cimport ResolvedIds, request_new, resolve_stream_ids, retry_envelope, retry_flags
+from tenure._redis.compiled cimport Call, lookup_command, request_may_block
 from tenure._store.state.compiled cimport Store
 from tenure._store.tree.compiled cimport Key, versions_pin, versions_unpin
 
@@ -40,22 +40,22 @@ cdef enum:
     MAX_VALUE_BYTES = 4 << 20
     ENTRY_RESERVE_BYTES = 1 << 16
 
-cdef struct Submitted:
+cdef struct SubmittedRequest:
     Completion completion       # must be first
     bint is_done
     int32_t code
     Blob* value
 
 
-cdef void submitted_done(
+cdef void on_request_done(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
-    cdef Submitted* submitted = <Submitted*>completion
+    cdef SubmittedRequest* submitted = <SubmittedRequest*>completion
     submitted.is_done = True
     submitted.code = code
     submitted.value = value
 
 
-cdef bytes taken_bytes(Blob* blob):
+cdef bytes consume_blob(Blob* blob):
     """Convert a blob to bytes (None if null) and release it."""
     if blob == NULL:
         return None
@@ -73,14 +73,14 @@ def set_time(int64_t now_ns) -> None:
 @cython.final
 cdef class Host:
     """A member with an id from 1 to 7. It starts as a disconnected follower with no leader."""
-    cdef StagedRaft raft
+    cdef FakeRaft raft
     cdef MemberGauges gauges
     cdef Member member
     cdef Transport transport
     cdef Evaluator* evaluator
     cdef Forwarder* forwarder
     cdef PeerRequests* peer_requests
-    cdef Vec[Submitted*] submitted      # requests whose outcome was not yet collected
+    cdef Vec[SubmittedRequest*] submitted  # requests whose outcome was not yet collected
     cdef readonly uint64_t id
 
     def __cinit__(self, uint64_t id, uint64_t incarnation, NativeMachine machine not None):
@@ -98,9 +98,9 @@ cdef class Host:
         self.peer_requests = peer_requests_new(self.forwarder)
         if self.evaluator == NULL or self.forwarder == NULL or self.peer_requests == NULL:
             raise MemoryError("no memory for a host")
-        self.evaluator.machine.limit(self.member.machine.self, UINT64_MAX, MAX_VALUE_BYTES)
-        self.evaluator.builds.lowest = self.evaluator.machine.kinds
-        self.evaluator.builds.heard = HEARD_ALL
+        self.evaluator.machine.set_limits(self.member.machine.self, UINT64_MAX, MAX_VALUE_BYTES)
+        self.evaluator.builds.lowest_kinds = self.evaluator.machine.kinds
+        self.evaluator.builds.reported_by = REPORTED_ALL
 
     def __dealloc__(self):
         cdef size_t i
@@ -129,27 +129,27 @@ cdef class Host:
 
     # ----------------------------------------------------------------------------------------------------- clients
 
-    cdef Submitted* new_submitted(self, Blob* request) except NULL:
-        cdef Submitted* submitted = <Submitted*>calloc(1, sizeof(Submitted))
+    cdef SubmittedRequest* new_submitted(self, Blob* request) except NULL:
+        cdef SubmittedRequest* submitted = <SubmittedRequest*>calloc(1, sizeof(SubmittedRequest))
         if request == NULL or submitted == NULL or not self.submitted.push(submitted):
             blob_release(request)
             free(submitted)
             raise MemoryError("no memory for a request")
-        submitted.completion.done = submitted_done
+        submitted.completion.done = on_request_done
         return submitted
 
     cdef Blob* request_for_leader(self, Call* c) noexcept:
         cdef Store* store = <Store*>self.member.machine.self
         cdef Blob* request = NULL
         cdef Vec[char] errors
-        cdef FixedIds fixed
+        cdef ResolvedIds fixed
         cdef int32_t slot
         memset(&errors, 0, sizeof(errors))
         memset(&fixed, 0, sizeof(fixed))
         c.reply = &errors
         c.base = store.versions.base
         c.root = versions_pin(store.versions, &slot)
-        if fix_stream_ids(c, &fixed):
+        if resolve_stream_ids(c, &fixed):
             request = request_new(2, 0, <const Key*>fixed.arguments.data if fixed.arguments.size else c.arguments, c.count)
         versions_unpin(store.versions, slot)
         errors.release()
@@ -169,14 +169,14 @@ cdef class Host:
             keys[c.count] = Key(argument, len(argument))
             c.count += 1
         c.arguments = keys
-        c.command = command_of(keys, c.count)
+        c.command = lookup_command(keys, c.count)
         if c.command == NULL:
             raise ValueError(f"{arguments[0]!r} is not a command")
-        cdef bint blocks = asks_to_wait(c.command, keys, c.count)
+        cdef bint blocks = request_may_block(c.command, keys, c.count)
         cdef Blob* request = self.request_for_leader(&c)
         cdef Caller caller = Caller(NULL, &self.new_submitted(request).completion)
         forwarder_submit_in_lane(
-            self.forwarder, request, &caller, repetition_flags(c.command, blocks), lane, repetition_envelope(c.command, blocks))
+            self.forwarder, request, &caller, retry_flags(c.command, blocks), lane, retry_envelope(c.command, blocks))
         return <uintptr_t>caller.completion
 
     def submit_request(self, bytes encoded not None) -> int:
@@ -196,14 +196,14 @@ cdef class Host:
 
     def take_outcomes(self) -> list:
         """The handle, code and answer of each request that has ended since the last call."""
-        cdef Submitted* one
+        cdef SubmittedRequest* one
         cdef size_t i = 0
         outcomes = []
         while i < self.submitted.size:
             one = self.submitted.data[i]
             if one.is_done:
                 self.submitted.remove(i)
-                outcomes.append((<uintptr_t>one, one.code, taken_bytes(one.value)))
+                outcomes.append((<uintptr_t>one, one.code, consume_blob(one.value)))
                 free(one)
             else:
                 i += 1
@@ -228,8 +228,8 @@ cdef class Host:
     def blocked(self) -> int:
         """The number of blocked requests, excluding cancelled ones."""
         cdef size_t i, count = 0
-        for i in range(self.evaluator.waiting.size):
-            count += not caller_gave_up(&self.evaluator.waiting.data[i].caller)
+        for i in range(self.evaluator.blocked_requests.size):
+            count += not caller_gave_up(&self.evaluator.blocked_requests.data[i].caller)
         return count
 
     # ------------------------------------------------------------------------------------------------- connections
@@ -260,15 +260,15 @@ cdef class Host:
         for i in range(self.transport.sent.size):
             frame = self.transport.sent.data[i]
             self.transport.sent.data[i].bytes = NULL
-            frames.append((frame.peer, frame.kind, taken_bytes(frame.bytes)))
+            frames.append((frame.peer, frame.kind, consume_blob(frame.bytes)))
         self.transport.sent.clear()
         return frames
 
     def deliver(self, uint64_t peer, uint32_t kind, bytes frame not None) -> None:
         if kind == DATA_ANSWER:
-            forwarder_answer(self.forwarder, frame, len(frame))
+            forwarder_on_answer(self.forwarder, frame, len(frame))
         else:
-            peer_requests_data(self.peer_requests, peer, kind, frame, len(frame))
+            peer_requests_on_data(self.peer_requests, peer, kind, frame, len(frame))
 
     # --------------------------------------------------------------------------------------------------- consensus
 
@@ -314,7 +314,7 @@ cdef class Host:
             entry = self.member.proposals.data[i].entry
             self.member.proposals.data[i].entry = NULL
             if entry != NULL:
-                entries.append(taken_bytes(entry))
+                entries.append(consume_blob(entry))
         return entries
 
     @property

@@ -27,7 +27,7 @@ cdef enum Outcome:
 cdef enum:
     MAX_MEMBER_ID = 7
 
-cdef struct StagedRaft:
+cdef struct FakeRaft:
     Raft raft                   # must be first; only its role, terms, limits and applied index are set
     uint64_t last_index
 
@@ -73,7 +73,7 @@ cdef int64_t raft_time_ns(const Raft* r, int64_t now_ns) noexcept nogil
 cdef void raft_begin_time(Raft* r, int64_t offset_ns, int64_t least_ns, int64_t now_ns) noexcept nogil
 cdef int64_t raft_median_wall_ns(const Raft* r, int64_t now_ns) noexcept nogil
 
-cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil
+cdef bint transport_peer_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil
 cdef bint transport_send_data(
     Transport* t, uint64_t peer, uint32_t kind, const char* head, uint32_t head_size, const char* body, uint32_t body_size
 ) noexcept nogil

@@ -28,7 +28,7 @@ cdef int64_t clock_monotonic_coarse_ns() noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- the member
 
-cdef int32_t refusal_of(Member* m, const Blob* entry) noexcept nogil:
+cdef int32_t proposal_refusal_code(Member* m, const Blob* entry) noexcept nogil:
     if m.raft.role != LEADER:
         return ERR_NOT_LEADER
     if m.raft.transferee != NO_MEMBER:
@@ -39,11 +39,11 @@ cdef int32_t refusal_of(Member* m, const Blob* entry) noexcept nogil:
 
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil:
-    cdef StagedRaft* staged = <StagedRaft*>m.raft
+    cdef FakeRaft* staged = <FakeRaft*>m.raft
     cdef int32_t code
     cdef size_t i
     for i in range(count):
-        code = refusal_of(m, payloads[i])
+        code = proposal_refusal_code(m, payloads[i])
         if code == OK:
             staged.last_index += 1
             m.proposals.push(Proposal(staged.last_index, m.raft.term, payloads[i], callers[i]))
@@ -66,7 +66,7 @@ cdef int64_t fence(bint lease, void* applied) noexcept nogil:
 
 
 cdef uint64_t raft_last_index(const Raft* r) noexcept nogil:
-    return (<const StagedRaft*>r).last_index
+    return (<const FakeRaft*>r).last_index
 
 
 cdef int64_t raft_time_ns(const Raft* r, int64_t now_ns) noexcept nogil:
@@ -83,7 +83,7 @@ cdef int64_t raft_median_wall_ns(const Raft* r, int64_t now_ns) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------- the transport
 
-cdef bint transport_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil:
+cdef bint transport_peer_statistics(Transport* t, uint64_t peer, PeerStatistics* into) noexcept nogil:
     into.connected = t.connected[peer]
     into.queued_bytes = 0
     return True

@@ -22,9 +22,9 @@ from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport CODEC_OK, PROTOCOL_VERSION_MAX, message_bytes, message_decode, message_encode
 from tenure._raft.compiled cimport (
     founders_digest, raft_add_grant_word, raft_appended, raft_applied, raft_apply_conf_change, raft_campaign, raft_compact,
-    raft_default_config, raft_forget_leader, raft_free, raft_has_ready, raft_last_index, raft_new, raft_note_snapshot,
-    raft_propose, raft_read_index, raft_ready, raft_report_snapshot, raft_report_unreachable, raft_rest_ticks, raft_step,
-    raft_step_down, raft_tick, raft_transfer, raft_want_grants,
+    raft_default_config, raft_forget_leader, raft_free, raft_has_ready, raft_idle_ticks, raft_last_index, raft_new,
+    raft_propose, raft_read_index, raft_ready, raft_record_snapshot, raft_report_snapshot, raft_report_unreachable,
+    raft_step, raft_step_down, raft_tick, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport Raft, RaftConfig
 from tenure._raft.types cimport (
@@ -33,7 +33,7 @@ from tenure._raft.types cimport (
 )
 
 cdef enum:
-    SELF = 1
+    SELF_ID = 1
     MESSAGE_TYPES = 12      # `fill_message` derives the two grant types from the last two
     MAX_CORE_STEPS = 400
     TICK_NS = 10_000_000
@@ -44,8 +44,8 @@ cdef struct Member:
     LeaseWord* lease
     LeaseWord* grant
     int64_t now_ns
-    uint64_t written            # the last index that a Ready gave to storage
-    uint64_t handed             # the last index that a Ready gave to the state machine
+    uint64_t written_index      # the last index that a Ready gave to storage
+    uint64_t dispatched_index   # the last index that a Ready gave to the state machine
     uint64_t ready_number
     HardState hard              # of the last Ready
     uint64_t read_id
@@ -54,7 +54,7 @@ cdef struct Member:
 
 # ---- messages
 
-cdef uint64_t around(uint64_t value, uint8_t byte) noexcept nogil:
+cdef uint64_t value_near(uint64_t value, uint8_t byte) noexcept nogil:
     """Return a number near `value`, or an extreme value."""
     if byte == 255:
         return UINT64_MAX
@@ -65,7 +65,7 @@ cdef uint64_t around(uint64_t value, uint8_t byte) noexcept nogil:
     return value + (byte & 31) - 8
 
 
-cdef int64_t instant(int64_t now_ns, uint8_t byte) noexcept nogil:
+cdef int64_t instant_from_byte(int64_t now_ns, uint8_t byte) noexcept nogil:
     if byte == 255:
         return INT64_MAX
     if byte == 254:
@@ -77,7 +77,7 @@ cdef int64_t instant(int64_t now_ns, uint8_t byte) noexcept nogil:
     return now_ns + (<int64_t> byte - 64) * (TICK_NS // 2)
 
 
-cdef void some_configuration(Configuration* c, uint8_t shape) noexcept nogil:
+cdef void make_configuration(Configuration* c, uint8_t shape) noexcept nogil:
     cdef int i
     memset(c, 0, sizeof(Configuration))
     c.voters_count = shape & 3
@@ -97,7 +97,7 @@ cdef void some_configuration(Configuration* c, uint8_t shape) noexcept nogil:
 
 
 cdef bint fill_entries(Message* m, Cursor* cursor) noexcept nogil:
-    cdef uint8_t shape = take8(cursor), i
+    cdef uint8_t shape = read_u8(cursor), i
     cdef Entry entry
     for i in range(shape & 7):
         entry.index = m.index + 1 + i + (shape >> 7)
@@ -107,7 +107,7 @@ cdef bint fill_entries(Message* m, Cursor* cursor) noexcept nogil:
         if entry.kind == ENTRY_FOUNDING and shape & 32:
             entry.kind = ENTRY_NORMAL   # its payload would be invalid
         if shape & 32:
-            entry.data = blob_new(cursor.at, <uint32_t> min(left(cursor), <size_t> (i + 1) * 3))
+            entry.data = blob_new(cursor.at, <uint32_t> min(bytes_left(cursor), <size_t> (i + 1) * 3))
         if not m.entries.push(entry):
             blob_release(entry.data)
             return False
@@ -121,52 +121,52 @@ cdef void fill_origin(const Raft* r, Message* message, uint8_t shape) noexcept n
     message.refusal = shape >> 4 & 7 if message.reject and shape >> 4 & 7 <= REFUSED_BEHIND else 0
     message.founders = founders_digest(&r.configuration) + (shape >> 7)
     if shape & 3 == 3:
-        message.word_term = message.log_term
-        message.word_index = message.index + (shape >> 6)
+        message.acked_term = message.log_term
+        message.acked_index = message.index + (shape >> 6)
 
 
 cdef bint fill_message(const Member* m, Message* message, Cursor* cursor) noexcept nogil:
     cdef const Raft* r = m.raft
-    cdef uint8_t kind = take8(cursor)
-    cdef uint16_t odd = take16(cursor)
+    cdef uint8_t kind = read_u8(cursor)
+    cdef uint16_t odd = read_u16(cursor)
     cdef uint64_t last = raft_last_index(r)
     memset(message, 0, sizeof(Message))
     message.type = 1 + kind % MESSAGE_TYPES
     if message.type > MESSAGE_TYPES - 2 and odd & 32768:
         message.type += 2
     message.from_ = 2 + (kind >> 4) % 4
-    message.to = SELF
-    message.term = around(r.term, take8(cursor)) if odd & 1 else r.term
-    message.index = around(r.log.committed if odd & 2 else last, take8(cursor)) if odd & 6 else last
-    message.log_term = around(r.term, take8(cursor)) if odd & 8 else (
+    message.to = SELF_ID
+    message.term = value_near(r.term, read_u8(cursor)) if odd & 1 else r.term
+    message.index = value_near(r.log.committed if odd & 2 else last, read_u8(cursor)) if odd & 6 else last
+    message.log_term = value_near(r.term, read_u8(cursor)) if odd & 8 else (
         r.log.entries.data[r.log.entries.size - 1].term if r.log.entries.size else r.log.offset_term)
-    message.commit = around(r.log.committed, take8(cursor)) if odd & 16 else r.log.committed
+    message.commit = value_near(r.log.committed, read_u8(cursor)) if odd & 16 else r.log.committed
     message.reject = odd & 32
-    message.reject_hint = around(last, take8(cursor)) if odd & 64 else 0
-    message.round = around(r.round, take8(cursor)) if odd & 128 else r.round
-    message.read_id = around(m.read_id, take8(cursor)) if odd & 256 else m.read_id
-    message.release_term = around(r.term, take8(cursor)) if odd & 512 else 0
-    message.stamp_ns = instant(m.now_ns, take8(cursor)) if odd & 1024 else m.now_ns
-    message.promise_ns = instant(0, take8(cursor)) if odd & 2048 else r.config.promise_ns
-    message.promised_ns = instant(0, take8(cursor)) if odd & 4096 else r.config.promise_ns
-    message.peer_clock_ns = instant(m.now_ns, take8(cursor)) if odd & 8192 else m.now_ns
-    message.remaining_ns = instant(0, take8(cursor)) if odd & 16384 else 0
+    message.reject_hint = value_near(last, read_u8(cursor)) if odd & 64 else 0
+    message.round = value_near(r.round, read_u8(cursor)) if odd & 128 else r.round
+    message.read_id = value_near(m.read_id, read_u8(cursor)) if odd & 256 else m.read_id
+    message.release_term = value_near(r.term, read_u8(cursor)) if odd & 512 else 0
+    message.stamp_ns = instant_from_byte(m.now_ns, read_u8(cursor)) if odd & 1024 else m.now_ns
+    message.promise_ns = instant_from_byte(0, read_u8(cursor)) if odd & 2048 else r.config.promise_ns
+    message.promised_ns = instant_from_byte(0, read_u8(cursor)) if odd & 4096 else r.config.promise_ns
+    message.peer_clock_ns = instant_from_byte(m.now_ns, read_u8(cursor)) if odd & 8192 else m.now_ns
+    message.remaining_ns = instant_from_byte(0, read_u8(cursor)) if odd & 16384 else 0
     message.grant_ns = message.promise_ns
     message.instance = NONCE + (odd >> 8 & 1)
     if r.config.found_by_all:
-        fill_origin(r, message, take8(cursor))
+        fill_origin(r, message, read_u8(cursor))
     if message.type == MSG_SNAP:
         message.snapshot = <Snapshot*> calloc(1, sizeof(Snapshot))
         if message.snapshot == NULL:
             return False
         message.snapshot.index = message.index
         message.snapshot.term = message.log_term
-        some_configuration(&message.snapshot.configuration, take8(cursor) if odd & 32768 else 3)
+        make_configuration(&message.snapshot.configuration, read_u8(cursor) if odd & 32768 else 3)
         return True
     return message.type != MSG_APP or fill_entries(message, cursor)
 
 
-cdef const char* check_sent(const Vec[Message]* messages) noexcept nogil:
+cdef const char* check_sent_messages(const Vec[Message]* messages) noexcept nogil:
     """Check that each message is addressed to a peer and round-trips."""
     cdef size_t i, size
     cdef char* encoded
@@ -174,7 +174,7 @@ cdef const char* check_sent(const Vec[Message]* messages) noexcept nogil:
     cdef Message decoded
     cdef const char* violation = NULL
     for i in range(messages.size):
-        if messages.data[i].from_ != SELF or messages.data[i].to == SELF or messages.data[i].to == 0:
+        if messages.data[i].from_ != SELF_ID or messages.data[i].to == SELF_ID or messages.data[i].to == 0:
             return b"a message leaves under a wrong name, or for the member itself"
         size = message_bytes(&messages.data[i], PROTOCOL_VERSION_MAX)
         encoded = <char*> malloc(2 * size)
@@ -197,7 +197,7 @@ cdef const char* check_sent(const Vec[Message]* messages) noexcept nogil:
 
 # ---- the host's part
 
-cdef const char* take_ready(Member* m, uint64_t* accepted) noexcept nogil:
+cdef const char* process_ready(Member* m, uint64_t* accepted) noexcept nogil:
     cdef Ready ready
     cdef const char* violation = NULL
     cdef size_t i
@@ -214,36 +214,36 @@ cdef const char* take_ready(Member* m, uint64_t* accepted) noexcept nogil:
         violation = b"a vote is changed within its term"
     m.hard = ready.hard
     if ready.snapshot != NULL:
-        m.written = m.handed = ready.snapshot.index
+        m.written_index = m.dispatched_index = ready.snapshot.index
     for i in range(ready.entries.size):
-        if ready.entries.data[i].index > m.written + 1 or (
+        if ready.entries.data[i].index > m.written_index + 1 or (
                 i > 0 and ready.entries.data[i].index != ready.entries.data[i - 1].index + 1):
             violation = b"entries are handed to storage with a gap"
-        m.written = ready.entries.data[i].index
+        m.written_index = ready.entries.data[i].index
     for i in range(ready.committed.size):
-        if ready.committed.data[i].index != m.handed + 1:
+        if ready.committed.data[i].index != m.dispatched_index + 1:
             violation = b"entries are handed to the state machine with a gap, or twice"
-        m.handed = ready.committed.data[i].index
+        m.dispatched_index = ready.committed.data[i].index
         if is_change(&ready.committed.data[i]):
             raft_apply_conf_change(m.raft, &ready.committed.data[i], m.now_ns)   # an unreadable change fails the member
-    if ready.hard.commit > m.written:
+    if ready.hard.commit > m.written_index:
         violation = b"more is committed than was ever written"
     accepted[0] += ready.committed.size
     if violation == NULL:
-        violation = check_sent(&ready.messages)
+        violation = check_sent_messages(&ready.messages)
     if violation == NULL:
-        violation = check_sent(&ready.after_append)
+        violation = check_sent_messages(&ready.after_append)
     ready_release(&ready)
     return violation
 
 
-cdef void ask(Member* m, uint8_t what, Cursor* cursor) noexcept nogil:
+cdef void make_host_request(Member* m, uint8_t what, Cursor* cursor) noexcept nogil:
     """Make a request as the host would. A refusal is a valid result."""
     cdef Raft* r = m.raft
     cdef Blob* payload
     cdef uint64_t first
     if what == 0:
-        payload = blob_new(cursor.at, <uint32_t> min(left(cursor), <size_t> 20))
+        payload = blob_new(cursor.at, <uint32_t> min(bytes_left(cursor), <size_t> 20))
         if payload != NULL:
             raft_propose(r, &payload, 1, m.now_ns, &first)
             blob_release(payload)
@@ -254,22 +254,22 @@ cdef void ask(Member* m, uint8_t what, Cursor* cursor) noexcept nogil:
     elif what == 2:
         raft_campaign(r, m.now_ns)
     elif what == 3:
-        raft_transfer(r, take8(cursor) % 6, m.now_ns)
+        raft_transfer(r, read_u8(cursor) % 6, m.now_ns)
     elif what == 4:
         raft_step_down(r, m.now_ns)
     elif what == 5:
         raft_forget_leader(r)
     elif what == 6:
-        raft_report_unreachable(r, take8(cursor) % 6)
+        raft_report_unreachable(r, read_u8(cursor) % 6)
     elif what == 7:
-        raft_report_snapshot(r, take8(cursor) % 6, take8(cursor) & 1, m.now_ns)
+        raft_report_snapshot(r, read_u8(cursor) % 6, read_u8(cursor) & 1, m.now_ns)
     elif what == 8:
-        if raft_note_snapshot(r, r.log.applied, NULL) == OK:
-            raft_compact(r, r.log.applied - min(<uint64_t> take8(cursor) % 4, r.log.applied))
+        if raft_record_snapshot(r, r.log.applied, NULL) == OK:
+            raft_compact(r, r.log.applied - min(<uint64_t> read_u8(cursor) % 4, r.log.applied))
     elif what == 9:
-        m.now_ns += (<int64_t> take8(cursor)) * TICK_NS
+        m.now_ns += (<int64_t> read_u8(cursor)) * TICK_NS
     else:
-        m.now_ns = instant(m.now_ns, take8(cursor))
+        m.now_ns = instant_from_byte(m.now_ns, read_u8(cursor))
 
 
 cdef const char* check_state(Member* m, uint64_t term_before) noexcept nogil:
@@ -279,7 +279,7 @@ cdef const char* check_state(Member* m, uint64_t term_before) noexcept nogil:
         if lease_expiry_ns(m.lease) != 0:
             return b"a member that has failed holds a lease"
         return b""
-    if not (r.log.applied <= r.log.applying <= r.log.committed <= last) and r.log.installing == 0 \
+    if not (r.log.applied <= r.log.applying <= r.log.committed <= last) and r.log.installing_index == 0 \
             and r.log.pending_snapshot == NULL:
         return b"applied <= applying <= committed <= last does not hold"
     if not (r.log.stable <= r.log.persisting <= last):
@@ -289,16 +289,16 @@ cdef const char* check_state(Member* m, uint64_t term_before) noexcept nogil:
     m.committed = r.log.committed
     if r.term < term_before:
         return b"the term falls"
-    if r.role == LEADER and r.lead != SELF:
+    if r.role == LEADER and r.lead != SELF_ID:
         return b"a leader knows another leader"
     if r.role != LEADER and lease_expiry_ns(m.lease) != 0:
         return b"a member that does not lead holds a lease"
-    if raft_rest_ticks(r) < 1:
+    if raft_idle_ticks(r) < 1:
         return b"a rest of less than one tick"
     return NULL
 
 
-cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
+cdef bint start_member(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     cdef RaftConfig config
     cdef HardState hard
     cdef Configuration configuration
@@ -309,7 +309,7 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     memset(&log, 0, sizeof(log))
     memset(&entry, 0, sizeof(entry))
     raft_default_config(&config)
-    config.id = SELF
+    config.id = SELF_ID
     config.election_ticks = 6
     config.heartbeat_ticks = 2
     config.max_inflight_messages = 3
@@ -321,9 +321,9 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     config.pre_vote = shape & 2
     config.check_quorum = shape & 4 or config.promise_ns != 0
     config.async_storage = shape & 8
-    config.found_by_all = config.has_turns = shape & 32
+    config.found_by_all = config.campaigns_in_turns = shape & 32
     config.nonce = NONCE
-    some_configuration(&configuration, 3)
+    make_configuration(&configuration, 3)
     configuration.learners_count = 1
     configuration.learners[0] = 4
     if shape & 16:
@@ -336,7 +336,7 @@ cdef bint begin(Member* m, uint8_t shape, uint8_t entries) noexcept nogil:
     hard.commit = min(<uint64_t> (entries >> 3 & 7), log.size)
     hard.group_nonce = NONCE if config.found_by_all and log.size else 0
     m.now_ns = <int64_t> 1000 * TICK_NS
-    m.written = log.size
+    m.written_index = log.size
     m.committed = hard.commit
     m.hard = hard
     m.lease = lease_new()
@@ -355,10 +355,10 @@ cdef const char* run_core_steps(Member* m, Cursor* cursor, uint64_t* accepted) n
     cdef uint8_t step
     cdef uint64_t term
     cdef int steps = 0
-    while violation == NULL and left(cursor) and steps < MAX_CORE_STEPS:
+    while violation == NULL and bytes_left(cursor) and steps < MAX_CORE_STEPS:
         steps += 1
         term = m.raft.term
-        step = take8(cursor)
+        step = read_u8(cursor)
         if step % 16 < 7:
             if fill_message(m, &message, cursor):
                 raft_step(m.raft, &message, m.now_ns)
@@ -372,9 +372,9 @@ cdef const char* run_core_steps(Member* m, Cursor* cursor, uint64_t* accepted) n
             raft_applied(m.raft, m.raft.log.applying, m.now_ns)
         elif step % 16 < 14:
             if raft_has_ready(m.raft):
-                violation = take_ready(m, accepted)
+                violation = process_ready(m, accepted)
         else:
-            ask(m, (step >> 4) % 11, cursor)
+            make_host_request(m, (step >> 4) % 11, cursor)
         if violation == NULL:
             violation = check_state(m, term)
     if violation != NULL and violation[0] == 0:
@@ -390,8 +390,8 @@ cdef const char* fuzz_core(const char* data, size_t size, uint64_t* accepted) no
     memset(&m, 0, sizeof(m))
     cursor.at = data
     cursor.end = data + size
-    shape = take8(&cursor)
-    if begin(&m, shape, take8(&cursor)):
+    shape = read_u8(&cursor)
+    if start_member(&m, shape, read_u8(&cursor)):
         violation = run_core_steps(&m, &cursor, accepted)
     raft_free(m.raft)
     lease_release(m.lease)

@@ -19,5 +19,5 @@ cdef struct Cursor:
     const char* at
     const char* end
 
-cdef inline size_t left(const Cursor* cursor) noexcept nogil:
+cdef inline size_t bytes_left(const Cursor* cursor) noexcept nogil:
     return <size_t> (cursor.end - cursor.at)

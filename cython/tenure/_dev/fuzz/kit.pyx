@@ -7,28 +7,28 @@ from libc.string cimport memcpy
 from tenure._core.crc32c cimport crc32c
 
 
-cdef void take(Cursor* cursor, void* into, size_t size) noexcept nogil:
-    size = min(size, left(cursor))
+cdef void read_into(Cursor* cursor, void* into, size_t size) noexcept nogil:
+    size = min(size, bytes_left(cursor))
     if size:
         memcpy(into, cursor.at, size)
     cursor.at += size
 
 
-cdef uint8_t take8(Cursor* cursor) noexcept nogil:
+cdef uint8_t read_u8(Cursor* cursor) noexcept nogil:
     cdef uint8_t value = 0
-    take(cursor, &value, 1)
+    read_into(cursor, &value, 1)
     return value
 
 
-cdef uint16_t take16(Cursor* cursor) noexcept nogil:
+cdef uint16_t read_u16(Cursor* cursor) noexcept nogil:
     cdef uint16_t value = 0
-    take(cursor, &value, 2)
+    read_into(cursor, &value, 2)
     return value
 
 
-cdef uint32_t take32(Cursor* cursor) noexcept nogil:
+cdef uint32_t read_u32(Cursor* cursor) noexcept nogil:
     cdef uint32_t value = 0
-    take(cursor, &value, 4)
+    read_into(cursor, &value, 4)
     return value
 
 

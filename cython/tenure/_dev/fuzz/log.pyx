@@ -27,21 +27,21 @@ cdef enum:
     MAX_FILE_BYTES = 1 << 17
     ARCHIVE_HEAD_BYTES = 11     # kind 1, sequence 2, size 4, stored 4
     GROUPS = 3
-    IMAGES = 4                  # old copies of the folder that `damage` can restore
+    FOLDER_IMAGES = 4           # old copies of the folder that `damage_files` can restore
     MAX_DAMAGES = 3
     MAX_LOG_STEPS = 200
 
 
 # ---- the `log` target
 
-cdef void file_name(char* into, size_t size, uint8_t kind, uint16_t sequence) noexcept nogil:
+cdef void format_file_name(char* into, size_t size, uint8_t kind, uint16_t sequence) noexcept nogil:
     if kind & 1:
         snprintf(into, size, b"wal.new")
     else:
         snprintf(into, size, b"wal-%016llx.log", <unsigned long long> sequence)
 
 
-cdef bint fill_folder(MemoryFolder* folder, const char* data, size_t size) noexcept nogil:
+cdef bint unpack_archive(MemoryFolder* folder, const char* data, size_t size) noexcept nogil:
     cdef Cursor cursor
     cdef char name[32]
     cdef uint8_t kind
@@ -49,13 +49,13 @@ cdef bint fill_folder(MemoryFolder* folder, const char* data, size_t size) noexc
     cdef uint32_t file_bytes, stored
     cursor.at = data
     cursor.end = data + size
-    while left(&cursor) >= ARCHIVE_HEAD_BYTES and folder.files.size < MAX_FILES:
-        kind = take8(&cursor)
-        sequence = take16(&cursor)
-        file_bytes = min(take32(&cursor), <uint32_t> MAX_FILE_BYTES)
-        stored = take32(&cursor)
-        stored = <uint32_t> min(<size_t> stored, left(&cursor))
-        file_name(name, sizeof(name), kind, sequence)
+    while bytes_left(&cursor) >= ARCHIVE_HEAD_BYTES and folder.files.size < MAX_FILES:
+        kind = read_u8(&cursor)
+        sequence = read_u16(&cursor)
+        file_bytes = min(read_u32(&cursor), <uint32_t> MAX_FILE_BYTES)
+        stored = read_u32(&cursor)
+        stored = <uint32_t> min(<size_t> stored, bytes_left(&cursor))
+        format_file_name(name, sizeof(name), kind, sequence)
         if memory_put(folder, name, cursor.at, min(stored, <uint32_t> MAX_FILE_BYTES), file_bytes) == NULL:
             return False
         cursor.at += stored
@@ -71,9 +71,9 @@ cdef const char* fuzz_log(const char* data, size_t size, uint64_t* accepted) noe
     cdef uint64_t digest
     cdef size_t i
     memory_begin(&folder)
-    directory_in_memory(&directory, True)
-    if fill_folder(&folder, data, size):
-        memory_enter(&folder)
+    init_memory_directory(&directory, True)
+    if unpack_archive(&folder, data, size):
+        memory_mount(&folder)
         wal = wal_open(&directory, SEGMENT_BYTES, True, &error)
         if wal == NULL:
             violation = check_refusal(&folder, 0, &error)
@@ -82,8 +82,8 @@ cdef const char* fuzz_log(const char* data, size_t size, uint64_t* accepted) noe
                 accepted[0] += 1 + wal.recovered.data[i].entries.size
             digest = digest_recovered(wal)
             wal_close(wal)
-            violation = check_going_on(&folder, &directory, digest)
-        memory_leave()
+            violation = check_reopen_and_append(&folder, &directory, digest)
+        memory_unmount()
     memory_release(&folder)
     return violation
 
@@ -130,12 +130,12 @@ cdef size_t reseal_log(char* data, size_t size, size_t limit, uint32_t seed) noe
     cdef uint64_t number = 0
     cursor.at = data
     cursor.end = data + size
-    while left(&cursor) >= ARCHIVE_HEAD_BYTES:
-        take8(&cursor)
-        take16(&cursor)
-        take32(&cursor)
-        stored = take32(&cursor)
-        fitting = <uint32_t> min(<size_t> stored, left(&cursor))
+    while bytes_left(&cursor) >= ARCHIVE_HEAD_BYTES:
+        read_u8(&cursor)
+        read_u16(&cursor)
+        read_u32(&cursor)
+        stored = read_u32(&cursor)
+        fitting = <uint32_t> min(<size_t> stored, bytes_left(&cursor))
         memcpy(<char*> cursor.at - 4, &fitting, 4)
         reseal_segment(<char*> cursor.at, fitting, &seed, &number)
         cursor.at += fitting
@@ -152,31 +152,31 @@ cdef struct ModelGroup:
 
 cdef struct History:
     MemoryFolder folder
-    MemoryFolder images[IMAGES] # the folder after the latest flushes, newest at `newest`
-    int newest
+    MemoryFolder images[FOLDER_IMAGES]  # the folder after the latest flushes, newest at `newest_image`
+    int newest_image
     bint keeps_images
     ModelGroup groups[GROUPS]
-    Vec[uint64_t] states        # digests: the empty state, then each non-empty flush
-    bint enough                 # false once out of memory
+    Vec[uint64_t] state_digests         # digests: the empty state, then each non-empty flush
+    bint allocations_ok                 # false once out of memory
 
 
-cdef uint64_t base_of(const ModelGroup* group) noexcept nogil:
+cdef uint64_t model_base_index(const ModelGroup* group) noexcept nogil:
     return group.snapshot.index if group.has_snapshot else 0
 
 
-cdef uint64_t last_of(const ModelGroup* group) noexcept nogil:
-    return base_of(group) + group.entries.size
+cdef uint64_t model_last_index(const ModelGroup* group) noexcept nogil:
+    return model_base_index(group) + group.entries.size
 
 
-cdef uint64_t term_of(const ModelGroup* group, uint64_t index) noexcept nogil:
+cdef uint64_t model_term_at(const ModelGroup* group, uint64_t index) noexcept nogil:
     """Return 0 if `index` is not in the log."""
-    cdef uint64_t base = base_of(group)
-    if base < index <= last_of(group):
+    cdef uint64_t base = model_base_index(group)
+    if base < index <= model_last_index(group):
         return group.entries.data[index - base - 1].term
     return 0
 
 
-cdef void drop(ModelGroup* group, size_t first, size_t count) noexcept nogil:
+cdef void drop_model_entries(ModelGroup* group, size_t first, size_t count) noexcept nogil:
     cdef size_t i
     for i in range(first, first + count):
         blob_release(group.entries.data[i].data)
@@ -196,7 +196,7 @@ cdef uint64_t model_digest(const History* h) noexcept nogil:
     return digest
 
 
-cdef Blob* payload_of(uint8_t fill, uint32_t size) noexcept nogil:
+cdef Blob* new_filled_payload(uint8_t fill, uint32_t size) noexcept nogil:
     cdef Blob* blob
     cdef uint32_t i
     if size == 0:
@@ -213,29 +213,29 @@ cdef const char* write_entries(History* h, Wal* wal, uint32_t at, Cursor* cursor
     cdef ModelGroup* group = &h.groups[at]
     cdef Vec[Entry] added
     cdef Entry entry
-    cdef uint8_t shape = take8(cursor), step = take8(cursor)
+    cdef uint8_t shape = read_u8(cursor), step = read_u8(cursor)
     cdef uint32_t count = 1 + (shape & 3), i, size
     cdef uint64_t back = (shape >> 2) & 7
-    cdef uint64_t first = last_of(group) + 1 - min(back, <uint64_t> group.entries.size)
+    cdef uint64_t first = model_last_index(group) + 1 - min(back, <uint64_t> group.entries.size)
     cdef const char* violation = NULL
     memset(&added, 0, sizeof(added))
     memset(&entry, 0, sizeof(entry))
-    entry.term = max(term_of(group, first - 1), group.snapshot.term if group.has_snapshot else <uint64_t> 1) + (step & 3)
+    entry.term = max(model_term_at(group, first - 1), group.snapshot.term if group.has_snapshot else <uint64_t> 1) + (step & 3)
     entry.kind = 1 if step & 0x80 else 0
     size = (step >> 2) & 0x1F
     size = size * size * 3 if shape & 0x80 else size
     for i in range(count):
         entry.index = first + i
-        entry.data = payload_of(step, size)
+        entry.data = new_filled_payload(step, size)
         if (size and entry.data == NULL) or not added.push(entry):
             blob_release(entry.data)
-            h.enough = False
+            h.allocations_ok = False
             break
-    if h.enough and wal_add(wal, at, NULL, added.data, added.size) != STORAGE_OK:
+    if h.allocations_ok and wal_add(wal, at, NULL, added.data, added.size) != STORAGE_OK:
         violation = b"a log refuses entries that follow it"
-    drop(group, <size_t> (first - base_of(group) - 1), <size_t> (last_of(group) + 1 - first))
+    drop_model_entries(group, <size_t> (first - model_base_index(group) - 1), <size_t> (model_last_index(group) + 1 - first))
     for i in range(<uint32_t> added.size):
-        h.enough = h.enough and entries_push(&group.entries, &added.data[i])
+        h.allocations_ok = h.allocations_ok and entries_push(&group.entries, &added.data[i])
     entries_release(&added)
     return violation
 
@@ -244,8 +244,8 @@ cdef const char* write_snapshot(History* h, Wal* wal, uint32_t at, Cursor* curso
     """Write a snapshot within or beyond the log, or occasionally a stale one that has no effect."""
     cdef ModelGroup* group = &h.groups[at]
     cdef Snapshot snapshot
-    cdef uint8_t shape = take8(cursor)
-    cdef uint64_t base = base_of(group)
+    cdef uint8_t shape = read_u8(cursor)
+    cdef uint64_t base = model_base_index(group)
     cdef size_t covered
     cdef int32_t i
     memset(&snapshot, 0, sizeof(snapshot))
@@ -254,10 +254,10 @@ cdef const char* write_snapshot(History* h, Wal* wal, uint32_t at, Cursor* curso
         snapshot.index -= 1     # may be older than the current snapshot
     if group.has_snapshot and snapshot.index == base:
         snapshot.term = group.snapshot.term
-    elif shape & 0x80 or term_of(group, snapshot.index) == 0:
-        snapshot.term = term_of(group, last_of(group)) + (group.snapshot.term if group.has_snapshot else 0) + 1
+    elif shape & 0x80 or model_term_at(group, snapshot.index) == 0:
+        snapshot.term = model_term_at(group, model_last_index(group)) + (group.snapshot.term if group.has_snapshot else 0) + 1
     else:
-        snapshot.term = term_of(group, snapshot.index)
+        snapshot.term = model_term_at(group, snapshot.index)
     snapshot.configuration.voters_count = 1 + (shape >> 4 & 3)
     for i in range(snapshot.configuration.voters_count):
         snapshot.configuration.voters[i] = i + 1
@@ -268,22 +268,22 @@ cdef const char* write_snapshot(History* h, Wal* wal, uint32_t at, Cursor* curso
         return b"a log refuses a snapshot"
     if snapshot.index < base:
         return NULL
-    if snapshot.index > base and term_of(group, snapshot.index) != snapshot.term:
+    if snapshot.index > base and model_term_at(group, snapshot.index) != snapshot.term:
         covered = group.entries.size
     else:
         covered = <size_t> (snapshot.index - base)
-    drop(group, 0, covered)
+    drop_model_entries(group, 0, covered)
     group.has_snapshot = True
     memcpy(&group.snapshot, &snapshot, sizeof(snapshot))
     return NULL
 
 
-cdef void keep_image(History* h) noexcept nogil:
+cdef void save_folder_image(History* h) noexcept nogil:
     if h.keeps_images:
-        h.newest = (h.newest + 1) % IMAGES
-        memory_release(&h.images[h.newest])
-        memory_begin(&h.images[h.newest])
-        h.enough = h.enough and memory_copy(&h.images[h.newest], &h.folder)
+        h.newest_image = (h.newest_image + 1) % FOLDER_IMAGES
+        memory_release(&h.images[h.newest_image])
+        memory_begin(&h.images[h.newest_image])
+        h.allocations_ok = h.allocations_ok and memory_copy(&h.images[h.newest_image], &h.folder)
 
 
 cdef const char* flush(History* h, Wal* wal) noexcept nogil:
@@ -291,8 +291,8 @@ cdef const char* flush(History* h, Wal* wal) noexcept nogil:
     if wal_flush(wal) != STORAGE_OK:
         return b"a log on a disk without faults fails"
     if h.folder.changes != before:
-        h.enough = h.enough and h.states.push(model_digest(h))
-        keep_image(h)
+        h.allocations_ok = h.allocations_ok and h.state_digests.push(model_digest(h))
+        save_folder_image(h)
     return NULL
 
 
@@ -306,21 +306,21 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
     cdef Wal* wal = wal_open(directory, SEGMENT_BYTES, True, &error)
     if wal == NULL:
         return b"a new log cannot be begun"
-    keep_image(h)
-    while violation == NULL and h.enough and left(cursor) and steps < MAX_LOG_STEPS:
-        step = take8(cursor)
+    save_folder_image(h)
+    while violation == NULL and h.allocations_ok and bytes_left(cursor) and steps < MAX_LOG_STEPS:
+        step = read_u8(cursor)
         at = (step >> 4) % GROUPS
         steps += 1
         accepted[0] += 1
         if step & 15 < 4:
-            hard.term = take8(cursor)
+            hard.term = read_u8(cursor)
             hard.vote = step & 3
-            hard.commit = take8(cursor)
+            hard.commit = read_u8(cursor)
             hard.promise_bound_ns = <int64_t> hard.term * hard.commit
             hard.founders = hard.term ^ hard.commit
             hard.group_nonce = hard.founders << 9
-            hard.word_term = hard.term & 3
-            hard.word_index = hard.commit & 7
+            hard.acked_term = hard.term & 3
+            hard.acked_index = hard.commit & 7
             memcpy(&h.groups[at].hard, &hard, sizeof(hard))
             if wal_add(wal, at, &hard, NULL, 0) != STORAGE_OK:
                 violation = b"a log refuses a hard state"
@@ -332,13 +332,13 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
             violation = flush(h, wal)
         if violation == NULL and wal.batch.size > FILE_LIMIT_BYTES // 4:
             violation = flush(h, wal)     # before it exceeds the maximum file size
-    if violation == NULL and h.enough:
+    if violation == NULL and h.allocations_ok:
         violation = flush(h, wal)
     wal_close(wal)
     return violation
 
 
-cdef uint64_t scaled(uint16_t value, uint64_t size) noexcept nogil:
+cdef uint64_t wrap_to_size(uint16_t value, uint64_t size) noexcept nogil:
     return value % size if size else 0
 
 
@@ -350,9 +350,9 @@ cdef uint64_t content_bytes(const MemoryFile* file) noexcept nogil:
     return size
 
 
-cdef void tear(History* h, uint8_t sectors) noexcept nogil:
+cdef void tear_last_write(History* h, uint8_t sectors) noexcept nogil:
     """Revert some 512-byte sectors of the last write, as a power loss can. Bit 7 reverts a whole suffix."""
-    cdef MemoryWrite* last = &h.folder.last
+    cdef MemoryWrite* last = &h.folder.last_write
     cdef MemoryFile* file
     cdef uint64_t at, part, sector = 0
     if last.file < 0:
@@ -363,34 +363,34 @@ cdef void tear(History* h, uint8_t sectors) noexcept nogil:
         part = min(512 - at % 512, last.offset + last.size - at)
         if (sectors >> (sector % 7)) & 1 or (sectors & 0x80 and sector >= (sectors & 7)):
             memset(file.bytes.data + at, 0, part)
-            if at - last.offset < last.before.size:
+            if at - last.offset < last.old_bytes.size:
                 memcpy(
-                    file.bytes.data + at, last.before.data + (at - last.offset),
-                    min(part, last.before.size - (at - last.offset)))
+                    file.bytes.data + at, last.old_bytes.data + (at - last.offset),
+                    min(part, last.old_bytes.size - (at - last.offset)))
         at += part
         sector += 1
 
 
-cdef void damage(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
+cdef void damage_files(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
     """Damage the files in one way, chosen by six input bytes."""
-    cdef uint8_t kind = take8(cursor), which = take8(cursor)
-    cdef uint16_t where = take16(cursor), value = take16(cursor)
-    cdef size_t count = memory_count(&h.folder)
+    cdef uint8_t kind = read_u8(cursor), which = read_u8(cursor)
+    cdef uint16_t where = read_u16(cursor), value = read_u16(cursor)
+    cdef size_t count = memory_file_count(&h.folder)
     cdef MemoryFile* file
     cdef MemoryFile* other
     cdef MemoryFolder* image
     cdef uint64_t at, size
     if kind % 8 >= 6:
         # later operations relied on the write being durable, so this would not be a power loss
-        torn_only[0] = torn_only[0] and h.folder.last.change == h.folder.changes
-        tear(h, <uint8_t> value)
+        torn_only[0] = torn_only[0] and h.folder.last_write.change == h.folder.changes
+        tear_last_write(h, <uint8_t> value)
         return
     torn_only[0] = False
     if count == 0:
         return
-    file = memory_nth(&h.folder, which % count)
+    file = memory_nth_file(&h.folder, which % count)
     size = content_bytes(file)
-    at = scaled(where, size)
+    at = wrap_to_size(where, size)
     if kind % 8 == 0 and size:
         file.bytes.data[at] = file.bytes.data[at] ^ <char> (<uint8_t> value if <uint8_t> value else 1)
     elif kind % 8 == 1 and size:
@@ -401,26 +401,28 @@ cdef void damage(History* h, Cursor* cursor, bint* torn_only) noexcept nogil:
         file.name[0] = 0
     elif kind % 8 == 4:
         # restore an older version of one file
-        image = &h.images[(h.newest + IMAGES - value % IMAGES) % IMAGES]
-        if memory_count(image):
-            other = memory_nth(image, which % memory_count(image))
-            h.enough = h.enough and memory_put(&h.folder, other.name, other.bytes.data, other.bytes.size, 0) != NULL
+        image = &h.images[(h.newest_image + FOLDER_IMAGES - value % FOLDER_IMAGES) % FOLDER_IMAGES]
+        if memory_file_count(image):
+            other = memory_nth_file(image, which % memory_file_count(image))
+            h.allocations_ok = (
+                h.allocations_ok and memory_put(&h.folder, other.name, other.bytes.data, other.bytes.size, 0) != NULL
+            )
     elif kind % 8 == 5:
         # copy part of a file to another offset or file
-        other = memory_nth(&h.folder, value % count)
+        other = memory_nth_file(&h.folder, value % count)
         if size and content_bytes(other):
-            size = min(size - at, content_bytes(other) - scaled(value, content_bytes(other)))
-            memmove(other.bytes.data + scaled(value, content_bytes(other)), file.bytes.data + at, size)
+            size = min(size - at, content_bytes(other) - wrap_to_size(value, content_bytes(other)))
+            memmove(other.bytes.data + wrap_to_size(value, content_bytes(other)), file.bytes.data + at, size)
 
 
 cdef const char* check_history(History* h, Directory* directory, bint untouched, bint torn_only) noexcept nogil:
     cdef StorageError error
     cdef uint64_t changes = h.folder.changes, digest
-    cdef size_t i, last = h.states.size - 1
+    cdef size_t i, last = h.state_digests.size - 1
     cdef bint known = False
     cdef Wal* wal = wal_open(directory, SEGMENT_BYTES, True, &error)
     if wal == NULL:
-        if h.folder.failed:
+        if h.folder.out_of_memory:
             return NULL
         if torn_only:
             return b"a torn tail, or nothing at all, was taken for damage"
@@ -428,25 +430,25 @@ cdef const char* check_history(History* h, Directory* directory, bint untouched,
     digest = digest_recovered(wal)
     wal_close(wal)
     if untouched:
-        known = digest == h.states.data[last]
+        known = digest == h.state_digests.data[last]
     elif torn_only:
-        known = digest == h.states.data[last] or (last > 0 and digest == h.states.data[last - 1])
+        known = digest == h.state_digests.data[last] or (last > 0 and digest == h.state_digests.data[last - 1])
     else:
-        for i in range(h.states.size):
-            known = known or digest == h.states.data[i]
+        for i in range(h.state_digests.size):
+            known = known or digest == h.state_digests.data[i]
     if not known:
         return b"recovery found a state that was never made durable"
-    return check_going_on(&h.folder, directory, digest)
+    return check_reopen_and_append(&h.folder, directory, digest)
 
 
-cdef void release(History* h) noexcept nogil:
+cdef void history_release(History* h) noexcept nogil:
     cdef int i
     memory_release(&h.folder)
-    for i in range(IMAGES):
+    for i in range(FOLDER_IMAGES):
         memory_release(&h.images[i])
     for i in range(GROUPS):
         entries_release(&h.groups[i].entries)
-    h.states.release()
+    h.state_digests.release()
 
 
 cdef const char* fuzz_history(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
@@ -458,25 +460,25 @@ cdef const char* fuzz_history(const char* data, size_t size, uint64_t* accepted)
     cdef bint torn_only = True
     memset(&h, 0, sizeof(h))
     memory_begin(&h.folder)
-    for i in range(IMAGES):
+    for i in range(FOLDER_IMAGES):
         memory_begin(&h.images[i])
-    directory_in_memory(&directory, False)
+    init_memory_directory(&directory, False)
     cursor.at = data
     cursor.end = data + size
-    count = take8(&cursor) % (MAX_DAMAGES + 1)
+    count = read_u8(&cursor) % (MAX_DAMAGES + 1)
     damages.at = cursor.at
-    damages.end = cursor.at + min(left(&cursor), <size_t> (6 * count))
+    damages.end = cursor.at + min(bytes_left(&cursor), <size_t> (6 * count))
     cursor.at = damages.end
-    for i in range(<int> left(&damages) // 6):
+    for i in range(<int> bytes_left(&damages) // 6):
         h.keeps_images = h.keeps_images or <uint8_t> damages.at[6 * i] % 8 == 4
-    h.enough = h.states.push(model_digest(&h))
-    memory_enter(&h.folder)
+    h.allocations_ok = h.state_digests.push(model_digest(&h))
+    memory_mount(&h.folder)
     violation = write_history(&h, &directory, &cursor, accepted)
-    if h.enough and violation == NULL:
+    if h.allocations_ok and violation == NULL:
         for _i in range(count):
-            damage(&h, &damages, &torn_only)
-        if h.enough:
+            damage_files(&h, &damages, &torn_only)
+        if h.allocations_ok:
             violation = check_history(&h, &directory, count == 0, torn_only)
-    memory_leave()
-    release(&h)
+    memory_unmount()
+    history_release(&h)
     return violation

@@ -1,6 +1,6 @@
 # An in-memory folder for `_storage`, which fuzz targets fill, corrupt and inspect.
 #
-# Between `memory_enter` and `memory_leave` it receives all of the process's storage I/O, so use it from one thread while no
+# Between `memory_mount` and `memory_unmount` it receives all of the process's storage I/O, so use it from one thread while no
 # host is open. A file's index in `files` never changes; deletion only clears its name. No data is lost and no faults are
 # injected, but growing a file beyond FILE_LIMIT_BYTES fails with ENOSPC.
 
@@ -21,7 +21,7 @@ cdef struct MemoryWrite:
     uint64_t offset
     uint64_t size
     uint64_t change                 # the folder's `changes` at this write
-    Vec[char] before                # the previous contents, up to the end of the file
+    Vec[char] old_bytes             # the previous contents, up to the end of the file
 
 cdef struct MemoryFolder:
     # Initialize with `memory_begin`.
@@ -29,5 +29,5 @@ cdef struct MemoryFolder:
     Vec[int32_t] handles            # the file of each descriptor, -1 once closed
     uint64_t open_handles
     uint64_t changes                # creations, writes, truncations, preallocations, renames, deletions
-    MemoryWrite last
-    bint failed                     # memory ran out
+    MemoryWrite last_write
+    bint out_of_memory              # memory ran out

@@ -5,7 +5,7 @@ from libc.stdint cimport int32_t, uint64_t
 from libc.string cimport memcpy, memset, strcmp, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._storage.compiled cimport OPEN_CREATE, FileHooks, FileName, OpenHow, file_hooks_install
+from tenure._storage.compiled cimport OPEN_CREATE, FileHooks, FileName, OpenMode, file_hooks_install
 
 cdef enum:
     FIRST_DESCRIPTOR = 1_000_000    # far from any descriptor of the process
@@ -27,7 +27,7 @@ cdef const char* base_name(const char* path) noexcept nogil:
     return name
 
 
-cdef int32_t index_of(const MemoryFolder* folder, const char* name) noexcept nogil:
+cdef int32_t find_file_index(const MemoryFolder* folder, const char* name) noexcept nogil:
     cdef size_t i
     if name[0] != 0:
         for i in range(folder.files.size):
@@ -56,7 +56,7 @@ cdef bint resize(Vec[char]* bytes, size_t size) noexcept nogil:
 
 cdef void memory_begin(MemoryFolder* folder) noexcept nogil:
     memset(folder, 0, sizeof(MemoryFolder))
-    folder.last.file = -1
+    folder.last_write.file = -1
 
 
 cdef void memory_release(MemoryFolder* folder) noexcept nogil:
@@ -65,12 +65,12 @@ cdef void memory_release(MemoryFolder* folder) noexcept nogil:
         folder.files.data[i].bytes.release()
     folder.files.release()
     folder.handles.release()
-    folder.last.before.release()
-    folder.last.file = -1
+    folder.last_write.old_bytes.release()
+    folder.last_write.file = -1
 
 
 cdef MemoryFile* memory_find(MemoryFolder* folder, const char* name) noexcept nogil:
-    cdef int32_t index = index_of(folder, name)
+    cdef int32_t index = find_file_index(folder, name)
     return &folder.files.data[index] if index >= 0 else NULL
 
 
@@ -103,7 +103,7 @@ cdef bint memory_copy(MemoryFolder* into, const MemoryFolder* source) noexcept n
     return True
 
 
-cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
+cdef size_t memory_file_count(const MemoryFolder* folder) noexcept nogil:
     """Count the files, excluding deleted ones."""
     cdef size_t count = 0, i
     for i in range(folder.files.size):
@@ -112,7 +112,7 @@ cdef size_t memory_count(const MemoryFolder* folder) noexcept nogil:
     return count
 
 
-cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil:
+cdef MemoryFile* memory_nth_file(MemoryFolder* folder, size_t n) noexcept nogil:
     """Return the `n`th file, skipping deleted ones."""
     cdef size_t i
     for i in range(folder.files.size):
@@ -125,26 +125,26 @@ cdef MemoryFile* memory_nth(MemoryFolder* folder, size_t n) noexcept nogil:
 
 # ---- the table of operations
 
-cdef MemoryFile* file_of(int fd) noexcept nogil:
+cdef MemoryFile* file_for_fd(int fd) noexcept nogil:
     cdef size_t slot = <size_t> (fd - FIRST_DESCRIPTOR)
     if fd < FIRST_DESCRIPTOR or slot >= entered.handles.size or entered.handles.data[slot] < 0:
         return NULL
     return &entered.files.data[entered.handles.data[slot]]
 
 
-cdef int do_open(const char* path, OpenHow how, int* fd) noexcept nogil:
+cdef int do_open(const char* path, OpenMode how, int* fd) noexcept nogil:
     cdef const char* name = base_name(path)
-    cdef int32_t index = index_of(entered, name)
+    cdef int32_t index = find_file_index(entered, name)
     if index < 0 and how != OPEN_CREATE:
         return ENOENT
     if how == OPEN_CREATE:
         entered.changes += 1
         if memory_put(entered, name, NULL, 0, 0) == NULL:
-            entered.failed = True
+            entered.out_of_memory = True
             return ENOMEM
-        index = index_of(entered, name)
+        index = find_file_index(entered, name)
     if not entered.handles.push(index):
-        entered.failed = True
+        entered.out_of_memory = True
         return ENOMEM
     entered.open_handles += 1
     fd[0] = FIRST_DESCRIPTOR + <int> (entered.handles.size - 1)
@@ -152,13 +152,13 @@ cdef int do_open(const char* path, OpenHow how, int* fd) noexcept nogil:
 
 
 cdef void do_close(int fd) noexcept nogil:
-    if file_of(fd) != NULL:
+    if file_for_fd(fd) != NULL:
         entered.handles.data[fd - FIRST_DESCRIPTOR] = -1
         entered.open_handles -= 1
 
 
 cdef int do_size(int fd, uint64_t* size) noexcept nogil:
-    cdef MemoryFile* file = file_of(fd)
+    cdef MemoryFile* file = file_for_fd(fd)
     if file == NULL:
         return EBADF
     size[0] = file.bytes.size
@@ -166,7 +166,7 @@ cdef int do_size(int fd, uint64_t* size) noexcept nogil:
 
 
 cdef ssize_t do_read(int fd, void* into, size_t size, uint64_t offset) noexcept nogil:
-    cdef MemoryFile* file = file_of(fd)
+    cdef MemoryFile* file = file_for_fd(fd)
     if file == NULL:
         return -EBADF
     if offset >= file.bytes.size:
@@ -177,39 +177,39 @@ cdef ssize_t do_read(int fd, void* into, size_t size, uint64_t offset) noexcept 
     return <ssize_t> size
 
 
-cdef bint remember(MemoryFile* file, uint64_t offset, uint64_t size) noexcept nogil:
+cdef bint save_overwritten_bytes(MemoryFile* file, uint64_t offset, uint64_t size) noexcept nogil:
     """Save the bytes that a write will overwrite."""
-    cdef MemoryWrite* last = &entered.last
+    cdef MemoryWrite* last = &entered.last_write
     cdef uint64_t kept = min(size, file.bytes.size - offset) if offset < file.bytes.size else 0
     last.file = <int32_t> (file - entered.files.data)
     last.offset = offset
     last.size = size
     last.change = entered.changes
-    last.before.clear()
-    if not last.before.reserve(kept):
+    last.old_bytes.clear()
+    if not last.old_bytes.reserve(kept):
         return False
     if kept:
-        memcpy(last.before.data, file.bytes.data + offset, kept)
-    last.before.size = kept
+        memcpy(last.old_bytes.data, file.bytes.data + offset, kept)
+    last.old_bytes.size = kept
     return True
 
 
 cdef ssize_t do_write(int fd, const void* data, size_t size, uint64_t offset) noexcept nogil:
-    cdef MemoryFile* file = file_of(fd)
+    cdef MemoryFile* file = file_for_fd(fd)
     if file == NULL:
         return -EBADF
     if offset > FILE_LIMIT_BYTES or size > FILE_LIMIT_BYTES - offset:
         return -ENOSPC
     entered.changes += 1
-    if not remember(file, offset, size) or not resize(&file.bytes, max(file.bytes.size, offset + size)):
-        entered.failed = True
+    if not save_overwritten_bytes(file, offset, size) or not resize(&file.bytes, max(file.bytes.size, offset + size)):
+        entered.out_of_memory = True
         return -ENOMEM
     memcpy(file.bytes.data + offset, data, size)
     return <ssize_t> size
 
 
 cdef int set_size(int fd, uint64_t size, bint shrink) noexcept nogil:
-    cdef MemoryFile* file = file_of(fd)
+    cdef MemoryFile* file = file_for_fd(fd)
     if file == NULL:
         return EBADF
     if size > FILE_LIMIT_BYTES:
@@ -218,7 +218,7 @@ cdef int set_size(int fd, uint64_t size, bint shrink) noexcept nogil:
     if size < file.bytes.size and not shrink:
         return 0
     if not resize(&file.bytes, size):
-        entered.failed = True
+        entered.out_of_memory = True
         return ENOMEM
     return 0
 
@@ -232,7 +232,7 @@ cdef int do_truncate(int fd, uint64_t size) noexcept nogil:
 
 
 cdef int do_sync(int fd) noexcept nogil:
-    return 0 if file_of(fd) != NULL else EBADF
+    return 0 if file_for_fd(fd) != NULL else EBADF
 
 
 cdef int do_rename(const char* old, const char* new) noexcept nogil:
@@ -271,7 +271,7 @@ cdef int do_directory_list(const char* path, Vec[FileName]* names) noexcept nogi
             memset(&name, 0, sizeof(name))
             memcpy(name.text, entered.files.data[i].name, FILE_NAME_BYTES)
             if not names.push(name):
-                entered.failed = True
+                entered.out_of_memory = True
                 return ENOMEM
     return 0
 
@@ -292,13 +292,13 @@ hooks.directory_sync = do_directory_sync
 hooks.directory_list = do_directory_list
 
 
-cdef void memory_enter(MemoryFolder* folder) noexcept nogil:
+cdef void memory_mount(MemoryFolder* folder) noexcept nogil:
     global entered
     entered = folder
     file_hooks_install(&hooks)
 
 
-cdef void memory_leave() noexcept nogil:
+cdef void memory_unmount() noexcept nogil:
     global entered
     file_hooks_install(NULL)
     entered = NULL

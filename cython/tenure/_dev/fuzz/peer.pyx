@@ -12,26 +12,26 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp, memset
 
 from tenure._net.compiled cimport (
-    CODEC_NO_MEMORY, CODEC_OK, FRAME_BAD_CHECKSUM, FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_INCOMPLETE, FRAME_MESSAGE,
-    FRAME_REFUSED, FRAME_WELCOME, FRAME_WHOLE, GROUPS_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN,
-    REFUSAL_CLUSTER, REFUSAL_CODES, REFUSAL_NONE, REFUSAL_VERSION, REFUSED_BYTES, CodecResult, Frame, FrameResult, Hello,
-    Incarnation, Refusal, Refused, frame_parse, frame_seal, hello_check, hello_decode, hello_encode, incarnation_check,
-    message_bytes, message_decode, message_encode, refused_decode, refused_encode,
+    CODEC_NO_MEMORY, CODEC_OK, FRAME_BAD_CHECKSUM, FRAME_COMPLETE, FRAME_HEADER_BYTES, FRAME_HELLO, FRAME_INCOMPLETE,
+    FRAME_MESSAGE, FRAME_REFUSED, FRAME_WELCOME, GROUP_COUNT_BYTES, HELLO_BYTES, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN,
+    REFUSAL_CLUSTER, REFUSAL_CODE_COUNT, REFUSAL_NONE, REFUSAL_VERSION, REFUSED_BYTES, CodecResult, Frame, FrameResult,
+    Hello, Incarnation, Refusal, RefusedFrame, frame_parse, frame_seal, hello_check, hello_decode, hello_encode,
+    incarnation_check, message_bytes, message_decode, message_encode, refused_decode, refused_encode,
 )
 from tenure._net.wire cimport wire_get32
 from tenure._raft.types cimport MAX_MEMBERS, Configuration, Message, entry_bytes, message_release
 
 cdef enum:
     MAX_FRAME_BYTES = 65536
-    FIRST_FIELDS_BYTES = 160    # message fields common to all versions
-    MORE_FIELDS_BYTES = 16      # extra fields that this build appends
+    BASE_FIELDS_BYTES = 160     # message fields common to all versions
+    EXTRA_FIELDS_BYTES = 16     # extra fields that this build appends
     FRESHNESS_BYTES = 24        # omitted if all zero
-    PREFIXES = 24               # prefixes of each frame to parse too
+    PREFIXES_PER_FRAME = 24     # prefixes of each frame to parse too
 
 
 # ---- messages
 
-cdef bint sorted_ids(const uint64_t* ids, int count) noexcept nogil:
+cdef bint are_ids_sorted(const uint64_t* ids, int count) noexcept nogil:
     cdef uint64_t last = 0
     cdef int i
     for i in range(count):
@@ -48,8 +48,8 @@ cdef const char* check_message(const Message* message, const char* data, size_t 
     cdef uint64_t memory = 0
     cdef const char* violation = NULL
     cdef bint has_freshness = message.instance != 0 or message.fresh_ns != 0 or message.fresh_index != 0
-    cdef uint32_t more_bytes = MORE_FIELDS_BYTES + FRESHNESS_BYTES * has_freshness
-    cdef bint of_this_build = version < 2 or wire_get32(data + FIRST_FIELDS_BYTES) == more_bytes
+    cdef uint32_t more_bytes = EXTRA_FIELDS_BYTES + FRESHNESS_BYTES * has_freshness
+    cdef bint of_this_build = version < 2 or wire_get32(data + BASE_FIELDS_BYTES) == more_bytes
     cdef uint64_t measured = message_bytes(message, version)
     if of_this_build and measured != size:
         return b"a decoded message is measured differently from what it was decoded from"
@@ -69,8 +69,9 @@ cdef const char* check_message(const Message* message, const char* data, size_t 
         c = &message.snapshot.configuration
         if (
                 max(max(c.voters_count, c.outgoing_count), max(c.learners_count, c.learners_next_count)) > MAX_MEMBERS
-                or not sorted_ids(c.voters, c.voters_count) or not sorted_ids(c.outgoing, c.outgoing_count)
-                or not sorted_ids(c.learners, c.learners_count) or not sorted_ids(c.learners_next, c.learners_next_count)):
+                or not are_ids_sorted(c.voters, c.voters_count) or not are_ids_sorted(c.outgoing, c.outgoing_count)
+                or not are_ids_sorted(c.learners, c.learners_count)
+                or not are_ids_sorted(c.learners_next, c.learners_next_count)):
             violation = b"a decoded configuration is not in order"
     return violation
 
@@ -108,7 +109,7 @@ cdef const char* fuzz_version(const char* data, size_t size, uint16_t version, u
 # ---- handshake
 
 cdef const char* check_hello(const char* payload, size_t size, Hello* hello, bint* good) noexcept nogil:
-    cdef char encoded[HELLO_BYTES + GROUPS_BYTES]
+    cdef char encoded[HELLO_BYTES + GROUP_COUNT_BYTES]
     good[0] = hello_decode(payload, size, hello)
     if not good[0]:
         return NULL
@@ -119,11 +120,11 @@ cdef const char* check_hello(const char* payload, size_t size, Hello* hello, bin
 
 
 cdef const char* check_refused(const char* payload, size_t size) noexcept nogil:
-    cdef char encoded[REFUSED_BYTES + GROUPS_BYTES]
-    cdef Refused refused
+    cdef char encoded[REFUSED_BYTES + GROUP_COUNT_BYTES]
+    cdef RefusedFrame refused
     if not refused_decode(payload, size, &refused):
         return NULL
-    if not REFUSAL_NONE < refused.code < REFUSAL_CODES:
+    if not REFUSAL_NONE < refused.code < REFUSAL_CODE_COUNT:
         return b"a refusal that does not exist"
     size = min(size, <size_t>refused_encode(&refused, encoded))
     # a reason from a later build decodes to a different code here
@@ -132,7 +133,7 @@ cdef const char* check_refused(const char* payload, size_t size) noexcept nogil:
     return NULL
 
 
-cdef const char* check_pair(const Hello* one, const Hello* other) noexcept nogil:
+cdef const char* check_hello_pair(const Hello* one, const Hello* other) noexcept nogil:
     cdef Refusal there = hello_check(one, other), back = hello_check(other, one)
     cdef bint overlap = one.version_min <= other.version_max and other.version_min <= one.version_max
     cdef Incarnation known
@@ -168,23 +169,23 @@ cdef const char* fuzz_handshake(const char* data, size_t size, uint64_t* accepte
     cdef size_t cut, count
     cursor.at = data
     cursor.end = data + size
-    cut = take8(&cursor)
-    count = min(left(&cursor), HELLO_BYTES - min(cut, <size_t> HELLO_BYTES))
+    cut = read_u8(&cursor)
+    count = min(bytes_left(&cursor), HELLO_BYTES - min(cut, <size_t> HELLO_BYTES))
     copy = exact_copy(cursor.at, count)
     if copy == NULL:
         return NULL
     violation = check_hello(copy, count, &one, &first)
     free(copy)
     cursor.at += count
-    count = min(left(&cursor), <size_t> HELLO_BYTES)
+    count = min(bytes_left(&cursor), <size_t> HELLO_BYTES)
     if violation == NULL:
         violation = check_hello(cursor.at, count, &other, &second)
     cursor.at += count
     if violation == NULL and first and second:
         accepted[0] += 1
-        violation = check_pair(&one, &other)
+        violation = check_hello_pair(&one, &other)
     if violation == NULL:
-        violation = check_refused(cursor.at, left(&cursor))
+        violation = check_refused(cursor.at, bytes_left(&cursor))
     return violation
 
 
@@ -220,7 +221,7 @@ cdef const char* check_prefix(const char* data, size_t size, FrameResult whole, 
         return NULL
     if result != whole:
         return b"the same bytes are judged differently when fewer of them are there"
-    if (result == FRAME_WHOLE or result == FRAME_BAD_CHECKSUM) and frame.bytes > size:
+    if (result == FRAME_COMPLETE or result == FRAME_BAD_CHECKSUM) and frame.bytes > size:
         return b"a frame is judged before all of it is there"
     return NULL
 
@@ -252,14 +253,14 @@ cdef const char* fuzz_frame(const char* data, size_t size, uint64_t* accepted) n
         return NULL
     while violation == NULL:
         result = frame_parse(copy + at, size - at, MAX_FRAME_BYTES, &frame)
-        for k in range(min(size - at, <size_t> PREFIXES) + 1):
+        for k in range(min(size - at, <size_t> PREFIXES_PER_FRAME) + 1):
             if violation == NULL:
                 violation = check_prefix(copy + at, k, result, frame.bytes)
         if violation == NULL and frame.bytes != 0 and frame.bytes <= size - at:
             violation = check_prefix(copy + at, frame.bytes - 1, result, frame.bytes)
             if violation == NULL:
                 violation = check_prefix(copy + at, frame.bytes, result, frame.bytes)
-        if result != FRAME_WHOLE or violation != NULL:
+        if result != FRAME_COMPLETE or violation != NULL:
             break
         violation = check_frame(copy + at, size - at, &frame)
         if violation == NULL:

@@ -1,4 +1,4 @@
-# Recovery checks shared by both log targets. Not thread-safe; call `memory_enter` first.
+# Recovery checks shared by both log targets. Not thread-safe; call `memory_mount` first.
 
 cdef enum:
     SEGMENT_BYTES = 16384       # the minimum allowed

@@ -13,7 +13,7 @@ cdef enum:
     HOST_ID = 7
 
 
-cdef void directory_in_memory(Directory* directory, bint has_log) noexcept nogil:
+cdef void init_memory_directory(Directory* directory, bint has_log) noexcept nogil:
     """Set up an in-memory directory with the host and cluster ids that `tests/fuzz` uses."""
     cdef int i
     memset(directory, 0, sizeof(Directory))
@@ -47,8 +47,8 @@ cdef uint64_t digest_group(
     cdef const Entry* entry
     if (
             snapshot == NULL and count == 0 and hard.term == 0 and hard.vote == 0 and hard.commit == 0
-            and hard.promise_bound_ns == 0 and hard.founders == 0 and hard.group_nonce == 0 and hard.word_term == 0
-            and hard.word_index == 0):
+            and hard.promise_bound_ns == 0 and hard.founders == 0 and hard.group_nonce == 0 and hard.acked_term == 0
+            and hard.acked_index == 0):
         return digest
     digest = digest_number(digest, group)
     digest = digest_number(digest, hard.term)
@@ -57,8 +57,8 @@ cdef uint64_t digest_group(
     digest = digest_number(digest, <uint64_t> hard.promise_bound_ns)
     digest = digest_number(digest, hard.founders)
     digest = digest_number(digest, hard.group_nonce)
-    digest = digest_number(digest, hard.word_term)
-    digest = digest_number(digest, hard.word_index)
+    digest = digest_number(digest, hard.acked_term)
+    digest = digest_number(digest, hard.acked_index)
     if snapshot != NULL:
         digest = digest_number(digest, 1)
         digest = digest_number(digest, snapshot.index)
@@ -91,7 +91,7 @@ cdef const char* check_refusal(MemoryFolder* folder, uint64_t changes_before, co
     """Check that a failed recovery changed nothing and reported the cause and location."""
     cdef size_t length = strlen(memory_path())
     cdef MemoryFile* file
-    if folder.failed:
+    if folder.out_of_memory:
         return NULL
     if folder.changes != changes_before:
         return b"a recovery that was refused has changed a file"
@@ -110,7 +110,7 @@ cdef const char* check_refusal(MemoryFolder* folder, uint64_t changes_before, co
     return NULL
 
 
-cdef bint entries_follow(const RecoveredGroup* found) noexcept nogil:
+cdef bint entries_are_contiguous(const RecoveredGroup* found) noexcept nogil:
     """Whether a group's entries follow its snapshot without a gap."""
     cdef uint64_t next_index = found.snapshot.index + 1 if found.has_snapshot else 1
     cdef size_t i
@@ -120,7 +120,7 @@ cdef bint entries_follow(const RecoveredGroup* found) noexcept nogil:
     return True
 
 
-cdef const char* append_one(Wal* wal, uint32_t* group, uint64_t* index) noexcept nogil:
+cdef const char* append_probe_entry(Wal* wal, uint32_t* group, uint64_t* index) noexcept nogil:
     """Append an entry and a hard state to the last group. Sets `index`, to 0 on overflow."""
     cdef GroupLog* log
     cdef Entry entry
@@ -138,7 +138,7 @@ cdef const char* append_one(Wal* wal, uint32_t* group, uint64_t* index) noexcept
     return NULL
 
 
-cdef const char* check_appended(Wal* wal, uint32_t group, uint64_t index) noexcept nogil:
+cdef const char* check_probe_entry(Wal* wal, uint32_t group, uint64_t index) noexcept nogil:
     cdef RecoveredGroup* found
     cdef size_t i
     for i in range(wal.recovered.size):
@@ -153,7 +153,7 @@ cdef const char* check_appended(Wal* wal, uint32_t group, uint64_t index) noexce
     return b"a group that was written after a recovery is lost"
 
 
-cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
+cdef const char* check_reopen_and_append(MemoryFolder* folder, Directory* directory, uint64_t digest) noexcept nogil:
     """Check that a second recovery finds the same state and that the log accepts writes."""
     cdef StorageError error
     cdef Wal* wal
@@ -163,7 +163,7 @@ cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint
     cdef size_t i
     wal = wal_open(directory, SEGMENT_BYTES, True, &error)
     if wal == NULL:
-        if folder.failed:
+        if folder.out_of_memory:
             return NULL
         return b"what one recovery found whole and repaired, the next one refuses"
     if digest_recovered(wal) != digest:
@@ -171,21 +171,21 @@ cdef const char* check_going_on(MemoryFolder* folder, Directory* directory, uint
     elif wal.torn_offset != 0:
         violation = b"a torn tail was cut, and is there again"
     for i in range(wal.recovered.size):
-        if violation == NULL and not entries_follow(wal_recovered(wal, i)):
+        if violation == NULL and not entries_are_contiguous(wal_recovered(wal, i)):
             violation = b"recovered entries leave a gap"
     if violation == NULL:
-        violation = append_one(wal, &group, &index)
+        violation = append_probe_entry(wal, &group, &index)
     wal_close(wal)
-    if folder.failed:
+    if folder.out_of_memory:
         return NULL
     if violation != NULL:
         return violation
     wal = wal_open(directory, SEGMENT_BYTES, True, &error)
     if wal == NULL:
-        if folder.failed:
+        if folder.out_of_memory:
             return NULL
         return b"a log that was recovered and written to cannot be opened again"
-    violation = check_appended(wal, group, index)
+    violation = check_probe_entry(wal, group, index)
     wal_close(wal)
     if violation == NULL and folder.open_handles != 0:
         violation = b"a log that was closed has left a file open"

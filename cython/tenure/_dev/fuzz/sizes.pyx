@@ -4,13 +4,13 @@ from libc.stdint cimport uint8_t, uint32_t
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.compiled cimport NUMBER_BYTES, put_number
+from tenure._store.tree.compiled cimport MAX_VARINT_BYTES, put_varint
 
 cdef enum:
-    LONG = 0xFA
-    REPEATED = 0xFB
-    SERIAL = 0xFC
-    COUNTED = 0xFD
+    MARKER_LONG = 0xFA
+    MARKER_REPEATED = 0xFB
+    MARKER_SERIAL = 0xFC
+    MARKER_COUNTED = 0xFD
 
 # Large sizes are rare because they are slow.
 cdef uint32_t[32] LENGTHS = [
@@ -19,11 +19,11 @@ cdef uint32_t[32] LENGTHS = [
 cdef uint32_t[16] COUNTS = [2, 2, 6, 6, 10, 10, 16, 16, 24, 32, 48, 64, 100, 128, 256, 1024]
 
 
-cdef size_t length_of(uint8_t code) noexcept nogil:
+cdef size_t decode_length(uint8_t code) noexcept nogil:
     return LENGTHS[code >> 3] + (code & 7) - 4
 
 
-cdef uint32_t count_of(uint8_t code) noexcept nogil:
+cdef uint32_t decode_count(uint8_t code) noexcept nogil:
     return COUNTS[code >> 4] + (code & 3) - 1
 
 
@@ -39,19 +39,19 @@ cdef bint append_padded(Vec[char]* out, const char* bytes, size_t size, size_t l
 
 
 cdef bint append_number(Vec[char]* out, size_t number) noexcept nogil:
-    if not out.reserve(out.size + NUMBER_BYTES):
+    if not out.reserve(out.size + MAX_VARINT_BYTES):
         return False
-    put_number(out, number)
+    put_varint(out, number)
     return True
 
 
-cdef bint repeat(Vec[char]* out, const char* data, uint8_t size, uint32_t count) noexcept nogil:
+cdef bint append_repeated(Vec[char]* out, const char* data, uint8_t size, uint32_t count) noexcept nogil:
     cdef char numbered[256]
     cdef uint32_t serial, i
     for serial in range(count):
         memcpy(numbered, data, size)
         for i in range(1, size):
-            if <uint8_t> data[i - 1] == SERIAL and <uint8_t> data[i] == SERIAL:
+            if <uint8_t> data[i - 1] == MARKER_SERIAL and <uint8_t> data[i] == MARKER_SERIAL:
                 numbered[i - 1], numbered[i] = serial >> 7, serial & 0x7F
         if not expand_part(out, numbered, size, False):
             return False
@@ -64,12 +64,15 @@ cdef bint expand_part(Vec[char]* out, const char* data, size_t size, bint may_re
     cdef bint fits = True
     while size and fits:
         at = <const uint8_t*> data
-        if may_repeat and size > 4 and at[0] == REPEATED and (at[1] == REPEATED or at[1] == COUNTED) and at[3] <= size - 4:
+        if (may_repeat and size > 4 and at[0] == MARKER_REPEATED and (at[1] == MARKER_REPEATED or at[1] == MARKER_COUNTED)
+                and at[3] <= size - 4):
             taken = 4 + at[3]
-            fits = (at[1] != COUNTED or append_number(out, count_of(at[2]))) and repeat(out, data + 4, at[3], count_of(at[2]))
-        elif 2 <= at[0] < min(size, <size_t> 128) and at[1] == LONG:
+            fits = (
+                (at[1] != MARKER_COUNTED or append_number(out, decode_count(at[2])))
+                and append_repeated(out, data + 4, at[3], decode_count(at[2])))
+        elif 2 <= at[0] < min(size, <size_t> 128) and at[1] == MARKER_LONG:
             taken = 1 + at[0]
-            length = max(length_of(at[2]), <size_t> at[0])
+            length = max(decode_length(at[2]), <size_t> at[0])
             fits = append_number(out, length) and append_padded(out, data + 1, at[0], length)
         else:
             taken = 1
@@ -79,7 +82,7 @@ cdef bint expand_part(Vec[char]* out, const char* data, size_t size, bint may_re
     return fits
 
 
-cdef bint expand(Vec[char]* out, const char* data, size_t size) noexcept nogil:
+cdef bint expand_input(Vec[char]* out, const char* data, size_t size) noexcept nogil:
     return expand_part(out, data, size, True)
 
 
@@ -99,5 +102,5 @@ cdef size_t stretch_string(char* data, size_t size, size_t limit, uint32_t seed)
     memcpy(chosen, data + at, length)
     for at in range(size - length + 1):
         if memcmp(data + at, chosen, length) == 0:
-            data[at + 1], data[at + 2] = <char> LONG, code
+            data[at + 1], data[at + 2] = <char> MARKER_LONG, code
     return size

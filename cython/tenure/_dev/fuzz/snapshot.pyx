@@ -15,9 +15,9 @@ from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Snapshot
 from tenure._storage.compiled cimport (
     STORAGE_CORRUPT, STORAGE_FOREIGN, STORAGE_NEWER_FORMAT, STORAGE_OK, Directory, ReceivedName, SnapshotName, SnapshotSink,
-    SnapshotSource, StorageError, snapshot_append, snapshot_append_raw, snapshot_check, snapshot_create, snapshot_finish,
-    snapshot_open, snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_receive, snapshot_sink_close,
-    snapshot_source_close,
+    SnapshotSource, StorageError, snapshot_append, snapshot_append_raw, snapshot_begin_receive, snapshot_create,
+    snapshot_finish, snapshot_open, snapshot_open_unpublished, snapshot_publish, snapshot_read, snapshot_read_raw,
+    snapshot_sink_close, snapshot_source_close,
 )
 from tenure._storage.format cimport ChunkHeader, SnapshotFooter, SnapshotHeader, file_header_checksum
 
@@ -25,7 +25,7 @@ cdef enum:
     GROUP = 3
     RAW_CHUNK_BYTES = 1000
 
-cdef struct Reading:
+cdef struct ReadResult:
     int code
     uint64_t offset             # of the error
     uint64_t digest             # of the position, the configuration and every chunk
@@ -35,7 +35,7 @@ cdef struct Reading:
     Snapshot snapshot
 
 
-cdef void read_all(SnapshotSource* source, Reading* reading, Vec[char]* again) noexcept nogil:
+cdef void read_all_chunks(SnapshotSource* source, ReadResult* reading, Vec[char]* again) noexcept nogil:
     """Read to the end or to the first error. `again` (may be null) collects each chunk, prefixed with its size."""
     cdef Vec[char] chunk
     cdef uint32_t count
@@ -60,18 +60,18 @@ cdef void read_all(SnapshotSource* source, Reading* reading, Vec[char]* again) n
     chunk.release()
 
 
-cdef void read_file(Directory* directory, const SnapshotName* name, Reading* reading, Vec[char]* again) noexcept nogil:
+cdef void read_file(Directory* directory, const SnapshotName* name, ReadResult* reading, Vec[char]* again) noexcept nogil:
     cdef SnapshotSource* source
-    memset(reading, 0, sizeof(Reading))
+    memset(reading, 0, sizeof(ReadResult))
     source = snapshot_open(directory, GROUP, name, &reading.error)
     if source == NULL:
         reading.code = reading.error.code
         return
-    read_all(source, reading, again)
+    read_all_chunks(source, reading, again)
     snapshot_source_close(source)
 
 
-cdef const char* check_snapshot_refusal(MemoryFolder* folder, const Reading* reading, uint64_t size) noexcept nogil:
+cdef const char* check_snapshot_refusal(MemoryFolder* folder, const ReadResult* reading, uint64_t size) noexcept nogil:
     cdef size_t length = strlen(memory_path())
     if reading.code not in (STORAGE_CORRUPT, STORAGE_NEWER_FORMAT, STORAGE_FOREIGN):
         return b"a damaged snapshot is not reported as damaged"
@@ -86,7 +86,7 @@ cdef const char* check_snapshot_refusal(MemoryFolder* folder, const Reading* rea
 
 
 cdef const char* check_transfer(
-        MemoryFolder* folder, Directory* directory, const SnapshotName* name, const Reading* original, uint64_t size
+        MemoryFolder* folder, Directory* directory, const SnapshotName* name, const ReadResult* original, uint64_t size
 ) noexcept nogil:
     """Copy the file as if received from a peer: write raw chunks, verify, then publish."""
     cdef SnapshotSource* source
@@ -94,7 +94,7 @@ cdef const char* check_transfer(
     cdef SnapshotSink* sink
     cdef ReceivedName received
     cdef Vec[char] raw
-    cdef Reading reading
+    cdef ReadResult reading
     cdef StorageError error
     cdef const char* violation = NULL
     cdef size_t before
@@ -103,8 +103,8 @@ cdef const char* check_transfer(
         return NULL             # a file that cannot be opened is not sent
     memset(&received, 0, sizeof(received))
     received.name = name[0]
-    received.bytes.size = size
-    sink = snapshot_receive(directory, GROUP, &received, 0, &error)
+    received.file_id.size = size
+    sink = snapshot_begin_receive(directory, GROUP, &received, 0, &error)
     memset(&raw, 0, sizeof(raw))
     memset(&reading, 0, sizeof(reading))
     while sink != NULL and violation == NULL:
@@ -120,11 +120,11 @@ cdef const char* check_transfer(
     elif violation == NULL and raw.size != size:
         violation = b"the pieces of a snapshot file are not the file"
     elif violation == NULL:
-        check = snapshot_check(sink, directory, GROUP, name, &reading.error)
+        check = snapshot_open_unpublished(sink, directory, GROUP, name, &reading.error)
         if check == NULL:
             violation = b"a snapshot that can be opened cannot be checked where it was received"
         else:
-            read_all(check, &reading, NULL)
+            read_all_chunks(check, &reading, NULL)
             snapshot_source_close(check)
             if reading.code != original.code or reading.digest != original.digest:
                 violation = b"a snapshot that was received is judged differently"
@@ -133,23 +133,23 @@ cdef const char* check_transfer(
     snapshot_source_close(source)
     snapshot_sink_close(sink)
     raw.release()
-    if folder.failed:
+    if folder.out_of_memory:
         return NULL
     return violation
 
 
-cdef const char* check_rewriting(
-        MemoryFolder* folder, Directory* directory, const Reading* original, const Vec[char]* chunks) noexcept nogil:
+cdef const char* check_rewrite_round_trip(
+        MemoryFolder* folder, Directory* directory, const ReadResult* original, const Vec[char]* chunks) noexcept nogil:
     cdef SnapshotName name
     cdef SnapshotSink* sink
-    cdef Reading reading
+    cdef ReadResult reading
     cdef StorageError error
     cdef uint32_t count
     cdef size_t at = 0
     cdef int code = STORAGE_OK
     sink = snapshot_create(directory, GROUP, &original.snapshot, &error)
     if sink == NULL:
-        if folder.failed:
+        if folder.out_of_memory:
             return NULL
         return b"a snapshot that was read cannot be written"
     while code == STORAGE_OK and at < chunks.size:
@@ -164,7 +164,7 @@ cdef const char* check_rewriting(
     if code == STORAGE_OK:
         read_file(directory, &name, &reading, NULL)
         code = reading.code
-    if folder.failed:
+    if folder.out_of_memory:
         return NULL
     if code != STORAGE_OK:
         return b"a snapshot that was read cannot be written and read again"
@@ -180,7 +180,7 @@ cdef const char* check_snapshot_payload(
     cdef SnapshotName name
     cdef SnapshotSink* sink
     cdef StorageError error
-    cdef Reading reading
+    cdef ReadResult reading
     memset(&snapshot, 0, sizeof(snapshot))
     name.index = snapshot.index = 1000
     name.term = snapshot.term = 7
@@ -191,7 +191,7 @@ cdef const char* check_snapshot_payload(
         snapshot_finish(sink)
     snapshot_sink_close(sink)
     read_file(directory, &name, &reading, NULL)
-    if folder.failed:
+    if folder.out_of_memory:
         return NULL
     if reading.code != STORAGE_OK:
         return b"a snapshot cannot be read right after it was written"
@@ -203,7 +203,7 @@ cdef const char* check_snapshot_payload(
 cdef const char* check_file(
         MemoryFolder* folder, Directory* directory, const SnapshotName* name, const char* data, size_t size,
         uint64_t* accepted) noexcept nogil:
-    cdef Reading reading
+    cdef ReadResult reading
     cdef Vec[char] chunks
     cdef const char* violation = NULL
     memset(&chunks, 0, sizeof(chunks))
@@ -219,7 +219,7 @@ cdef const char* check_file(
     if violation == NULL:
         violation = check_transfer(folder, directory, name, &reading, size)
     if violation == NULL and reading.code == STORAGE_OK:
-        violation = check_rewriting(folder, directory, &reading, &chunks)
+        violation = check_rewrite_round_trip(folder, directory, &reading, &chunks)
     if violation == NULL:
         violation = check_snapshot_payload(folder, directory, data, size)
     if violation == NULL and folder.open_handles != 0:
@@ -244,8 +244,8 @@ cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted
     name.index = header.index
     name.term = header.term
     memory_begin(&folder)
-    directory_in_memory(&directory, True)
-    memory_enter(&folder)
+    init_memory_directory(&directory, True)
+    memory_mount(&folder)
     # let the code under test derive the file name from the header
     memset(&snapshot, 0, sizeof(snapshot))
     snapshot.index = name.index
@@ -260,9 +260,9 @@ cdef const char* fuzz_snapshot(const char* data, size_t size, uint64_t* accepted
             violation = check_file(&folder, &directory, &name, data, size, accepted)
     else:
         snapshot_sink_close(sink)
-        if not folder.failed:
+        if not folder.out_of_memory:
             violation = b"an empty snapshot cannot be written"
-    memory_leave()
+    memory_unmount()
     memory_release(&folder)
     return violation
 

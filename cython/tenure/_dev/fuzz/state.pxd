@@ -4,7 +4,7 @@ from libc.stdint cimport uint64_t
 
 from tenure._store.state.compiled cimport Store
 
-cdef struct Pair:
+cdef struct StorePair:
     Store* leader
     Store* follower
     uint64_t index              # of the last entry

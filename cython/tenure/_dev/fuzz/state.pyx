@@ -13,16 +13,16 @@ from libc.stdlib cimport free
 from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._core.evaluation cimport Committed, Evaluation
+from tenure._core.evaluation cimport CommittedEntry, Evaluation
 from tenure._core.vec cimport Vec
 from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.state.compiled cimport (
-    APPLIED, APPLY_FULL, DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_ELEMENT, EFFECT_KINDS,
-    EFFECT_SPLICE, ApplyCode, Change, Dump, Load, Store, dump_free, dump_new, dump_read, effects_check, load_adopt, load_end,
-    load_feed, load_free, load_new, state_digest, store_apply, store_apply_together, store_digest, store_entry, store_lead,
-    store_logged, store_new, store_release, take_change,
+    APPLIED, APPLY_NO_MEMORY, DUMP_END, DUMP_MORE, DUMP_NO_MEMORY, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_ELEMENT,
+    EFFECT_KIND_COUNT, EFFECT_SPLICE, ApplyCode, Change, Dump, Load, Store, decode_change, dump_free, dump_new, dump_read,
+    effects_check, load_adopt, load_end, load_feed, load_free, load_new, state_digest, store_apply, store_apply_batch,
+    store_become_leader, store_digest, store_new, store_on_entry_logged, store_release, store_take_entry,
 )
-from tenure._store.tree.compiled cimport KEYSPACES, Reader, reader_of, versions_tidy
+from tenure._store.tree.compiled cimport KEYSPACE_COUNT, Reader, make_reader, versions_reclaim
 
 cdef enum:
     DIGEST_BYTES = 8            # at the end of a dump
@@ -33,7 +33,7 @@ cdef const Evaluation* evaluation = any_machine.machine.evaluation      # these 
 any_machine = None
 
 
-cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept nogil:
+cdef const char* dump_store(Store* store, size_t goal, Vec[char]* out) noexcept nogil:
     cdef Dump* dump = dump_new(store.versions)
     cdef int code = DUMP_MORE
     if dump == NULL:
@@ -46,7 +46,7 @@ cdef const char* dump_all(Store* store, size_t goal, Vec[char]* out) noexcept no
     return NULL
 
 
-cdef int load_all(Store* target, const char* data, size_t size, uint32_t chunking, Load** loaded) noexcept nogil:
+cdef int load_store(Store* target, const char* data, size_t size, uint32_t chunking, Load** loaded) noexcept nogil:
     """Load a dump at once if `chunking` is 0, else in random chunks with that seed.
 
     Returns DUMP_MORE on success. The caller must free `loaded`.
@@ -68,14 +68,14 @@ cdef int load_all(Store* target, const char* data, size_t size, uint32_t chunkin
     return load_end(loaded[0]) if code == DUMP_MORE else code
 
 
-cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
+cdef const char* copy_via_dump(Store* store, Store* into) noexcept nogil:
     """Make `into` a copy of `store`. Returns null, or the invariant that did not hold."""
     cdef Vec[char] out
     cdef Load* load = NULL
     cdef const char* violation
     memset(&out, 0, sizeof(out))
-    violation = dump_all(store, 100, &out)
-    if violation == NULL and load_all(into, out.data, out.size, 3, &load) != DUMP_MORE:
+    violation = dump_store(store, 100, &out)
+    if violation == NULL and load_store(into, out.data, out.size, 3, &load) != DUMP_MORE:
         violation = b"the dump of a store does not load"
     if violation == NULL and (not load_adopt(load, into.versions) or store_digest(into) != store_digest(store)):
         violation = b"a store that adopted another's dump is not like it"
@@ -84,17 +84,17 @@ cdef const char* through_a_dump(Store* store, Store* into) noexcept nogil:
     return violation
 
 
-cdef const char* commit(Pair* pair) noexcept nogil:
+cdef const char* commit(StorePair* pair) noexcept nogil:
     """Apply the leader's pending entry to both stores. Returns null or the violation."""
     cdef bint failed
-    cdef Blob* entry = store_entry(pair.leader, &failed)
+    cdef Blob* entry = store_take_entry(pair.leader, &failed)
     cdef const char* violation = NULL
     if failed:
         violation = b"memory ran out in a small entry"
     if entry == NULL:
         return violation
     pair.index += 1
-    if not store_logged(pair.leader, pair.index) or store_apply(
+    if not store_on_entry_logged(pair.leader, pair.index) or store_apply(
             pair.leader, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
         violation = b"a leader cannot publish what it evaluated"
     elif store_apply(pair.follower, pair.index, 1, entry.bytes(), entry.size) != APPLIED:
@@ -102,64 +102,64 @@ cdef const char* commit(Pair* pair) noexcept nogil:
     elif store_digest(pair.leader) != store_digest(pair.follower):
         violation = b"applying does not come to what evaluating did"
     blob_release(entry)
-    versions_tidy(pair.leader.versions, 100_000)
-    versions_tidy(pair.follower.versions, 100_000)
+    versions_reclaim(pair.leader.versions, 100_000)
+    versions_reclaim(pair.follower.versions, 100_000)
     return violation
 
 
-cdef const char* collect(Pair* pair, int64_t now_ms) noexcept nogil:
+cdef const char* expire_and_commit(StorePair* pair, int64_t now_ms) noexcept nogil:
     """Run one round of key expiry, then `commit`."""
-    evaluation.collect(pair.leader, now_ms)
+    evaluation.collect_expired(pair.leader, now_ms)
     return commit(pair)
 
 
-cdef const char* expire_later(Store* leader, Store* follower) noexcept nogil:
+cdef const char* expire_a_day_later(Store* leader, Store* follower) noexcept nogil:
     """Make one of two equal stores the leader, and expire keys a day later."""
-    cdef Pair pair = Pair(leader, follower, leader.versions.head.index)
+    cdef StorePair pair = StorePair(leader, follower, leader.versions.head.index)
     if max(max(leader.versions.head.time_ms, leader.versions.head.version), pair.index) >> 62:
         return NULL             # unreachable in a real group
-    store_lead(leader, 1, pair.index)
-    leader.head.kinds = EFFECT_KINDS - 1
-    return collect(&pair, leader.versions.head.time_ms + DAY_MS)
+    store_become_leader(leader, 1, pair.index)
+    leader.head.max_effect_kind = EFFECT_KIND_COUNT - 1
+    return expire_and_commit(&pair, leader.versions.head.time_ms + DAY_MS)
 
 
 cdef uint64_t state_bytes(const Store* store) noexcept nogil:
     cdef uint64_t total = 0
     cdef uint32_t i
-    for i in range(<uint32_t> KEYSPACES):
+    for i in range(<uint32_t> KEYSPACE_COUNT):
         total += store.versions.head.databases[i].bytes
     return total
 
 
 # ---- entries
 
-cdef uint64_t cost_of(const Store* store, const Vec[char]* entry) noexcept nogil:
+cdef uint64_t estimate_apply_bytes(const Store* store, const Vec[char]* entry) noexcept nogil:
     """Estimate how many bytes applying the entry copies."""
-    cdef Reader r = reader_of(entry.data + 1, entry.size - 1)
+    cdef Reader r = make_reader(entry.data + 1, entry.size - 1)
     cdef uint64_t largest = state_bytes(store) + entry.size, cost = entry.size
     cdef Change c
     c.kind = EFFECT_ATOMIC_WRITE
-    while r.at < r.end and not r.bad:
-        take_change(&r, &c)
-        if not r.bad and (c.kind == EFFECT_SPLICE or c.kind == EFFECT_COPY):
+    while r.at < r.end and not r.failed:
+        decode_change(&r, &c)
+        if not r.failed and (c.kind == EFFECT_SPLICE or c.kind == EFFECT_COPY):
             largest = max(largest, c.number if c.kind == EFFECT_SPLICE else 0)
             cost += largest
-        elif not r.bad and c.kind == EFFECT_ELEMENT:
-            cost += c.key.size          # EFFECT_MORE omits the key from the entry
+        elif not r.failed and c.kind == EFFECT_ELEMENT:
+            cost += c.key.size          # EFFECT_ELEMENT_MORE omits the key from the entry
     return cost
 
 
 cdef ApplyCode apply_as_backlog(Store* store, uint64_t index, const char* data, uint32_t size) noexcept nogil:
     """Apply an entry through the batch path, and retry it alone if that fails, as a member does."""
-    cdef Committed entry
+    cdef CommittedEntry entry
     cdef uint64_t version
     entry.index, entry.bytes, entry.size = index, data, size
-    if store_apply_together(store, &entry, 1, 0, &version):
+    if store_apply_batch(store, &entry, 1, 0, &version):
         return APPLIED
     return store_apply(store, index, 1, data, size)
 
 
-cdef const char* apply_both(
+cdef const char* apply_to_both_stores(
         Store* one, Store* other, uint64_t index, const char* data, uint32_t size, uint64_t* accepted) noexcept nogil:
     cdef char* copy = exact_copy(data, size)
     cdef uint64_t before = store_digest(one)
@@ -173,22 +173,22 @@ cdef const char* apply_both(
     second = apply_as_backlog(other, index, copy, size)
     if first != second or (first == APPLIED and store_digest(one) != store_digest(other)):
         violation = b"two stores differ after the same entries"
-    elif first == APPLY_FULL:
+    elif first == APPLY_NO_MEMORY:
         violation = b"memory ran out in a small entry"
     elif not known and first == APPLIED:
         violation = b"an entry that is none was applied"
     elif first != APPLIED and store_digest(one) != before:
         violation = b"an entry that was refused has changed what readers see"
     accepted[0] += first == APPLIED
-    versions_tidy(one.versions, 100_000)
-    versions_tidy(other.versions, 100_000)
+    versions_reclaim(one.versions, 100_000)
+    versions_reclaim(other.versions, 100_000)
     free(copy)
     if violation == NULL and first != APPLIED:
-        return REFUSED
+        return ENTRY_REFUSED
     return violation
 
 
-cdef const char* REFUSED = b"refused"       # ends the run, since a real member would stop
+cdef const char* ENTRY_REFUSED = b"refused"  # ends the run, since a real member would stop
 
 
 cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) noexcept nogil:
@@ -203,44 +203,44 @@ cdef const char* fuzz_entry(const char* data, size_t size, uint64_t* accepted) n
     memset(&entry, 0, sizeof(entry))
     cursor.at = data
     cursor.end = data + size
-    until_dump = take8(&cursor)
-    while one != NULL and other != NULL and violation == NULL and left(&cursor) >= 2:
-        length = take16(&cursor)
-        length = <uint32_t> min(<size_t> length, left(&cursor))
+    until_dump = read_u8(&cursor)
+    while one != NULL and other != NULL and violation == NULL and bytes_left(&cursor) >= 2:
+        length = read_u16(&cursor)
+        length = <uint32_t> min(<size_t> length, bytes_left(&cursor))
         entry.clear()
-        if not expand(&entry, cursor.at, length):
+        if not expand_input(&entry, cursor.at, length):
             break
-        spent += cost_of(one, &entry) if entry.size else 0
+        spent += estimate_apply_bytes(one, &entry) if entry.size else 0
         if spent > MAX_EXPANDED_BYTES:
             break
         if until_dump == 0:
-            violation = through_a_dump(one, other)
+            violation = copy_via_dump(one, other)
         until_dump -= 1
         index += 1
         if violation == NULL:
-            violation = apply_both(one, other, index, entry.data, <uint32_t> entry.size, accepted)
+            violation = apply_to_both_stores(one, other, index, entry.data, <uint32_t> entry.size, accepted)
         cursor.at += length
     if one != NULL and other != NULL and violation == NULL:
-        violation = through_a_dump(one, other)
+        violation = copy_via_dump(one, other)
         if violation == NULL:
-            violation = expire_later(one, other)
+            violation = expire_a_day_later(one, other)
     entry.release()
     store_release(one)
     store_release(other)
-    if violation == REFUSED:
+    if violation == ENTRY_REFUSED:
         return NULL
     return violation
 
 
 # ---- dumps
 
-cdef const char* check_loaded(Store* loaded) noexcept nogil:
+cdef const char* check_loaded_store(Store* loaded) noexcept nogil:
     cdef Store* other = store_new(0)
     if other == NULL:
         return NULL
-    cdef const char* violation = through_a_dump(loaded, other)
+    cdef const char* violation = copy_via_dump(loaded, other)
     if violation == NULL:
-        violation = expire_later(loaded, other)
+        violation = expire_a_day_later(loaded, other)
     store_release(other)
     return violation
 
@@ -249,8 +249,8 @@ cdef const char* check_dump(Store* target, const char* data, size_t size, uint64
     """Sets `digest` from the loaded state, not from the dump's stored digest."""
     cdef Load* whole = NULL
     cdef Load* cut = NULL
-    cdef int first = load_all(target, data, size, 0, &whole)
-    cdef int second = load_all(target, data, size, 5, &cut)
+    cdef int first = load_store(target, data, size, 0, &whole)
+    cdef int second = load_store(target, data, size, 5, &cut)
     cdef const char* violation = NULL
     if first == DUMP_NO_MEMORY or second == DUMP_NO_MEMORY:
         violation = b"a small dump asked for too much memory"
@@ -264,7 +264,7 @@ cdef const char* check_dump(Store* target, const char* data, size_t size, uint64
         if not load_adopt(whole, target.versions):
             violation = b"memory ran out for a small state"
         else:
-            violation = check_loaded(target)
+            violation = check_loaded_store(target)
     load_free(whole)
     load_free(cut)
     return violation
@@ -276,7 +276,7 @@ cdef const char* fuzz_dump(const char* data, size_t size, uint64_t* accepted) no
     cdef uint64_t digest = 0, before = accepted[0]
     cdef const char* violation = NULL
     memset(&dump, 0, sizeof(dump))
-    if target != NULL and expand(&dump, data, size):
+    if target != NULL and expand_input(&dump, data, size):
         violation = check_dump(target, dump.data, dump.size, &digest, accepted)
         if violation == NULL and accepted[0] == before and dump.size > DIGEST_BYTES:
             dump.size -= DIGEST_BYTES

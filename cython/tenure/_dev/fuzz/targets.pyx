@@ -12,7 +12,7 @@ cdef enum:
     KIBIBYTE = 1024
     MEBIBYTE = 1 << 20
 
-cdef struct Description:
+cdef struct TargetSpec:
     const char* name
     Target run
     Resealer reseal
@@ -21,8 +21,8 @@ cdef struct Description:
     uint64_t longest_input
 
 
-cdef inline bint takes(Cursor* cursor, char letter, uint64_t* accepted) noexcept nogil:
-    if take8(cursor) != letter:
+cdef inline bint match_letter(Cursor* cursor, char letter, uint64_t* accepted) noexcept nogil:
+    if read_u8(cursor) != letter:
         return False
     accepted[0] += 1
     return True
@@ -32,19 +32,19 @@ cdef const char* fuzz_canary(const char* data, size_t size, uint64_t* accepted) 
     """Fails for one input in 2^48, to verify that the fuzzer is coverage-guided."""
     cdef Cursor c = Cursor(data, data + size)
     # Unrolled, so that each letter has its own coverage edge.
-    if (takes(&c, c"c", accepted) and takes(&c, c"a", accepted) and takes(&c, c"n", accepted)
-            and takes(&c, c"a", accepted) and takes(&c, c"r", accepted) and takes(&c, c"y", accepted)):
+    if (match_letter(&c, c"c", accepted) and match_letter(&c, c"a", accepted) and match_letter(&c, c"n", accepted)
+            and match_letter(&c, c"a", accepted) and match_letter(&c, c"r", accepted) and match_letter(&c, c"y", accepted)):
         return b"the canary sings"
     return NULL
 
 
 cdef enum:
-    COUNT = 13
+    TARGET_COUNT = 13
 
-cdef Description[COUNT] descriptions
+cdef TargetSpec[TARGET_COUNT] descriptions
 
 
-cdef void describe(
+cdef void register_target(
         int slot, const char* name, Target run, Resealer reseal, uint64_t bytes_per_byte, uint64_t base_bytes,
         uint64_t longest_input) noexcept nogil:
     descriptions[slot].name = name
@@ -55,19 +55,20 @@ cdef void describe(
     descriptions[slot].longest_input = longest_input
 
 
-describe(0, b"canary", fuzz_canary, NULL, 0, 0, 16)
-describe(1, b"frame", fuzz_frame, reseal_frames, 4, 8 * KIBIBYTE, 4096)
-describe(2, b"message", fuzz_message, NULL, 4, 4 * KIBIBYTE, 4096)
-describe(3, b"handshake", fuzz_handshake, NULL, 1, KIBIBYTE, 128)
-describe(4, b"resp", fuzz_resp, NULL, 64, 8 * KIBIBYTE, 4096)
-describe(5, b"redis", fuzz_redis, vary_header, 0, 1024 * MEBIBYTE, 4096)      # replies reach 256 MiB; buffers grow by doubling
-describe(6, b"log", fuzz_log, reseal_log, 16, 8 * MEBIBYTE, 16384)
-describe(7, b"history", fuzz_history, NULL, 2048, 16 * MEBIBYTE, 512)
-describe(8, b"snapshot", fuzz_snapshot, reseal_snapshot, 32, 4 * MEBIBYTE, 8192)
-describe(9, b"entry", fuzz_entry, stretch_string, 0, 96 * MEBIBYTE, 4096)
-describe(10, b"dump", fuzz_dump, stretch_string, 0, 96 * MEBIBYTE, 4096)
-describe(11, b"core", fuzz_core, NULL, 2 * KIBIBYTE, 64 * KIBIBYTE, 1024)
-describe(12, b"roster", fuzz_roster, NULL, 64, 16 * KIBIBYTE, 4096)
+register_target(0, b"canary", fuzz_canary, NULL, 0, 0, 16)
+register_target(1, b"frame", fuzz_frame, reseal_frames, 4, 8 * KIBIBYTE, 4096)
+register_target(2, b"message", fuzz_message, NULL, 4, 4 * KIBIBYTE, 4096)
+register_target(3, b"handshake", fuzz_handshake, NULL, 1, KIBIBYTE, 128)
+register_target(4, b"resp", fuzz_resp, NULL, 64, 8 * KIBIBYTE, 4096)
+# replies reach 256 MiB; buffers grow by doubling
+register_target(5, b"redis", fuzz_redis, mutate_header, 0, 1024 * MEBIBYTE, 4096)
+register_target(6, b"log", fuzz_log, reseal_log, 16, 8 * MEBIBYTE, 16384)
+register_target(7, b"history", fuzz_history, NULL, 2048, 16 * MEBIBYTE, 512)
+register_target(8, b"snapshot", fuzz_snapshot, reseal_snapshot, 32, 4 * MEBIBYTE, 8192)
+register_target(9, b"entry", fuzz_entry, stretch_string, 0, 96 * MEBIBYTE, 4096)
+register_target(10, b"dump", fuzz_dump, stretch_string, 0, 96 * MEBIBYTE, 4096)
+register_target(11, b"core", fuzz_core, NULL, 2 * KIBIBYTE, 64 * KIBIBYTE, 1024)
+register_target(12, b"roster", fuzz_roster, NULL, 64, 16 * KIBIBYTE, 4096)
 
 Addresses = namedtuple("Addresses", ["run", "reseal", "bytes_per_byte", "base_bytes", "longest_input"])
 
@@ -76,13 +77,13 @@ class InvariantViolated(AssertionError):
     """The code under test broke an invariant for this input."""
 
 
-cdef const Description* find(str name) except NULL:
+cdef const TargetSpec* find_target(str name) except NULL:
     if name not in NAMES:
         raise ValueError(f"no target is called {name}; there are {', '.join(NAMES)}")
     return &descriptions[NAMES.index(name)]
 
 
-NAMES = tuple([(<bytes> descriptions[slot].name).decode() for slot in range(COUNT)])
+NAMES = tuple([(<bytes> descriptions[slot].name).decode() for slot in range(TARGET_COUNT)])
 
 
 def run(str name not None, bytes data not None) -> int:
@@ -91,7 +92,7 @@ def run(str name not None, bytes data not None) -> int:
     Raises:
         InvariantViolated: if a check fails.
     """
-    cdef const Description* description = find(name)
+    cdef const TargetSpec* description = find_target(name)
     cdef uint64_t accepted = 0
     cdef const char* begin = <char*> data
     cdef size_t size = len(data)
@@ -105,7 +106,7 @@ def run(str name not None, bytes data not None) -> int:
 
 def reseal(str name not None, bytes data not None, uint64_t seed=1) -> bytes:
     """Repair most checksums of a mutated input, as the engine does before it runs the input."""
-    cdef const Description* description = find(name)
+    cdef const TargetSpec* description = find_target(name)
     cdef bytearray copy = bytearray(data)
     cdef size_t size = len(copy), capacity = size + 64
     if description.reseal == NULL:
@@ -117,7 +118,7 @@ def reseal(str name not None, bytes data not None, uint64_t seed=1) -> bytes:
 
 def addresses(str name not None) -> Addresses:
     """Return a target's function addresses and memory limits, for the fuzzer."""
-    cdef const Description* description = find(name)
+    cdef const TargetSpec* description = find_target(name)
     return Addresses(
         <uintptr_t> description.run, <uintptr_t> description.reseal, description.bytes_per_byte, description.base_bytes,
         description.longest_input)

@@ -6,7 +6,7 @@ That index must cover everything that any member had applied when the read began
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
 
-from tenure._dev.proof.monitor cimport violate
+from tenure._dev.proof.monitor cimport record_violation
 from tenure._dev.proof.raft.compiled cimport leader_check_read
 from tenure._dev.proof.raft.types cimport OK, Entry, ReadState
 from tenure._dev.proof.world cimport (
@@ -47,7 +47,7 @@ cdef void answer_read(World* w, Member* m, int64_t operation) noexcept nogil:
 
 cdef void answer_read_state(World* w, Member* m, const ReadState* state) noexcept nogil:
     cdef size_t i
-    if w.profile.store and decider_heard(w, m, state):
+    if w.profile.store and decider_on_read_state(w, m, state):
         return
     for i in range(m.reads.size):
         if m.reads.data[i].read_id == state.read_id:
@@ -55,10 +55,10 @@ cdef void answer_read_state(World* w, Member* m, const ReadState* state) noexcep
                 operation_answer(w, m, m.reads.data[i].operation, STATUS_FAIL, 0)
                 m.reads.remove(i)
                 return
-            if state.index < m.reads.data[i].least:
-                violate(w, VIOLATION_READ_INDEX, m, 0, state.index, m.reads.data[i].least)
+            if state.index < m.reads.data[i].min_index:
+                record_violation(w, VIOLATION_READ_INDEX, m, 0, state.index, m.reads.data[i].min_index)
             if not leader_check_read(m.raft, m.reads.data[i].committed, state.index):
-                violate(w, VIOLATION_CORE_FAILED, m, <uint64_t>m.raft.failed, m.raft.term, m.raft.log.committed)
+                record_violation(w, VIOLATION_CORE_FAILED, m, <uint64_t>m.raft.failed, m.raft.term, m.raft.log.committed)
                 return
             m.reads.data[i].index = state.index
             m.reads.data[i].confirmed = True

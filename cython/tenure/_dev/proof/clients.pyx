@@ -18,22 +18,23 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.string cimport memset
 
 from tenure._dev.proof.world cimport (
-    COUNT_RETRIES, EV_CALL, EV_REPLY, EV_REQUEST, EV_START, EV_TIMEOUT, OP_CAS, OP_DEL, OP_GET, OP_INCR, OP_SET, STATUS_FAIL,
-    STATUS_OK, STATUS_UNKNOWN, STREAM_OPERATION, VIA_LEASE, VIA_LOG, VIA_READ_INDEX, Client, ClientCall, Event, Register,
-    Row, World, absent, count, random_below, random_between, random_hit, stream_of, world_schedule,
+    COUNT_RETRIES, EV_NEXT_CALL, EV_REPLAY_CALL, EV_REPLY, EV_REQUEST, EV_TIMEOUT, OP_CAS, OP_DEL, OP_GET, OP_INCR, OP_SET,
+    STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, STREAM_OPERATION, VIA_LEASE, VIA_LOG, VIA_READ_INDEX, Client, ClientCall, Event,
+    HistoryRow, Register, World, absent_value, count, random_below, random_between, random_chance, seed_stream,
+    world_schedule,
 )
 
 
-cdef void client_event(World* w, Event* event) noexcept nogil:
-    """Handles EV_START, EV_CALL, EV_REPLY and EV_TIMEOUT."""
-    if event.kind == EV_START:
-        start(w, event.member)
-    elif event.kind == EV_CALL:
-        issue(w, event.member, &w.calls.data[event.a])
+cdef void on_client_event(World* w, Event* event) noexcept nogil:
+    """Handles EV_NEXT_CALL, EV_REPLAY_CALL, EV_REPLY and EV_TIMEOUT."""
+    if event.kind == EV_NEXT_CALL:
+        start_next_call(w, event.member)
+    elif event.kind == EV_REPLAY_CALL:
+        issue_call(w, event.member, &w.calls.data[event.a])
     elif event.kind == EV_REPLY:
-        reply(w, event.member, event)
+        on_client_reply(w, event.member, event)
     elif event.kind == EV_TIMEOUT:
-        timeout(w, event.member)
+        on_client_timeout(w, event.member)
 
 
 cdef void clients_begin(World* w) noexcept nogil:
@@ -41,14 +42,14 @@ cdef void clients_begin(World* w) noexcept nogil:
     cdef int32_t at
     if w.replaying:
         for at in range(<int32_t>w.calls.size):
-            world_schedule(w, w.calls.data[at].at_ns, EV_CALL, at).a = at
+            world_schedule(w, w.calls.data[at].at_ns, EV_REPLAY_CALL, at).a = at
         return
     for at in range(<int32_t>w.clients.size):
-        if w.clients.data[at].operation == 0 and not w.clients.data[at].starting:
-            think(w, at, 0)
+        if w.clients.data[at].operation == 0 and not w.clients.data[at].call_scheduled:
+            schedule_next_call(w, at, 0)
 
 
-cdef Register* hint_of(World* w, int64_t key) noexcept nogil:
+cdef Register* get_or_add_hint(World* w, int64_t key) noexcept nogil:
     cdef Register none
     memset(&none, 0, sizeof(none))
     while w.hints.size <= <size_t>key:
@@ -61,11 +62,11 @@ cdef Register* hint_of(World* w, int64_t key) noexcept nogil:
 cdef void choose_operation(World* w, uint64_t* rng, ClientCall* call, bint reader) noexcept nogil:
     cdef int64_t draw
     cdef Register* hint
-    if (w.epoch_asked >= w.profile.epoch_operations
+    if (w.epoch_operations_begun >= w.profile.epoch_operations
             or (w.profile.epoch_unknown > 0 and w.epoch_unknown >= w.profile.epoch_unknown * w.profile.keys)):
         w.epoch += 1
-        w.epoch_asked = w.epoch_unknown = 0
-    w.epoch_asked += 1
+        w.epoch_operations_begun = w.epoch_unknown = 0
+    w.epoch_operations_begun += 1
     call.key = w.epoch * w.profile.keys + random_below(rng, w.profile.keys)
     call.via = VIA_LOG
     if reader or random_below(rng, 100) < w.profile.read_percent:
@@ -87,15 +88,15 @@ cdef void choose_operation(World* w, uint64_t* rng, ClientCall* call, bint reade
         call.kind = OP_INCR
     elif draw < 9:
         call.kind = OP_CAS
-        hint = hint_of(w, call.key)
-        call.expected = hint.value if hint != NULL and hint.present else absent()
+        hint = get_or_add_hint(w, call.key)
+        call.expected = hint.value if hint != NULL and hint.present else absent_value()
     else:
         call.kind = OP_DEL
 
 
 cdef bint choose_call(World* w, Client* client, bint reader, ClientCall* call) noexcept nogil:
     """Choose this client's next request and target. False if the user's workload raised an exception."""
-    cdef Row row
+    cdef HistoryRow row
     cdef uint64_t* rng = &client.rng
     if w.machines.context == NULL:
         choose_operation(w, rng, call, reader)
@@ -112,9 +113,9 @@ cdef bint choose_call(World* w, Client* client, bint reader, ClientCall* call) n
     # Readers rarely switch members, because their purpose is to query a leader until the very end of its lease.
     if random_below(rng, 4000) < w.profile.stray_percent * (1 if reader else 40):
         call.target = <int32_t>random_below(rng, w.count)
-    if (call.kind != OP_GET and client.wrote_at != 0 and w.count > 1
+    if (call.kind != OP_GET and client.last_write_member != 0 and w.count > 1
             and random_below(rng, 100) < w.profile.probe_percent):
-        call.target = (client.wrote_at + <int32_t>random_below(rng, w.count - 1)) % w.count     # any other member
+        call.target = (client.last_write_member + <int32_t>random_below(rng, w.count - 1)) % w.count  # any other member
     call.deadline_ns = w.now_ns + draw_timeout_ns(w, rng)
     return True
 
@@ -123,28 +124,28 @@ cdef int64_t draw_timeout_ns(const World* w, uint64_t* rng) noexcept nogil:
     return random_between(rng, w.profile.client_timeout_ns // 4, w.profile.client_timeout_ns)
 
 
-cdef void start(World* w, int32_t at) noexcept nogil:
+cdef void start_next_call(World* w, int32_t at) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
     cdef ClientCall call
-    client.starting = False
+    client.call_scheduled = False
     if <int64_t>w.history.size >= w.operations_wanted:
         return
     memset(&call, 0, sizeof(call))
     call.id = <int64_t>w.history.size + 1
-    call.client = client.label
+    call.client = client.history_id
     call.at_ns = w.now_ns
     if not choose_call(w, client, at < w.profile.readers, &call):
         w.stopped = True
         return
     if w.recording and not w.calls.push(call):
         w.no_memory = True
-    issue(w, at, &call)
+    issue_call(w, at, &call)
 
 
-cdef void issue(World* w, int32_t at, const ClientCall* call) noexcept nogil:
+cdef void issue_call(World* w, int32_t at, const ClientCall* call) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
-    cdef int64_t operation = operation_open(w, at, stream_of(w, STREAM_OPERATION, <uint64_t>call.id))
-    cdef Row* row
+    cdef int64_t operation = operation_open(w, at, seed_stream(w, STREAM_OPERATION, <uint64_t>call.id))
+    cdef HistoryRow* row
     if operation == 0:
         return
     row = &w.history.data[operation - 1]
@@ -153,42 +154,42 @@ cdef void issue(World* w, int32_t at, const ClientCall* call) noexcept nogil:
     row.value = call.value
     row.expected = call.expected
     row.via = call.via
-    send(w, operation, call.target)
+    send_request(w, operation, call.target)
     client.deadline_ns = call.deadline_ns
-    watch(w, at)
+    arm_timeout(w, at)
 
 
-cdef void send(World* w, int64_t operation, int32_t target) noexcept nogil:
-    cdef Row* row = &w.history.data[operation - 1]
+cdef void send_request(World* w, int64_t operation, int32_t target) noexcept nogil:
+    cdef HistoryRow* row = &w.history.data[operation - 1]
     cdef int64_t delay_ns = random_below(&row.rng, w.profile.client_delay_max_ns)
     cdef Event* event
-    if row.kind != OP_GET and random_hit(&row.rng, w.profile.request_hold_ppm):
+    if row.kind != OP_GET and random_chance(&row.rng, w.profile.request_hold_ppm):
         delay_ns += random_below(&row.rng, w.profile.hold_max_ns)
     event = world_schedule(w, w.now_ns + delay_ns, EV_REQUEST, target)
     event.a = operation
     event.attempt = <uint8_t>w.clients.data[row.client].attempts
 
 
-cdef void watch(World* w, int32_t at) noexcept nogil:
+cdef void arm_timeout(World* w, int32_t at) noexcept nogil:
     """Arm the client's timer, unless it will already fire by the deadline."""
     cdef Client* client = &w.clients.data[at]
-    if client.alarm_ns == 0 or client.alarm_ns > client.deadline_ns:
-        client.alarm_ns = client.deadline_ns
+    if client.timer_due_ns == 0 or client.timer_due_ns > client.deadline_ns:
+        client.timer_due_ns = client.deadline_ns
         world_schedule(w, client.deadline_ns, EV_TIMEOUT, at)
 
 
-cdef void think(World* w, int32_t at, int64_t least_ns) noexcept nogil:
+cdef void schedule_next_call(World* w, int32_t at, int64_t least_ns) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
     cdef int64_t most = w.profile.think_max_ns if at < w.profile.readers else w.profile.writer_think_max_ns
     if w.replaying:
         return
-    client.starting = True
-    world_schedule(w, w.now_ns + least_ns + random_below(&client.rng, most), EV_START, at)
+    client.call_scheduled = True
+    world_schedule(w, w.now_ns + least_ns + random_below(&client.rng, most), EV_NEXT_CALL, at)
 
 
-cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
+cdef void on_client_reply(World* w, int32_t at, const Event* event) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
-    cdef const Row* row
+    cdef const HistoryRow* row
     cdef Register* hint
     if event.attempt != 0 and client.operation == event.a and event.attempt != <uint8_t>client.attempts:
         return      # a client accepts only the answer to its last attempt (_store/deduplication.pxd)
@@ -198,9 +199,9 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
         return
     row = &w.history.data[event.a - 1]
     if event.status == STATUS_OK and row.kind == OP_GET and w.machines.context == NULL:
-        hint = hint_of(w, row.key)
+        hint = get_or_add_hint(w, row.key)
         if hint != NULL:
-            hint.present = event.b != absent()
+            hint.present = event.b != absent_value()
             hint.value = event.b
     if at < w.profile.readers and w.profile.grants_wanted_ns:   # with grants, readers are spread over all members
         if event.status != STATUS_OK:
@@ -211,14 +212,14 @@ cdef void reply(World* w, int32_t at, const Event* event) noexcept nogil:
         elif event.status != STATUS_OK:
             client.target = <int32_t>random_below(&client.rng, w.count)
     elif row.kind != OP_GET:
-        client.wrote_at = <int32_t>row.member
+        client.last_write_member = <int32_t>row.member
     # a refused client waits before it tries again
-    think(w, at, w.profile.refused_wait_ns if event.status == STATUS_FAIL else 0)
+    schedule_next_call(w, at, w.profile.refused_wait_ns if event.status == STATUS_FAIL else 0)
 
 
-cdef bint try_again(World* w, int32_t at) noexcept nogil:
+cdef bint retry_operation(World* w, int32_t at) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
-    cdef Row* row = &w.history.data[client.operation - 1]
+    cdef HistoryRow* row = &w.history.data[client.operation - 1]
     if row.kind == OP_GET or client.attempts >= w.profile.max_attempts:
         return False
     if client.attempts == 1 and random_below(&row.rng, 100) >= w.profile.retry_percent:
@@ -226,24 +227,24 @@ cdef bint try_again(World* w, int32_t at) noexcept nogil:
     count(w, COUNT_RETRIES)
     client.attempts += 1
     client.target = <int32_t>random_below(&row.rng, w.count)
-    send(w, client.operation, client.target)
+    send_request(w, client.operation, client.target)
     client.deadline_ns = w.now_ns + draw_timeout_ns(w, &row.rng)
-    watch(w, at)
+    arm_timeout(w, at)
     return True
 
 
-cdef void timeout(World* w, int32_t at) noexcept nogil:
+cdef void on_client_timeout(World* w, int32_t at) noexcept nogil:
     cdef Client* client = &w.clients.data[at]
     cdef int64_t operation = client.operation
-    if client.alarm_ns <= w.now_ns:
-        client.alarm_ns = 0
+    if client.timer_due_ns <= w.now_ns:
+        client.timer_due_ns = 0
     if operation == 0:
         return
     if w.now_ns < client.deadline_ns:
-        watch(w, at)
+        arm_timeout(w, at)
         return
-    if try_again(w, at):
+    if retry_operation(w, at):
         return
     client.target = <int32_t>random_below(&client.rng, w.count)
     if operation_finish(w, at, operation, STATUS_FAIL if w.history.data[operation - 1].kind == OP_GET else STATUS_UNKNOWN, 0):
-        think(w, at, 0)
+        schedule_next_call(w, at, 0)

@@ -12,29 +12,30 @@ from libc.string cimport memset
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.compiled cimport MACHINE_END, MACHINE_OK, StateMachine
-from tenure._core.evaluation cimport HEARD_ALL
+from tenure._core.evaluation cimport REPORTED_ALL
 from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.evaluator cimport (
     Evaluator, evaluator_free, evaluator_new, evaluator_propose, evaluator_step, evaluator_tick,
 )
-from tenure._dev.proof.monitor cimport violate
-from tenure._dev.proof.raft.guards cimport GUARD_FINAL, GUARD_ONCE, guard_on
+from tenure._dev.proof.monitor cimport record_violation
+from tenure._dev.proof.raft.guards cimport GUARD_MARK_RETRY, GUARD_ONCE, guard_on
 from tenure._dev.proof.raft.types cimport ENTRY_NORMAL, OK, Entry, ReadState
 from tenure._dev.proof.stage cimport (
-    OUTCOME_OK, OUTCOME_UNKNOWN, Member as Stage, stage_answer, stage_forget, stage_heard, stage_set, stage_settle,
+    OUTCOME_OK, OUTCOME_UNKNOWN, Member as Stage, stage_abandon_pending, stage_answer, stage_on_read_state,
+    stage_resolve_proposals, stage_set,
 )
-from tenure._dev.proof.wall_clocks cimport check_time
+from tenure._dev.proof.wall_clocks cimport check_group_time
 from tenure._dev.proof.world cimport (
     OP_DEL, OP_GET, OP_INCR, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN, VIOLATION_PARTIAL_WRITE, VIOLATION_STATE_MACHINE,
-    Member, Row, World, absent, random_below,
+    HistoryRow, Member, World, absent_value, random_below,
 )
-from tenure._host.state.compiled cimport PHASE_TAKEN, Caller, Completion
+from tenure._host.state.compiled cimport PHASE_BEGUN, Caller, Completion
 from tenure._host.state.gauges cimport gauges_free, gauges_new
 from tenure._net.compiled cimport emit_raw
 from tenure._redis.commands.compiled cimport put_command_part, transaction_new
 from tenure._redis.compiled cimport Call, check_request, execute_read
-from tenure._store.compiled cimport KeyValueMachine, dedup_new
+from tenure._store.compiled cimport KeyValueMachine, dedup_request_new
 from tenure._store.state.compiled cimport Store
 from tenure._store.tree.compiled cimport Key, Root, tree_count, versions_pin, versions_unpin
 from tenure._store.views.compiled cimport Journal, journal_release, journal_retain
@@ -45,7 +46,7 @@ cdef enum:
     SLOW_STEP_NS = 300_000          # time per clock read, to make a pass end early
     DUMP_BYTES = 1 << 16
     MAX_STEPS = 1000
-    PASSING = 1                     # the database of keys with a TTL
+    TTL_DATABASE = 1                # the database of keys with a TTL
 
 cdef struct Decider:
     Stage stage
@@ -61,7 +62,7 @@ cdef struct DeciderRequest:
     uint8_t attempt
 
 
-cdef inline Decider* of(const Member* m) noexcept nogil:
+cdef inline Decider* decider_of(const Member* m) noexcept nogil:
     return <Decider*>m.decider
 
 
@@ -93,23 +94,23 @@ cdef bint decider_begin(World* w, Member* m) noexcept nogil:
         d.stage.machine = new_machine(&d.journal)
     if d.stage.machine.self == NULL or d.stage.gauges == NULL:
         return False
-    d.stage.machine.evaluation.limit(d.stage.machine.self, UINT64_MAX, UINT64_MAX)
+    d.stage.machine.evaluation.set_limits(d.stage.machine.self, UINT64_MAX, UINT64_MAX)
     d.evaluator = evaluator_new(&d.stage)
     if d.evaluator == NULL:
         return False
-    d.evaluator.builds.lowest = d.stage.machine.evaluation.kinds
-    d.evaluator.builds.heard = HEARD_ALL
+    d.evaluator.builds.lowest_kinds = d.stage.machine.evaluation.kinds
+    d.evaluator.builds.reported_by = REPORTED_ALL
     return True
 
 
 cdef void decider_end(World* w, Member* m) noexcept nogil:
     """Call before freeing a stopping member's core. Pending requests get unknown outcomes."""
-    cdef Decider* d = of(m)
+    cdef Decider* d = decider_of(m)
     if d == NULL:
         return
-    m.decider = NULL                # makes all later answers report an unknown outcome
+    m.decider = NULL                 # makes all later answers report an unknown outcome
     stage_set(&d.stage, 0)
-    stage_forget(&d.stage)          # before the evaluator is freed, because pending batches point to it
+    stage_abandon_pending(&d.stage)  # before the evaluator is freed, because pending batches point to it
     evaluator_free(d.evaluator)
     if d.stage.machine.self != NULL:
         d.stage.machine.release(d.stage.machine.self)
@@ -136,7 +137,7 @@ cdef bint put_command(Vec[char]* parts, uint32_t* count, const char* words, uint
     return put_command_part(parts, database, arguments, size)
 
 
-cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
+cdef Blob* build_atomic_write(const HistoryRow* row) noexcept nogil:
     """Build the transaction for a client's operation. Returns null if out of memory."""
     cdef Vec[char] parts, watched       # `watched` stays empty
     cdef Blob* request
@@ -181,13 +182,13 @@ cdef Blob* atomic_write_of(const Row* row) noexcept nogil:
         snprintf(text, sizeof(text), b"XADD x:%lld MAXLEN 8 * n %lld", key, value)
         enough = enough and put_command(&parts, &count, text)
         snprintf(text, sizeof(text), b"SET e:%lld %lld PX %lld", value % 1000, value, 1 + value * 7919 % 60_000)
-        enough = enough and put_command(&parts, &count, text, PASSING)
+        enough = enough and put_command(&parts, &count, text, TTL_DATABASE)
     request = transaction_new(2, &watched, 0, &parts, count) if enough else NULL
     parts.release()
     return request
 
 
-cdef bint take_reply_number(const char** at, int64_t* number) noexcept nogil:
+cdef bint parse_reply_number(const char** at, int64_t* number) noexcept nogil:
     """Parse the number in a reply of any form. Returns False for an error reply."""
     cdef char* end = NULL
     if at[0][0] == c"-":
@@ -200,24 +201,24 @@ cdef bint take_reply_number(const char** at, int64_t* number) noexcept nogil:
         return True
     number[0] = strtoll(at[0] + 1, &end, 10)
     if at[0][0] == c"$" and number[0] < 0:
-        number[0] = absent()
+        number[0] = absent_value()
     elif at[0][0] == c"$":
         number[0] = strtoll(end + 2, &end, 10)
     at[0] = end + 2
     return True
 
 
-cdef bint number_of(World* w, Member* m, int64_t kind, const char* reply, int64_t* number) noexcept nogil:
+cdef bint parse_result(World* w, Member* m, int64_t kind, const char* reply, int64_t* number) noexcept nogil:
     """Parse the first of several replies. The replies to one read must agree. `reply` is zero-terminated."""
     cdef int64_t count = 0, other = 0
     cdef const char* at = reply
-    if reply[0] != c"*" or not take_reply_number(&at, &count) or not take_reply_number(&at, number):
+    if reply[0] != c"*" or not parse_reply_number(&at, &count) or not parse_reply_number(&at, number):
         return False
     for _ in range(1, count if kind == OP_GET else 1):
-        if not take_reply_number(&at, &other):
+        if not parse_reply_number(&at, &other):
             return False
         if other != number[0]:
-            violate(w, VIOLATION_PARTIAL_WRITE, m, 0, <uint64_t>number[0], <uint64_t>other)
+            record_violation(w, VIOLATION_PARTIAL_WRITE, m, 0, <uint64_t>number[0], <uint64_t>other)
     return True
 
 
@@ -232,25 +233,25 @@ cdef void on_decider_answer(
         operation_answer(a.world, a.member, a.operation, STATUS_FAIL, 0, a.attempt)
     else:
         memset(&reply, 0, sizeof(reply))
-        if emit_raw(&reply, value.bytes(), value.size) and reply.push(0) and number_of(
+        if emit_raw(&reply, value.bytes(), value.size) and reply.push(0) and parse_result(
                 a.world, a.member, a.world.history.data[a.operation - 1].kind, reply.data, &number):
             operation_answer(a.world, a.member, a.operation, STATUS_OK, number, a.attempt)
         else:
-            violate(a.world, VIOLATION_STATE_MACHINE, a.member, 0, <uint64_t>a.operation, 0)
+            record_violation(a.world, VIOLATION_STATE_MACHINE, a.member, 0, <uint64_t>a.operation, 0)
         reply.release()
     blob_release(value)
     free(a)
 
 
 cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attempt, int64_t now_ns) noexcept nogil:
-    cdef const Row* row = &w.history.data[operation - 1]
+    cdef const HistoryRow* row = &w.history.data[operation - 1]
     cdef DeciderRequest* a = <DeciderRequest*>calloc(1, sizeof(DeciderRequest))
-    cdef Blob* request = atomic_write_of(row)
-    cdef bint repeated = attempt > 1 and guard_on(w.guards_off, GUARD_FINAL)
+    cdef Blob* request = build_atomic_write(row)
+    cdef bint repeated = attempt > 1 and guard_on(w.guards_off, GUARD_MARK_RETRY)
     cdef Blob* whole
     cdef Caller caller
     if request != NULL and row.kind != OP_GET and w.profile.sessions and guard_on(w.guards_off, GUARD_ONCE):
-        whole = dedup_new(<uint64_t>row.client + 1, <uint64_t>operation, <uint64_t>operation, repeated, request)
+        whole = dedup_request_new(<uint64_t>row.client + 1, <uint64_t>operation, <uint64_t>operation, repeated, request)
         blob_release(request)
         request = whole
     if a == NULL or request == NULL:
@@ -259,46 +260,46 @@ cdef void decider_propose(World* w, Member* m, int64_t operation, uint8_t attemp
         free(a)
         return
     a.completion.done = on_decider_answer
-    a.completion.phase = PHASE_TAKEN
+    a.completion.phase = PHASE_BEGUN
     a.world = w
     a.member = m
     a.operation = operation
     a.attempt = attempt
     caller.waiter = NULL
     caller.completion = &a.completion
-    stage_set(&of(m).stage, SLOW_STEP_NS if random_below(&m.rng, 4) == 0 else 0)
-    evaluator_propose(of(m).evaluator, &request, &caller, 1, now_ns)
+    stage_set(&decider_of(m).stage, SLOW_STEP_NS if random_below(&m.rng, 4) == 0 else 0)
+    evaluator_propose(decider_of(m).evaluator, &request, &caller, 1, now_ns)
 
 
-cdef void decider_ask(World* w, Member* m, Blob* request, const Caller* caller, int64_t now_ns) noexcept nogil:
+cdef void decider_submit(World* w, Member* m, Blob* request, const Caller* caller, int64_t now_ns) noexcept nogil:
     """Submits a request from a caller other than the simulated clients, and takes ownership of it."""
     cdef Caller copy = caller[0]
-    stage_set(&of(m).stage, 0)
-    evaluator_propose(of(m).evaluator, &request, &copy, 1, now_ns)
+    stage_set(&decider_of(m).stage, 0)
+    evaluator_propose(decider_of(m).evaluator, &request, &copy, 1, now_ns)
 
 
 cdef const Store* decider_store(const Member* m) noexcept nogil:
-    return <const Store*>of(m).stage.machine.self
+    return <const Store*>decider_of(m).stage.machine.self
 
 
 cdef const Journal* decider_journal(const Member* m) noexcept nogil:
     """The journal of the entries that `m` has applied."""
-    return of(m).journal
+    return decider_of(m).journal
 
 
 # -------------------------------------------------------------------------------------------------------------- applying
 
 cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
     """Returns False if the member must fail."""
-    cdef StateMachine* machine = &of(m).stage.machine
+    cdef StateMachine* machine = &decider_of(m).stage.machine
     cdef Blob* value = NULL
     cdef uint64_t hash
-    stage_set(&of(m).stage, 0)
+    stage_set(&decider_of(m).stage, 0)
     if entry.kind == ENTRY_NORMAL and entry.data != NULL:
         if not machine.apply(machine.self, entry.index, entry.term, entry.data.bytes(), entry.data.size, &value):
             return False
         blob_release(value)
-    stage_settle(&of(m).stage, entry)
+    stage_resolve_proposals(&decider_of(m).stage, entry)
     hash = machine.hash(machine.self)
     while w.state_hashes.size <= entry.index:
         if not w.state_hashes.push(0):
@@ -307,13 +308,13 @@ cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
     if w.state_hashes.data[entry.index] == 0:
         w.state_hashes.data[entry.index] = hash
     elif w.state_hashes.data[entry.index] != hash:
-        violate(w, VIOLATION_STATE_MACHINE, m, 0, entry.index, entry.term)
+        record_violation(w, VIOLATION_STATE_MACHINE, m, 0, entry.index, entry.term)
     return True
 
 
 cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil:
     """Call after reporting applied entries to the core, and at the end of each pass."""
-    cdef Decider* d = of(m)
+    cdef Decider* d = decider_of(m)
     stage_set(&d.stage, 0)
     stage_answer(&d.stage)
     for _ in range(MAX_STEPS):
@@ -322,21 +323,21 @@ cdef void decider_pass(World* w, Member* m, int64_t now_ns) noexcept nogil:
 
 
 cdef void decider_tick(World* w, Member* m, int64_t now_ns) noexcept nogil:
-    stage_set(&of(m).stage, 0)
-    evaluator_tick(of(m).evaluator, now_ns, w.now_ns)
-    if of(m).evaluator.term != 0:
-        check_time(w, m, now_ns)
+    stage_set(&decider_of(m).stage, 0)
+    evaluator_tick(decider_of(m).evaluator, now_ns, w.now_ns)
+    if decider_of(m).evaluator.term != 0:
+        check_group_time(w, m, now_ns)
 
 
-cdef bint decider_heard(World* w, Member* m, const ReadState* state) noexcept nogil:
+cdef bint decider_on_read_state(World* w, Member* m, const ReadState* state) noexcept nogil:
     """Returns False if the read is not the evaluator's."""
-    stage_set(&of(m).stage, 0)
-    return stage_heard(&of(m).stage, state)
+    stage_set(&decider_of(m).stage, 0)
+    return stage_on_read_state(&decider_of(m).stage, state)
 
 
 # --------------------------------------------------------------------------------------------------------------- reading
 
-cdef bint say(Store* store, const Root* root, Vec[char]* reply, const char* words) noexcept nogil:
+cdef bint run_read_command(Store* store, const Root* root, Vec[char]* reply, const char* words) noexcept nogil:
     """Run a read-only command against a committed state."""
     cdef Key arguments[3]
     cdef uint32_t count = 0
@@ -360,7 +361,7 @@ cdef bint say(Store* store, const Root* root, Vec[char]* reply, const char* word
 
 cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
     """Reads the number stored for a key in the committed state."""
-    cdef Store* store = <Store*>of(m).stage.machine.self
+    cdef Store* store = <Store*>decider_of(m).stage.machine.self
     cdef int32_t slot
     cdef const Root* root = versions_pin(store.versions, &slot)
     cdef Vec[char] reply
@@ -371,19 +372,19 @@ cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
     memset(&reply, 0, sizeof(reply))
     done = append_literal(&reply, b"*3\r\n")
     snprintf(text, sizeof(text), b"GET s:%lld", number)
-    done = done and say(store, root, &reply, text)
+    done = done and run_read_command(store, root, &reply, text)
     snprintf(text, sizeof(text), b"HGET h:%lld n", number)
-    done = done and say(store, root, &reply, text)
+    done = done and run_read_command(store, root, &reply, text)
     snprintf(text, sizeof(text), b"ZSCORE z:%lld n", number)
-    done = done and say(store, root, &reply, text) and reply.push(0)
+    done = done and run_read_command(store, root, &reply, text) and reply.push(0)
     versions_unpin(store.versions, slot)
-    if not done or not number_of(w, m, OP_GET, reply.data, &found):
-        violate(w, VIOLATION_STATE_MACHINE, m, 0, <uint64_t>key, 0)
+    if not done or not parse_result(w, m, OP_GET, reply.data, &found):
+        record_violation(w, VIOLATION_STATE_MACHINE, m, 0, <uint64_t>key, 0)
     reply.release()
     return found
 
 
-cdef uint64_t decider_passing(const Member* m) noexcept nogil:
+cdef uint64_t decider_ttl_key_count(const Member* m) noexcept nogil:
     """Counts the member's keys that have a TTL. No TTL exceeds a minute."""
     cdef Store* store
     cdef const Root* root
@@ -391,15 +392,15 @@ cdef uint64_t decider_passing(const Member* m) noexcept nogil:
     cdef uint64_t count
     if m.decider == NULL:
         return 0
-    store = <Store*>of(m).stage.machine.self
+    store = <Store*>decider_of(m).stage.machine.self
     root = versions_pin(store.versions, &slot)
-    count = tree_count(store.versions.base, root.databases[<int>PASSING].keys)
+    count = tree_count(store.versions.base, root.databases[<int>TTL_DATABASE].keys)
     versions_unpin(store.versions, slot)
     return count
 
 
 cdef Blob* decider_dump(World* w, Member* m) noexcept nogil:
-    cdef StateMachine* machine = &of(m).stage.machine
+    cdef StateMachine* machine = &decider_of(m).stage.machine
     cdef void* dump = machine.dump_begin(machine.self)
     cdef Blob* blob = NULL
     cdef int code = MACHINE_OK
@@ -417,11 +418,11 @@ cdef Blob* decider_dump(World* w, Member* m) noexcept nogil:
 
 
 cdef bint decider_load(World* w, Member* m, Blob* data) noexcept nogil:
-    cdef StateMachine* machine = &of(m).stage.machine
+    cdef StateMachine* machine = &decider_of(m).stage.machine
     cdef void* load = machine.load_begin(machine.self)
     cdef bint done
-    stage_set(&of(m).stage, 0)
-    stage_forget(&of(m).stage)              # the snapshot may include pending proposals
+    stage_set(&decider_of(m).stage, 0)
+    stage_abandon_pending(&decider_of(m).stage)  # the snapshot may include pending proposals
     if load == NULL:
         return False
     done = (

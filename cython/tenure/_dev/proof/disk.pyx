@@ -4,7 +4,7 @@ Writes become durable in order, one whole Ready at a time. A crash loses the uns
 One sync runs at a time, and covers the writes queued before it began. After each sync, the mark records where the log ends.
 `disk_damage` removes entries from the end of the log without updating the mark.
 
-    durable[i].index == durable_offset + 1 + i        snapshot.index >= durable_offset
+    durable_entries[i].index == durable_offset + 1 + i        snapshot.index >= durable_offset
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -12,7 +12,7 @@ from libc.string cimport memset
 
 from tenure._core.blob cimport blob_release
 from tenure._core.vec cimport Vec
-from tenure._dev.proof.monitor cimport violate
+from tenure._dev.proof.monitor cimport record_violation
 from tenure._dev.proof.raft.guards cimport guard_on
 from tenure._dev.proof.raft.types cimport FOUNDERS_LOST_DISK, Entry, entries_push, entries_release, messages_release
 from tenure._dev.proof.world cimport (
@@ -22,10 +22,10 @@ from tenure._dev.proof.world cimport (
 
 
 cdef uint64_t disk_last_index(const Member* m) noexcept nogil:
-    return m.durable_offset + m.durable.size
+    return m.durable_offset + m.durable_entries.size
 
 
-cdef int64_t disk_delay(World* w, Member* m) noexcept nogil:
+cdef int64_t draw_sync_duration_ns(World* w, Member* m) noexcept nogil:
     """Return the duration of a sync starting now."""
     cdef int64_t wait = max(m.disk_stalled_until_ns - w.now_ns, 0)
     if w.now_ns < m.disk_slow_until_ns:
@@ -42,22 +42,22 @@ cdef void disk_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
         messages_release(&write.after_append)
 
 
-cdef void disk_schedule(World* w, Member* m) noexcept nogil:
+cdef void disk_schedule_sync(World* w, Member* m) noexcept nogil:
     """Starts a sync if there is something to sync."""
     cdef Event* event
     if m.syncing or m.writes.size == 0:
         return
     m.syncing = True
-    event = world_schedule(w, w.now_ns + disk_delay(w, m), EV_SYNCED, m.at)
+    event = world_schedule(w, w.now_ns + draw_sync_duration_ns(w, m), EV_SYNCED, m.at)
     event.incarnation = m.incarnation
     event.a = <int64_t>m.writes.data[m.writes.size - 1].number
 
 
-cdef void drop_all(Member* m) noexcept nogil:
+cdef void drop_durable_entries(Member* m) noexcept nogil:
     cdef size_t i
-    for i in range(m.durable.size):
-        blob_release(m.durable.data[i].data)
-    m.durable.clear()
+    for i in range(m.durable_entries.size):
+        blob_release(m.durable_entries.data[i].data)
+    m.durable_entries.clear()
 
 
 cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
@@ -65,20 +65,20 @@ cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
     if write.hard_changed:
         m.hard = write.hard
     if write.snapshot != NULL:
-        drop_all(m)
+        drop_durable_entries(m)
         m.snapshot = write.snapshot
         m.durable_offset = write.snapshot.index
     if write.entries.size == 0:
         return
     if write.entries.data[0].index <= m.durable_offset or write.entries.data[0].index > disk_last_index(m) + 1:
-        violate(w, VIOLATION_LOG_ORDER, m, 0, write.entries.data[0].index, disk_last_index(m))
+        record_violation(w, VIOLATION_LOG_ORDER, m, 0, write.entries.data[0].index, disk_last_index(m))
         return
     kept = <size_t>(write.entries.data[0].index - m.durable_offset - 1)
-    while m.durable.size > kept:
-        m.durable.size -= 1
-        blob_release(m.durable.data[m.durable.size].data)
+    while m.durable_entries.size > kept:
+        m.durable_entries.size -= 1
+        blob_release(m.durable_entries.data[m.durable_entries.size].data)
     for i in range(write.entries.size):
-        if m.durable.push(write.entries.data[i]):
+        if m.durable_entries.push(write.entries.data[i]):
             write.entries.data[i].data = NULL   # moved
         else:
             w.no_memory = True
@@ -87,7 +87,7 @@ cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
         m.wiped = False     # the disk was lost before the group was founded
 
 
-cdef size_t disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
+cdef size_t disk_complete_sync(World* w, Member* m, uint64_t number) noexcept nogil:
     """Complete a sync. Returns how many writes became durable."""
     cdef size_t done = 0
     m.syncing = False
@@ -113,7 +113,7 @@ cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
 
 cdef void disk_wipe(Member* m) noexcept nogil:
     """Erases everything; the process must be stopped."""
-    drop_all(m)
+    drop_durable_entries(m)
     memset(&m.hard, 0, sizeof(m.hard))
     m.durable_offset = m.mark = 0
     m.snapshot = NULL
@@ -122,11 +122,11 @@ cdef void disk_wipe(Member* m) noexcept nogil:
 cdef bint disk_damage(Member* m, uint64_t entries) noexcept nogil:
     """Drop the last entries of a stopped member. Returns whether the mark reveals the loss at startup."""
     cdef uint64_t first_kept = m.durable_offset + 1 if m.snapshot == NULL else m.snapshot.index
-    m.damaged_index = disk_last_index(m)
+    m.last_index_before_damage = disk_last_index(m)
     while entries and disk_last_index(m) > first_kept:
         entries -= 1
-        m.durable.size -= 1
-        blob_release(m.durable.data[m.durable.size].data)
+        m.durable_entries.size -= 1
+        blob_release(m.durable_entries.data[m.durable_entries.size].data)
     m.hard.commit = min(m.hard.commit, disk_last_index(m))
     return disk_last_index(m) < m.mark
 
@@ -136,7 +136,7 @@ cdef bint disk_is_blank(const Member* m) noexcept nogil:
     return m.hard.founders <= FOUNDERS_LOST_DISK and disk_last_index(m) == 0
 
 
-cdef void share(World* w, const Vec[Entry]* source, Vec[Entry]* into) noexcept nogil:
+cdef void copy_entries(World* w, const Vec[Entry]* source, Vec[Entry]* into) noexcept nogil:
     cdef size_t i
     entries_release(into)
     for i in range(source.size):
@@ -144,20 +144,20 @@ cdef void share(World* w, const Vec[Entry]* source, Vec[Entry]* into) noexcept n
             w.no_memory = True
 
 
-cdef void disk_copy(World* w, Member* m) noexcept nogil:
+cdef void disk_save_copy(World* w, Member* m) noexcept nogil:
     """Back up the disk, replacing any earlier copy."""
-    m.copied_hard = m.hard
+    m.copied_hard_state = m.hard
     m.copied_offset = m.durable_offset
     m.copied_snapshot = m.snapshot
-    share(w, &m.durable, &m.copied)
+    copy_entries(w, &m.durable_entries, &m.copied_entries)
 
 
-cdef void disk_put_back(World* w, Member* m) noexcept nogil:
-    """Restores the copy that `disk_copy` made. The process must be stopped."""
-    m.hard = m.copied_hard
+cdef void disk_restore_copy(World* w, Member* m) noexcept nogil:
+    """Restores the copy that `disk_save_copy` made. The process must be stopped."""
+    m.hard = m.copied_hard_state
     m.durable_offset = m.copied_offset
     m.snapshot = m.copied_snapshot
-    share(w, &m.copied, &m.durable)
+    copy_entries(w, &m.copied_entries, &m.durable_entries)
     m.mark = min(m.mark, disk_last_index(m))    # the copy has its own mark
 
 
@@ -166,14 +166,14 @@ cdef void disk_drop_log(Member* m, uint64_t index) noexcept nogil:
     cdef size_t i, gone
     if index <= m.durable_offset:
         return
-    gone = min(<size_t>(index - m.durable_offset), m.durable.size)
+    gone = min(<size_t>(index - m.durable_offset), m.durable_entries.size)
     for i in range(gone):
-        blob_release(m.durable.data[i].data)
-    m.durable.remove(0, gone)
+        blob_release(m.durable_entries.data[i].data)
+    m.durable_entries.remove(0, gone)
     m.durable_offset += gone
 
 
-cdef void disk_forget_writes(Member* m) noexcept nogil:
+cdef void disk_discard_writes(Member* m) noexcept nogil:
     """Discard a dead process's pending writes."""
     cdef size_t i
     for i in range(m.writes.size):

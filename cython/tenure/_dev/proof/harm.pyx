@@ -6,12 +6,12 @@ A fault's end is scheduled when the fault begins, so that the cluster always rec
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
 from tenure._dev.proof.world cimport (
-    COUNT_APPLY_STALLS, COUNT_CLOCK_FAULTS, COUNT_CLOCK_JUMPS, COUNT_DISK_STALLS, COUNT_PARTITIONS, EV_RESTART, EV_RESUME,
-    EV_THAW, FAULT_APPLY_STALL, FAULT_CHANGE, FAULT_CLOCK_FAILURE, FAULT_CLOCK_FREEZE, FAULT_CLOCK_JUMP, FAULT_CLOCK_RATE,
-    FAULT_COPY, FAULT_CRASH, FAULT_DAMAGE, FAULT_DISK_FAILURE, FAULT_DISK_STALL, FAULT_FORGET, FAULT_LATE_EXTENSION,
-    FAULT_PARTITION, FAULT_PAUSE, FAULT_PUT_BACK, FAULT_SLOW_DISK, FAULT_SLOW_LINK, FAULT_STEP_DOWN, FAULT_TRANSFER,
-    FAULT_WIPE, STREAM_CLOCK, TRACE_FAULT, Event, Fault, Member, World, clock_change, count, random_below, random_between,
-    stream_of, world_schedule, world_trace,
+    COUNT_APPLY_STALLS, COUNT_CLOCK_FAULTS, COUNT_CLOCK_JUMPS, COUNT_DISK_STALLS, COUNT_PARTITIONS, EV_CLOCK_THAW,
+    EV_RESTART, EV_RESUME, FAULT_APPLY_STALL, FAULT_CLOCK_FAILURE, FAULT_CLOCK_FREEZE, FAULT_CLOCK_JUMP, FAULT_CLOCK_RATE,
+    FAULT_CONF_CHANGE, FAULT_CRASH, FAULT_DISK_COPY, FAULT_DISK_FAILURE, FAULT_DISK_RESTORE, FAULT_DISK_STALL,
+    FAULT_FORGET_LEADER, FAULT_LATE_EXTENSION, FAULT_LOG_DAMAGE, FAULT_PARTITION, FAULT_PAUSE, FAULT_SLOW_DISK,
+    FAULT_SLOW_LINK, FAULT_STEP_DOWN, FAULT_TRANSFER, FAULT_WIPE, STREAM_CLOCK, TRACE_FAULT, Event, Fault, Member, World,
+    clock_change, count, random_below, random_between, seed_stream, world_schedule, world_trace,
 )
 
 
@@ -24,13 +24,13 @@ cdef void set_clock(World* w, Member* m, int64_t reading_ns, int64_t rate_ppm) n
     m.clock.unreadable_until_ns = 0
 
 
-cdef void harm_begin(World* w) noexcept nogil:
+cdef void boot_all_members(World* w) noexcept nogil:
     """Boots every machine."""
     cdef int64_t bound = w.profile.clock_rate_max_ppm, draw, rate
     cdef int32_t i
     cdef uint64_t rng
     for i in range(w.count):
-        rng = stream_of(w, STREAM_CLOCK, <uint64_t>i)
+        rng = seed_stream(w, STREAM_CLOCK, <uint64_t>i)
         draw = random_below(&rng, 6)
         rate = bound if draw == 0 else -bound if draw == 1 else random_between(&rng, -bound, bound)
         set_clock(w, &w.members[i], 1 + random_below(&rng, w.profile.clock_offset_max_ns), rate)
@@ -40,7 +40,7 @@ cdef void harm_begin(World* w) noexcept nogil:
             host_start(w, &w.members[i])
 
 
-cdef void cut(World* w, const Fault* fault) noexcept nogil:
+cdef void cut_links(World* w, const Fault* fault) noexcept nogil:
     cdef int32_t i
     for i in range(w.count):
         if fault.other >= 0 and fault.other != i:
@@ -51,25 +51,25 @@ cdef void cut(World* w, const Fault* fault) noexcept nogil:
             network_block(w, i, fault.member, fault.from_ns, fault.until_ns)
 
 
-cdef void slow_direction(World* w, int32_t from_, int32_t to, const Fault* fault) noexcept nogil:
+cdef void slow_link_direction(World* w, int32_t from_, int32_t to, const Fault* fault) noexcept nogil:
     if fault.value:
         network_throttle(w, from_, to, fault.value, fault.until_ns)
     else:
-        network_slow(w, from_, to, fault.until_ns)
+        network_slow_link(w, from_, to, fault.until_ns)
 
 
-cdef void slow_down(World* w, const Fault* fault) noexcept nogil:
+cdef void slow_links(World* w, const Fault* fault) noexcept nogil:
     cdef int32_t i
     for i in range(w.count):
         if fault.other >= 0 and fault.other != i:
             continue
         if fault.direction != 2:
-            slow_direction(w, fault.member, i, fault)
+            slow_link_direction(w, fault.member, i, fault)
         if fault.direction != 1:
-            slow_direction(w, i, fault.member, fault)
+            slow_link_direction(w, i, fault.member, fault)
 
 
-cdef void pause(World* w, Member* m, const Fault* fault) noexcept nogil:
+cdef void pause_member(World* w, Member* m, const Fault* fault) noexcept nogil:
     cdef Fault isolation = fault[0]
     if not m.alive or m.paused:
         return
@@ -79,41 +79,41 @@ cdef void pause(World* w, Member* m, const Fault* fault) noexcept nogil:
         # messages in flight wait in the socket; later ones are lost until a while after the resume
         isolation.other = -1
         isolation.direction = 0
-        cut(w, &isolation)
+        cut_links(w, &isolation)
 
 
-cdef void freeze(World* w, Member* m, const Fault* fault) noexcept nogil:
+cdef void freeze_clock(World* w, Member* m, const Fault* fault) noexcept nogil:
     if m.clock.frozen:
         return
     count(w, COUNT_CLOCK_FAULTS)
     clock_change(w, m, m.clock.rate_ppm, True)
     m.tick_epoch += 1
     if w.profile.freeze_isolates:
-        cut(w, fault)
-    world_schedule(w, fault.until_ns, EV_THAW, m.at)
+        cut_links(w, fault)
+    world_schedule(w, fault.until_ns, EV_CLOCK_THAW, m.at)
 
 
-cdef void jump(World* w, Member* m, int64_t by_ns) noexcept nogil:
+cdef void jump_clock(World* w, Member* m, int64_t by_ns) noexcept nogil:
     if m.clock.frozen:
         return
     count(w, COUNT_CLOCK_JUMPS)
     m.clock.base_local_ns += by_ns
-    m.jumped_ns = w.now_ns
+    m.last_clock_jump_ns = w.now_ns
     host_restart_ticks(w, m)
 
 
-cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
+cdef void apply_fault(World* w, const Fault* fault) noexcept nogil:
     cdef Member* m = &w.members[fault.member]
     cdef Event* event
-    w.harmed_ns = w.now_ns
+    w.last_fault_ns = w.now_ns
     world_trace(w, TRACE_FAULT, m, fault.kind, 0)
     if fault.kind == FAULT_PARTITION:
         count(w, COUNT_PARTITIONS)
-        cut(w, fault)
+        cut_links(w, fault)
     elif fault.kind == FAULT_SLOW_LINK:
-        slow_down(w, fault)
+        slow_links(w, fault)
     elif fault.kind == FAULT_PAUSE:
-        pause(w, m, fault)
+        pause_member(w, m, fault)
     elif fault.kind == FAULT_CRASH:
         if m.alive:
             host_crash(w, m, <uint64_t>fault.value)
@@ -125,17 +125,17 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
         disk_wipe(m)
         m.wiped = True
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
-    elif fault.kind == FAULT_DAMAGE:
+    elif fault.kind == FAULT_LOG_DAMAGE:
         host_crash(w, m, 0)
         if disk_damage(m, <uint64_t>fault.value):
             disk_wipe(m)    # startup fails, so the operator wipes the directory
             m.wiped = True
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
-    elif fault.kind == FAULT_COPY:
-        disk_copy(w, m)
-    elif fault.kind == FAULT_PUT_BACK:
+    elif fault.kind == FAULT_DISK_COPY:
+        disk_save_copy(w, m)
+    elif fault.kind == FAULT_DISK_RESTORE:
         host_crash(w, m, 0)
-        disk_put_back(w, m)
+        disk_restore_copy(w, m)
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
     elif fault.kind == FAULT_DISK_STALL:
         count(w, COUNT_DISK_STALLS)
@@ -143,7 +143,7 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
     elif fault.kind == FAULT_SLOW_DISK:
         m.disk_slow_until_ns = fault.until_ns
     elif fault.kind == FAULT_DISK_FAILURE:
-        m.disk_fails = m.alive
+        m.next_sync_fails = m.alive
         m.restart_at_ns = fault.until_ns
     elif fault.kind == FAULT_APPLY_STALL:
         count(w, COUNT_APPLY_STALLS)
@@ -152,29 +152,29 @@ cdef void harm_do(World* w, const Fault* fault) noexcept nogil:
         count(w, COUNT_CLOCK_FAULTS)
         m.clock.unreadable_until_ns = fault.until_ns
     elif fault.kind == FAULT_CLOCK_FREEZE:
-        freeze(w, m, fault)
+        freeze_clock(w, m, fault)
     elif fault.kind == FAULT_CLOCK_RATE:
         if not m.clock.frozen:
             clock_change(w, m, fault.rate_ppm, False)
             host_restart_ticks(w, m)
     elif fault.kind == FAULT_CLOCK_JUMP:
-        jump(w, m, fault.value)
+        jump_clock(w, m, fault.value)
     elif fault.kind == FAULT_TRANSFER:
-        host_transfer(w, m, <uint64_t>fault.other + 1)
+        host_transfer_leadership(w, m, <uint64_t>fault.other + 1)
         if fault.until_ns:
-            cut(w, fault)
-    elif fault.kind == FAULT_CHANGE:
-        changes_propose(w, m, fault)
+            cut_links(w, fault)
+    elif fault.kind == FAULT_CONF_CHANGE:
+        propose_membership_change(w, m, fault)
     elif fault.kind == FAULT_STEP_DOWN:
         host_step_down(w, m)
-    elif fault.kind == FAULT_FORGET:
+    elif fault.kind == FAULT_FORGET_LEADER:
         host_forget_leader(w, m)
     elif fault.kind == FAULT_LATE_EXTENSION:
-        requests_capture_extension(w, m, fault.value)
+        requests_delay_extension(w, m, fault.value)
 
 
-cdef void harm_end(World* w, Event* event) noexcept nogil:
-    """Handles EV_RESUME, EV_RESTART and EV_THAW."""
+cdef void end_fault(World* w, Event* event) noexcept nogil:
+    """Handles EV_RESUME, EV_RESTART and EV_CLOCK_THAW."""
     cdef Member* m = &w.members[event.member]
     if event.kind == EV_RESUME:
         if event.incarnation == m.incarnation:
@@ -183,9 +183,9 @@ cdef void harm_end(World* w, Event* event) noexcept nogil:
         if not m.alive:
             if event.a:
                 set_clock(w, m, event.a, event.b)   # a reboot resets the clock
-                m.time_noted = False
+                m.time_saved = False
             host_start(w, m)
-    elif event.kind == EV_THAW:
+    elif event.kind == EV_CLOCK_THAW:
         if m.clock.frozen:
             clock_change(w, m, m.clock.rate_ppm, False)
             host_restart_ticks(w, m)

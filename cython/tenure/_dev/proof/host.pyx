@@ -18,27 +18,27 @@ from libc.string cimport memset
 from tenure._core.blob cimport blob_release
 from tenure._core.compiled cimport lease_new, lease_release
 from tenure._dev.proof.monitor cimport (
-    monitor_apply, monitor_leases, monitor_member, monitor_restart, monitor_step, monitor_transfer, violate,
+    monitor_apply, monitor_leases, monitor_member, monitor_receive, monitor_restart, monitor_transfer, record_violation,
 )
 from tenure._dev.proof.raft.compiled cimport (
     backlog_limit_ns, is_tracked, lease_on_vote, progress_of, raft_add_grant_word, raft_appended, raft_applied,
     raft_apply_conf_change, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_ready, raft_last_index,
-    raft_new, raft_note_progress, raft_ready, raft_step, raft_step_down, raft_tick, raft_transfer,
+    raft_new, raft_ready, raft_record_frame_progress, raft_step, raft_step_down, raft_tick, raft_transfer,
 )
 from tenure._dev.proof.raft.guards cimport GUARD_FRESH_CLOCK, GUARD_STALL, guard_on
 from tenure._dev.proof.raft.state cimport RaftConfig
 from tenure._dev.proof.raft.types cimport (
     ENTRY_NORMAL, ERR_INVARIANT, LEADER, MSG_SNAP, OK, Configuration, Entry, Ready, Snapshot, entries_release, ready_release,
 )
-from tenure._dev.proof.wall_clocks cimport note_time, recall_time
+from tenure._dev.proof.wall_clocks cimport restore_group_time, save_group_time
 from tenure._dev.proof.world cimport (
     COUNT_CRASHES, COUNT_DISK_FAILURES, COUNT_DISK_STEP_DOWNS, COUNT_FORGETS, COUNT_PAUSES, COUNT_PROGRESS, COUNT_RESTARTS,
-    COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_PUMP, EV_REQUEST, EV_RESTART, EV_SNAPSHOT_CAME,
-    EV_SNAPSHOT_GIVEN_UP, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK, INPUT_APPENDED, INPUT_APPLIED, INPUT_FORGET,
-    INPUT_PROGRESS, INPUT_READY, INPUT_START, INPUT_STEP, INPUT_STEP_DOWN, INPUT_STOP, INPUT_TICK, INPUT_TRANSFER,
-    PLANTED_BACKLOG_STAYS, PLANTED_LEASE_BY_PROGRESS, PLANTED_LOST_WAKEUP, PLANTED_SLOW_LEADER_STAYS, STATUS_FAIL,
-    TRACE_APPLIED, TRACE_CRASH, TRACE_PAUSE, VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, clock_now,
-    clock_span_to_true, count, message_free, random_below, random_between, random_next, world_input, world_schedule,
+    COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_PASS_END, EV_REQUEST, EV_RESTART,
+    EV_SNAPSHOT_RECEIVED, EV_SNAPSHOT_TIMEOUT, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK, INPUT_APPENDED, INPUT_APPLIED,
+    INPUT_FORGET_LEADER, INPUT_PROGRESS, INPUT_READY, INPUT_START, INPUT_STEP, INPUT_STEP_DOWN, INPUT_STOP, INPUT_TICK,
+    INPUT_TRANSFER, PLANTED_BACKLOG_STAYS, PLANTED_LEASE_BY_PROGRESS, PLANTED_LOST_WAKEUP, PLANTED_SLOW_LEADER_STAYS,
+    STATUS_FAIL, TRACE_APPLIED, TRACE_CRASH, TRACE_PAUSE, VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, clock_now,
+    clock_span_to_true, count, message_free, random_below, random_between, random_next, world_record_input, world_schedule,
     world_trace, world_trace_message,
 )
 
@@ -61,7 +61,7 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     config.check_quorum = w.profile.check_quorum != 0
     if guard_on(w.guards_off, PLANTED_SLOW_LEADER_STAYS):
         config.backlog_limit_ns = backlog_limit_ns(w.profile.election_ticks * w.profile.tick_ns)
-    config.has_turns = w.profile.turns != 0
+    config.campaigns_in_turns = w.profile.turns != 0
     config.pre_vote = w.profile.pre_vote != 0
     config.async_storage = True
     config.max_inflight_messages = <int32_t>w.profile.max_inflight_messages
@@ -78,9 +78,9 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     monitor_restart(w, m)
     m.incarnation += 1
     m.applied = 0
-    m.checked_until_ns = 0
+    m.cached_check_until_ns = 0
     m.ticked_ns = clock_now(w, m)
-    m.dumping = m.incoming = NULL
+    m.dumping_snapshot = m.incoming_snapshot = NULL
     m.lease = lease_new()
     if m.lease == NULL or not machine_reset(w, m):
         w.no_memory = True
@@ -99,20 +99,20 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
             w.no_memory = True
             return False
     m.raft = raft_new(
-        &config, &m.hard, configuration, recovered, &m.durable, m.applied, m.lease, clock_now(w, m))
+        &config, &m.hard, configuration, recovered, &m.durable_entries, m.applied, m.lease, clock_now(w, m))
     if m.raft == NULL:
         lease_release(m.lease)
         m.lease = NULL
-        violate(w, VIOLATION_LOG_ORDER, m, 0, m.hard.term, m.durable.size)
+        record_violation(w, VIOLATION_LOG_ORDER, m, 0, m.hard.term, m.durable_entries.size)
         return False
     m.grant = lease_new()
     if m.grant == NULL:
         w.no_memory = True
     raft_add_grant_word(m.raft, m.grant)
-    recall_time(m)
+    restore_group_time(m)
     m.alive = True
     m.paused = False
-    world_input(w, INPUT_START, m, <int64_t>config.seed, 0)
+    world_record_input(w, INPUT_START, m, <int64_t>config.seed, 0)
     if m.incarnation > 1:
         count(w, COUNT_RESTARTS)
         if w.now_ns < m.promise_true_until_ns:
@@ -130,21 +130,21 @@ cdef void host_stop(World* w, Member* m) noexcept nogil:
     m.alive = False
     m.paused = False
     decider_end(w, m)
-    note_time(m)
+    save_group_time(m)
     raft_free(m.raft)
     m.raft = NULL
     lease_release(m.lease)
     lease_release(m.grant)
     m.lease = m.grant = NULL
-    disk_forget_writes(m)
+    disk_discard_writes(m)
     entries_release(&m.apply_queue)
-    for i in range(m.deferred.size):
-        message_free(m.deferred.data[i].message)
-    m.deferred.clear()
+    for i in range(m.deferred_events.size):
+        message_free(m.deferred_events.data[i].message)
+    m.deferred_events.clear()
     m.proposals.clear()
     m.reads.clear()
     m.apply_scheduled = False
-    m.pump_scheduled = False
+    m.pass_end_scheduled = False
 
 
 cdef void host_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
@@ -159,14 +159,14 @@ cdef void host_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
         m.promise_true_until_ns = max(
             m.promise_true_until_ns, w.now_ns + clock_span_to_true(&m.clock, m.raft.promise_until_ns - now))
     survived = disk_crash(w, m, luck)
-    world_input(w, INPUT_STOP, m, <int64_t>survived, 0)
+    world_record_input(w, INPUT_STOP, m, <int64_t>survived, 0)
     break_connections(w, m)
     host_stop(w, m)
 
 
 cdef void fail_disk(World* w, Member* m) noexcept nogil:
     """Handle a failed sync: the member answers its callers, withdraws its lease and stops. A restart is scheduled."""
-    m.disk_fails = False
+    m.next_sync_fails = False
     count(w, COUNT_DISK_FAILURES)
     raft_fail(m.raft, ERR_INVARIANT)
     host_crash(w, m, random_next(&m.rng))
@@ -204,41 +204,41 @@ cdef void host_resume(World* w, Member* m) noexcept nogil:
     # With H08 off, the interrupted pass keeps using its stale clock reading.
     stale = 0
     if not guard_on(w.guards_off, GUARD_FRESH_CLOCK):
-        stale = <size_t>random_below(&m.rng, <int64_t>m.deferred.size + 1)
-    while i < m.deferred.size:      # handling an input may end the process
-        m.stale_reading = i < stale
-        event = m.deferred.data[i]
-        m.deferred.data[i].message = NULL
+        stale = <size_t>random_below(&m.rng, <int64_t>m.deferred_events.size + 1)
+    while i < m.deferred_events.size:  # handling an input may end the process
+        m.uses_stale_clock = i < stale
+        event = m.deferred_events.data[i]
+        m.deferred_events.data[i].message = NULL
         i += 1
         handle_member_event(w, m, &event)
         message_free(event.message)
         monitor_leases(w)
-    m.deferred.clear()
-    m.stale_reading = False
+    m.deferred_events.clear()
+    m.uses_stale_clock = False
 
 # ---- inputs
 
-cdef int64_t host_reading(World* w, Member* m) noexcept nogil:
+cdef int64_t host_read_clock(World* w, Member* m) noexcept nogil:
     """Read the member's clock for an input that is handled now. Call `host_after_input` after every input.
 
     H08 off: inputs queued during a pause get the reading from before it.
     """
-    if m.stale_reading:
-        return m.pass_now_ns
-    m.pass_now_ns = clock_now(w, m)
-    return m.pass_now_ns
+    if m.uses_stale_clock:
+        return m.last_input_ns
+    m.last_input_ns = clock_now(w, m)
+    return m.last_input_ns
 
 
-cdef void host_event(World* w, Member* m, Event* event) noexcept nogil:
+cdef void host_on_event(World* w, Member* m, Event* event) noexcept nogil:
     """Handle an event, or defer it during a pause. Afterwards, the caller frees `event.message` unless it is null."""
     if not m.alive or (event.incarnation != 0 and event.incarnation != m.incarnation):
         if event.kind == EV_REQUEST:
             operation_answer(w, m, event.a, STATUS_FAIL, 0)     # connection refused: nothing was submitted
         return
-    if event.kind == EV_DELIVER and <uint64_t>event.a <= w.discarded[event.message.from_ - 1][m.at]:
+    if event.kind == EV_DELIVER and <uint64_t>event.a <= w.discard_up_to[event.message.from_ - 1][m.at]:
         return
     if m.paused and event.kind != EV_TICK:
-        if not m.deferred.push(event[0]):
+        if not m.deferred_events.push(event[0]):
             w.no_memory = True
             return
         event.message = NULL
@@ -248,42 +248,42 @@ cdef void host_event(World* w, Member* m, Event* event) noexcept nogil:
 
 cdef void handle_member_event(World* w, Member* m, Event* event) noexcept nogil:
     cdef int64_t now
-    if event.kind == EV_DELIVER or event.kind == EV_SNAPSHOT_CAME:
+    if event.kind == EV_DELIVER or event.kind == EV_SNAPSHOT_RECEIVED:
         if event.message.type == MSG_SNAP:
             if event.kind == EV_DELIVER:
-                snapshots_keep_back(w, m, event)
+                snapshots_begin_transfer(w, m, event)
                 return
-            snapshots_came(w, m, event.message)
-        now = host_reading(w, m)
+            snapshots_on_received(w, m, event.message)
+        now = host_read_clock(w, m)
         world_trace_message(w, EV_DELIVER, m, event.message)
-        world_input(w, INPUT_STEP, m, <int64_t>event.message.from_ - 1, event.a)
-        monitor_step(w, m, event.message)
+        world_record_input(w, INPUT_STEP, m, <int64_t>event.message.from_ - 1, event.a)
+        monitor_receive(w, m, event.message)
         raft_step(m.raft, event.message, now)
         host_after_input(w, m)
     elif event.kind == EV_TICK:
         if not m.paused and event.a == <int64_t>m.tick_epoch:
             tick(w, m)
     elif event.kind == EV_SYNCED:
-        synced(w, m, <uint64_t>event.a)
+        on_disk_synced(w, m, <uint64_t>event.a)
     elif event.kind == EV_APPLY:
         apply_committed(w, m)
-    elif event.kind == EV_PUMP:
-        m.pump_scheduled = False
-        pump(w, m)
+    elif event.kind == EV_PASS_END:
+        m.pass_end_scheduled = False
+        take_and_process_ready(w, m)
     elif event.kind == EV_SNAPSHOT_WRITTEN:
-        snapshots_written(w, m, <uint64_t>event.a)
+        snapshots_on_written(w, m, <uint64_t>event.a)
         host_after_input(w, m)
-    elif event.kind == EV_SNAPSHOT_GIVEN_UP:
-        snapshots_given_up(w, m, <uint64_t>event.a, <uint64_t>event.b, host_reading(w, m))
+    elif event.kind == EV_SNAPSHOT_TIMEOUT:
+        snapshots_on_timeout(w, m, <uint64_t>event.a, <uint64_t>event.b, host_read_clock(w, m))
         host_after_input(w, m)
     else:
         w.serve(w, m, event)
 
 
-cdef bint is_reported(const World* w, const Member* m, const Member* by) noexcept nogil:
+cdef bint is_progress_reported(const World* w, const Member* m, const Member* by) noexcept nogil:
     """Whether the receiver of a leader's slow frame reports its progress."""
     return (
-        m.raft.role == LEADER and network_progresses(w, m.at, by.at) and by.alive and not by.paused
+        m.raft.role == LEADER and network_is_progressing(w, m.at, by.at) and by.alive and not by.paused
         and not network_is_blocked(w, by.at, m.at))
 
 
@@ -292,21 +292,21 @@ cdef void note_progress(World* w, Member* m) noexcept nogil:
     cdef int32_t i
     for i in range(w.count):
         peer = &w.members[i]
-        if not network_progresses(w, i, m.at) and not is_reported(w, m, peer):
+        if not network_is_progressing(w, i, m.at) and not is_progress_reported(w, m, peer):
             continue
         count(w, COUNT_PROGRESS)
-        world_input(w, INPUT_PROGRESS, m, <int64_t>peer.id, 0)
-        raft_note_progress(m.raft, peer.id)
+        world_record_input(w, INPUT_PROGRESS, m, <int64_t>peer.id, 0)
+        raft_record_frame_progress(m.raft, peer.id)
         if not guard_on(w.guards_off, PLANTED_LEASE_BY_PROGRESS):
             if m.raft.role == LEADER and progress_of(m.raft, peer.id) != NULL:
                 lease_on_vote(m.raft, progress_of(m.raft, peer.id))
 
 
 cdef void tick(World* w, Member* m) noexcept nogil:
-    cdef int64_t now = host_reading(w, m)
+    cdef int64_t now = host_read_clock(w, m)
     cdef uint64_t step_downs = m.raft.backlog_step_downs
     m.ticked_ns += w.profile.tick_ns
-    world_input(w, INPUT_TICK, m, 0, 0)
+    world_record_input(w, INPUT_TICK, m, 0, 0)
     raft_tick(m.raft, now)
     if m.raft.backlog_step_downs != step_downs and guard_on(w.guards_off, PLANTED_BACKLOG_STAYS):
         network_drop_queued(w, m)
@@ -319,7 +319,7 @@ cdef void tick(World* w, Member* m) noexcept nogil:
             and guard_on(w.guards_off, GUARD_STALL)):
         # Heartbeats would continue despite the stalled disk, so step down.
         count(w, COUNT_DISK_STEP_DOWNS)
-        world_input(w, INPUT_STEP_DOWN, m, 0, 0)
+        world_record_input(w, INPUT_STEP_DOWN, m, 0, 0)
         raft_step_down(m.raft, now)
     schedule_tick(w, m, w.profile.tick_ns)
     host_after_input(w, m)
@@ -330,30 +330,30 @@ cdef void host_after_input(World* w, Member* m) noexcept nogil:
     monitor_member(w, m)
     if m.proposals.size and (m.raft.role != LEADER or m.raft.term != m.proposals.data[0].term):
         answer_lost_proposals(w, m, m.proposals.data[m.proposals.size - 1].index)
-    if m.raft.failed != OK or m.pump_scheduled:
+    if m.raft.failed != OK or m.pass_end_scheduled:
         return
     if w.profile.pass_max_ns > 0:
-        m.pump_scheduled = True
-        event = world_schedule(w, w.now_ns + random_below(&m.rng, w.profile.pass_max_ns), EV_PUMP, m.at)
+        m.pass_end_scheduled = True
+        event = world_schedule(w, w.now_ns + random_below(&m.rng, w.profile.pass_max_ns), EV_PASS_END, m.at)
         event.incarnation = m.incarnation
     else:
-        pump(w, m)
+        take_and_process_ready(w, m)
 
 
-cdef bint take_ready(World* w, Member* m) noexcept nogil:
+cdef bint process_ready(World* w, Member* m) noexcept nogil:
     cdef Ready ready
     cdef DiskWrite write
     cdef size_t i
     memset(&ready, 0, sizeof(ready))
     memset(&write, 0, sizeof(write))
-    world_input(w, INPUT_READY, m, 0, 0)
+    world_record_input(w, INPUT_READY, m, 0, 0)
     if raft_ready(m.raft, &ready) != OK:
         ready_release(&ready)
         return False
     m.received = raft_last_index(m.raft)
     for i in range(ready.messages.size):
         if ready.messages.data[i].type == MSG_SNAP:
-            snapshots_sent(w, m, &ready.messages.data[i])
+            snapshots_on_sent(w, m, &ready.messages.data[i])
         network_send(w, m, &ready.messages.data[i])
     ready.messages.clear()
     for i in range(ready.reads.size):
@@ -383,15 +383,15 @@ cdef bint take_ready(World* w, Member* m) noexcept nogil:
     return True
 
 
-cdef void pump(World* w, Member* m) noexcept nogil:
+cdef void take_and_process_ready(World* w, Member* m) noexcept nogil:
     """Take the core's Ready and process it."""
     while m.raft.failed == OK and raft_has_ready(m.raft):
-        if not take_ready(w, m):
+        if not process_ready(w, m):
             return
         if w.profile.store and not raft_has_ready(m.raft):
-            decider_pass(w, m, host_reading(w, m))      # may propose entries
+            decider_pass(w, m, host_read_clock(w, m))   # may propose entries
     answer_reads(w, m)
-    disk_schedule(w, m)
+    disk_schedule_sync(w, m)
     schedule_apply(w, m)
 
 
@@ -400,27 +400,27 @@ cdef void pump(World* w, Member* m) noexcept nogil:
 cdef void finish_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
     """Report a durable write to the core, then send the messages that waited for the write."""
     cdef size_t i
-    world_input(w, INPUT_APPENDED, m, 1, 0)
-    raft_appended(m.raft, write.number, host_reading(w, m))
+    world_record_input(w, INPUT_APPENDED, m, 1, 0)
+    raft_appended(m.raft, write.number, host_read_clock(w, m))
     for i in range(write.after_append.size):
         network_send(w, m, &write.after_append.data[i])
     write.after_append.release()
 
 
-cdef void synced(World* w, Member* m, uint64_t number) noexcept nogil:
+cdef void on_disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
     cdef size_t i, done
-    if m.disk_fails:
+    if m.next_sync_fails:
         fail_disk(w, m)
         return
     if (not guard_on(w.guards_off, PLANTED_LOST_WAKEUP) and m.writes.size
             and w.now_ns - m.writes.data[0].queued_ns > w.profile.stall_limit_ns):
         return
-    done = disk_synced(w, m, number)
+    done = disk_complete_sync(w, m, number)
     for i in range(done):
         finish_write(w, m, &m.writes.data[i])
     m.writes.remove(0, done)
     host_after_input(w, m)
-    disk_schedule(w, m)
+    disk_schedule_sync(w, m)
 
 
 cdef void schedule_apply(World* w, Member* m) noexcept nogil:
@@ -434,7 +434,7 @@ cdef void schedule_apply(World* w, Member* m) noexcept nogil:
     event.incarnation = m.incarnation
 
 
-cdef void retire_replaced(World* w, const Configuration* c) noexcept nogil:
+cdef void retire_replaced_members(World* w, const Configuration* c) noexcept nogil:
     cdef int32_t i
     for i in range(w.count):
         if w.members[i].wiped and not w.members[i].retired and not is_tracked(c, w.members[i].id):
@@ -451,23 +451,23 @@ cdef void apply_committed(World* w, Member* m) noexcept nogil:
         return
     if w.profile.apply_max_ns > 0 and random_below(&m.rng, 2):
         batch = 1 + <size_t>random_below(&m.rng, <int64_t>batch)
-    if not machine_batch(w, m, m.apply_queue.data, batch):
+    if not machine_apply_batch(w, m, m.apply_queue.data, batch):
         w.stopped = True
         return
     for i in range(batch):
         entry = &m.apply_queue.data[i]
         monitor_apply(w, m, entry)
         if entry.kind != ENTRY_NORMAL:
-            raft_apply_conf_change(m.raft, entry, host_reading(w, m))
-            if w.profile.founding and entry.index == w.max_changed:
-                retire_replaced(w, &m.raft.configuration)
+            raft_apply_conf_change(m.raft, entry, host_read_clock(w, m))
+            if w.profile.founding and entry.index == w.max_conf_change_index:
+                retire_replaced_members(w, &m.raft.configuration)
         m.applied = entry.index
         answer_proposals(w, m, entry, machine_apply(w, m, entry))
         blob_release(entry.data)
     m.apply_queue.remove(0, batch)
     world_trace(w, TRACE_APPLIED, m, <int64_t>m.applied, 0)
-    world_input(w, INPUT_APPLIED, m, <int64_t>m.applied, 0)
-    raft_applied(m.raft, m.applied, host_reading(w, m))
+    world_record_input(w, INPUT_APPLIED, m, <int64_t>m.applied, 0)
+    raft_applied(m.raft, m.applied, host_read_clock(w, m))
     answer_reads(w, m)
     snapshots_after_apply(w, m)
     host_after_input(w, m)
@@ -476,11 +476,11 @@ cdef void apply_committed(World* w, Member* m) noexcept nogil:
 
 # ---- operators
 
-cdef void host_transfer(World* w, Member* m, uint64_t target) noexcept nogil:
+cdef void host_transfer_leadership(World* w, Member* m, uint64_t target) noexcept nogil:
     if not m.alive or m.paused:
         return
-    world_input(w, INPUT_TRANSFER, m, <int64_t>target, 0)
-    if raft_transfer(m.raft, target, host_reading(w, m)) == OK:
+    world_record_input(w, INPUT_TRANSFER, m, <int64_t>target, 0)
+    if raft_transfer(m.raft, target, host_read_clock(w, m)) == OK:
         if m.raft.transferee != 0:
             monitor_transfer(w, m, target)
         host_after_input(w, m)
@@ -489,8 +489,8 @@ cdef void host_transfer(World* w, Member* m, uint64_t target) noexcept nogil:
 cdef void host_step_down(World* w, Member* m) noexcept nogil:
     if not m.alive or m.paused:
         return
-    world_input(w, INPUT_STEP_DOWN, m, 0, 0)
-    if raft_step_down(m.raft, host_reading(w, m)) == OK:
+    world_record_input(w, INPUT_STEP_DOWN, m, 0, 0)
+    if raft_step_down(m.raft, host_read_clock(w, m)) == OK:
         count(w, COUNT_STEP_DOWNS)
         host_after_input(w, m)
 
@@ -498,6 +498,6 @@ cdef void host_step_down(World* w, Member* m) noexcept nogil:
 cdef void host_forget_leader(World* w, Member* m) noexcept nogil:
     if m.alive and not m.paused:
         count(w, COUNT_FORGETS)
-        world_input(w, INPUT_FORGET, m, 0, 0)
+        world_record_input(w, INPUT_FORGET_LEADER, m, 0, 0)
         raft_forget_leader(m.raft)
         host_after_input(w, m)

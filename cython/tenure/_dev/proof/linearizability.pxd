@@ -67,7 +67,7 @@ cdef extern from "tenure/_dev/proof/linearizability.hpp" namespace "tenure" nogi
     int lowest_bit(uint64_t word) noexcept
 
 
-cdef enum Verdict:
+cdef enum CheckOutcome:
     LINEARIZABLE = 0
     VIOLATION = 1
     UNDECIDED = 2
@@ -99,10 +99,10 @@ cdef struct Result:
 
 
 cdef struct Checker:
-    int64_t max_steps     # per key, beyond the steps of one pass without backtracking
-    int64_t max_bytes     # of memoised configurations, per key
+    int64_t max_steps       # per key, beyond the steps of one pass without backtracking
+    int64_t max_bytes       # of memoised configurations, per key
     Result result
-    Vec[uint32_t] prefix  # VIOLATION: the longest linearizable prefix, as indexes into the history, in a legal order
+    Vec[uint32_t] prefix    # VIOLATION: the longest linearizable prefix, as indexes into the history, in a legal order
     Vec[int64_t] undecided  # keys that hit a search limit
     # The remaining fields are private to the search.
     Vec[uint32_t] order
@@ -121,6 +121,6 @@ cdef struct Checker:
     size_t words
     size_t mask
     size_t position
-    size_t furthest
-    int64_t spent
-    int64_t allowed
+    size_t furthest_position
+    int64_t steps_spent
+    int64_t steps_allowed

@@ -43,8 +43,8 @@ cdef enum EventType:
     RETURN = 1
     RETIRE = 2
 
-cdef enum Remembered:
-    FRESH = 1
+cdef enum MemoResult:
+    NEWLY_SEEN = 1
     SEEN_BEFORE = 0
     BOUND_HIT = -1
     # or NO_MEMORY
@@ -60,7 +60,7 @@ cdef inline bint is_integer(int64_t word) noexcept nogil:
     return (word & 1) == 0 and word != word_absent()
 
 
-cdef inline bint legal(const HistoryItem* item, int64_t state, int64_t* after) noexcept nogil:
+cdef inline bint is_legal(const HistoryItem* item, int64_t state, int64_t* after) noexcept nogil:
     """Whether `item` may come next when the key holds `state`. Sets `after` to the resulting value."""
     cdef int64_t sum
     after[0] = state
@@ -86,7 +86,7 @@ cdef inline bint legal(const HistoryItem* item, int64_t state, int64_t* after) n
     return state == word_absent()
 
 
-cdef inline bint could_leave(const HistoryItem* item, int64_t word) noexcept nogil:
+cdef inline bint could_produce(const HistoryItem* item, int64_t word) noexcept nogil:
     """Whether `item` could produce `word` from some state. False positives are allowed."""
     if item.kind == OP_SET:
         return item.arg1 == word
@@ -106,7 +106,7 @@ cdef inline int64_t magnitude(int64_t value) noexcept nogil:
     return value if value >= 0 else -value
 
 
-cdef bint acceptable(const Operation* op) noexcept nogil:
+cdef bint is_well_formed(const Operation* op) noexcept nogil:
     if op.kind < OP_SET or op.kind > OP_DEL or op.status < STATUS_OK or op.status > STATUS_UNKNOWN:
         return False
     if (op.kind == OP_SET and op.arg1 == word_absent()) or (op.kind == OP_CAS and op.arg2 == word_absent()):
@@ -146,14 +146,14 @@ cdef bint integers_in_range(const Operation* ops, const uint32_t* order, size_t 
     return not counts or most + sums < INTEGER_LIMIT
 
 
-cdef bint saw(Checker* c, int64_t value, int64_t last) noexcept nogil:
+cdef bint record_observation(Checker* c, int64_t value, int64_t last) noexcept nogil:
     cdef Seen entry
     entry.value = value
     entry.last = last
     return c.seen.push(entry)
 
 
-cdef int prepare_unknown(Checker* c) noexcept nogil:
+cdef int prepare_unknown_ops(Checker* c) noexcept nogil:
     """Sets horizon and twin of the unknown operations (reductions 3 and 4)."""
     cdef int64_t any_value = BEFORE_ALL      # the last return of an operation that could observe any value
     cdef int64_t any_present = BEFORE_ALL    # the same, for any value but absence
@@ -169,7 +169,7 @@ cdef int prepare_unknown(Checker* c) noexcept nogil:
     for i in range(c.items.size):
         item = &c.items.data[i]
         if item.kind == OP_GET:
-            if not saw(c, item.out, item.ret):
+            if not record_observation(c, item.out, item.ret):
                 return NO_MEMORY
         elif item.kind == OP_INCR:
             increments = True
@@ -179,21 +179,22 @@ cdef int prepare_unknown(Checker* c) noexcept nogil:
                 any_text = max(any_text, item.ret)
             else:
                 before = item.out - integer_word(item.arg1)
-                if not saw(c, before, item.ret) or (before == 0 and not saw(c, word_absent(), item.ret)):
+                if (not record_observation(c, before, item.ret)
+                        or (before == 0 and not record_observation(c, word_absent(), item.ret))):
                     return NO_MEMORY
         elif item.kind == OP_CAS:
             if not item.unknown and item.out == 0:
                 any_value = max(any_value, item.ret)
-                if not saw(c, item.arg1, BEFORE_ALL):
+                if not record_observation(c, item.arg1, BEFORE_ALL):
                     return NO_MEMORY
             else:
                 before = NEVER if item.unknown else item.ret
-                if not saw(c, item.arg1, before):
+                if not record_observation(c, item.arg1, before):
                     return NO_MEMORY
         elif item.kind == OP_DEL and not item.unknown:
             if item.out == 1:
                 any_present = max(any_present, item.ret)
-            elif not saw(c, word_absent(), item.ret):
+            elif not record_observation(c, word_absent(), item.ret):
                 return NO_MEMORY
     sort_seen(c.seen.data, c.seen.size)
     c.scratch.clear()
@@ -271,7 +272,7 @@ cdef int load_key(Checker* c, const Operation* ops, const uint32_t* order, size_
         any_unknown = any_unknown or item.unknown
         if not c.items.push(item):
             return NO_MEMORY
-    if any_unknown and prepare_unknown(c) != 0:
+    if any_unknown and prepare_unknown_ops(c) != 0:
         return NO_MEMORY
     for i in range(c.items.size):
         at = &c.items.data[i]
@@ -310,7 +311,7 @@ cdef int load_key(Checker* c, const Operation* ops, const uint32_t* order, size_
 # ---- memoised configurations -------------------------------------------------------------------------------------------
 # A configuration is `words + 2` integers: event and "the last change was an unknown operation", value, placed bits.
 
-cdef inline uint64_t digest(const uint64_t* config, size_t size) noexcept nogil:
+cdef inline uint64_t hash_config(const uint64_t* config, size_t size) noexcept nogil:
     cdef uint64_t h = 0x9e3779b97f4a7c15u
     cdef size_t i
     for i in range(size):
@@ -319,8 +320,8 @@ cdef inline uint64_t digest(const uint64_t* config, size_t size) noexcept nogil:
     return h
 
 
-cdef int remember(Checker* c, uint32_t* index) noexcept nogil:
-    """Memoise the configuration that was written just past the end of `configs`. Returns a `Remembered` code."""
+cdef int memoise_config(Checker* c, uint32_t* index) noexcept nogil:
+    """Memoise the configuration that was written just past the end of `configs`. Returns a `MemoResult` code."""
     cdef size_t size = c.words + 2
     cdef size_t count = c.configs.size // size
     cdef uint64_t* fresh = c.configs.data + c.configs.size
@@ -333,13 +334,13 @@ cdef int remember(Checker* c, uint32_t* index) noexcept nogil:
         c.mask = c.mask * 2 + 1
         memset(c.table.data, 0, (c.mask + 1) * sizeof(uint32_t))
         for i in range(count):
-            slot = <size_t> digest(c.configs.data + i * size, size) & c.mask
+            slot = <size_t> hash_config(c.configs.data + i * size, size) & c.mask
             while c.table.data[slot]:
                 slot = (slot + 1) & c.mask
             c.table.data[slot] = <uint32_t> (i + 1)
     if <int64_t> ((c.configs.size + size) * 8) > c.max_bytes:
         return BOUND_HIT
-    slot = <size_t> digest(fresh, size) & c.mask
+    slot = <size_t> hash_config(fresh, size) & c.mask
     while c.table.data[slot]:
         if memcmp(c.configs.data + (c.table.data[slot] - 1) * size, fresh, size * 8) == 0:
             return SEEN_BEFORE
@@ -347,12 +348,12 @@ cdef int remember(Checker* c, uint32_t* index) noexcept nogil:
     c.table.data[slot] = <uint32_t> (count + 1)
     c.configs.size += size
     index[0] = <uint32_t> count
-    return FRESH
+    return NEWLY_SEEN
 
 
 # ---- the walk ----------------------------------------------------------------------------------------------------------
 
-cdef inline bint is_set(const uint64_t* bits, int32_t slot) noexcept nogil:
+cdef inline bint test_slot_bit(const uint64_t* bits, int32_t slot) noexcept nogil:
     return (bits[slot >> 6] >> (slot & 63)) & 1
 
 
@@ -360,11 +361,11 @@ cdef inline void set_slot_bit(uint64_t* bits, int32_t slot) noexcept nogil:
     bits[slot >> 6] |= (<uint64_t> 1) << (slot & 63)
 
 
-cdef inline void drop(uint64_t* bits, int32_t slot) noexcept nogil:
+cdef inline void clear_slot_bit(uint64_t* bits, int32_t slot) noexcept nogil:
     bits[slot >> 6] &= ~((<uint64_t> 1) << (slot & 63))
 
 
-cdef inline void enter(Checker* c, uint32_t number) noexcept nogil:
+cdef inline void add_live_operation(Checker* c, uint32_t number) noexcept nogil:
     cdef HistoryItem* item = &c.items.data[number]
     c.slots.data[item.slot] = <int32_t> number
     set_slot_bit(c.live.data, item.slot)
@@ -372,10 +373,10 @@ cdef inline void enter(Checker* c, uint32_t number) noexcept nogil:
         set_slot_bit(c.observing.data, item.slot)
 
 
-cdef inline void leave(Checker* c, uint32_t number) noexcept nogil:
+cdef inline void remove_live_operation(Checker* c, uint32_t number) noexcept nogil:
     cdef int32_t slot = c.items.data[number].slot
-    drop(c.live.data, slot)
-    drop(c.observing.data, slot)
+    clear_slot_bit(c.live.data, slot)
+    clear_slot_bit(c.observing.data, slot)
 
 
 cdef void rewind(Checker* c, size_t position) noexcept nogil:
@@ -385,9 +386,9 @@ cdef void rewind(Checker* c, size_t position) noexcept nogil:
         c.position -= 1
         event = &c.events.data[c.position]
         if event.type == CALL:
-            leave(c, event.item)
+            remove_live_operation(c, event.item)
         else:
-            enter(c, event.item)
+            add_live_operation(c, event.item)
 
 
 cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noexcept nogil:
@@ -401,7 +402,7 @@ cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noe
         while rest:
             slot = <int32_t> (w * 64) + lowest_bit(rest)
             rest &= rest - 1
-            if legal(&c.items.data[c.slots.data[slot]], state, &after):
+            if is_legal(&c.items.data[c.slots.data[slot]], state, &after):
                 set_slot_bit(c.placed.data, slot)
                 any_placed[0] = True
                 if not c.path.push(<uint32_t> c.slots.data[slot]):
@@ -409,7 +410,7 @@ cdef inline int place_observers(Checker* c, int64_t state, bint* any_placed) noe
     return 0
 
 
-cdef bint hopeless(Checker* c, const HistoryItem* blocked, int64_t state) noexcept nogil:
+cdef bint is_dead_end(Checker* c, const HistoryItem* blocked, int64_t state) noexcept nogil:
     """Whether `blocked` needs a value that the key does not hold, and that no unplaced live operation could write."""
     cdef size_t w
     cdef uint64_t rest
@@ -428,21 +429,21 @@ cdef bint hopeless(Checker* c, const HistoryItem* blocked, int64_t state) noexce
         while rest:
             item = &c.items.data[c.slots.data[w * 64 + lowest_bit(rest)]]
             rest &= rest - 1
-            if could_leave(item, wanted):
+            if could_produce(item, wanted):
                 return False
     return True
 
 
 cdef inline bint may_place(Checker* c, const HistoryItem* item, int64_t state, bint unmet, int64_t* after) noexcept nogil:
     """Whether `item` is legal in `state`, and reductions 2 and 4 allow placing it."""
-    if (unmet and item.blind) or not legal(item, state, after):
+    if (unmet and item.blind) or not is_legal(item, state, after):
         return False
     if item.unknown:
-        return after[0] != state and (item.twin < 0 or is_set(c.placed.data, c.items.data[item.twin].slot))
+        return after[0] != state and (item.twin < 0 or test_slot_bit(c.placed.data, c.items.data[item.twin].slot))
     return True
 
 
-cdef int branch(Checker* c, const HistoryItem* blocked, int64_t state, bint unmet) noexcept nogil:
+cdef int push_candidates(Checker* c, const HistoryItem* blocked, int64_t state, bint unmet) noexcept nogil:
     """Puts every possible next operation on the stack, the most promising on top. 0, BOUND_HIT or NO_MEMORY."""
     cdef size_t w
     cdef uint64_t rest
@@ -460,7 +461,7 @@ cdef int branch(Checker* c, const HistoryItem* blocked, int64_t state, bint unme
                 item = &c.items.data[frame.item]
                 if not may_place(c, item, state, unmet, &after):
                     continue
-                this_rank = 2 if item == blocked else 1 if legal(blocked, after, &ignored) else 0
+                this_rank = 2 if item == blocked else 1 if is_legal(blocked, after, &ignored) else 0
                 if this_rank != rank:
                     continue
                 if not c.configs.reserve(c.configs.size + c.words + 2):
@@ -470,17 +471,17 @@ cdef int branch(Checker* c, const HistoryItem* blocked, int64_t state, bint unme
                 config[1] = <uint64_t> after
                 memcpy(config + 2, c.placed.data, c.words * 8)
                 set_slot_bit(config + 2, item.slot)
-                c.spent += 1
-                kept = remember(c, &frame.config)
+                c.steps_spent += 1
+                kept = memoise_config(c, &frame.config)
                 if kept < 0:
                     return kept
                 frame.path_size = <uint32_t> c.path.size
-                if kept == FRESH and not c.stack.push(frame):
+                if kept == NEWLY_SEEN and not c.stack.push(frame):
                     return NO_MEMORY
     return 0
 
 
-cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
+cdef int search_key(Checker* c, bint stop_at_furthest) noexcept nogil:
     """Search one key.
 
     With `stop_at_furthest`, repeat a failed search up to its furthest dead end, which `path` and `result` then describe.
@@ -511,22 +512,22 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
     c.path.clear()
     c.position = 0
     while c.position < c.events.size:
-        c.spent += 1
-        if c.spent > c.allowed:
+        c.steps_spent += 1
+        if c.steps_spent > c.steps_allowed:
             return UNDECIDED
         event = &c.events.data[c.position]
         item = &c.items.data[event.item]
         if event.type == CALL:
-            enter(c, event.item)
+            add_live_operation(c, event.item)
             c.position += 1
-            if item.observer and legal(item, state, &after):
+            if item.observer and is_legal(item, state, &after):
                 set_slot_bit(c.placed.data, item.slot)
                 if not c.path.push(event.item):
                     return NO_MEMORY
             continue
-        if event.type == RETIRE or is_set(c.placed.data, item.slot):
-            leave(c, event.item)
-            drop(c.placed.data, item.slot)
+        if event.type == RETIRE or test_slot_bit(c.placed.data, item.slot):
+            remove_live_operation(c, event.item)
+            clear_slot_bit(c.placed.data, item.slot)
             c.position += 1
             continue
         # An operation must be placed before the search can pass this return.
@@ -542,7 +543,7 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
                     if only == NULL:
                         only = &c.items.data[c.slots.data[slot]]
                         next_state = after
-        if choices and hopeless(c, item, state):
+        if choices and is_dead_end(c, item, state):
             choices = 0
         if choices == 1:
             set_slot_bit(c.placed.data, only.slot)
@@ -555,14 +556,14 @@ cdef int walk(Checker* c, bint stop_at_furthest) noexcept nogil:
             unmet = only.unknown and not met
             continue
         if choices == 0:
-            if stop_at_furthest and c.position == c.furthest:
+            if stop_at_furthest and c.position == c.furthest_position:
                 c.result.operation = item.source
                 c.result.state = state
                 return VIOLATION
-            if c.position > c.furthest:
-                c.furthest = c.position
+            if c.position > c.furthest_position:
+                c.furthest_position = c.position
         else:
-            code = branch(c, item, state, unmet)
+            code = push_candidates(c, item, state, unmet)
             if code != 0:
                 return UNDECIDED if code == BOUND_HIT else NO_MEMORY
         if c.stack.size == 0:
@@ -588,17 +589,17 @@ cdef int check_key(Checker* c, const Operation* ops, const uint32_t* order, size
     cdef size_t i
     if load_key(c, ops, order, count) != 0:
         return NO_MEMORY
-    c.spent = 0
-    c.allowed = c.max_steps + <int64_t> c.events.size * 2
-    c.furthest = 0
-    verdict = walk(c, False)
-    c.result.steps += c.spent
+    c.steps_spent = 0
+    c.steps_allowed = c.max_steps + <int64_t> c.events.size * 2
+    c.furthest_position = 0
+    verdict = search_key(c, False)
+    c.result.steps += c.steps_spent
     if verdict != VIOLATION:
         return verdict
     # Repeat the search up to its furthest point. This costs no more than the first run.
-    c.spent = 0
-    c.allowed = NEVER
-    if walk(c, True) != VIOLATION:
+    c.steps_spent = 0
+    c.steps_allowed = NEVER
+    if search_key(c, True) != VIOLATION:
         return NO_MEMORY
     c.prefix.clear()
     for i in range(c.path.size):
@@ -644,7 +645,7 @@ cdef int checker_run(Checker* checker, const Operation* ops, size_t count) noexc
     if not checker.order.reserve(count):
         return NO_MEMORY
     for i in range(count):
-        if not acceptable(&ops[i]):
+        if not is_well_formed(&ops[i]):
             checker.result.operation = <int64_t> i
             return BAD_INPUT
         checker.order.data[i] = <uint32_t> i

@@ -14,7 +14,7 @@ from tenure._core.blob cimport Blob, blob_new
 from tenure._dev.proof.raft.compiled cimport raft_fail
 from tenure._dev.proof.raft.types cimport ERR_INVARIANT, Entry
 from tenure._dev.proof.world cimport (
-    COUNT_DUPLICATES_REFUSED, OP_CAS, OP_INCR, OP_SET, Command, Member, Register, Session, World, absent, count,
+    COUNT_DUPLICATES_REFUSED, OP_CAS, OP_INCR, OP_SET, Command, Member, Register, Session, World, absent_value, count,
 )
 
 
@@ -29,14 +29,14 @@ cdef bint machine_reset(World* w, Member* m) noexcept nogil:
     return w.machines.create(w.machines.context, m.at)
 
 
-cdef Blob* machine_payload(World* w, const Command* command) noexcept nogil:
+cdef Blob* machine_encode_command(World* w, const Command* command) noexcept nogil:
     """Returns null if out of memory."""
     if w.machines.context != NULL:
         return w.machines.payload(w.machines.context, command.operation, command)
     return blob_new(<const char*>command, <uint32_t>sizeof(Command))
 
 
-cdef bint machine_command(const Entry* entry, Command* command) noexcept nogil:
+cdef bint machine_decode_command(const Entry* entry, Command* command) noexcept nogil:
     """False for an entry that carries no command."""
     if entry.kind != 0 or entry.data == NULL or entry.data.size < sizeof(Command):
         return False
@@ -44,7 +44,7 @@ cdef bint machine_command(const Entry* entry, Command* command) noexcept nogil:
     return True
 
 
-cdef Register* register_of(World* w, Member* m, int64_t key) noexcept nogil:
+cdef Register* get_or_add_register(World* w, Member* m, int64_t key) noexcept nogil:
     cdef Register none
     memset(&none, 0, sizeof(none))
     while m.registers.size <= <size_t>key:
@@ -54,7 +54,7 @@ cdef Register* register_of(World* w, Member* m, int64_t key) noexcept nogil:
     return &m.registers.data[key]
 
 
-cdef Session* session_of(World* w, Member* m, int64_t number) noexcept nogil:
+cdef Session* get_or_add_session(World* w, Member* m, int64_t number) noexcept nogil:
     cdef Session none
     memset(&none, 0, sizeof(none))
     while m.sessions.size <= <size_t>number:
@@ -64,7 +64,7 @@ cdef Session* session_of(World* w, Member* m, int64_t number) noexcept nogil:
     return &m.sessions.data[number]
 
 
-cdef int64_t take_effect(Register* register, const Command* command) noexcept nogil:
+cdef int64_t apply_to_register(Register* register, const Command* command) noexcept nogil:
     cdef bint was_present = register.present
     if command.kind == OP_SET:
         register.present = True
@@ -75,7 +75,7 @@ cdef int64_t take_effect(Register* register, const Command* command) noexcept no
         register.present = True
         return register.value
     if command.kind == OP_CAS:
-        if (register.value if was_present else absent()) != command.expected:
+        if (register.value if was_present else absent_value()) != command.expected:
             return 0
         register.present = True
         register.value = command.value
@@ -85,7 +85,7 @@ cdef int64_t take_effect(Register* register, const Command* command) noexcept no
     return 1 if was_present else 0
 
 
-cdef bint machine_batch(World* w, Member* m, const Entry* entries, size_t size) noexcept nogil:
+cdef bint machine_apply_batch(World* w, Member* m, const Entry* entries, size_t size) noexcept nogil:
     """Pass a batch to a user's state machine. Then call `machine_apply` for each entry, in order."""
     if w.machines.context == NULL:
         return True
@@ -101,13 +101,13 @@ cdef int64_t machine_apply(World* w, Member* m, const Entry* entry) noexcept nog
         if not decider_apply(w, m, entry):
             raft_fail(m.raft, ERR_INVARIANT)
         return 0
-    if not machine_command(entry, &command):
+    if not machine_decode_command(entry, &command):
         return 0
     if w.machines.context != NULL:
         return command.operation
-    register = register_of(w, m, command.key)
+    register = get_or_add_register(w, m, command.key)
     if command.session != 0:
-        session = session_of(w, m, command.session)
+        session = get_or_add_session(w, m, command.session)
         if session == NULL:
             return 0
         if session.operation >= command.operation:
@@ -115,7 +115,7 @@ cdef int64_t machine_apply(World* w, Member* m, const Entry* entry) noexcept nog
             return session.result
     if register == NULL:
         return 0
-    result = take_effect(register, &command)
+    result = apply_to_register(register, &command)
     if session != NULL:
         session.operation = command.operation
         session.result = result
@@ -132,7 +132,7 @@ cdef int64_t machine_read(World* w, Member* m, int64_t operation) noexcept nogil
         return operation
     if <size_t>key < m.registers.size and m.registers.data[key].present:
         return m.registers.data[key].value
-    return absent()
+    return absent_value()
 
 
 cdef bint machine_can_dump(const World* w) noexcept nogil:

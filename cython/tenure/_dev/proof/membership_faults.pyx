@@ -20,14 +20,16 @@ from tenure._dev.proof.raft.types cimport (
     CHANGE_ADD_LEARNER, CHANGE_ADD_VOTER, CHANGE_REMOVE, OK, REFUSED_LOST_DISK, TRANSITION_AUTO, TRANSITION_EXPLICIT,
     TRANSITION_IMPLICIT, ConfChange, Configuration,
 )
-from tenure._dev.proof.world cimport FAULT_CHANGE, INPUT_CHANGE, Fault, Member, World, random_below, world_input
+from tenure._dev.proof.world cimport (
+    FAULT_CONF_CHANGE, INPUT_CONF_CHANGE, Fault, Member, World, random_below, world_record_input,
+)
 
 
-cdef int64_t packed(int kind, uint64_t id) noexcept nogil:
+cdef int64_t pack_change(int kind, uint64_t id) noexcept nogil:
     return <int64_t>(((kind + 1) << 4) | <int>id)
 
 
-cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* voters) noexcept nogil:
+cdef int64_t choose_change(World* w, const Configuration* c, uint64_t id, int32_t* voters) noexcept nogil:
     """Choose a valid change for this process; 0 = none. `voters` counts the voters that would remain."""
     cdef uint64_t* rng = &w.faults_random
     cdef bint votes = ids_contain(c.voters, c.voters_count, id)
@@ -37,18 +39,18 @@ cdef int64_t one_change(World* w, const Configuration* c, uint64_t id, int32_t* 
         if voters[0] <= w.profile.least_voters:
             return 0
         voters[0] -= 1
-        return packed(CHANGE_ADD_LEARNER if draw == 0 else CHANGE_REMOVE, id)
+        return pack_change(CHANGE_ADD_LEARNER if draw == 0 else CHANGE_REMOVE, id)
     if learns and draw == 0:
-        return packed(CHANGE_REMOVE, id)
+        return pack_change(CHANGE_REMOVE, id)
     if w.profile.founding and (w.members[id - 1].wiped or not learns):
-        return 0 if w.members[id - 1].wiped else packed(CHANGE_ADD_LEARNER, id)     # no id is reused; join as a learner
+        return 0 if w.members[id - 1].wiped else pack_change(CHANGE_ADD_LEARNER, id)  # no id is reused; join as a learner
     if learns or draw < 2:
         voters[0] += 1
-        return packed(CHANGE_ADD_VOTER, id)
-    return packed(CHANGE_ADD_LEARNER, id)
+        return pack_change(CHANGE_ADD_VOTER, id)
+    return pack_change(CHANGE_ADD_LEARNER, id)
 
 
-cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcept nogil:
+cdef bint draw_membership_change(World* w, Fault* fault, const Configuration* c) noexcept nogil:
     """Returns False if no change is possible now."""
     cdef uint64_t* rng = &w.faults_random
     cdef int32_t voters = c.voters_count, wanted = 1, i, taken = 0
@@ -57,14 +59,14 @@ cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcep
     fault.direction = TRANSITION_AUTO
     if c.outgoing_count:
         return True     # leave the joint configuration; the core refuses if it leaves automatically
-    if one_is_lost(w, c):
+    if any_voter_lost_disk(w, c):
         return False    # all other voters are needed until the lost one is replaced
     if random_below(rng, 100) < w.profile.joint_percent:
         wanted = 1 + <int32_t>random_below(rng, 3)
         fault.direction = TRANSITION_IMPLICIT if random_below(rng, 2) else TRANSITION_EXPLICIT
     for i in range(w.count):
         id = (first + <uint64_t>i) % <uint64_t>w.count + 1
-        change = one_change(w, c, id, &voters)
+        change = choose_change(w, c, id, &voters)
         if change != 0:
             fault.value |= change << (8 * taken)
             taken += 1
@@ -73,7 +75,7 @@ cdef bint changes_decide(World* w, Fault* fault, const Configuration* c) noexcep
     return taken > 0
 
 
-cdef bint one_is_lost(const World* w, const Configuration* c) noexcept nogil:
+cdef bint any_voter_lost_disk(const World* w, const Configuration* c) noexcept nogil:
     cdef int32_t i
     for i in range(c.voters_count):
         if w.profile.founding and disk_is_blank(&w.members[c.voters[i] - 1]):
@@ -81,7 +83,7 @@ cdef bint one_is_lost(const World* w, const Configuration* c) noexcept nogil:
     return False
 
 
-cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noexcept nogil:
+cdef bint can_lose_disk(World* w, const Member* m, const Member* leader) noexcept nogil:
     """Whether `m` may lose its disk: founding is on, and no acknowledged write would be lost, whatever else crashes."""
     cdef const Configuration* c
     if not w.profile.founding or m.wiped:
@@ -91,24 +93,24 @@ cdef bint changes_can_spare(World* w, const Member* m, const Member* leader) noe
             return False
         w.founder_lost_disk = True
         return True
-    if leader == NULL or leader.raft.configuration_index < w.max_changed:
+    if leader == NULL or leader.raft.configuration_index < w.max_conf_change_index:
         return False
     if leader.raft.pending_change_index > leader.raft.log.applied:
         return False    # a pending change may need this member
     c = &leader.raft.configuration
-    if c.outgoing_count or c.voters_count < 3 or one_is_lost(w, c):
+    if c.outgoing_count or c.voters_count < 3 or any_voter_lost_disk(w, c):
         return False
     return ids_contain(c.voters, c.voters_count, m.id)
 
 
-cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil:
+cdef bint draw_voter_replacement(World* w, Fault* fault, Member* leader) noexcept nogil:
     """Replaces a voter that lost its disk: a spare becomes a learner, then takes its place in one joint change. Turns
     `fault` into that change. Returns False if no replacement is needed or possible yet.
     """
     cdef const Configuration* c = &leader.raft.configuration
     cdef uint64_t lost = 0, id
     cdef int32_t i
-    fault.kind = FAULT_CHANGE
+    fault.kind = FAULT_CONF_CHANGE
     fault.direction = TRANSITION_AUTO
     for i in range(c.voters_count):
         if raft_refusal(leader.raft, c.voters[i]) == REFUSED_LOST_DISK:
@@ -118,18 +120,18 @@ cdef bint changes_replace(World* w, Fault* fault, Member* leader) noexcept nogil
     for i in range(c.learners_count):
         id = c.learners[i]
         if not w.members[id - 1].wiped and progress_of(leader.raft, id).match + 100 > raft_last_index(leader.raft):
-            fault.value = packed(CHANGE_ADD_VOTER, id) | packed(CHANGE_REMOVE, lost) << 8
+            fault.value = pack_change(CHANGE_ADD_VOTER, id) | pack_change(CHANGE_REMOVE, lost) << 8
             return True
     if c.learners_count:
         return False    # the learner has not caught up
     for i in range(w.count):
         if not w.members[i].wiped and w.members[i].alive and raft_is_blank(w.members[i].raft):
-            fault.value = packed(CHANGE_ADD_LEARNER, <uint64_t>i + 1)
+            fault.value = pack_change(CHANGE_ADD_LEARNER, <uint64_t>i + 1)
             return not ids_contain(c.voters, c.voters_count, <uint64_t>i + 1)
     return False
 
 
-cdef void changes_propose(World* w, Member* m, const Fault* fault) noexcept nogil:
+cdef void propose_membership_change(World* w, Member* m, const Fault* fault) noexcept nogil:
     cdef ConfChange change
     cdef int64_t left = fault.value
     cdef uint64_t index = 0
@@ -143,6 +145,6 @@ cdef void changes_propose(World* w, Member* m, const Fault* fault) noexcept nogi
         change.changes[change.count].kind = <uint8_t>(((left >> 4) & 15) - 1)
         change.count += 1
         left >>= 8
-    world_input(w, INPUT_CHANGE, m, fault.value, fault.direction)
-    raft_propose_conf_change(m.raft, &change, host_reading(w, m), &index, &refused)
+    world_record_input(w, INPUT_CONF_CHANGE, m, fault.value, fault.direction)
+    raft_propose_conf_change(m.raft, &change, host_read_clock(w, m), &index, &refused)
     host_after_input(w, m)

@@ -3,7 +3,7 @@
 from tenure._dev.proof.model_state cimport Invariant, LogEntry, State, Steps, World
 
 
-cdef void model_start(const World* w, State* s) noexcept nogil
+cdef void model_initial_state(const World* w, State* s) noexcept nogil
 cdef bint model_successors(const World* w, const State* s, Steps* steps) noexcept nogil
 cdef Invariant model_violation(const World* w, const State* s) noexcept nogil
 cdef bint has_valid_lease(const World* w, const State* s) noexcept nogil

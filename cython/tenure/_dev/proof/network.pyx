@@ -12,13 +12,14 @@ from libc.string cimport memset
 from tenure._dev.proof.monitor cimport monitor_send
 from tenure._dev.proof.raft.types cimport MSG_TIMEOUT_NOW, MSG_VOTE_RESP, Message, message_release
 from tenure._dev.proof.world cimport (
-    COUNT_DROPPED, COUNT_DUPLICATED, COUNT_HELD, COUNT_MESSAGES, EV_DELIVER, FATE_DROPPED, FATE_DUPLICATED, FATE_HELD,
-    MAX_SIM_MEMBERS, MESSAGE_TYPES, STREAM_LINK, TRACE_SEND, Event, Fate, Member, World, count, message_copy, message_take,
-    random_below, random_between, random_hit, stream_of, world_schedule, world_trace_message,
+    COUNT_DROPPED, COUNT_DUPLICATED, COUNT_HELD, COUNT_MESSAGES, EV_DELIVER, MAX_SIM_MEMBERS, MESSAGE_FAULT_DROP,
+    MESSAGE_FAULT_DUPLICATE, MESSAGE_FAULT_HOLD, MESSAGE_TYPES, STREAM_LINK, TRACE_SEND, Event, Fate, Member, World, count,
+    message_copy, message_move_to_heap, random_below, random_between, random_chance, seed_stream, world_schedule,
+    world_trace_message,
 )
 
 
-cdef void in_flight(World* w, int32_t to, Message* message, int64_t delay, uint64_t number) noexcept nogil:
+cdef void schedule_delivery(World* w, int32_t to, Message* message, int64_t delay, uint64_t number) noexcept nogil:
     cdef Event* event
     if message == NULL:
         w.no_memory = True
@@ -28,58 +29,59 @@ cdef void in_flight(World* w, int32_t to, Message* message, int64_t delay, uint6
     event.a = <int64_t>number
 
 
-cdef void network_take_fates(World* w) noexcept nogil:
-    """Index a replay's recorded message faults. `World.fates` must be filled and sorted."""
-    cdef int32_t i, position = <int32_t>w.fates.size
+cdef void network_index_faults(World* w) noexcept nogil:
+    """Index a replay's recorded message faults. `World.message_faults` must be filled and sorted."""
+    cdef int32_t i, position = <int32_t>w.message_faults.size
     cdef const Fate* fate
     for i in range(MAX_SIM_MEMBERS * MAX_SIM_MEMBERS * MESSAGE_TYPES):
-        (&w.next_fate[0][0][0])[i] = position
+        (&w.next_message_fault[0][0][0])[i] = position
     while position > 0:
         position -= 1
-        fate = &w.fates.data[position]
-        w.next_fate[fate.from_][fate.to][fate.type] = position
+        fate = &w.message_faults.data[position]
+        w.next_message_fault[fate.from_][fate.to][fate.type] = position
 
 
-cdef bint recorded_fate(World* w, int32_t from_, int32_t to, const Message* message, Fate* fate) noexcept nogil:
-    cdef int32_t* position = &w.next_fate[from_][to][message.type]
+cdef bint replay_message_fault(World* w, int32_t from_, int32_t to, const Message* message, Fate* fate) noexcept nogil:
+    cdef int32_t* position = &w.next_message_fault[from_][to][message.type]
     cdef const Fate* next
-    if <size_t>position[0] >= w.fates.size:
+    if <size_t>position[0] >= w.message_faults.size:
         return False
-    next = &w.fates.data[position[0]]
+    next = &w.message_faults.data[position[0]]
     if next.from_ != from_ or next.to != to or next.type != message.type or next.at_ns > w.now_ns:
         return False
-    if next.at_ns == w.now_ns and next.nth > w.left_before[from_][to][message.type]:
+    if next.at_ns == w.now_ns and next.nth > w.sent_at_same_time[from_][to][message.type]:
         return False
     position[0] += 1
     fate[0] = next[0]
     return True
 
 
-cdef bint drawn_fate(World* w, int32_t from_, int32_t to, const Message* message, uint64_t* rng, Fate* fate) noexcept nogil:
+cdef bint draw_message_fault(
+        World* w, int32_t from_, int32_t to, const Message* message, uint64_t* rng, Fate* fate) noexcept nogil:
     cdef bint held
-    if w.calm:
+    if w.faults_paused:
         return False
-    held = random_hit(rng, w.profile.hold_ppm)
+    held = random_chance(rng, w.profile.hold_ppm)
     fate.held_ns = random_below(rng, w.profile.hold_max_ns)
-    if random_hit(rng, w.profile.drop_ppm):
-        fate.what += FATE_DROPPED
-    if random_hit(rng, w.profile.duplicate_ppm):
-        fate.what += FATE_DUPLICATED
+    if random_chance(rng, w.profile.drop_ppm):
+        fate.what += MESSAGE_FAULT_DROP
+    if random_chance(rng, w.profile.duplicate_ppm):
+        fate.what += MESSAGE_FAULT_DUPLICATE
     if message.type == MSG_TIMEOUT_NOW:
         held = held or random_below(rng, 100) < w.profile.hold_timeout_now_percent
     elif message.type == MSG_VOTE_RESP:
         held = held or random_below(rng, 100) < w.profile.hold_vote_percent
     if held:
-        fate.what += FATE_HELD
+        fate.what += MESSAGE_FAULT_HOLD
     if fate.what == 0:
         return False
     if w.recording:
         fate.at_ns = w.now_ns
-        fate.nth = w.left_before[from_][to][message.type]
+        fate.nth = w.sent_at_same_time[from_][to][message.type]
         fate.type = message.type
         fate.from_ = from_
         fate.to = to
-        if not w.fates.push(fate[0]):
+        if not w.message_faults.push(fate[0]):
             w.no_memory = True
     return True
 
@@ -98,42 +100,42 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
         message_release(message)
         return
     w.sent[m.at][to] += 1
-    if w.left_ns[m.at][to][message.type] == w.now_ns:
-        w.left_before[m.at][to][message.type] += 1
+    if w.last_sent_ns[m.at][to][message.type] == w.now_ns:
+        w.sent_at_same_time[m.at][to][message.type] += 1
     else:
-        w.left_ns[m.at][to][message.type] = w.now_ns
-        w.left_before[m.at][to][message.type] = 0
+        w.last_sent_ns[m.at][to][message.type] = w.now_ns
+        w.sent_at_same_time[m.at][to][message.type] = 0
     number = w.sent[m.at][to]
-    rng = stream_of(w, STREAM_LINK, (number * MAX_SIM_MEMBERS + <uint64_t>m.at) * MAX_SIM_MEMBERS + <uint64_t>to)
+    rng = seed_stream(w, STREAM_LINK, (number * MAX_SIM_MEMBERS + <uint64_t>m.at) * MAX_SIM_MEMBERS + <uint64_t>to)
     delay = random_between(&rng, w.profile.delay_min_ns, w.profile.delay_max_ns)
     again = random_between(&rng, w.profile.delay_min_ns, w.profile.delay_max_ns)
     memset(&fate, 0, sizeof(fate))
     if w.replaying:
-        recorded_fate(w, m.at, to, message, &fate)
+        replay_message_fault(w, m.at, to, message, &fate)
     else:
-        drawn_fate(w, m.at, to, message, &rng, &fate)
-    if fate.what & FATE_DROPPED or network_is_blocked(w, m.at, to):
+        draw_message_fault(w, m.at, to, message, &rng, &fate)
+    if fate.what & MESSAGE_FAULT_DROP or network_is_blocked(w, m.at, to):
         count(w, COUNT_DROPPED)
         message_release(message)
         return
     if message.entries.size and w.now_ns < w.throttled_until_ns[m.at][to]:
-        network_slow(w, m.at, to, max(w.now_ns, w.slow_until_ns[m.at][to]) + w.append_ns[m.at][to])
+        network_slow_link(w, m.at, to, max(w.now_ns, w.slow_until_ns[m.at][to]) + w.append_ns[m.at][to])
     delay += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
     again += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
-    if fate.what & FATE_HELD:
+    if fate.what & MESSAGE_FAULT_HOLD:
         count(w, COUNT_HELD)
         delay += fate.held_ns
-    if fate.what & FATE_DUPLICATED:
+    if fate.what & MESSAGE_FAULT_DUPLICATE:
         count(w, COUNT_DUPLICATED)
-        in_flight(w, to, message_copy(message), again, number)
-    in_flight(w, to, message_take(message), delay, number)
+        schedule_delivery(w, to, message_copy(message), again, number)
+    schedule_delivery(w, to, message_move_to_heap(message), delay, number)
 
 
 cdef bint network_is_blocked(const World* w, int32_t from_, int32_t to) noexcept nogil:
     return w.blocked_from_ns[from_][to] <= w.now_ns < w.blocked_until_ns[from_][to]
 
 
-cdef void network_slow(World* w, int32_t from_, int32_t to, int64_t until_ns) noexcept nogil:
+cdef void network_slow_link(World* w, int32_t from_, int32_t to, int64_t until_ns) noexcept nogil:
     """Delay messages in this direction until `until_ns`, as if behind a large frame."""
     if from_ != to:
         w.slow_until_ns[from_][to] = max(w.slow_until_ns[from_][to], until_ns)
@@ -149,12 +151,12 @@ cdef void network_drop_queued(World* w, const Member* m) noexcept nogil:
     """Drop the member's undelivered messages, as a host does by reconnecting."""
     cdef int32_t to
     for to in range(w.count):
-        w.discarded[m.at][to] = w.sent[m.at][to]
+        w.discard_up_to[m.at][to] = w.sent[m.at][to]
         if w.append_ns[m.at][to]:       # keep delays that were injected directly by a fault
             w.slow_until_ns[m.at][to] = 0
 
 
-cdef bint network_progresses(const World* w, int32_t from_, int32_t to) noexcept nogil:
+cdef bint network_is_progressing(const World* w, int32_t from_, int32_t to) noexcept nogil:
     """Whether a slow frame is still arriving. As with a buffering proxy, the sender may already be dead."""
     return w.now_ns < w.slow_until_ns[from_][to] and not network_is_blocked(w, from_, to)
 

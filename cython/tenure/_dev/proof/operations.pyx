@@ -7,13 +7,13 @@ from libc.string cimport memset
 
 from tenure._dev.proof.world cimport (
     COUNT_FAILED, COUNT_OK, COUNT_OPERATIONS, COUNT_UNKNOWN, EV_REPLY, OP_GET, STATUS_FAIL, STATUS_OK, STATUS_UNKNOWN,
-    TRACE_FINISH, Event, Member, Row, World, count, random_below, random_hit, world_schedule, world_trace,
+    TRACE_FINISH, Event, HistoryRow, Member, World, count, random_below, random_chance, world_schedule, world_trace,
 )
 
 
 cdef int64_t operation_open(World* w, int32_t client, uint64_t rng) noexcept nogil:
     """Add a history row seeded by `rng`. Returns its number, or 0 if out of memory."""
-    cdef Row row
+    cdef HistoryRow row
     memset(&row, 0, sizeof(row))
     row.client = client
     row.call_ns = w.now_ns
@@ -41,7 +41,7 @@ cdef void operation_answer(
         return
     rng = &w.history.data[operation - 1].rng
     w.history.data[operation - 1].member = <int64_t>m.id
-    if random_hit(rng, w.profile.reply_drop_ppm):
+    if random_chance(rng, w.profile.reply_drop_ppm):
         return
     event = world_schedule(
         w, w.now_ns + random_below(rng, w.profile.client_delay_max_ns), EV_REPLY,
@@ -55,7 +55,7 @@ cdef void operation_answer(
 
 cdef bint operation_finish(World* w, int32_t client, int64_t operation, uint8_t status, int64_t out) noexcept nogil:
     """Record an outcome or timeout. Returns False if the client is no longer waiting for `operation`."""
-    cdef Row* row
+    cdef HistoryRow* row
     if w.clients.data[client].operation != operation:
         return False
     w.clients.data[client].operation = 0
@@ -67,9 +67,9 @@ cdef bint operation_finish(World* w, int32_t client, int64_t operation, uint8_t 
     world_trace(w, TRACE_FINISH, NULL, operation, status)
     if status == STATUS_OK:
         count(w, COUNT_OK)
-        w.finished_ns = w.now_ns
+        w.last_success_ns = w.now_ns
         if row.kind != OP_GET:
-            w.written_ns = w.now_ns
+            w.last_write_ns = w.now_ns
     elif status == STATUS_FAIL:
         count(w, COUNT_FAILED)
     else:

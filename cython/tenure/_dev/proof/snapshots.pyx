@@ -4,8 +4,8 @@ message until the file has arrived, is durable and is loaded. Only then does its
 progress starts again.
 
 A snapshot's index determines its contents, so the world keeps one copy for all members. If two members' snapshots of one index
-differ, the members have diverged, which is a violation. Unreferenced snapshots are dropped, except for the latest `KEPT`. A
-message that names a dropped snapshot counts as lost.
+differ, the members have diverged, which is a violation. Unreferenced snapshots are dropped, except for the latest
+`MIN_KEPT_SNAPSHOTS`. A message that names a dropped snapshot counts as lost.
 """
 
 from libc.stdint cimport int64_t, uint64_t
@@ -13,21 +13,21 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy
 
 from tenure._core.blob cimport Blob, blob_release
-from tenure._dev.proof.monitor cimport monitor_install, violate
-from tenure._dev.proof.raft.compiled cimport log_term, progress_of, raft_compact, raft_note_snapshot, raft_report_snapshot
+from tenure._dev.proof.monitor cimport monitor_install, record_violation
+from tenure._dev.proof.raft.compiled cimport log_term, progress_of, raft_compact, raft_record_snapshot, raft_report_snapshot
 from tenure._dev.proof.raft.state cimport SNAPSHOT, Progress
 from tenure._dev.proof.raft.types cimport OK, Configuration, Message, Snapshot, entries_release
 from tenure._dev.proof.world cimport (
-    COUNT_SNAPSHOTS, COUNT_SNAPSHOTS_INSTALLED, EV_SNAPSHOT_CAME, EV_SNAPSHOT_GIVEN_UP, EV_SNAPSHOT_WRITTEN, INPUT_COMPACT,
-    INPUT_NOTE, INPUT_REPORT, VIOLATION_LOG_ORDER, VIOLATION_STATE_MACHINE, Event, Member, StoredSnapshot, World, count,
-    random_between, world_input, world_schedule,
+    COUNT_SNAPSHOTS, COUNT_SNAPSHOTS_INSTALLED, EV_SNAPSHOT_RECEIVED, EV_SNAPSHOT_TIMEOUT, EV_SNAPSHOT_WRITTEN,
+    INPUT_COMPACT, INPUT_NOTE_SNAPSHOT, INPUT_REPORT_SNAPSHOT, VIOLATION_LOG_ORDER, VIOLATION_STATE_MACHINE, Event, Member,
+    StoredSnapshot, World, count, random_between, world_record_input, world_schedule,
 )
 
 cdef enum:
-    KEPT = 32           # the latest snapshots, which are kept even if unreferenced
+    MIN_KEPT_SNAPSHOTS = 32  # the latest snapshots, which are kept even if unreferenced
 
 
-cdef StoredSnapshot* find(World* w, uint64_t index) noexcept nogil:
+cdef StoredSnapshot* find_snapshot(World* w, uint64_t index) noexcept nogil:
     cdef size_t i
     for i in range(w.snapshots.size):
         if w.snapshots.data[w.snapshots.size - 1 - i].index == index:
@@ -35,12 +35,13 @@ cdef StoredSnapshot* find(World* w, uint64_t index) noexcept nogil:
     return NULL
 
 
-cdef bint referred_to(const World* w, const StoredSnapshot* snapshot) noexcept nogil:
+cdef bint is_snapshot_referenced(const World* w, const StoredSnapshot* snapshot) noexcept nogil:
     cdef int at
     cdef size_t i
     for at in range(w.count):
         if snapshot in (
-                w.members[at].snapshot, w.members[at].incoming, w.members[at].dumping, w.members[at].copied_snapshot):
+                w.members[at].snapshot, w.members[at].incoming_snapshot, w.members[at].dumping_snapshot,
+                w.members[at].copied_snapshot):
             return True
         for i in range(w.members[at].writes.size):
             if w.members[at].writes.data[i].snapshot == snapshot:
@@ -48,12 +49,12 @@ cdef bint referred_to(const World* w, const StoredSnapshot* snapshot) noexcept n
     return False
 
 
-cdef void forget_old(World* w) noexcept nogil:
+cdef void prune_snapshots(World* w) noexcept nogil:
     cdef size_t i, kept = 0
-    if w.snapshots.size < 2 * KEPT:
+    if w.snapshots.size < 2 * MIN_KEPT_SNAPSHOTS:
         return
     for i in range(w.snapshots.size):
-        if i + KEPT >= w.snapshots.size or referred_to(w, w.snapshots.data[i]):
+        if i + MIN_KEPT_SNAPSHOTS >= w.snapshots.size or is_snapshot_referenced(w, w.snapshots.data[i]):
             w.snapshots.data[kept] = w.snapshots.data[i]
             kept += 1
         else:
@@ -62,16 +63,16 @@ cdef void forget_old(World* w) noexcept nogil:
     w.snapshots.size = kept
 
 
-cdef StoredSnapshot* keep(World* w, Member* m, Blob* data, uint64_t term) noexcept nogil:
+cdef StoredSnapshot* intern_snapshot(World* w, Member* m, Blob* data, uint64_t term) noexcept nogil:
     """Return the world's shared copy of the snapshot that this member dumped. Takes over the reference to `data`."""
-    cdef StoredSnapshot* stored = find(w, m.applied)
+    cdef StoredSnapshot* stored = find_snapshot(w, m.applied)
     if stored != NULL:
         if stored.term != term or (w.machines.context == NULL and (
                 stored.data.size != data.size or memcmp(stored.data.bytes(), data.bytes(), data.size) != 0)):
-            violate(w, VIOLATION_STATE_MACHINE, m, 0, m.applied, term)
+            record_violation(w, VIOLATION_STATE_MACHINE, m, 0, m.applied, term)
         blob_release(data)
         return stored
-    forget_old(w)
+    prune_snapshots(w)
     stored = <StoredSnapshot*>calloc(1, sizeof(StoredSnapshot))
     if stored == NULL or not w.snapshots.push(stored):
         free(stored)
@@ -90,7 +91,7 @@ cdef void snapshots_after_apply(World* w, Member* m) noexcept nogil:
     cdef uint64_t last = 0 if m.snapshot == NULL else m.snapshot.index, term
     cdef Event* event
     cdef Blob* data
-    if w.profile.snapshot_every == 0 or m.dumping != NULL or m.applied < last + <uint64_t>w.profile.snapshot_every:
+    if w.profile.snapshot_every == 0 or m.dumping_snapshot != NULL or m.applied < last + <uint64_t>w.profile.snapshot_every:
         return
     if not machine_can_dump(w) or not log_term(&m.raft.log, m.applied, &term):
         return
@@ -98,59 +99,59 @@ cdef void snapshots_after_apply(World* w, Member* m) noexcept nogil:
     if data == NULL:
         w.no_memory = True
         return
-    m.dumping = keep(w, m, data, term)
-    if m.dumping == NULL:
+    m.dumping_snapshot = intern_snapshot(w, m, data, term)
+    if m.dumping_snapshot == NULL:
         return
-    event = world_schedule(w, w.now_ns + 4 * disk_delay(w, m), EV_SNAPSHOT_WRITTEN, m.at)
+    event = world_schedule(w, w.now_ns + 4 * draw_sync_duration_ns(w, m), EV_SNAPSHOT_WRITTEN, m.at)
     event.incarnation = m.incarnation
     event.a = <int64_t>m.applied
 
 
-cdef void snapshots_written(World* w, Member* m, uint64_t index) noexcept nogil:
-    cdef StoredSnapshot* stored = m.dumping
+cdef void snapshots_on_written(World* w, Member* m, uint64_t index) noexcept nogil:
+    cdef StoredSnapshot* stored = m.dumping_snapshot
     cdef uint64_t behind
-    m.dumping = NULL
+    m.dumping_snapshot = NULL
     if stored == NULL or (m.snapshot != NULL and m.snapshot.index >= index):
         return      # an installed snapshot overtook this one
-    if raft_note_snapshot(m.raft, index, &stored.configuration) != OK:
+    if raft_record_snapshot(m.raft, index, &stored.configuration) != OK:
         return
-    world_input(w, INPUT_NOTE, m, <int64_t>index, 0)
+    world_record_input(w, INPUT_NOTE_SNAPSHOT, m, <int64_t>index, 0)
     count(w, COUNT_SNAPSHOTS)
     m.snapshot = stored
     if index <= <uint64_t>w.profile.snapshot_trailing:
         return
     behind = index - <uint64_t>w.profile.snapshot_trailing
     if raft_compact(m.raft, behind) == OK:
-        world_input(w, INPUT_COMPACT, m, <int64_t>behind, 0)
+        world_record_input(w, INPUT_COMPACT, m, <int64_t>behind, 0)
     disk_drop_log(m, behind)
 
 
-cdef void snapshots_sent(World* w, Member* m, const Message* message) noexcept nogil:
-    cdef Event* event = world_schedule(w, w.now_ns + w.profile.snapshot_patience_ns, EV_SNAPSHOT_GIVEN_UP, m.at)
+cdef void snapshots_on_sent(World* w, Member* m, const Message* message) noexcept nogil:
+    cdef Event* event = world_schedule(w, w.now_ns + w.profile.snapshot_patience_ns, EV_SNAPSHOT_TIMEOUT, m.at)
     event.incarnation = m.incarnation
     event.a = <int64_t>message.to
     event.b = <int64_t>message.snapshot.index
 
 
-cdef bint snapshots_keep_back(World* w, Member* m, Event* event) noexcept nogil:
+cdef bint snapshots_begin_transfer(World* w, Member* m, Event* event) noexcept nogil:
     """Delay a snapshot message for the file transfer, taking ownership of it."""
     cdef int64_t wait
     cdef Event* later
     cdef Message* message = event.message
-    if message.snapshot == NULL or find(w, message.snapshot.index) == NULL:
+    if message.snapshot == NULL or find_snapshot(w, message.snapshot.index) == NULL:
         return False
     wait = random_between(&m.rng, w.profile.snapshot_transfer_min_ns, w.profile.snapshot_transfer_max_ns)
     event.message = NULL
-    later = world_schedule(w, w.now_ns + wait, EV_SNAPSHOT_CAME, m.at)
+    later = world_schedule(w, w.now_ns + wait, EV_SNAPSHOT_RECEIVED, m.at)
     later.incarnation = m.incarnation
     later.message = message
     later.a = event.a
     return True
 
 
-cdef void snapshots_came(World* w, Member* m, const Message* message) noexcept nogil:
+cdef void snapshots_on_received(World* w, Member* m, const Message* message) noexcept nogil:
     """Call before passing the message to the core."""
-    m.incoming = find(w, message.snapshot.index)
+    m.incoming_snapshot = find_snapshot(w, message.snapshot.index)
 
 
 cdef StoredSnapshot* snapshots_adopt(World* w, Member* m, const Snapshot* snapshot) noexcept nogil:
@@ -158,9 +159,9 @@ cdef StoredSnapshot* snapshots_adopt(World* w, Member* m, const Snapshot* snapsh
 
     The snapshot includes the committed entries that were not applied yet.
     """
-    cdef StoredSnapshot* stored = find(w, snapshot.index)
+    cdef StoredSnapshot* stored = find_snapshot(w, snapshot.index)
     if stored == NULL or stored.term != snapshot.term:
-        violate(w, VIOLATION_LOG_ORDER, m, 0, snapshot.index, snapshot.term)
+        record_violation(w, VIOLATION_LOG_ORDER, m, 0, snapshot.index, snapshot.term)
         return NULL
     if not machine_load(w, m, stored.data):
         w.no_memory = True
@@ -170,13 +171,13 @@ cdef StoredSnapshot* snapshots_adopt(World* w, Member* m, const Snapshot* snapsh
     m.applied = snapshot.index
     monitor_install(w, m, snapshot)
     answer_lost_proposals(w, m, snapshot.index)
-    m.incoming = NULL
+    m.incoming_snapshot = NULL
     return stored
 
 
-cdef void snapshots_given_up(World* w, Member* m, uint64_t peer, uint64_t index, int64_t now_ns) noexcept nogil:
+cdef void snapshots_on_timeout(World* w, Member* m, uint64_t peer, uint64_t index, int64_t now_ns) noexcept nogil:
     cdef Progress* p = progress_of(m.raft, peer)
     if p == NULL or p.state != SNAPSHOT or p.pending_snapshot != index:
         return
-    world_input(w, INPUT_REPORT, m, <int64_t>peer, 0)
+    world_record_input(w, INPUT_REPORT_SNAPSHOT, m, <int64_t>peer, 0)
     raft_report_snapshot(m.raft, peer, False, now_ns)

@@ -25,7 +25,7 @@ cdef enum Outcome:
     OUTCOME_GIVEN_UP = 106
     OUTCOME_REFUSED = 121
 
-cdef struct Expected:
+cdef struct PendingCall:
     # A pending proposal or ReadIndex. For a ReadIndex, `index` holds the read's id until the read is confirmed.
     uint64_t index
     uint64_t term
@@ -37,11 +37,11 @@ cdef struct Member:
     Raft* raft
     StateMachine machine
     MemberGauges* gauges
-    Played* lease               # the simulated member, named for the first argument of `fence`
-    World* applied              # the world, named for the second argument of `fence`
-    Vec[Expected] proposals     # in order
-    Vec[Expected] reads
-    Vec[Expected] due           # proposals with a known outcome, which `stage_answer` reports after apply
+    Played* lease                       # the simulated member, named for the first argument of `fence`
+    World* applied                      # the world, named for the second argument of `fence`
+    Vec[PendingCall] proposals          # in order
+    Vec[PendingCall] reads
+    Vec[PendingCall] decided_proposals  # proposals with a known outcome, which `stage_answer` reports after apply
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil
@@ -55,9 +55,9 @@ cdef int64_t clock_monotonic_coarse_ns() noexcept nogil
 # Sets the core and the clocks that the evaluator sees. Call it before every call into the evaluator.
 cdef void stage_set(Member* m, int64_t step_ns) noexcept nogil
 # Resolves proposals against an applied entry. `stage_answer` reports the outcomes once the core has been notified.
-cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil
+cdef void stage_resolve_proposals(Member* m, const Entry* entry) noexcept nogil
 cdef void stage_answer(Member* m) noexcept nogil
 # Handles the result of a ReadIndex. False if the evaluator did not request that read.
-cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil
+cdef bint stage_on_read_state(Member* m, const ReadState* state) noexcept nogil
 # Gives all pending requests an unknown outcome, when the process stops or its state is replaced.
-cdef void stage_forget(Member* m) noexcept nogil
+cdef void stage_abandon_pending(Member* m) noexcept nogil

@@ -5,7 +5,7 @@ from libc.string cimport memset
 
 from tenure._core.blob cimport blob_release
 from tenure._core.compiled cimport lease_valid
-from tenure._dev.proof.raft.compiled cimport raft_fail, raft_propose, raft_read_index, raft_tell_wall
+from tenure._dev.proof.raft.compiled cimport raft_fail, raft_propose, raft_read_index, raft_set_wall_clock
 from tenure._dev.proof.raft.types cimport ERR_MEMORY, OK
 from tenure._dev.proof.wall_clocks cimport wall_clock
 from tenure._dev.proof.world cimport clock_now
@@ -36,7 +36,7 @@ cdef void stage_set(Member* m, int64_t step_ns) noexcept nogil:
     stage_clock.now_ns = m.applied.now_ns
     stage_clock.step_ns = step_ns
     if m.raft != NULL:
-        raft_tell_wall(m.raft, wall_clock(m.applied, m.lease), clock_now(m.applied, m.lease))
+        raft_set_wall_clock(m.raft, wall_clock(m.applied, m.lease), clock_now(m.applied, m.lease))
 
 
 # ------------------------------------------------------------------------------------------------------------ the member
@@ -46,7 +46,7 @@ cdef void answer(Member* m, const Caller* caller, int32_t code) noexcept nogil:
 
 
 cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t count, int64_t now_ns) noexcept nogil:
-    cdef Expected one
+    cdef PendingCall one
     cdef uint64_t first = 0
     cdef size_t i
     cdef int code = ERR_MEMORY
@@ -66,7 +66,7 @@ cdef void member_propose(Member* m, Blob** payloads, Caller* callers, size_t cou
 
 
 cdef void member_read(Member* m, const Caller* caller, int64_t now_ns) noexcept nogil:
-    cdef Expected one
+    cdef PendingCall one
     cdef int code
     m.applied.next_read_id += 1
     one.index = m.applied.next_read_id
@@ -85,9 +85,9 @@ cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil:
 
 # -------------------------------------------------------------------------------------------------------------- outcomes
 
-cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil:
+cdef void stage_resolve_proposals(Member* m, const Entry* entry) noexcept nogil:
     """Proposals from terms before `entry`'s are lost, because terms never decrease along a log."""
-    cdef Expected one
+    cdef PendingCall one
     cdef size_t i, kept = 0
     for i in range(m.proposals.size):
         one = m.proposals.data[i]
@@ -96,19 +96,19 @@ cdef void stage_settle(Member* m, const Entry* entry) noexcept nogil:
             kept += 1
             continue
         one.code = <int32_t>OUTCOME_OK if one.index == entry.index and one.term == entry.term else <int32_t>OUTCOME_LOST
-        if not m.due.push(one):
+        if not m.decided_proposals.push(one):
             answer(m, &one.caller, OUTCOME_UNKNOWN)
     m.proposals.size = kept
 
 
 cdef void stage_answer(Member* m) noexcept nogil:
-    cdef Expected one
+    cdef PendingCall one
     cdef size_t i = 0, kept = 0
-    while i < m.due.size:
-        one = m.due.data[i]
+    while i < m.decided_proposals.size:
+        one = m.decided_proposals.data[i]
         i += 1
         caller_answer(&one.caller, one.code, one.index, one.term, m.raft.lead, NULL)
-    m.due.clear()
+    m.decided_proposals.clear()
     i = 0
     while i < m.reads.size:                 # an answer may add new reads
         one = m.reads.data[i]
@@ -121,8 +121,8 @@ cdef void stage_answer(Member* m) noexcept nogil:
     m.reads.size = kept
 
 
-cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil:
-    cdef Expected* one
+cdef bint stage_on_read_state(Member* m, const ReadState* state) noexcept nogil:
+    cdef PendingCall* one
     cdef Caller caller
     cdef size_t i
     for i in range(m.reads.size):
@@ -140,13 +140,13 @@ cdef bint stage_heard(Member* m, const ReadState* state) noexcept nogil:
     return False
 
 
-cdef void stage_forget(Member* m) noexcept nogil:
-    cdef Vec[Expected] lists[3]
+cdef void stage_abandon_pending(Member* m) noexcept nogil:
+    cdef Vec[PendingCall] lists[3]
     cdef size_t i, k
-    lists[0], lists[1], lists[2] = m.proposals, m.reads, m.due
+    lists[0], lists[1], lists[2] = m.proposals, m.reads, m.decided_proposals
     memset(&m.proposals, 0, sizeof(m.proposals))
     memset(&m.reads, 0, sizeof(m.reads))
-    memset(&m.due, 0, sizeof(m.due))
+    memset(&m.decided_proposals, 0, sizeof(m.decided_proposals))
     for i in range(3):
         for k in range(lists[i].size):
             answer(m, &lists[i].data[k].caller, OUTCOME_UNKNOWN)

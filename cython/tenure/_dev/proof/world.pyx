@@ -19,23 +19,23 @@ cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_of
     w.profile = profile[0]
     w.guards_off = guards_off
     w.seed = seed
-    w.faults_random = stream_of(w, STREAM_FAULTS, 0)
-    w.observers_random = stream_of(w, STREAM_OBSERVERS, 0)
+    w.faults_random = seed_stream(w, STREAM_FAULTS, 0)
+    w.observers_random = seed_stream(w, STREAM_OBSERVERS, 0)
     w.now_ns = 1_000_000_000
     w.count = <int32_t>(profile.members + profile.spares)
     w.monitoring = True
     for i in range(w.count):
         w.members[i].id = <uint64_t>i + 1
         w.members[i].at = i
-        w.members[i].rng = stream_of(w, STREAM_MEMBER, <uint64_t>i)
+        w.members[i].rng = seed_stream(w, STREAM_MEMBER, <uint64_t>i)
         if i < profile.members:
             w.configuration.voters[i] = <uint64_t>i + 1
             w.configuration.voters_count = i + 1
     memset(&client, 0, sizeof(client))
     for i in range(<int32_t>profile.clients):
         client.target = i % w.count
-        client.label = i
-        client.rng = stream_of(w, STREAM_CLIENT, <uint64_t>i)
+        client.history_id = i
+        client.rng = seed_stream(w, STREAM_CLIENT, <uint64_t>i)
         if not w.clients.push(client):
             w.no_memory = True
     return w
@@ -52,13 +52,13 @@ cdef void world_free(World* w) noexcept nogil:
     w.heap.release()
     for at in range(w.count):
         m = &w.members[at]
-        entries_release(&m.durable)
-        entries_release(&m.copied)
+        entries_release(&m.durable_entries)
+        entries_release(&m.copied_entries)
         m.registers.release()
         m.sessions.release()
         m.proposals.release()
         m.reads.release()
-        m.deferred.release()
+        m.deferred_events.release()
         m.writes.release()
         entries_release(&m.apply_queue)
     for i in range(w.snapshots.size):
@@ -67,7 +67,7 @@ cdef void world_free(World* w) noexcept nogil:
     w.snapshots.release()
     w.faults.release()
     w.calls.release()
-    w.fates.release()
+    w.message_faults.release()
     w.inputs.release()
     w.clients.release()
     w.history.release()
@@ -76,13 +76,13 @@ cdef void world_free(World* w) noexcept nogil:
     w.leaders.release()
     w.violations.release()
     w.state_hashes.release()
-    w.told.release()
+    w.change_checksums.release()
     blob_release(w.transfer)
     w.trace.release()
     free(w)
 
 
-cdef inline bint earlier(const Event* one, const Event* other) noexcept nogil:
+cdef inline bint is_event_earlier(const Event* one, const Event* other) noexcept nogil:
     return one.at_ns < other.at_ns or (one.at_ns == other.at_ns and one.order < other.order)
 
 
@@ -101,7 +101,7 @@ cdef Event* world_schedule(World* w, int64_t at_ns, uint8_t kind, int32_t member
     i = w.heap.size - 1
     while i > 0:
         parent = (i - 1) // 2
-        if not earlier(&event, &w.heap.data[parent]):
+        if not is_event_earlier(&event, &w.heap.data[parent]):
             break
         w.heap.data[i] = w.heap.data[parent]
         i = parent
@@ -125,9 +125,9 @@ cdef bint world_pop(World* w, Event* event) noexcept nogil:
         child = 2 * i + 1
         if child >= size:
             break
-        if child + 1 < size and earlier(&w.heap.data[child + 1], &w.heap.data[child]):
+        if child + 1 < size and is_event_earlier(&w.heap.data[child + 1], &w.heap.data[child]):
             child += 1
-        if not earlier(&w.heap.data[child], &last):
+        if not is_event_earlier(&w.heap.data[child], &last):
             break
         w.heap.data[i] = w.heap.data[child]
         i = child
@@ -135,7 +135,7 @@ cdef bint world_pop(World* w, Event* event) noexcept nogil:
     return True
 
 
-cdef void world_input(World* w, uint8_t kind, const Member* m, int64_t a, int64_t b) noexcept nogil:
+cdef void world_record_input(World* w, uint8_t kind, const Member* m, int64_t a, int64_t b) noexcept nogil:
     cdef Input record
     if not w.recording:
         return
@@ -148,9 +148,9 @@ cdef void world_input(World* w, uint8_t kind, const Member* m, int64_t a, int64_
         w.no_memory = True
 
 
-cdef Trace* trace_slot(World* w, uint8_t what, const Member* m) noexcept nogil:
-    cdef Trace record
-    cdef Trace* slot
+cdef TraceRecord* trace_slot(World* w, uint8_t what, const Member* m) noexcept nogil:
+    cdef TraceRecord record
+    cdef TraceRecord* slot
     memset(&record, 0, sizeof(record))
     record.at_ns = w.now_ns
     record.what = what
@@ -166,14 +166,14 @@ cdef Trace* trace_slot(World* w, uint8_t what, const Member* m) noexcept nogil:
             return NULL
         slot = &w.trace.data[w.trace.size - 1]
     else:
-        slot = &w.trace.data[w.traced % TRACE_CAPACITY]
+        slot = &w.trace.data[w.trace_count % TRACE_CAPACITY]
         slot[0] = record
-    w.traced += 1
+    w.trace_count += 1
     return slot
 
 
 cdef void world_trace(World* w, uint8_t what, const Member* m, int64_t a, int64_t b) noexcept nogil:
-    cdef Trace* slot
+    cdef TraceRecord* slot
     if not w.tracing:
         return
     slot = trace_slot(w, what, m)
@@ -183,7 +183,7 @@ cdef void world_trace(World* w, uint8_t what, const Member* m, int64_t a, int64_
 
 
 cdef void world_trace_message(World* w, uint8_t what, const Member* m, const Message* message) noexcept nogil:
-    cdef Trace* slot
+    cdef TraceRecord* slot
     if not w.tracing:
         return
     slot = trace_slot(w, what, m)
@@ -204,7 +204,7 @@ cdef void world_trace_message(World* w, uint8_t what, const Member* m, const Mes
     slot.b = message.remaining_ns
 
 
-cdef Message* message_take(Message* message) noexcept nogil:
+cdef Message* message_move_to_heap(Message* message) noexcept nogil:
     cdef Message* taken = <Message*>malloc(sizeof(Message))
     if taken == NULL:
         message_release(message)

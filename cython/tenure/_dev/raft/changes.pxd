@@ -3,7 +3,7 @@
 from libc.stdint cimport uint64_t
 
 from tenure._core.vec cimport Vec
-from tenure._raft.compiled cimport Changed
+from tenure._raft.compiled cimport ChangeResult
 from tenure._raft.state cimport Progress
 from tenure._raft.types cimport ConfChange, Configuration
 
@@ -15,4 +15,4 @@ cdef object change_error(int code)
 cdef class Changer:
     cdef Configuration configuration
     cdef Vec[Progress] progress         # owned
-    cdef int switch(self, int code, const Changed* to, uint64_t last_index) except -1
+    cdef int switch(self, int code, const ChangeResult* to, uint64_t last_index) except -1

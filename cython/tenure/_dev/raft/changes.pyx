@@ -16,8 +16,8 @@ from tenure import errors
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._dev.raft.describe cimport code_name, describe_members, describe_progress
 from tenure._raft.compiled cimport (
-    Changed, change_enter_joint, change_leave_joint, change_simple, conf_change_check, conf_change_decode,
-    conf_change_encode, configuration_is_sane, progress_follow, progress_release,
+    ChangeResult, change_enter_joint, change_leave_joint, change_simple, conf_change_check, conf_change_decode,
+    conf_change_encode, configuration_is_sane, progress_apply_change, progress_release,
 )
 from tenure._raft.state cimport RaftConfig
 from tenure._raft.types cimport (
@@ -120,28 +120,28 @@ cdef class Changer:
 
     def simple(self, changes, uint64_t last_index=0) -> None:
         cdef ConfChange change
-        cdef Changed to
+        cdef ChangeResult to
         keep = fill_change(&change, changes, "auto", False)
         self.switch(change_simple(&self.configuration, change.changes, change.count, &to), &to, last_index)
         del keep
 
     def enter_joint(self, changes, uint64_t last_index=0, *, bint auto_leave=False) -> None:
         cdef ConfChange change
-        cdef Changed to
+        cdef ChangeResult to
         keep = fill_change(&change, changes, "auto", False)
         self.switch(
             change_enter_joint(&self.configuration, auto_leave, change.changes, change.count, &to), &to, last_index)
         del keep
 
     def leave_joint(self, uint64_t last_index=0) -> None:
-        cdef Changed to
+        cdef ChangeResult to
         self.switch(change_leave_joint(&self.configuration, &to), &to, last_index)
 
-    cdef int switch(self, int code, const Changed* to, uint64_t last_index) except -1:
+    cdef int switch(self, int code, const ChangeResult* to, uint64_t last_index) except -1:
         if code != OK:
             raise change_error(code)
         self.configuration = to.configuration
-        if not progress_follow(&self.progress, to, max(last_index, <uint64_t>1), 0):
+        if not progress_apply_change(&self.progress, to, max(last_index, <uint64_t>1), 0):
             raise MemoryError
         return 0
 

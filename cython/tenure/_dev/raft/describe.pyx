@@ -13,12 +13,12 @@ from tenure._raft.state cimport PROBE, REPLICATE, SNAPSHOT, Progress, Raft, Raft
 from tenure._raft.types cimport (
     CANDIDATE, CHANGE_ADD_LEARNER, CHANGE_ADD_VOTER, CHANGE_REMOVE, CHANGE_UPDATE, ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2,
     ENTRY_FOUNDING, ENTRY_HOST, ENTRY_NORMAL, ERR_ALREADY_JOINT, ERR_BAD_CHANGE, ERR_BAD_TARGET, ERR_CHANGE_PENDING,
-    ERR_COMPACTED, ERR_INVARIANT, ERR_JOINT_WITHOUT_VOTERS, ERR_LEADER_LACKS, ERR_LEARNER_FIRST, ERR_MEMORY, ERR_NEEDS_JOINT,
-    ERR_NOT_JOINT, ERR_NOT_LEADER, ERR_NO_LEADER, ERR_NO_VOTERS, ERR_OTHER_GROUP, ERR_OVERLOADED, ERR_REMOVED,
-    ERR_SIMPLE_IN_JOINT, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TOO_MANY_MEMBERS, ERR_TRANSFER, ERR_UNAVAILABLE,
+    ERR_COMPACTED, ERR_INVARIANT, ERR_JOINT_WITHOUT_VOTERS, ERR_LEADER_LACKS, ERR_LEARNER_FIRST, ERR_MEMORY,
+    ERR_NEEDS_JOINT, ERR_NOT_JOINT, ERR_NOT_LEADER, ERR_NO_LEADER, ERR_NO_VOTERS, ERR_OTHER_GROUP, ERR_OVERLOADED,
+    ERR_REMOVED, ERR_SIMPLE_IN_JOINT, ERR_STEPPED_DOWN, ERR_TOO_LARGE, ERR_TOO_MANY_MEMBERS, ERR_TRANSFER, ERR_UNAVAILABLE,
     ERR_UNKNOWN_PEER, FOLLOWER, LEADER, MSG_APP, MSG_APP_RESP, MSG_GRANT, MSG_GRANT_REPORT, MSG_HEARTBEAT,
     MSG_HEARTBEAT_RESP, MSG_PRE_VOTE, MSG_PRE_VOTE_RESP, MSG_READ_INDEX, MSG_READ_INDEX_RESP, MSG_SNAP, MSG_TIMEOUT_NOW,
-    MSG_VOTE, MSG_VOTE_RESP, OK, PRE_CANDIDATE, REFUSED_BEHIND, REFUSED_HAS_ENTRIES, REFUSED_LOST_DISK, REFUSED_NOT,
+    MSG_VOTE, MSG_VOTE_RESP, OK, PRE_CANDIDATE, REFUSED_BEHIND, REFUSED_HAS_ENTRIES, REFUSED_LOST_DISK, REFUSED_NONE,
     REFUSED_OTHER_FOUNDERS, ConfChange, Configuration, Entry, HardState, MemberChange, Message, ReadState, Ready, Snapshot,
 )
 
@@ -81,7 +81,7 @@ ENTRY_KIND_NAMES = {
 }
 CHANGE_LETTERS = {CHANGE_ADD_VOTER: "v", CHANGE_REMOVE: "r", CHANGE_UPDATE: "u", CHANGE_ADD_LEARNER: "l"}
 REFUSAL_NAMES = {
-    REFUSED_NOT: "",
+    REFUSED_NONE: "",
     REFUSED_OTHER_FOUNDERS: "OtherFounders",
     REFUSED_HAS_ENTRIES: "HasEntries",
     REFUSED_LOST_DISK: "LostDisk",
@@ -134,7 +134,7 @@ def quote(bytes data not None) -> str:
     return "".join(parts)
 
 
-cdef bytes payload(const Entry* entry):
+cdef bytes entry_payload(const Entry* entry):
     if entry.data == NULL:
         return b""
     return entry.data.bytes()[:entry.data.size]
@@ -163,7 +163,7 @@ cdef str describe_entry(const Entry* entry):
         return f"{entry.term}/{entry.index} {kind}" + (f" {text}" if text else "")
     if founding_decode(entry, &nonce, &founders) == OK:
         return f"{entry.term}/{entry.index} {kind} {describe_members(&founders)} nonce={nonce:x}"
-    return f"{entry.term}/{entry.index} {kind} {quote(payload(entry))}"
+    return f"{entry.term}/{entry.index} {kind} {quote(entry_payload(entry))}"
 
 
 cdef str describe_entries(const Vec[Entry]* entries):
@@ -182,35 +182,36 @@ cdef str describe_hard_state(const HardState* hard):
         text += f" Founders:{hard.founders:x}"
     if hard.group_nonce:
         text += f" Nonce:{hard.group_nonce:x}"
-    if hard.word_term:
-        text += f" Word:{hard.word_term}/{hard.word_index}"
+    if hard.acked_term:
+        text += f" Word:{hard.acked_term}/{hard.acked_index}"
     return text
 
 
-cdef str ids(const uint64_t* members, int32_t count):
+cdef str format_id_list(const uint64_t* members, int32_t count):
     return "[" + " ".join([str(members[i]) for i in range(count)]) + "]"
 
 
 cdef str describe_configuration(const Configuration* c):
     return (
-        f"Voters:{ids(c.voters, c.voters_count)} VotersOutgoing:{ids(c.outgoing, c.outgoing_count)}"
-        f" Learners:{ids(c.learners, c.learners_count)} LearnersNext:{ids(c.learners_next, c.learners_next_count)}"
+        f"Voters:{format_id_list(c.voters, c.voters_count)} VotersOutgoing:{format_id_list(c.outgoing, c.outgoing_count)}"
+        f" Learners:{format_id_list(c.learners, c.learners_count)}"
+        f" LearnersNext:{format_id_list(c.learners_next, c.learners_next_count)}"
         f" AutoLeave:{'true' if c.auto_leave else 'false'}"
     )
 
 
-cdef str member_set(const uint64_t* members, int32_t count):
+cdef str format_id_set(const uint64_t* members, int32_t count):
     return "(" + " ".join([str(members[i]) for i in range(count)]) + ")"
 
 
 cdef str describe_members(const Configuration* c):
-    text = f"voters={member_set(c.voters, c.voters_count)}"
+    text = f"voters={format_id_set(c.voters, c.voters_count)}"
     if c.outgoing_count:
-        text += f"&&{member_set(c.outgoing, c.outgoing_count)}"
+        text += f"&&{format_id_set(c.outgoing, c.outgoing_count)}"
     if c.learners_count:
-        text += f" learners={member_set(c.learners, c.learners_count)}"
+        text += f" learners={format_id_set(c.learners, c.learners_count)}"
     if c.learners_next_count:
-        text += f" learners_next={member_set(c.learners_next, c.learners_next_count)}"
+        text += f" learners_next={format_id_set(c.learners_next, c.learners_next_count)}"
     return text + (" autoleave" if c.auto_leave else "")
 
 
@@ -243,8 +244,8 @@ cdef str describe_message(const Message* m):
         text += f" Nonce:{m.nonce:x}"
     if m.founders:
         text += f" Founders:{m.founders:x}"
-    if m.word_term:
-        text += f" Word:{m.word_term}/{m.word_index}"
+    if m.acked_term:
+        text += f" Word:{m.acked_term}/{m.acked_index}"
     if m.stamp_ns:
         text += f" Stamp:{describe_duration(m.stamp_ns)}"
     if m.promise_ns:

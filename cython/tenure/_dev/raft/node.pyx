@@ -23,13 +23,14 @@ from tenure._dev.raft.describe cimport (
     message_type_name, role_name,
 )
 from tenure._raft.compiled cimport (
-    fill_ids, leader_check_read, lease_add_dependent, lease_drop_dependent, quorum_joint_vote, quorum_selection, quorum_vote,
+    fill_ids, leader_check_read, lease_add_dependent, lease_drop_dependent, quorum_joint_vote, quorum_value, quorum_vote,
     raft_acknowledged_by, raft_add_grant_word, raft_appended, raft_applied, raft_apply_conf_change, raft_begin_time,
-    raft_campaign, raft_compact, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_ready,
-    raft_is_behind, raft_is_blank, raft_is_founding, raft_last_index, raft_median_wall_ns, raft_missing_founders, raft_new,
-    raft_note_acknowledged, raft_note_progress, raft_note_snapshot, raft_propose, raft_propose_conf_change, raft_read_index,
-    raft_ready, raft_refusal, raft_report_snapshot, raft_report_unreachable, raft_rest_ticks, raft_restore_time, raft_step,
-    raft_step_down, raft_tell_wall, raft_tick, raft_time_ns, raft_transfer, raft_want_grants,
+    raft_campaign, raft_compact, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_lost_entries,
+    raft_has_ready, raft_idle_ticks, raft_is_blank, raft_is_founding, raft_last_index, raft_median_wall_ns,
+    raft_missing_founders, raft_new, raft_propose, raft_propose_conf_change, raft_read_index, raft_ready,
+    raft_record_frame_progress, raft_record_own_ack, raft_record_snapshot, raft_refusal, raft_report_snapshot,
+    raft_report_unreachable, raft_restore_time, raft_set_wall_clock, raft_step, raft_step_down, raft_tick, raft_time_ns,
+    raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote,
@@ -68,7 +69,7 @@ REFUSALS = {name: number for number, name in REFUSAL_NAMES.items()}
 MESSAGE_TYPES = {name: number for number, name in MESSAGE_TYPE_NAMES.items()}
 
 
-cdef object error_of(int code, uint64_t lead):
+cdef object make_error(int code, uint64_t lead):
     """Return the exception for an error code, with the code's name as its message."""
     message = code_name(code)
     if code in (ERR_NOT_LEADER, ERR_NO_LEADER, ERR_STEPPED_DOWN):
@@ -86,9 +87,9 @@ cdef object error_of(int code, uint64_t lead):
     return errors.Refused(message)
 
 
-cdef int check(const Raft* r, int code) except -1:
+cdef int raise_on_error(const Raft* r, int code) except -1:
     if code != OK:
-        raise error_of(code, r.lead)
+        raise make_error(code, r.lead)
     return 0
 
 
@@ -144,31 +145,32 @@ cdef int push_entries(Vec[CEntry]* into, object entries) except -1:
 
 # ---- C to Python
 
-cdef tuple ids_of(const uint64_t* members, int32_t count):
+cdef tuple ids_to_python(const uint64_t* members, int32_t count):
     return tuple([members[i] for i in range(count)])
 
 
-cdef object configuration_of(const CConfiguration* c):
+cdef object configuration_to_python(const CConfiguration* c):
     return Configuration(
-        ids_of(c.voters, c.voters_count), ids_of(c.outgoing, c.outgoing_count), ids_of(c.learners, c.learners_count),
-        ids_of(c.learners_next, c.learners_next_count), bool(c.auto_leave),
+        ids_to_python(c.voters, c.voters_count), ids_to_python(c.outgoing, c.outgoing_count),
+        ids_to_python(c.learners, c.learners_count),
+        ids_to_python(c.learners_next, c.learners_next_count), bool(c.auto_leave),
     )
 
 
-cdef object snapshot_of(const CSnapshot* s):
-    return None if s == NULL else Snapshot(s.index, s.term, configuration_of(&s.configuration))
+cdef object snapshot_to_python(const CSnapshot* s):
+    return None if s == NULL else Snapshot(s.index, s.term, configuration_to_python(&s.configuration))
 
 
-cdef object entry_of(const CEntry* e):
+cdef object entry_to_python(const CEntry* e):
     return Entry(e.term, e.index, b"" if e.data == NULL else e.data.bytes()[:e.data.size], e.kind)
 
 
-cdef tuple entries_of(const Vec[CEntry]* entries):
+cdef tuple entries_to_python(const Vec[CEntry]* entries):
     cdef size_t i
-    return tuple([entry_of(&entries.data[i]) for i in range(entries.size)])
+    return tuple([entry_to_python(&entries.data[i]) for i in range(entries.size)])
 
 
-cdef object progress_tuple(const CProgress* p):
+cdef object progress_to_python(const CProgress* p):
     return Progress(
         p.id, p.match, p.next, p.sent_commit, p.pending_snapshot, PROGRESS_STATE_NAMES.get(p.state), bool(p.paused),
         bool(p.recent_active), bool(p.is_learner), p.acked_round, p.lease_until_ns, bool(p.rate_refused),
@@ -202,8 +204,8 @@ cdef class Message:
         self.c.release_term = release_term
         self.c.nonce = nonce
         self.c.founders = founders
-        self.c.word_term = word_term
-        self.c.word_index = word_index
+        self.c.acked_term = word_term
+        self.c.acked_index = word_index
         self.c.refusal = REFUSALS[refusal]
         self.c.to_voter = to_voter
         self.c.stamp_ns = stamp_ns
@@ -270,9 +272,9 @@ cdef class Message:
     @property
     def founders(self) -> int: return self.c.founders
     @property
-    def word_term(self) -> int: return self.c.word_term
+    def word_term(self) -> int: return self.c.acked_term
     @property
-    def word_index(self) -> int: return self.c.word_index
+    def word_index(self) -> int: return self.c.acked_index
     @property
     def refusal(self) -> str: return REFUSAL_NAMES[self.c.refusal]
     @property
@@ -300,9 +302,9 @@ cdef class Message:
     @property
     def grant_ns(self) -> int: return self.c.grant_ns
     @property
-    def entries(self) -> tuple: return entries_of(&self.c.entries)
+    def entries(self) -> tuple: return entries_to_python(&self.c.entries)
     @property
-    def snapshot(self): return snapshot_of(self.c.snapshot)
+    def snapshot(self): return snapshot_to_python(self.c.snapshot)
 
     def __str__(self) -> str:
         return describe_message(&self.c)
@@ -311,7 +313,7 @@ cdef class Message:
         return f"<Message {describe_message(&self.c)}>"
 
 
-cdef list messages_of(const Vec[CMessage]* messages):
+cdef list messages_to_python(const Vec[CMessage]* messages):
     cdef size_t i
     return [Message.copy_of(&messages.data[i]) for i in range(messages.size)]
 
@@ -344,19 +346,19 @@ cdef class Ready:
         if not self.c.hard_changed:
             return None
         return HardState(
-            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.word_term,
-            hard.word_index)
+            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.acked_term,
+            hard.acked_index)
 
     @property
-    def entries(self) -> tuple: return entries_of(&self.c.entries)
+    def entries(self) -> tuple: return entries_to_python(&self.c.entries)
     @property
-    def committed(self) -> tuple: return entries_of(&self.c.committed)
+    def committed(self) -> tuple: return entries_to_python(&self.c.committed)
     @property
-    def messages(self) -> list: return messages_of(&self.c.messages)
+    def messages(self) -> list: return messages_to_python(&self.c.messages)
     @property
-    def after_append(self) -> list: return messages_of(&self.c.after_append)
+    def after_append(self) -> list: return messages_to_python(&self.c.after_append)
     @property
-    def snapshot(self): return snapshot_of(self.c.snapshot)
+    def snapshot(self): return snapshot_to_python(self.c.snapshot)
 
     @property
     def reads(self) -> tuple:
@@ -403,8 +405,8 @@ cdef class RawNode:
             hard.promise_bound_ns = hard_state.promise_bound_ns
             hard.founders = hard_state.founders
             hard.group_nonce = hard_state.group_nonce
-            hard.word_term = hard_state.word_term
-            hard.word_index = hard_state.word_index
+            hard.acked_term = hard_state.word_term
+            hard.acked_index = hard_state.word_index
         fill_configuration(
             &members, Configuration(tuple(voters), tuple(outgoing), tuple(learners), tuple(learners_next), auto_leave))
         if lease is not None:
@@ -430,20 +432,20 @@ cdef class RawNode:
     # ---- inputs
 
     def step(self, Message message not None, int64_t now_ns) -> None:
-        check(self.raft, raft_step(self.raft, &message.c, now_ns))
+        raise_on_error(self.raft, raft_step(self.raft, &message.c, now_ns))
 
     def tick(self, int64_t now_ns) -> None:
-        check(self.raft, raft_tick(self.raft, now_ns))
+        raise_on_error(self.raft, raft_tick(self.raft, now_ns))
 
     def want_grants(self, int64_t for_ns, int64_t now_ns) -> None:
         raft_want_grants(self.raft, for_ns, now_ns)
 
     def rest_ticks(self) -> int:
         """The number of ticks up to and including the next one that has an effect."""
-        return raft_rest_ticks(self.raft)
+        return raft_idle_ticks(self.raft)
 
     def campaign(self, int64_t now_ns) -> None:
-        check(self.raft, raft_campaign(self.raft, now_ns))
+        raise_on_error(self.raft, raft_campaign(self.raft, now_ns))
 
     def propose(self, data, int64_t now_ns) -> int:
         """Propose one payload or a sequence of them. Returns the first index."""
@@ -461,7 +463,7 @@ cdef class RawNode:
             if code == ERR_TOO_LARGE:
                 raise errors.TooLarge(
                     code_name(code), size_bytes=max(map(len, payloads)), limit_bytes=self.raft.config.max_message_bytes)
-            check(self.raft, code)
+            raise_on_error(self.raft, code)
         finally:
             for i in range(count):
                 blob_release(blobs[i])
@@ -474,7 +476,7 @@ cdef class RawNode:
         cdef uint64_t index = 0
         cdef int32_t refused = OK
         keep = fill_change(&change, changes, transition, v1)
-        check(self.raft, raft_propose_conf_change(self.raft, &change, now_ns, &index, &refused))
+        raise_on_error(self.raft, raft_propose_conf_change(self.raft, &change, now_ns, &index, &refused))
         del keep
         return None if refused == OK else code_name(refused)
 
@@ -482,29 +484,29 @@ cdef class RawNode:
         """Apply a committed change and return the new configuration."""
         cdef Message carrier = Message.__new__(Message)
         push_entries(&carrier.c.entries, (entry,))
-        check(self.raft, raft_apply_conf_change(self.raft, &carrier.c.entries.data[0], now_ns))
-        return configuration_of(&self.raft.configuration)
+        raise_on_error(self.raft, raft_apply_conf_change(self.raft, &carrier.c.entries.data[0], now_ns))
+        return configuration_to_python(&self.raft.configuration)
 
     def read_index(self, uint64_t read_id, int64_t now_ns) -> None:
-        check(self.raft, raft_read_index(self.raft, read_id, now_ns))
+        raise_on_error(self.raft, raft_read_index(self.raft, read_id, now_ns))
 
     def check_read(self, uint64_t committed, uint64_t read_index) -> bool:
         """Validate a read index as a host would; see `leader_check.pxd`."""
         return leader_check_read(self.raft, committed, read_index)
 
     def transfer(self, uint64_t target, int64_t now_ns) -> None:
-        check(self.raft, raft_transfer(self.raft, target, now_ns))
+        raise_on_error(self.raft, raft_transfer(self.raft, target, now_ns))
 
     def step_down(self, int64_t now_ns) -> None:
-        check(self.raft, raft_step_down(self.raft, now_ns))
+        raise_on_error(self.raft, raft_step_down(self.raft, now_ns))
 
     def note_word(self, uint64_t term, uint64_t index, int64_t now_ns) -> None:
         """Report that a peer remembers this member acknowledging that entry."""
-        check(self.raft, raft_note_acknowledged(self.raft, term, index, now_ns))
+        raise_on_error(self.raft, raft_record_own_ack(self.raft, term, index, now_ns))
 
     def tell_wall(self, int64_t wall_ns, int64_t now_ns) -> None:
         """Report a wall clock reading."""
-        raft_tell_wall(self.raft, wall_ns, now_ns)
+        raft_set_wall_clock(self.raft, wall_ns, now_ns)
 
     def median_wall_ns(self, int64_t now_ns) -> int:
         """The median of the voters' wall clocks, or 0 if too few are known."""
@@ -530,13 +532,13 @@ cdef class RawNode:
         raft_forget_leader(self.raft)
 
     def note_progress(self, uint64_t id) -> None:
-        raft_note_progress(self.raft, id)
+        raft_record_frame_progress(self.raft, id)
 
     def report_unreachable(self, uint64_t id) -> None:
         raft_report_unreachable(self.raft, id)
 
     def report_snapshot(self, uint64_t id, bint delivered, int64_t now_ns) -> None:
-        check(self.raft, raft_report_snapshot(self.raft, id, delivered, now_ns))
+        raise_on_error(self.raft, raft_report_snapshot(self.raft, id, delivered, now_ns))
 
     def fail(self) -> None:
         """Fail the member, as a storage error would."""
@@ -553,38 +555,38 @@ cdef class RawNode:
 
     def ready(self) -> Ready:
         cdef Ready ready = Ready.__new__(Ready)
-        check(self.raft, raft_ready(self.raft, &ready.c))
+        raise_on_error(self.raft, raft_ready(self.raft, &ready.c))
         return ready
 
     def appended(self, uint64_t number, int64_t now_ns) -> None:
-        check(self.raft, raft_appended(self.raft, number, now_ns))
+        raise_on_error(self.raft, raft_appended(self.raft, number, now_ns))
 
     def applied_to(self, uint64_t index, int64_t now_ns) -> None:
-        check(self.raft, raft_applied(self.raft, index, now_ns))
+        raise_on_error(self.raft, raft_applied(self.raft, index, now_ns))
 
     def own_responses(self, uint64_t number) -> list:
         """Self-addressed messages that wait for Ready `number`, as (message, count of preceding peer messages)."""
         cdef size_t i
         return [
-            (Message.copy_of(&self.raft.self_messages.data[i].message), self.raft.self_messages.data[i].behind)
+            (Message.copy_of(&self.raft.self_messages.data[i].message), self.raft.self_messages.data[i].queued_before)
             for i in range(self.raft.self_messages.size)
-            if self.raft.self_messages.data[i].number == number
+            if self.raft.self_messages.data[i].ready_number == number
         ]
 
     def note_snapshot(self, uint64_t index, configuration=None) -> None:
         """Record a snapshot at `index`, by default with the current configuration."""
         cdef CConfiguration c
         if configuration is None:
-            check(self.raft, raft_note_snapshot(self.raft, index, NULL))
+            raise_on_error(self.raft, raft_record_snapshot(self.raft, index, NULL))
             return
         fill_configuration(&c, configuration)
-        check(self.raft, raft_note_snapshot(self.raft, index, &c))
+        raise_on_error(self.raft, raft_record_snapshot(self.raft, index, &c))
 
     def compact(self, uint64_t index) -> None:
         """Drop entries through `index`, first recording a snapshot if none covers it."""
         if index > self.raft.log.latest_snapshot.index:
-            check(self.raft, raft_note_snapshot(self.raft, index, NULL))
-        check(self.raft, raft_compact(self.raft, index))
+            raise_on_error(self.raft, raft_record_snapshot(self.raft, index, NULL))
+        raise_on_error(self.raft, raft_compact(self.raft, index))
 
     # ---- state
 
@@ -615,9 +617,9 @@ cdef class RawNode:
     @property
     def last_index(self) -> int: return raft_last_index(self.raft)
     @property
-    def entries(self) -> tuple: return entries_of(&self.raft.log.entries)
+    def entries(self) -> tuple: return entries_to_python(&self.raft.log.entries)
     @property
-    def configuration(self): return configuration_of(&self.raft.configuration)
+    def configuration(self): return configuration_to_python(&self.raft.configuration)
     @property
     def configuration_index(self) -> int: return self.raft.configuration_index
     @property
@@ -654,12 +656,12 @@ cdef class RawNode:
     @property
     def word(self):
         """(term, index) of the last entry that this member acknowledged, if its log has lost that entry; otherwise None."""
-        return (self.raft.word_term, self.raft.word_index) if raft_is_behind(self.raft) else None
+        return (self.raft.acked_term, self.raft.acked_index) if raft_has_lost_entries(self.raft) else None
 
     @property
     def missing_founders(self) -> tuple:
         cdef uint64_t ids[MAX_MEMBERS]
-        return ids_of(ids, raft_missing_founders(self.raft, ids))
+        return ids_to_python(ids, raft_missing_founders(self.raft, ids))
 
     def refusal(self, uint64_t id) -> str:
         """The reason for that peer's last refusal; empty if its last answer was not a refusal."""
@@ -683,11 +685,11 @@ cdef class RawNode:
         lease_drop_dependent(self.raft, lease.word)
 
     @property
-    def lease_cleared(self) -> bool: return bool(self.raft.lease_cleared)
+    def lease_cleared(self) -> bool: return bool(self.raft.lease_withdrawn)
     @property
     def own_term_index(self) -> int: return self.raft.own_term_index
     @property
-    def told_commit(self) -> int: return self.raft.told_commit
+    def told_commit(self) -> int: return self.raft.max_sent_commit
     @property
     def rate_alarms(self) -> int: return self.raft.rate_alarms
 
@@ -696,7 +698,7 @@ cdef class RawNode:
         """Each member's replication progress, by id. Only valid on a leader."""
         cdef size_t i
         return {
-            self.raft.progress.data[i].id: progress_tuple(&self.raft.progress.data[i])
+            self.raft.progress.data[i].id: progress_to_python(&self.raft.progress.data[i])
             for i in range(self.raft.progress.size)
         }
 
@@ -794,7 +796,7 @@ def committed_index(acked, voters, outgoing=()):
                 raise ValueError("too many members")
             values[count] = acked.get(member, 0)
             count += 1
-        index = min(index, quorum_selection(values, count))
+        index = min(index, quorum_value(values, count))
     return None if index == INT64_MAX else index
 
 

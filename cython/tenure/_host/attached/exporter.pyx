@@ -41,21 +41,22 @@ from tenure._core.compiled cimport (
 )
 from tenure._core.posix cimport close, errno
 from tenure._core.vec cimport Vec
-from tenure._host.compiled cimport FrontCalls, FrontEnd, HostContext
+from tenure._host.compiled cimport FrontCallbacks, FrontEnd, HostContext
 from tenure._host.state.compiled cimport Member
 from tenure._raft.compiled cimport lease_add_dependent, raft_add_grant_word
 from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.state.compiled cimport (
-    ReadLog, Store, read_log_add, read_log_drain, read_log_follow, store_release, store_retain,
+    ReadLog, Store, read_log_add, read_log_drain, read_log_set_databases, store_release, store_retain,
 )
 from tenure._store.tree.compiled cimport (
-    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Root, Space, Versions, fence_all, hold_end, slots_oldest,
-    space_allocated_bytes, space_at, space_disown, space_offset, space_ready, space_take, versions_hold,
+    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Root, Space, Versions, full_memory_fence, hold_end,
+    slots_oldest_version, space_allocate, space_allocated_bytes, space_at, space_can_allocate, space_disown, space_offset,
+    versions_hold,
 )
-from tenure._store.views.compiled cimport Journal, View, is_ours, journal_bytes, journal_notify, view_check
+from tenure._store.views.compiled cimport Journal, View, is_from_this_process, journal_bytes, journal_notify, view_check
 from tenure._store.views.mapping cimport (
-    HOLD_CELLS, SlotPage, Words, alive_end, alive_guard, alive_unguard, clock_offset_ns, is_alive, round_wake, seal_size,
-    slot_file_new, slot_page_map, slots_begin, words_begin,
+    HOLD_CELLS, MemberWords, SlotPage, alive_guard, alive_unguard, clock_offset_ns, is_alive, mark_member_dead,
+    member_words_init, round_wake, seal_size, slot_file_new, slot_page_map, slots_init,
 )
 from tenure._store.views.prefix_filter cimport filter_wake
 from tenure._store.views.compiled import LAYOUT
@@ -68,14 +69,15 @@ cdef extern from "<sys/file.h>" nogil:
     int flock(int fd, int operation) noexcept
 
 cdef extern from "tenure/_store/tree/space.hpp" namespace "tenure" nogil:
-    void block_taken(void* block, size_t bytes) noexcept
+    void unpoison_block(void* block, size_t bytes) noexcept
 
 cdef enum:
     # A reader that stops in the middle of a read must not keep old states in memory forever (hazard A5). So its pin on
-    # an outdated state is revoked after STALL_NS, or once the store has grown by STALL_BYTES, whichever comes first.
-    STALL_NS = 100_000_000
-    STALL_BYTES = 32 << 20
-    SWEEP_NS = 100_000_000      # the interval between checks for processes that have exited
+    # an outdated state is revoked after PIN_STALL_TIMEOUT_NS, or once the store has grown by PIN_STALL_MAX_BYTES, whichever
+    # comes first.
+    PIN_STALL_TIMEOUT_NS = 100_000_000
+    PIN_STALL_MAX_BYTES = 32 << 20
+    SWEEP_INTERVAL_NS = 100_000_000  # the interval between checks for processes that have exited
 
 cdef struct Attachment:
     Attachment* next
@@ -89,16 +91,16 @@ cdef struct Attachment:
     uint64_t cells_changes      # the value of `page.cells_changes` when `holds` was last updated
     # the oldest version of the store that the process had pinned at the last check, if a newer version was committed by
     # then; else NO_VERSION
-    uint64_t stalled
-    int64_t stalled_ns          # when the pin on version `stalled` was first seen
+    uint64_t stalled_version
+    int64_t stalled_ns          # when the pin on version `stalled_version` was first seen
     uint64_t stalled_bytes      # the store's memory use at `stalled_ns`
 
 ctypedef Attachment* AttachmentPointer
 
 cdef struct Export:
-    atomic[uint32_t] references # reference count: the Python object and the host
+    atomic[uint32_t] references  # reference count: the Python object and the host
     Store* store
-    Words* words
+    MemberWords* words
     const Journal* journal
     # A checksum of this build's struct sizes. It is copied to each attached process's `SlotPage`, together with the
     # three offsets below, which locate structs in the store's memory.
@@ -107,20 +109,20 @@ cdef struct Export:
     uint32_t words_offset
     uint32_t journal_offset
     # newly admitted processes: any thread pushes onto this list, and the loop thread moves them to `attachments`
-    atomic[AttachmentPointer] arrivals
-    atomic[uint64_t] attached
-    atomic[uint64_t] revoked
+    atomic[AttachmentPointer] new_attachments
+    atomic[uint64_t] attached_count
+    atomic[uint64_t] revoked_count
     # Only the loop thread uses the fields below.
     bint is_open
-    Member* member              # null if a `Driver` runs the store instead of a host
+    Member* member               # null if a `Driver` runs the store instead of a host
     Attachment* attachments
     # Whether the kernel will mark `words.alive` (a robust futex) when the loop thread dies, so that readers notice. If
     # not, no lease is exported.
-    bint guarded
-    int64_t now_ns              # CLOCK_MONOTONIC at the beginning of this loop iteration; 0 before the first
+    bint has_alive_guard
+    int64_t now_ns               # CLOCK_MONOTONIC at the beginning of this loop iteration; 0 before the first
     int64_t swept_ns
-    int64_t announced           # the applied index when sleeping readers were last woken
-    uint64_t examined           # the value of `journal.newest` when processes that watch keys were last notified
+    int64_t announced_index      # the applied index when sleeping readers were last woken
+    uint64_t notified_position   # the value of `journal.newest` when processes that watch keys were last notified
 
 
 # ---------------------------------------------------------------------------------------------------------- attachments
@@ -128,13 +130,13 @@ cdef struct Export:
 cdef Attachment* attachments(Export* x) noexcept nogil:
     """Move newly admitted processes into the list of attachments, and return its first element.
 
-    The seq_cst load of `arrivals` pairs with the push in `export_admit`. If the load misses a process, that process can
+    The seq_cst load of `new_attachments` pairs with the push in `export_admit`. If the load misses a process, that process can
     pin a state only after the load, and so sees every state that was published before it.
     """
     cdef Attachment* arrived
     cdef Attachment* last
-    if x.arrivals.load(memory_order_seq_cst) != NULL:
-        arrived = x.arrivals.exchange(NULL, memory_order_seq_cst)
+    if x.new_attachments.load(memory_order_seq_cst) != NULL:
+        arrived = x.new_attachments.exchange(NULL, memory_order_seq_cst)
         last = arrived
         while last.next != NULL:
             last = last.next
@@ -156,43 +158,44 @@ cdef void detach(Export* x, Attachment** link) noexcept nogil:
     cdef Attachment* a = link[0]
     link[0] = a.next
     attachment_free(a)
-    x.attached.fetch_sub(1, memory_order_relaxed)       # relaxed: statistics
+    x.attached_count.fetch_sub(1, memory_order_relaxed)  # relaxed: statistics
 
 
 cdef void revoke_pins(Export* x, Attachment* a) noexcept nogil:
     """Revoke all the pins by which a process's unfinished reads keep outdated versions of the store in memory.
 
-    If only the oldest pin were revoked, each thread of a stopped process could stall the store for another STALL_NS.
+    If only the oldest pin were revoked, each thread of a stopped process could stall the store for another
+    PIN_STALL_TIMEOUT_NS.
     """
     cdef uint64_t version
     cdef int i
     for i in range(READERS):
         # relaxed: the compare-exchange below checks the value again
         version = a.page.slots.readers[i].version.load(memory_order_relaxed)
-        if version < x.store.versions.committed and a.page.slots.readers[i].version.compare_exchange_strong(
+        if version < x.store.versions.committed_version and a.page.slots.readers[i].version.compare_exchange_strong(
                 version, REVOKED, memory_order_seq_cst):
-            x.revoked.fetch_add(1, memory_order_relaxed)        # relaxed: statistics
-    fence_all()                 # a barrier, so that a reader that sees freed memory also sees its pin revoked
+            x.revoked_count.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
+    full_memory_fence()         # a barrier, so that a reader that sees freed memory also sees its pin revoked
 
 
 cdef uint64_t oldest_pin(Export* x, Attachment* a) noexcept nogil:
-    cdef uint64_t oldest = slots_oldest(&a.page.slots), in_use = x.store.space.in_use
-    if oldest >= x.store.versions.committed:
-        a.stalled = NO_VERSION
-    elif oldest != a.stalled:
-        a.stalled, a.stalled_ns, a.stalled_bytes = oldest, x.now_ns, in_use
-    elif x.now_ns - a.stalled_ns > STALL_NS or in_use > a.stalled_bytes + STALL_BYTES:
+    cdef uint64_t oldest = slots_oldest_version(&a.page.slots), in_use = x.store.space.used_bytes
+    if oldest >= x.store.versions.committed_version:
+        a.stalled_version = NO_VERSION
+    elif oldest != a.stalled_version:
+        a.stalled_version, a.stalled_ns, a.stalled_bytes = oldest, x.now_ns, in_use
+    elif x.now_ns - a.stalled_ns > PIN_STALL_TIMEOUT_NS or in_use > a.stalled_bytes + PIN_STALL_MAX_BYTES:
         revoke_pins(x, a)
-        return slots_oldest(&a.page.slots)
+        return slots_oldest_version(&a.page.slots)
     return oldest
 
 
-cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil:
+cdef void sync_cell_hold(Versions* v, Hold** hold, uint64_t content) noexcept nogil:
     cdef Root root
     if hold[0] != NULL and hold[0].root.version + 1 != content:
         hold_end(v, hold[0])
         hold[0] = NULL
-    if hold[0] == NULL and 0 < content <= v.committed + 1:
+    if hold[0] == NULL and 0 < content <= v.committed_version + 1:
         memset(&root, 0, sizeof(root))
         root.version = content - 1      # the store needs only the version; the process has its own copy of the root
         hold[0] = versions_hold(v, &root)
@@ -200,9 +203,9 @@ cdef void follow_cell(Versions* v, Hold** hold, uint64_t content) noexcept nogil
             v.failed = True
 
 
-cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
+cdef void sync_holds(Versions* v, Attachment* a) noexcept nogil:
     """Make the store keep each state that the process lists in `page.cells`. A cell is 0, or 1 + a state's version."""
-    # seq_cst: pairs with the increment in `write_cell` (attached.pyx). A reader fills a cell while it has the state
+    # seq_cst: pairs with the increment in `write_hold_cell` (attached.pyx). A reader fills a cell while it has the state
     # pinned, and then checks the pin. This thread revokes pins before this load. So either this load sees the
     # increment, and with it the new cell, or the reader sees that its pin was revoked.
     cdef uint64_t changes = a.page.cells_changes.load(memory_order_seq_cst)
@@ -216,7 +219,7 @@ cdef void follow_holds(Versions* v, Attachment* a) noexcept nogil:
             v.failed = True
             return
     for i in range(a.holds.size):
-        follow_cell(v, &a.holds.data[i], a.page.cells[i].load(memory_order_acquire) if i < used else 0)
+        sync_cell_hold(v, &a.holds.data[i], a.page.cells[i].load(memory_order_acquire) if i < used else 0)
     a.holds.size = used
 
 
@@ -226,7 +229,7 @@ cdef void publish_applied(Export* x, int64_t index) noexcept nogil:
         x.words.applied.store(index, memory_order_release)
 
 
-cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
+cdef uint64_t scan_attachment_pins(void* self) noexcept nogil:
     cdef Export* x = <Export*>self
     cdef Versions* v = x.store.versions
     cdef Attachment* a = attachments(x)
@@ -239,12 +242,12 @@ cdef uint64_t pinned_by_attachments(void* self) noexcept nogil:
         oldest = min(oldest, oldest_pin(x, a))
         # Check the holds (long-lived references to a state) after the pins (which last for one read). A reader takes a
         # hold before it ends its pin, so in this order at least one of the two is seen.
-        follow_holds(v, a)
+        sync_holds(v, a)
         a = a.next
     return oldest
 
 
-cdef uint64_t everything_pinned(void* self) noexcept nogil:
+cdef uint64_t scan_pins_after_close(void* self) noexcept nogil:
     return 0
 
 
@@ -265,14 +268,14 @@ cdef void wake_sleepers(Export* x) noexcept nogil:
 cdef void notify_watchers(Export* x) noexcept nogil:
     """Check the journal for keys changed since the last call, and wake only the processes that watch those keys."""
     cdef uint64_t newest = x.journal.newest.load(memory_order_relaxed)      # relaxed: only this thread stores `newest`
-    cdef Attachment* a = attachments(x) if newest != x.examined else NULL
+    cdef Attachment* a = attachments(x) if newest != x.notified_position else NULL
     while a != NULL:
-        journal_notify(x.journal, x.examined, &a.page.prefix_filter)
+        journal_notify(x.journal, x.notified_position, &a.page.prefix_filter)
         a = a.next
-    x.examined = newest
+    x.notified_position = newest
 
 
-cdef void announce_end(Export* x) noexcept nogil:
+cdef void announce_shutdown(Export* x) noexcept nogil:
     """Notify attached processes that the member has ended.
 
     No reader may trust this lease once a successor accepts writes (hazard A1). So the lease is closed first, then the
@@ -282,7 +285,7 @@ cdef void announce_end(Export* x) noexcept nogil:
     if is_alive(x.words):
         lease_close(&x.words.lease)
         lease_close(&x.words.grant)
-        alive_end(x.words)
+        mark_member_dead(x.words)
         wake_sleepers(x)
         a = attachments(x)
         while a != NULL:
@@ -293,14 +296,14 @@ cdef void announce_end(Export* x) noexcept nogil:
 cdef void export_begin(Export* x) noexcept nogil:
     x.is_open = True
     x.store.versions.exporter = x
-    x.store.versions.pinned_elsewhere = pinned_by_attachments
+    x.store.versions.scan_external_pins = scan_attachment_pins
 
 
 cdef void export_serve(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Export* x = <Export*>self
     if x.now_ns == 0:
-        x.guarded = alive_guard(x.words)
-        if x.guarded:
+        x.has_alive_guard = alive_guard(x.words)
+        if x.has_alive_guard:
             raft_add_grant_word(x.member.raft, &x.words.grant)
     x.now_ns = monotonic_ns
 
@@ -308,23 +311,23 @@ cdef void export_serve(void* self, int64_t monotonic_ns) noexcept nogil:
 cdef bint export_flush(void* self) noexcept nogil:
     cdef Export* x = <Export*>self
     cdef int64_t applied = applied_load(x.member.applied), until_ns = lease_expiry_ns(x.member.lease)
-    if applied != x.announced:
-        x.announced = applied
+    if applied != x.announced_index:
+        x.announced_index = applied
         publish_applied(x, applied)
         wake_sleepers(x)
     notify_watchers(x)
     if x.member.stopped:
-        announce_end(x)
+        announce_shutdown(x)
     # The exported copy must not outlast the member's lease. Raft clears both together, but Python code may invalidate
     # the member's lease directly, which leaves the copy valid.
     elif until_ns < lease_expiry_ns(&x.words.lease):
         lease_invalidate(&x.words.lease)
-    elif x.guarded:
+    elif x.has_alive_guard:
         lease_extend(&x.words.lease, until_ns, lease_generation(&x.words.lease))
     return False
 
 
-cdef void pass_read(void* log, uint32_t hash, uint32_t count) noexcept nogil:
+cdef void add_to_read_log(void* log, uint32_t hash, uint32_t count) noexcept nogil:
     read_log_add(<ReadLog*>log, hash, count)
 
 
@@ -332,9 +335,9 @@ cdef void gather_reads(Export* x) noexcept nogil:
     """Add the reads of attached processes to the member's read log, so that eviction counts them."""
     cdef Attachment* a = attachments(x)
     while a != NULL:
-        read_log_follow(&a.page.reads, x.store.eviction.databases)
+        read_log_set_databases(&a.page.reads, x.store.eviction.databases)
         if x.store.eviction.databases:
-            read_log_drain(&a.page.reads, pass_read, x.store.reads)
+            read_log_drain(&a.page.reads, add_to_read_log, x.store.read_log)
         a = a.next
 
 
@@ -348,37 +351,37 @@ cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
     cdef Attachment** link = &x.attachments
     cdef size_t i
     gather_reads(x)
-    if monotonic_ns - x.swept_ns < SWEEP_NS:
+    if monotonic_ns - x.swept_ns < SWEEP_INTERVAL_NS:
         return
     x.swept_ns = monotonic_ns
     attachments(x)
     while link[0] != NULL:
         if flock(link[0].fd, LOCK_EX | LOCK_NB) != 0:
             # The process still holds its lock, so it is alive. Update which states the store keeps for it:
-            # `pinned_by_attachments` does that too, but an idle store never calls it.
-            follow_holds(x.store.versions, link[0])
+            # `scan_attachment_pins` does that too, but an idle store never calls it.
+            sync_holds(x.store.versions, link[0])
             link = &link[0].next
             continue
         for i in range(link[0].holds.size):
-            follow_cell(x.store.versions, &link[0].holds.data[i], 0)
+            sync_cell_hold(x.store.versions, &link[0].holds.data[i], 0)
         detach(x, link)
 
 
 cdef void export_end(void* self) noexcept nogil:
-    announce_end(<Export*>self)
+    announce_shutdown(<Export*>self)
     alive_unguard((<Export*>self).words)
 
 
 cdef void export_close(void* self) noexcept nogil:
     """End the export. The store frees nothing more, because attached processes may still be reading (hazard A8)."""
     cdef Export* x = <Export*>self
-    announce_end(x)
+    announce_shutdown(x)
     if x.is_open:
-        x.store.versions.pinned_elsewhere = everything_pinned
+        x.store.versions.scan_external_pins = scan_pins_after_close
         # Clear AddressSanitizer's marks on the store's memory now, because a forked child inherits the marks and may
-        # map another store at these addresses. `export_let_go` clears them in a child, but is not called in a child
+        # map another store at these addresses. `export_after_fork` clears them in a child, but is not called in a child
         # that is forked after this close.
-        block_taken(x.store.space.base, <size_t>x.store.space.region.slabs_cut * SLAB_BYTES)
+        unpoison_block(x.store.space.base, <size_t>x.store.space.region.slabs_high_water * SLAB_BYTES)
     while attachments(x) != NULL:
         detach(x, &x.attachments)
 
@@ -391,13 +394,13 @@ cdef void export_release(void* self) noexcept nogil:
         free(x)
 
 
-cdef void export_let_go(void* self) noexcept nogil:
+cdef void export_after_fork(void* self) noexcept nogil:
     space_disown((<Export*>self).store.space)
 
 
 # ------------------------------------------------------------------------------------------------------------ any thread
 
-cdef int reopen(int fd, int flags, int* other) noexcept nogil:
+cdef int reopen_memory_file(int fd, int flags, int* other) noexcept nogil:
     """Open a new file description of the memory file `fd`, into `other`. Returns 0 or an errno.
 
     Afterwards the file's size is sealed, and only root can open the file again. So a reader can neither resize the
@@ -410,17 +413,17 @@ cdef int reopen(int fd, int flags, int* other) noexcept nogil:
 
 
 cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
-    a.stalled = NO_VERSION
+    a.stalled_version = NO_VERSION
     a.fd = slot_file_new()
     if a.fd < 0 or ftruncate(a.fd, sizeof(SlotPage)) != 0:
         return errno
     a.page = slot_page_map(a.fd)
     if a.page == NULL:
         return errno
-    slots_begin(&a.page.slots)
+    slots_init(&a.page.slots)
     # Tell the process for which databases it must record reads, for eviction. The load is relaxed, because
     # `gather_reads` corrects a stale value at the next tick.
-    read_log_follow(&a.page.reads, x.store.reads.databases.load(memory_order_relaxed))
+    read_log_set_databases(&a.page.reads, x.store.read_log.databases.load(memory_order_relaxed))
     a.page.layout = x.layout
     a.page.clock_ns = clock_now_ns()
     a.page.clock_offset_ns = clock_offset_ns()
@@ -428,8 +431,8 @@ cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
     return 0
 
 
-cdef int open_files(const Export* x, Attachment* a, Admission* admission) noexcept nogil:
-    cdef int failure = open_page(x, a) or reopen(a.fd, O_RDWR, &admission.slots_fd)
+cdef int open_files(const Export* x, Attachment* a, ReaderDescriptors* admission) noexcept nogil:
+    cdef int failure = open_page(x, a) or reopen_memory_file(a.fd, O_RDWR, &admission.slots_fd)
     if failure != 0:
         return failure
     if flock(admission.slots_fd, LOCK_EX | LOCK_NB) != 0:
@@ -438,7 +441,7 @@ cdef int open_files(const Export* x, Attachment* a, Admission* admission) noexce
     return errno if admission.store_fd < 0 else 0
 
 
-cdef int export_admit(void* export, Admission* admission) noexcept nogil:
+cdef int export_admit(void* export, ReaderDescriptors* admission) noexcept nogil:
     """Admits one reading process, and fills in its two descriptors, which the caller must close. Any thread may call
     this. Returns 0 or an errno; ESRCH means that the member is not running.
     """
@@ -457,27 +460,27 @@ cdef int export_admit(void* export, Admission* admission) noexcept nogil:
             close(admission.slots_fd)
         attachment_free(a)
         return failure
-    x.attached.fetch_add(1, memory_order_relaxed)       # relaxed: statistics
+    x.attached_count.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
     # seq_cst: pairs with the load in `attachments`. If that load misses this push, the process can pin a state only
     # after the load, and so sees every state that was published before it.
-    while not x.arrivals.compare_exchange_weak(a.next, a, memory_order_seq_cst):
+    while not x.new_attachments.compare_exchange_weak(a.next, a, memory_order_seq_cst):
         pass
     return 0
 
 
 # --------------------------------------------------------------------------------------------------------------- Python
 
-cdef void* export_of(object exporter) except NULL:
+cdef void* exporter_state(object exporter) except NULL:
     """Return the exporter's C state, which is valid as long as the `Exporter` lives."""
     return (<Exporter?>exporter).x
 
 
-cdef int protect(Space* space) except -1:
+cdef int make_store_fd_read_only(Space* space) except -1:
     """Make the store's descriptor read-only, so that only this process's mapping can write the store."""
     cdef int read_only, failure
     if space.region.fd < 0:
         raise OSError("cannot share the store with other processes: memfd_create failed")
-    failure = reopen(space.region.fd, O_RDONLY, &read_only)
+    failure = reopen_memory_file(space.region.fd, O_RDONLY, &read_only)
     if failure != 0:
         if read_only >= 0:
             close(read_only)
@@ -503,18 +506,18 @@ cdef class Exporter(FrontEnd):
 
     def __cinit__(self, KeyValueMachine machine not None):
         cdef Space* space = machine.store.space
-        cdef uint64_t size = sizeof(Words) + journal_bytes()
-        cdef Words* words
+        cdef uint64_t size = sizeof(MemberWords) + journal_bytes()
+        cdef MemberWords* words
         view_check(machine.view, 0)
         if machine.is_taken():
             raise ValueError("a machine must be exported before it is passed to a host")
-        protect(space)
-        if not space_ready(space, size):
+        make_store_fd_read_only(space)
+        if not space_can_allocate(space, size):
             raise MemoryError("cannot allocate memory to share the store")
-        words = words_begin(space_take(space, size))
+        words = member_words_init(space_allocate(space, size))
         # `words` and the journal are not user data, so they do not count towards the store's memory limit
-        space.in_use -= space_allocated_bytes(size)
-        space.resident -= space_allocated_bytes(size)
+        space.used_bytes -= space_allocated_bytes(size)
+        space.resident_bytes -= space_allocated_bytes(size)
         machine.open(store_retain(machine.store), words + 1)
         self.view = machine.view
         self.x = <Export*>calloc(1, sizeof(Export))
@@ -530,10 +533,10 @@ cdef class Exporter(FrontEnd):
         self.x.journal_offset = space_offset(self.view.base, self.view.journal)
 
     def __dealloc__(self):
-        if self.x != NULL and is_ours(self.view):
+        if self.x != NULL and is_from_this_process(self.view):
             export_release(self.x)
 
-    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCallbacks* calls) except -1:
         cdef Export* x = self.x
         if context.member.machine.self != <void*>x.store or x.is_open:
             raise ValueError("an exporter must be opened only once, by its machine's host")
@@ -550,7 +553,7 @@ cdef class Exporter(FrontEnd):
         calls.end = export_end
         calls.close = export_close
         calls.free = export_release
-        calls.let_go = export_let_go
+        calls.after_fork = export_after_fork
         return 0
 
     def begin(self) -> None:
@@ -560,8 +563,8 @@ cdef class Exporter(FrontEnd):
     def tend(self, int64_t index) -> None:
         """Publish that the driver has applied `index`. Wakes waiting readers, and detaches exited processes."""
         self.x.now_ns = clock_monotonic_ns()
-        if index != self.x.announced:
-            self.x.announced = index
+        if index != self.x.announced_index:
+            self.x.announced_index = index
             publish_applied(self.x, index)
             wake_sleepers(self.x)
         notify_watchers(self.x)
@@ -580,7 +583,7 @@ cdef class Exporter(FrontEnd):
             Closed: the member is not running.
             OSError: there are no descriptors left.
         """
-        cdef Admission admission
+        cdef ReaderDescriptors admission
         cdef int failure
         view_check(self.view, 0)
         failure = export_admit(self.x, &admission)
@@ -593,9 +596,9 @@ cdef class Exporter(FrontEnd):
     @property
     def attached(self) -> int:
         """The number of attached readers. A reader that has exited counts until the next periodic check."""
-        return self.x.attached.load(memory_order_relaxed)       # relaxed: statistics
+        return self.x.attached_count.load(memory_order_relaxed)  # relaxed: statistics
 
     @property
     def revoked(self) -> int:
         """How many pins were revoked so far, because a reader kept an outdated state for too long."""
-        return self.x.revoked.load(memory_order_relaxed)        # relaxed: statistics
+        return self.x.revoked_count.load(memory_order_relaxed)  # relaxed: statistics

@@ -13,7 +13,7 @@ from libc.errno cimport ESRCH
 from libc.stdlib cimport calloc, free
 from posix.unistd cimport usleep
 
-from tenure._core.compiled cimport RANK_VITAL, takes_reserve
+from tenure._core.compiled cimport RANK_VITAL, is_reserved_descriptor
 from tenure._core.posix cimport EAGAIN, close, errno, getpid, pthread_join, pthread_t, thread_start
 from tenure._net.socket cimport SHUT_RDWR, SOCK_CLOEXEC, accept4, shutdown, sockaddr, sockaddr_storage, socklen_t
 
@@ -60,36 +60,36 @@ cdef extern from * nogil:
     int watch_forks() noexcept
 
 cdef enum:
-    RETRY_US = 20_000           # the delay before accepting again, when out of descriptors or memory
+    ACCEPT_RETRY_DELAY_US = 20_000  # the delay before accepting again, when out of descriptors or memory
 
-cdef struct Greeting:
+cdef struct GreeterState:
     int listener
     int to_python
     int channel_listener
     # the `Exporter`'s state, for sharing the store's memory; null if the store cannot be shared
     void* export
-    const char* welcome
-    size_t welcome_bytes
+    const char* handshake_reply
+    size_t handshake_reply_bytes
 
 if watch_forks() != 0:
     raise MemoryError("cannot allocate memory for a fork handler")
 
 
-cdef void greet(const Greeting* g, int connection) noexcept nogil:
-    cdef Admission memory
+cdef void send_handshake_reply(const GreeterState* g, int connection) noexcept nogil:
+    cdef ReaderDescriptors memory
     cdef int fds[3]
     cdef int failure = ESRCH if g.export == NULL else export_admit(g.export, &memory)
     fds[0] = g.channel_listener
     if failure == ESRCH:
-        send_with_descriptors(connection, g.welcome, g.welcome_bytes, fds, 1)
+        send_with_descriptors(connection, g.handshake_reply, g.handshake_reply_bytes, fds, 1)
     elif failure == 0:
         fds[1], fds[2] = memory.store_fd, memory.slots_fd
-        send_with_descriptors(connection, g.welcome, g.welcome_bytes, fds, 3)
+        send_with_descriptors(connection, g.handshake_reply, g.handshake_reply_bytes, fds, 3)
         close(memory.store_fd)
         close(memory.slots_fd)
 
 
-cdef bint accept_one(const Greeting* g) noexcept nogil:
+cdef bint accept_next_connection(const GreeterState* g) noexcept nogil:
     """Accept one connection, and answer it or pass it to Python. Returns False if out of descriptors or memory."""
     cdef sockaddr_storage address
     cdef socklen_t bytes = sizeof(address)
@@ -98,23 +98,23 @@ cdef bint accept_one(const Greeting* g) noexcept nogil:
         return errno == EAGAIN
     if bytes <= sizeof(address.ss_family):
         send_with_descriptors(g.to_python, b"\0", 1, &connection, 1)
-    elif not takes_reserve(connection, RANK_VITAL):
-        greet(g, connection)
+    elif not is_reserved_descriptor(connection, RANK_VITAL):
+        send_handshake_reply(g, connection)
     close(connection)
     return True
 
 
 cdef void* greeter_body(void* argument) noexcept nogil:
-    cdef const Greeting* g = <const Greeting*>argument
+    cdef const GreeterState* g = <const GreeterState*>argument
     cdef bint accepted
     while await_connection(g.listener):
         # No fork while the accepted socket is open here: the child's copy would keep the connection open after this
         # process exits (hazard A3).
         delay_forks()
-        accepted = accept_one(g)
+        accepted = accept_next_connection(g)
         allow_forks()
         if not accepted:
-            usleep(RETRY_US)
+            usleep(ACCEPT_RETRY_DELAY_US)
     return NULL
 
 
@@ -125,7 +125,7 @@ cdef class Greeter:
 
     All descriptors given to the constructor must stay open until `close`.
     """
-    cdef Greeting* greeting
+    cdef GreeterState* greeting
     cdef pthread_t thread
     cdef int pid
     cdef tuple kept
@@ -139,12 +139,12 @@ cdef class Greeter:
             exporter: the store's `Exporter`, or None.
             welcome: the encoded handshake reply.
         """
-        cdef void* export = NULL if exporter is None else export_of(exporter)
-        cdef Greeting* g = <Greeting*>calloc(1, sizeof(Greeting))
+        cdef void* export = NULL if exporter is None else exporter_state(exporter)
+        cdef GreeterState* g = <GreeterState*>calloc(1, sizeof(GreeterState))
         cdef int failure
         if g == NULL:
             raise MemoryError("cannot allocate memory to accept attached processes")
-        g[0] = Greeting(listener, to_python, channel_listener, export, welcome, len(welcome))
+        g[0] = GreeterState(listener, to_python, channel_listener, export, welcome, len(welcome))
         self.kept = (exporter, welcome)
         self.pid = getpid()
         failure = thread_start(&self.thread, b"tenure-greeter", 0, greeter_body, g)
@@ -154,7 +154,7 @@ cdef class Greeter:
         self.greeting = g
 
     cdef void end(self) noexcept:
-        cdef Greeting* g = self.greeting
+        cdef GreeterState* g = self.greeting
         self.greeting = NULL
         if g != NULL and self.pid == getpid():
             shutdown(g.listener, SHUT_RDWR)

@@ -21,12 +21,12 @@ from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy, strlen
 
 from tenure._core.blob cimport Blob, blob_new, blob_release
-from tenure._core.compiled cimport RANK_EXTRA, RANK_VITAL, clock_now_ns, takes_reserve
+from tenure._core.compiled cimport RANK_OPTIONAL, RANK_VITAL, clock_now_ns, is_reserved_descriptor
 from tenure._core.posix cimport (
     EAGAIN, EINTR, EPOLLIN, EPOLLOUT, EPOLL_CTL_ADD, EPOLL_CTL_DEL, EPOLL_CTL_MOD, close, epoll_ctl, epoll_event, errno,
 )
 from tenure._core.vec cimport Vec
-from tenure._host.compiled cimport FIRST_FRONT_TAG, FrontCalls, FrontEnd, HostContext
+from tenure._host.compiled cimport FIRST_FRONT_TAG, FrontCallbacks, FrontEnd, HostContext
 from tenure._host.group.compiled cimport member_read
 from tenure._host.requests.compiled cimport forwarder_submit, forwarder_tick
 from tenure._host.requests.repetition cimport AWAIT_APPLY, REPEATABLE
@@ -78,8 +78,8 @@ cdef enum:
     KIND_FENCE = 2
     KIND_GIVE_UP = 3
     READ_BYTES = 1 << 14
-    FIRST_BYTES = 1 << 10       # how many bytes of a reply `exchange` reads at most; most replies are shorter
-    KEPT_BYTES = 1 << 17        # a client's buffer is freed when it becomes empty, if its capacity exceeds this
+    FIRST_READ_BYTES = 1 << 10       # how many bytes of a reply `exchange` reads at most; most replies are shorter
+    MAX_IDLE_BUFFER_BYTES = 1 << 17  # a client's buffer is freed when it becomes empty, if its capacity exceeds this
 
 CALL = KIND_CALL
 FENCE = KIND_FENCE
@@ -99,13 +99,13 @@ cdef struct ReplyHead:
 
 cdef struct Request:
     Completion completion       # must be first: the callback casts this field's address to the Request
-    Client* client              # null if the client has cancelled or left; `done` then frees the request
+    Client* client              # null if the client has cancelled or left; `on_request_done` then frees the request
     uint64_t tag
     Request* older
     Request* newer
 
 cdef struct Client:
-    Local* local
+    LocalFront* local
     int fd
     Buffer input
     Buffer output
@@ -113,35 +113,35 @@ cdef struct Client:
     Request* newest
     bint awaits_writable        # the socket is registered for EPOLLOUT
     bint broken                 # the next flush closes the connection
-    bint due                    # the client is in the list `Local.due`, which the next `flush` processes
-    Client* next_due
+    bint needs_flush            # the client is in the list `LocalFront.flush_list`, which the next `local_flush` processes
+    Client* next_to_flush
 
-cdef struct Local:
+cdef struct LocalFront:
     HostContext context
     int channel_listener
     Vec[Client*] clients        # indexed by file descriptor; null = no client
-    Client* due
+    Client* flush_list
     bint stopping
-    bint gave_up                # a client has cancelled a request, and the forwarder has not been notified yet
+    bint has_cancellations      # a client has cancelled a request, and the forwarder has not been notified yet
 
 
-cdef bint watch(Local* local, int operation, int fd, uint32_t events) noexcept nogil:
+cdef bint update_epoll(LocalFront* local, int operation, int fd, uint32_t events) noexcept nogil:
     cdef epoll_event event
     event.events = events
     event.data.u64 = <uint64_t>(FIRST_FRONT_TAG + local.context.number) << 56 | <uint64_t>fd
     return epoll_ctl(local.context.epoll_fd, operation, fd, &event) == 0
 
 
-cdef void make_due(Client* c) noexcept nogil:
-    if not c.due:
-        c.due = True
-        c.next_due = c.local.due
-        c.local.due = c
+cdef void schedule_flush(Client* c) noexcept nogil:
+    if not c.needs_flush:
+        c.needs_flush = True
+        c.next_to_flush = c.local.flush_list
+        c.local.flush_list = c
 
 
 # ------------------------------------------------------------------------------------------------------------ requests
 
-cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* value) noexcept nogil:
+cdef void queue_reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* value) noexcept nogil:
     """Queue the reply to a request, and unlink the request from its client."""
     cdef Client* c = r.client
     cdef ReplyHead head = ReplyHead(value.size if value != NULL else 0, code, r.tag, index, term)
@@ -152,7 +152,7 @@ cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* v
         buffer_commit(&c.output, out.size)
     else:
         c.broken = True
-    make_due(c)
+    schedule_flush(c)
     r.client = NULL
     if r.older == NULL:
         c.oldest = r.newer
@@ -164,50 +164,51 @@ cdef void reply(Request* r, int32_t code, uint64_t index, uint64_t term, Blob* v
         r.newer.older = r.older
 
 
-cdef void done(Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
+cdef void on_request_done(
+        Completion* self, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
     cdef Request* r = <Request*>self
     if r.client != NULL:
-        reply(r, code, index, term, value)
+        queue_reply(r, code, index, term, value)
     blob_release(value)
     free(r)
 
 
-cdef void give_up(Request* r) noexcept nogil:
-    r.client.local.gave_up = True
-    reply(r, OUTCOME_GIVEN_UP if r.completion.phase == PHASE_OPEN else OUTCOME_UNKNOWN, 0, 0, NULL)
+cdef void cancel_request(Request* r) noexcept nogil:
+    r.client.local.has_cancellations = True
+    queue_reply(r, OUTCOME_GIVEN_UP if r.completion.phase == PHASE_OPEN else OUTCOME_UNKNOWN, 0, 0, NULL)
     r.completion.phase = PHASE_GIVEN_UP
 
 
-cdef void submit(Local* local, Request* r, const RequestHead* head, const char* body) noexcept nogil:
+cdef void submit(LocalFront* local, Request* r, const RequestHead* head, const char* body) noexcept nogil:
     cdef Caller caller = Caller(NULL, &r.completion)
     cdef Blob* command
     if local.stopping or local.context.member.raft.failed != OK:
-        done(&r.completion, OUTCOME_CLOSED if local.stopping else OUTCOME_FAILED, 0, 0, 0, NULL)
+        on_request_done(&r.completion, OUTCOME_CLOSED if local.stopping else OUTCOME_FAILED, 0, 0, 0, NULL)
     elif head.kind == KIND_FENCE:
         member_read(local.context.member, &caller, clock_now_ns())
     else:
         command = blob_new(body, head.size)
         if command == NULL:
-            done(&r.completion, ERR_MEMORY, 0, 0, 0, NULL)
+            on_request_done(&r.completion, ERR_MEMORY, 0, 0, 0, NULL)
         else:
             forwarder_submit(local.context.forwarder, command, &caller, AWAIT_APPLY | REPEATABLE)
 
 
-cdef bint take_request(Client* c, const RequestHead* head, const char* body) noexcept nogil:
+cdef bint handle_request(Client* c, const RequestHead* head, const char* body) noexcept nogil:
     """Handle one request of a client. Returns False if the request is malformed, or if out of memory."""
     cdef Request* r = c.oldest
     if head.kind == KIND_GIVE_UP:
         while r != NULL and r.tag != head.tag:
             r = r.newer
         if r != NULL:
-            give_up(r)
+            cancel_request(r)
         return True
     if head.kind != KIND_FENCE and (head.kind != KIND_CALL or head.size == 0):
         return False
     r = <Request*>calloc(1, sizeof(Request))
     if r == NULL:
         return False
-    r.completion.done = done
+    r.completion.done = on_request_done
     r.client = c
     r.tag = head.tag
     r.older = c.newest
@@ -222,11 +223,11 @@ cdef bint take_request(Client* c, const RequestHead* head, const char* body) noe
 
 # --------------------------------------------------------------------------------------------------------- connections
 
-cdef void refuse(int fd) noexcept nogil:
+cdef void refuse_connection(int fd) noexcept nogil:
     """Refuse a connection. An error reply to its first request (tag 1) shows the client that nothing ran."""
     cdef const char* reason = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
     cdef ReplyHead head = ReplyHead(<uint32_t>strlen(reason), OUTCOME_CLOSED, 1, 0, 0)
-    cdef char frame[FIRST_BYTES]
+    cdef char frame[FIRST_READ_BYTES]
     memcpy(frame, &head, sizeof(head))
     memcpy(&frame[sizeof(head)], reason, head.size)
     send(fd, frame, sizeof(head) + head.size, MSG_DONTWAIT | MSG_NOSIGNAL)
@@ -234,19 +235,19 @@ cdef void refuse(int fd) noexcept nogil:
     close(fd)
 
 
-cdef void admit(Local* local) noexcept nogil:
+cdef void admit_client(LocalFront* local) noexcept nogil:
     cdef char is_vital = 0
     cdef int fd = receive_descriptor(local.channel_listener, &is_vital)
     cdef Client* c
     if fd < 0:
         return
-    if takes_reserve(fd, RANK_VITAL if is_vital else RANK_EXTRA):
-        refuse(fd)
+    if is_reserved_descriptor(fd, RANK_VITAL if is_vital else RANK_OPTIONAL):
+        refuse_connection(fd)
         return
     while local.clients.size <= <size_t>fd and local.clients.push(NULL):
         pass
     c = <Client*>calloc(1, sizeof(Client))
-    if c == NULL or local.clients.size <= <size_t>fd or not watch(local, EPOLL_CTL_ADD, fd, EPOLLIN):
+    if c == NULL or local.clients.size <= <size_t>fd or not update_epoll(local, EPOLL_CTL_ADD, fd, EPOLLIN):
         free(c)
         close(fd)
         return
@@ -257,11 +258,11 @@ cdef void admit(Local* local) noexcept nogil:
 
 cdef void consume(Buffer* buffer, size_t count) noexcept nogil:
     buffer_consume(buffer, count)
-    if buffer_size(buffer) == 0 and buffer.capacity > KEPT_BYTES:
+    if buffer_size(buffer) == 0 and buffer.capacity > MAX_IDLE_BUFFER_BYTES:
         buffer_release(buffer)
 
 
-cdef bint receive(Client* c) noexcept nogil:
+cdef bint receive_requests(Client* c) noexcept nogil:
     """Read from the socket, and handle each complete request. Returns False if the connection must be closed."""
     cdef char* into = buffer_reserve(&c.input, READ_BYTES, SIZE_MAX)
     cdef RequestHead head
@@ -276,7 +277,7 @@ cdef bint receive(Client* c) noexcept nogil:
         memcpy(&head, buffer_front(&c.input), sizeof(head))
         if buffer_size(&c.input) < sizeof(head) + head.size:
             break
-        if not take_request(c, &head, buffer_front(&c.input) + sizeof(head)):
+        if not handle_request(c, &head, buffer_front(&c.input) + sizeof(head)):
             return False
         consume(&c.input, sizeof(head) + head.size)
     return True
@@ -294,19 +295,19 @@ cdef bint send_replies(Client* c) noexcept nogil:
     if c.awaits_writable == (buffer_size(&c.output) != 0):
         return True
     c.awaits_writable = not c.awaits_writable
-    return watch(c.local, EPOLL_CTL_MOD, c.fd, EPOLLIN | EPOLLOUT if c.awaits_writable else EPOLLIN)
+    return update_epoll(c.local, EPOLL_CTL_MOD, c.fd, EPOLLIN | EPOLLOUT if c.awaits_writable else EPOLLIN)
 
 
-cdef void give_up_all(Client* c) noexcept nogil:
+cdef void cancel_all_requests(Client* c) noexcept nogil:
     while c.oldest != NULL:
-        give_up(c.oldest)
+        cancel_request(c.oldest)
 
 
-cdef void drop(Client* c) noexcept nogil:
-    c.due = True                # keeps `make_due` from listing a client that is about to be freed
-    give_up_all(c)
+cdef void drop_client(Client* c) noexcept nogil:
+    c.needs_flush = True        # keeps `schedule_flush` from listing a client that is about to be freed
+    cancel_all_requests(c)
     # While a forked child has a copy of the socket, close() alone would neither remove it from epoll nor disconnect it.
-    watch(c.local, EPOLL_CTL_DEL, c.fd, 0)
+    update_epoll(c.local, EPOLL_CTL_DEL, c.fd, 0)
     shutdown(c.fd, SHUT_RDWR)
     close(c.fd)
     c.local.clients.data[c.fd] = NULL
@@ -317,55 +318,55 @@ cdef void drop(Client* c) noexcept nogil:
 
 # --------------------------------------------------------------------------------------------------- loop callbacks
 
-cdef void on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
-    cdef Local* local = <Local*>self
+cdef void local_on_event(void* self, uint64_t token, uint32_t events) noexcept nogil:
+    cdef LocalFront* local = <LocalFront*>self
     cdef int fd = <int><uint32_t>token
     cdef Client* c
     if fd == local.channel_listener:
-        admit(local)
+        admit_client(local)
         return
     c = local.clients.data[fd]
-    if events != EPOLLOUT and not receive(c):
+    if events != EPOLLOUT and not receive_requests(c):
         c.broken = True
         # Cancel the client's requests now, not at the next flush, so that a client that has left acquires no lock.
-        give_up_all(c)
-    make_due(c)
+        cancel_all_requests(c)
+    schedule_flush(c)
 
 
-cdef void serve(void* self, int64_t monotonic_ns) noexcept nogil:
-    cdef Local* local = <Local*>self
-    if local.gave_up:
-        local.gave_up = False
+cdef void local_serve(void* self, int64_t monotonic_ns) noexcept nogil:
+    cdef LocalFront* local = <LocalFront*>self
+    if local.has_cancellations:
+        local.has_cancellations = False
         forwarder_tick(local.context.forwarder, monotonic_ns)   # notifies a remote leader of the cancellation at once
 
 
-cdef bint flush(void* self) noexcept nogil:
-    cdef Local* local = <Local*>self
+cdef bint local_flush(void* self) noexcept nogil:
+    cdef LocalFront* local = <LocalFront*>self
     cdef Client* c
-    while local.due != NULL:
-        c = local.due
-        local.due = c.next_due
-        c.due = False
+    while local.flush_list != NULL:
+        c = local.flush_list
+        local.flush_list = c.next_to_flush
+        c.needs_flush = False
         if c.broken or not send_replies(c):
-            drop(c)
-    return local.gave_up
+            drop_client(c)
+    return local.has_cancellations
 
 
-cdef void stop(void* self) noexcept nogil:
-    (<Local*>self).stopping = True
+cdef void local_stop(void* self) noexcept nogil:
+    (<LocalFront*>self).stopping = True
 
 
-cdef void end(void* self) noexcept nogil:
-    cdef Local* local = <Local*>self
+cdef void local_end(void* self) noexcept nogil:
+    cdef LocalFront* local = <LocalFront*>self
     cdef size_t fd
-    flush(local)
+    local_flush(local)
     for fd in range(local.clients.size):
         if local.clients.data[fd] != NULL:
-            drop(local.clients.data[fd])
+            drop_client(local.clients.data[fd])
 
 
-cdef void release(void* self) noexcept nogil:
-    (<Local*>self).clients.release()
+cdef void local_release(void* self) noexcept nogil:
+    (<LocalFront*>self).clients.release()
     free(self)
 
 
@@ -377,25 +378,25 @@ cdef class LocalFrontEnd(FrontEnd):
     def __cinit__(self, int channel_listener):
         self.channel_listener = channel_listener
 
-    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
-        cdef Local* local = <Local*>calloc(1, sizeof(Local))
+    cdef int open(self, const HostContext* context, FrontCallbacks* calls) except -1:
+        cdef LocalFront* local = <LocalFront*>calloc(1, sizeof(LocalFront))
         cdef int failure
         if local == NULL:
             raise MemoryError("cannot allocate memory for a front end")
         local.context = context[0]
         local.channel_listener = self.channel_listener
-        if not watch(local, EPOLL_CTL_ADD, self.channel_listener, EPOLLIN):
+        if not update_epoll(local, EPOLL_CTL_ADD, self.channel_listener, EPOLLIN):
             failure = errno
             free(local)
             raise OSError(failure, "the host cannot watch the socket for attached processes")
         FrontEnd.open(self, context, calls)
         calls.self = local
-        calls.on_event = on_event
-        calls.serve = serve
-        calls.flush = flush
-        calls.stop = stop
-        calls.end = end
-        calls.free = release
+        calls.on_event = local_on_event
+        calls.serve = local_serve
+        calls.flush = local_flush
+        calls.stop = local_stop
+        calls.end = local_end
+        calls.free = local_release
         return 0
 
 
@@ -409,7 +410,7 @@ def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
     """
     cdef const char* data = frame
     cdef ssize_t size = len(frame), sent, received = 0
-    cdef char into[FIRST_BYTES]
+    cdef char into[FIRST_READ_BYTES]
     cdef pollfd readable
     cdef ReplyHead head
     readable.fd = fd
@@ -417,7 +418,7 @@ def exchange(int fd, bytes frame not None, int wait_ms) -> tuple:
     with nogil:
         sent = send(fd, data, size, MSG_DONTWAIT | MSG_NOSIGNAL)
         if sent == size and poll(&readable, 1, wait_ms) > 0:
-            received = recv(fd, into, FIRST_BYTES, MSG_DONTWAIT)
+            received = recv(fd, into, FIRST_READ_BYTES, MSG_DONTWAIT)
     if received >= <ssize_t>sizeof(ReplyHead):
         memcpy(&head, into, sizeof(ReplyHead))
         if <size_t>received == sizeof(ReplyHead) + head.size:

@@ -1,7 +1,7 @@
 """Detects that a member's state differs from the leader's at the same index, and stops that member.
 
-Every member keeps the state hashes of the last HASHES_KEPT indexes at which a batch of applied entries ended.
-About once a second the leader sends its last SENT hashes, and a follower compares those of the same index:
+Every member keeps the state hashes of the last MAX_KEPT_HASHES indexes at which a batch of applied entries ended.
+About once a second the leader sends its last HASHES_PER_FRAME hashes, and a follower compares those of the same index:
 
     own index = leader's index  =>  own hash = leader's hash
 
@@ -18,15 +18,15 @@ wins. Loop thread only.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
-from tenure._host.state.compiled cimport HASHES_KEPT, Member, StateHash
+from tenure._host.state.compiled cimport MAX_KEPT_HASHES, Member, StateHash
 from tenure._host.state.gauges cimport gauge_add, gauge_set
 from tenure._net.compiled cimport transport_send_data
 from tenure._raft.types cimport LEADER, OK
 
 cdef enum:
-    VERSION = 1                 # increase when the frame's format or any state machine's hash function changes
-    SENT = 64
-    INTERVAL_NS = 1_000_000_000
+    HASHES_VERSION = 1          # increase when the frame's format or any state machine's hash function changes
+    HASHES_PER_FRAME = 64
+    HASHES_INTERVAL_NS = 1_000_000_000
 
 cdef struct HashesHead:
     uint32_t version
@@ -35,39 +35,39 @@ cdef struct HashesHead:
     uint64_t count              # the number of StateHash records that follow, sorted by index
 
 
-cdef inline StateHash* kept_at(Member* m, uint64_t number) noexcept nogil:
-    return &m.hashes.kept[number % HASHES_KEPT]
+cdef inline StateHash* hash_slot(Member* m, uint64_t number) noexcept nogil:
+    return &m.hashes.ring[number % MAX_KEPT_HASHES]
 
 
-cdef void divergence_add(Member* m, uint64_t index, uint64_t hash) noexcept nogil:
+cdef void divergence_add_hash(Member* m, uint64_t index, uint64_t hash) noexcept nogil:
     cdef StateHash* slot
-    if m.hashes.count == 0 or kept_at(m, m.hashes.count - 1).index < index:
-        slot = kept_at(m, m.hashes.count)
+    if m.hashes.count == 0 or hash_slot(m, m.hashes.count - 1).index < index:
+        slot = hash_slot(m, m.hashes.count)
         slot.index = index
         slot.hash = hash
         m.hashes.count += 1
 
 
-cdef void divergence_note(Member* m) noexcept nogil:
+cdef void divergence_record(Member* m) noexcept nogil:
     if m.machine.hash != NULL:
-        divergence_add(m, m.raft.log.applied, m.machine.hash(m.machine.self))
+        divergence_add_hash(m, m.raft.log.applied, m.machine.hash(m.machine.self))
 
 
 cdef void divergence_tick(Member* m, int64_t monotonic_ns) noexcept nogil:
-    cdef StateHash recent[SENT]
+    cdef StateHash recent[HASHES_PER_FRAME]
     cdef HashesHead head
     cdef uint64_t first
     cdef size_t i
     if m.raft.role != LEADER or m.raft.failed != OK or monotonic_ns < m.hashes.due_ns or m.hashes.count == 0:
         return
-    m.hashes.due_ns = monotonic_ns + INTERVAL_NS
-    head.version = VERSION
+    m.hashes.due_ns = monotonic_ns + HASHES_INTERVAL_NS
+    head.version = HASHES_VERSION
     head.group = m.group
     head.term = m.raft.term
-    head.count = min(m.hashes.count, <uint64_t>SENT)
+    head.count = min(m.hashes.count, <uint64_t>HASHES_PER_FRAME)
     first = m.hashes.count - head.count
     for i in range(head.count):
-        recent[i] = kept_at(m, first + i)[0]
+        recent[i] = hash_slot(m, first + i)[0]
     for i in range(m.raft.progress.size):
         if m.raft.progress.data[i].id != m.id:
             # a lost frame is not resent: the next one carries newer hashes
@@ -84,21 +84,22 @@ cdef uint32_t divergence_group(const char* bytes, uint32_t size) noexcept nogil:
     return head.group
 
 
-cdef bint divergence_agrees(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
+cdef bint divergence_hashes_match(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
     cdef HashesHead head
     cdef StateHash told
     cdef const StateHash* own
     cdef uint64_t number = m.hashes.count, oldest, i
     memcpy(&head, bytes, sizeof(head))
     if (
-            head.version != VERSION or head.count > SENT or size != sizeof(head) + head.count * sizeof(StateHash)
+            head.version != HASHES_VERSION or head.count > HASHES_PER_FRAME
+            or size != sizeof(head) + head.count * sizeof(StateHash)
             or m.raft.failed != OK or m.raft.role == LEADER or peer != m.raft.lead or head.term != m.raft.term):
         return True
-    oldest = number - min(number, <uint64_t>HASHES_KEPT)
+    oldest = number - min(number, <uint64_t>MAX_KEPT_HASHES)
     i = head.count
     while i > 0 and number > oldest:   # both members' hashes are sorted by index; compare from the end
         memcpy(&told, bytes + sizeof(head) + (i - 1) * sizeof(told), sizeof(told))
-        own = kept_at(m, number - 1)
+        own = hash_slot(m, number - 1)
         if own.index > told.index:
             number -= 1
             continue

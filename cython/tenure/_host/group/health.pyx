@@ -10,18 +10,18 @@ from tenure._raft.types cimport NO_MEMBER, OK
 cdef enum:
     # Longer than it takes to replace a silent connection, so that a transient fault does not make clients fail over.
     # `engine/_runtime/health.py` mentions this value.
-    UNHEALTHY_NS = 10_000_000_000
+    UNHEALTHY_AFTER_NS = 10_000_000_000
 
 
 cdef void health_tick(Member* m, int64_t monotonic_ns, int64_t tick_ns) noexcept nogil:
     cdef bint follows = m.raft.lead != NO_MEMBER and m.raft.lead != m.id
-    cdef bint is_cut_off = follows and transport_outage_ns(m.transport, m.raft.lead) >= UNHEALTHY_NS
+    cdef bint is_cut_off = follows and transport_outage_ns(m.transport, m.raft.lead) >= UNHEALTHY_AFTER_NS
     # A learner never campaigns, so it does not forget a silent leader, and that host's greetings keep the link alive.
-    cdef bint is_unled = follows and m.raft.leader_silent_ticks > max(
-        UNHEALTHY_NS // tick_ns, <int64_t>m.raft.config.election_ticks)
+    cdef bint is_leader_silent = follows and m.raft.leader_silent_ticks > max(
+        UNHEALTHY_AFTER_NS // tick_ns, <int64_t>m.raft.config.election_ticks)
     gauge_set(&m.gauges.unreachable_leader, m.raft.lead if is_cut_off else 0)
-    gauge_set(&m.gauges.silent_leader, m.raft.lead if is_unled and not is_cut_off else 0)
-    gauge_set(&m.gauges.log_is_stalled, m.oldest_write_ns != 0 and monotonic_ns - m.oldest_write_ns >= UNHEALTHY_NS)
+    gauge_set(&m.gauges.silent_leader, m.raft.lead if is_leader_silent and not is_cut_off else 0)
+    gauge_set(&m.gauges.log_is_stalled, m.oldest_write_ns != 0 and monotonic_ns - m.oldest_write_ns >= UNHEALTHY_AFTER_NS)
 
 
 cdef bint health_try_read(Member* m, int64_t now_ns) noexcept nogil:

@@ -17,4 +17,4 @@ cdef void share_reads(Member* m) noexcept nogil
 cdef int64_t shared_reads_due_ns(const Member* m) noexcept nogil
 # The group that a frame is for, or 0xFFFFFFFF if the frame is malformed.
 cdef uint32_t shared_reads_group(const char* bytes, uint32_t size) noexcept nogil
-cdef void shared_reads_arrived(Member* m, const char* bytes, uint32_t size) noexcept nogil
+cdef void shared_reads_on_data(Member* m, const char* bytes, uint32_t size) noexcept nogil

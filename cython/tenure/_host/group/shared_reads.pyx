@@ -8,10 +8,10 @@ from tenure._net.compiled cimport transport_send_data
 from tenure._raft.types cimport OK
 
 cdef enum:
-    SAMPLED_READS = 256         # the maximum number of records per follower in one `share_reads` call
+    MAX_SAMPLED_READS = 256     # the maximum number of records per follower in one `share_reads` call
     # The longest that the host's loop sleeps while the store records reads. Readers do not wake the loop, so it must
     # poll for their records.
-    LONGEST_REST_NS = 50_000_000
+    MAX_SLEEP_NS = 50_000_000
 
 
 cdef inline bint has_store(const Member* m) noexcept nogil:
@@ -36,8 +36,8 @@ cdef void share_reads(Member* m) noexcept nogil:
     The leader gets all records. Other members need records only if they lead later, so under heavy load they get a sample.
     """
     cdef const uint64_t* records = NULL
-    cdef size_t count = m.machine.evaluation.own_reads(m.machine.self, &records) if has_store(m) else 0, i
-    cdef size_t sampled = min(count, <size_t>SAMPLED_READS)
+    cdef size_t count = m.machine.evaluation.export_reads(m.machine.self, &records) if has_store(m) else 0, i
+    cdef size_t sampled = min(count, <size_t>MAX_SAMPLED_READS)
     cdef size_t skipped = <size_t>clock_monotonic_ns() % (count - sampled + 1) if count > sampled else 0
     cdef uint64_t peer
     for i in range(m.raft.progress.size if count else 0):
@@ -51,8 +51,8 @@ cdef void share_reads(Member* m) noexcept nogil:
 
 
 cdef int64_t shared_reads_due_ns(const Member* m) noexcept nogil:
-    if has_store(m) and m.machine.evaluation.records_reads(m.machine.self):
-        return clock_monotonic_ns() + LONGEST_REST_NS
+    if has_store(m) and m.machine.evaluation.is_recording_reads(m.machine.self):
+        return clock_monotonic_ns() + MAX_SLEEP_NS
     return INT64_MAX
 
 
@@ -64,8 +64,8 @@ cdef uint32_t shared_reads_group(const char* bytes, uint32_t size) noexcept nogi
     return group
 
 
-cdef void shared_reads_arrived(Member* m, const char* bytes, uint32_t size) noexcept nogil:
+cdef void shared_reads_on_data(Member* m, const char* bytes, uint32_t size) noexcept nogil:
     cdef uint64_t records[MAX_SHARED_READS]
     if has_store(m):
         memcpy(records, bytes + sizeof(uint32_t), size - sizeof(uint32_t))
-        m.machine.evaluation.others_reads(m.machine.self, records, size // sizeof(uint64_t))
+        m.machine.evaluation.import_reads(m.machine.self, records, size // sizeof(uint64_t))

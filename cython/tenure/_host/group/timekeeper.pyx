@@ -12,63 +12,63 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport calloc
 
 from tenure._core.compiled cimport clock_now_ns, clock_wall_ms
-from tenure._host.workers.compiled cimport JOB_NOTE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
-from tenure._raft.compiled cimport raft_knows_time, raft_restore_time, raft_tell_wall
+from tenure._host.workers.compiled cimport JOB_SAVE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._raft.compiled cimport raft_is_time_known, raft_restore_time, raft_set_wall_clock
 from tenure._storage.compiled cimport time_note_read
 
 cdef enum:
     # The offset of the group's time from the local clock is saved on disk. It is not rewritten while the saved offset
     # is this close to the current one.
-    NOTED_WITHIN_NS = 5_000_000
-    NOTE_EVERY_NS = 1_000_000_000   # the minimum interval between two writes of the offset
+    SAVE_TOLERANCE_NS = 5_000_000
+    SAVE_INTERVAL_NS = 1_000_000_000  # the minimum interval between two writes of the offset
 
 
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:
     cdef int64_t ahead_ns = 0, now_ns = clock_now_ns()
-    raft_tell_wall(m.raft, clock_wall_ms() * 1_000_000, now_ns)
+    raft_set_wall_clock(m.raft, clock_wall_ms() * 1_000_000, now_ns)
     if time_note_read(directory.path, m.group, now_ns, &ahead_ns):
         raft_restore_time(m.raft, ahead_ns)
-        m.time.noted_ahead_ns = ahead_ns
-        m.time.noted_ns = now_ns
+        m.time.saved_ahead_ns = ahead_ns
+        m.time.saved_ns = now_ns
 
 
-cdef void note_time(Member* m, int64_t now_ns) noexcept nogil:
+cdef void save_time_offset(Member* m, int64_t now_ns) noexcept nogil:
     cdef int64_t ahead_ns = m.raft.time.ahead_ns
     cdef SnapshotJob* job
-    if m.time.noted_ns != 0 and (
-            now_ns - m.time.noted_ns < NOTE_EVERY_NS
-            or -NOTED_WITHIN_NS <= ahead_ns - m.time.noted_ahead_ns <= NOTED_WITHIN_NS):
+    if m.time.saved_ns != 0 and (
+            now_ns - m.time.saved_ns < SAVE_INTERVAL_NS
+            or -SAVE_TOLERANCE_NS <= ahead_ns - m.time.saved_ahead_ns <= SAVE_TOLERANCE_NS):
         return
     job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
     if job == NULL:
         return
-    job.kind = JOB_NOTE_TIME
+    job.kind = JOB_SAVE_TIME
     job.group = m.group
     job.ahead_ns = ahead_ns
     if snapshotter_push(m.snapshots.snapshotter, job):
-        m.time.noted_ahead_ns = ahead_ns
-        m.time.noted_ns = now_ns
+        m.time.saved_ahead_ns = ahead_ns
+        m.time.saved_ns = now_ns
     else:
         snapshot_job_free(job)
 
 
 cdef inline void set_machine_clock(Member* m) noexcept nogil:
     if m.machine.evaluation != NULL:
-        m.time.told_ahead_ns = m.raft.time.ahead_ns
-        m.machine.evaluation.clock(m.machine.self, m.time.told_ahead_ns)
+        m.time.published_ahead_ns = m.raft.time.ahead_ns
+        m.machine.evaluation.set_clock(m.machine.self, m.time.published_ahead_ns)
 
 
 cdef void timekeeper_catch_up(Member* m) noexcept nogil:
     # `ahead_ns` is the group's time minus the local clock. The state machine gets an increase at once. A decrease waits
     # for the next tick, since each update invalidates a cache line in the reading threads.
-    if m.raft.time.known and m.raft.time.ahead_ns > m.time.told_ahead_ns:
+    if m.raft.time.known and m.raft.time.ahead_ns > m.time.published_ahead_ns:
         set_machine_clock(m)
 
 
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil:
-    raft_tell_wall(m.raft, clock_wall_ms() * 1_000_000, now_ns)
-    if now_ns <= 0 or not raft_knows_time(m.raft):
+    raft_set_wall_clock(m.raft, clock_wall_ms() * 1_000_000, now_ns)
+    if now_ns <= 0 or not raft_is_time_known(m.raft):
         return
-    if m.time.told_ahead_ns != m.raft.time.ahead_ns:
+    if m.time.published_ahead_ns != m.raft.time.ahead_ns:
         set_machine_clock(m)
-    note_time(m, now_ns)
+    save_time_offset(m, now_ns)

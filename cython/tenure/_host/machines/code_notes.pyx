@@ -16,26 +16,26 @@ from tenure._raft.types cimport ENTRY_NORMAL, LEADER, Entry
 
 cdef void code_note_propose(Member* m, int64_t now_ns) noexcept nogil:
     if m.raft.role != LEADER or m.python.settings.fingerprint == 0:
-        m.python.is_note_due = False
-    elif m.python.noted_term != m.raft.term or m.python.is_note_due:
+        m.python.is_code_note_due = False
+    elif m.python.code_note_term != m.raft.term or m.python.is_code_note_due:
         if host_entry_propose(m, HOST_CODE_NOTE, m.python.settings.fingerprint, now_ns):
-            m.python.noted_term = m.raft.term
-            m.python.is_note_due = False
+            m.python.code_note_term = m.raft.term
+            m.python.is_code_note_due = False
 
 
 cdef uint64_t fingerprint_of(const Member* m, uint64_t term) noexcept nogil:
     """Return the fingerprint recorded for `term`, or 0 if unknown."""
     cdef size_t i
-    for i in range(m.python.notes.size):
-        if m.python.notes.data[i].term == term:
-            return m.python.notes.data[i].fingerprint
+    for i in range(m.python.code_notes.size):
+        if m.python.code_notes.data[i].term == term:
+            return m.python.code_notes.data[i].fingerprint
     return 0
 
 
 cdef bint code_note_add(Member* m, uint64_t term, uint64_t fingerprint) noexcept nogil:
-    while m.python.notes.size and m.python.notes.data[0].term < m.raft.log.offset_term:
-        m.python.notes.remove(0)
-    return fingerprint_of(m, term) != 0 or m.python.notes.push(CodeNote(term, fingerprint))
+    while m.python.code_notes.size and m.python.code_notes.data[0].term < m.raft.log.offset_term:
+        m.python.code_notes.remove(0)
+    return fingerprint_of(m, term) != 0 or m.python.code_notes.push(CodeNote(term, fingerprint))
 
 
 cdef bint code_notes_collect(Member* m, const Entry* entries, size_t count) noexcept nogil:
@@ -67,7 +67,7 @@ cdef bint is_logged_under_own_code(const Member* m, uint64_t index) noexcept nog
 
 cdef bint has_code_changed(const Member* m) noexcept nogil:
     cdef size_t i
-    for i in range(m.python.notes.size):
-        if m.python.notes.data[i].fingerprint != m.python.settings.fingerprint:
+    for i in range(m.python.code_notes.size):
+        if m.python.code_notes.data[i].fingerprint != m.python.settings.fingerprint:
             return True
     return False

@@ -9,8 +9,8 @@ cdef enum:
 
 # Call at every tick. Returns whether the gauge `hung_index` has changed.
 cdef bint hung_apply_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexcept nogil
-cdef void hung_apply_reported(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil
+cdef void hung_apply_on_report(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil
 # Call when a connection to or from this peer has opened. Forgets whether the peer hangs, since it may have restarted.
 # Also makes this member repeat its own DATA_HUNG report, if any, which may have been lost.
-cdef void hung_apply_reconnected(Member* m, uint64_t peer) noexcept nogil
+cdef void hung_apply_on_reconnect(Member* m, uint64_t peer) noexcept nogil
 cdef bint is_known_to_hang(Member* m, uint64_t peer) noexcept nogil

@@ -22,9 +22,9 @@ from tenure._raft.types cimport LEADER, NO_MEMBER, OK
 
 cdef enum:
     # How often a member repeats its DATA_HUNG report to its peers: a report can be lost, and a new peer can join.
-    REPORT_EVERY_NS = 1_000_000_000
+    HUNG_REPORT_INTERVAL_NS = 1_000_000_000
     # a hung member stands for election again after this many election timeouts without a leader
-    PATIENCE = 4
+    MAX_LEADERLESS_TIMEOUTS = 4
 
 
 cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogil:
@@ -36,7 +36,7 @@ cdef uint64_t overdue_index(const Member* m, int64_t monotonic_ns) noexcept nogi
     return index
 
 
-cdef uint64_t successor(const Raft* r) noexcept nogil:
+cdef uint64_t choose_transferee(const Raft* r) noexcept nogil:
     """Choose the next leader: of the other voters that respond and report no hang, the one with the longest log.
 
     Returns that voter's id, or 0 if there is none.
@@ -53,27 +53,28 @@ cdef uint64_t successor(const Raft* r) noexcept nogil:
     return 0 if best == NULL else best.id
 
 
-cdef void give_way(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
+cdef void yield_leadership(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
     """Transfer leadership, unless that was already done for the hung command at `index`. Retries a failed transfer."""
     cdef uint64_t target
-    if m.python.offered_index == index and m.raft.lead != NO_MEMBER and m.raft.lead != m.id:
-        m.python.yielded_index = index
-    if m.python.yielded_index == index and m.raft.leader_silent_ticks > PATIENCE * <int64_t>m.raft.config.election_ticks:
-        m.python.offered_index = m.python.yielded_index = 0
-    if m.raft.role == LEADER and m.raft.transferee == NO_MEMBER and m.python.yielded_index != index:
-        target = successor(m.raft)
+    if m.python.transfer_begun_index == index and m.raft.lead != NO_MEMBER and m.raft.lead != m.id:
+        m.python.transfer_done_index = index
+    if (m.python.transfer_done_index == index
+            and m.raft.leader_silent_ticks > MAX_LEADERLESS_TIMEOUTS * <int64_t>m.raft.config.election_ticks):
+        m.python.transfer_begun_index = m.python.transfer_done_index = 0
+    if m.raft.role == LEADER and m.raft.transferee == NO_MEMBER and m.python.transfer_done_index != index:
+        target = choose_transferee(m.raft)
         if target != 0 and raft_transfer(m.raft, target, now_ns) == OK:
-            m.python.offered_index = index
+            m.python.transfer_begun_index = index
 
 
-cdef void report(Member* m, char is_hung) noexcept nogil:
+cdef void broadcast_hung_state(Member* m, char is_hung) noexcept nogil:
     cdef size_t i
     for i in range(m.raft.progress.size):
         if m.raft.progress.data[i].id != m.id:
             transport_send_data(m.transport, m.raft.progress.data[i].id, DATA_HUNG, &is_hung, 1, NULL, 0)
 
 
-cdef void count_hung_peers(Member* m) noexcept nogil:
+cdef void update_hung_peers_gauge(Member* m) noexcept nogil:
     cdef uint64_t count = 0
     cdef size_t i
     for i in range(m.raft.progress.size):
@@ -87,29 +88,29 @@ cdef bint hung_apply_tick(Member* m, int64_t now_ns, int64_t monotonic_ns) noexc
     if index != 0:
         if has_changed:
             gauge_add(&m.gauges.hung_applies, 1)
-        give_way(m, index, now_ns)
-    m.raft.abstains = index != 0 and m.python.yielded_index == index
+        yield_leadership(m, index, now_ns)
+    m.raft.is_abstaining = index != 0 and m.python.transfer_done_index == index
     gauge_set(&m.gauges.hung_index, index)
     if has_changed or (gauge_get(&m.gauges.hung_applies) != 0 and monotonic_ns >= m.python.report_due_ns):
-        m.python.report_due_ns = monotonic_ns + REPORT_EVERY_NS
-        report(m, index != 0)
-    count_hung_peers(m)
+        m.python.report_due_ns = monotonic_ns + HUNG_REPORT_INTERVAL_NS
+        broadcast_hung_state(m, index != 0)
+    update_hung_peers_gauge(m)
     return has_changed
 
 
-cdef void note_peer(Member* m, uint64_t peer, bint is_hung) noexcept nogil:
+cdef void set_peer_hung(Member* m, uint64_t peer, bint is_hung) noexcept nogil:
     cdef Progress* p = progress_of(m.raft, peer)
     if p != NULL:
         p.is_hung = is_hung
 
 
-cdef void hung_apply_reported(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
+cdef void hung_apply_on_report(Member* m, uint64_t peer, const char* bytes, uint32_t size) noexcept nogil:
     if size != 0 and m.python.present:
-        note_peer(m, peer, bytes[0] != 0)
+        set_peer_hung(m, peer, bytes[0] != 0)
 
 
-cdef void hung_apply_reconnected(Member* m, uint64_t peer) noexcept nogil:
-    note_peer(m, peer, False)
+cdef void hung_apply_on_reconnect(Member* m, uint64_t peer) noexcept nogil:
+    set_peer_hung(m, peer, False)
     m.python.report_due_ns = 0
 
 

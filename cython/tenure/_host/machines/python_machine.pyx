@@ -38,11 +38,11 @@ cdef enum:
 
 # ------------------------------------------------------------------------------------------------------ dumps and loads
 
-cdef Pieces* pieces_new() noexcept nogil:
-    return <Pieces*>calloc(1, sizeof(Pieces))
+cdef DumpChunks* dump_chunks_new() noexcept nogil:
+    return <DumpChunks*>calloc(1, sizeof(DumpChunks))
 
 
-cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept nogil:
+cdef bint dump_chunks_add(DumpChunks* pieces, const char* bytes, size_t size) noexcept nogil:
     cdef uint64_t head = size
     cdef Vec[char] copy
     memset(&copy, 0, sizeof(copy))
@@ -55,7 +55,7 @@ cdef bint pieces_add(Pieces* pieces, const char* bytes, size_t size) noexcept no
     return True
 
 
-cdef void pieces_free(Pieces* pieces) noexcept nogil:
+cdef void dump_chunks_free(DumpChunks* pieces) noexcept nogil:
     cdef size_t i
     if pieces != NULL:
         for i in range(pieces.data.size):
@@ -66,31 +66,31 @@ cdef void pieces_free(Pieces* pieces) noexcept nogil:
 
 
 cdef int dump_read(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil:
-    cdef Pieces* pieces = <Pieces*>dump
-    cdef uint64_t magic = PIECES_MAGIC
+    cdef DumpChunks* pieces = <DumpChunks*>dump
+    cdef uint64_t magic = DUMP_CHUNKS_MAGIC
     cdef size_t take
     if not out.reserve(out.size + goal_bytes + 8):
         return MACHINE_NO_MEMORY
     if not pieces.begun:
         out.put(&magic, 8)
         pieces.begun = True
-    while goal_bytes and pieces.next < pieces.data.size:
-        take = min(goal_bytes, pieces.sizes.data[pieces.next] - pieces.at)
-        out.put(pieces.data.data[pieces.next] + pieces.at, take)
+    while goal_bytes and pieces.next_chunk < pieces.data.size:
+        take = min(goal_bytes, pieces.sizes.data[pieces.next_chunk] - pieces.chunk_offset)
+        out.put(pieces.data.data[pieces.next_chunk] + pieces.chunk_offset, take)
         goal_bytes -= take
-        pieces.at += take
-        if pieces.at == pieces.sizes.data[pieces.next]:
-            free(pieces.data.data[pieces.next])
-            pieces.data.data[pieces.next] = NULL
-            pieces.next += 1
-            pieces.at = 0
+        pieces.chunk_offset += take
+        if pieces.chunk_offset == pieces.sizes.data[pieces.next_chunk]:
+            free(pieces.data.data[pieces.next_chunk])
+            pieces.data.data[pieces.next_chunk] = NULL
+            pieces.next_chunk += 1
+            pieces.chunk_offset = 0
     if out.failed:
         return MACHINE_NO_MEMORY
-    return MACHINE_END if pieces.next == pieces.data.size else MACHINE_OK
+    return MACHINE_END if pieces.next_chunk == pieces.data.size else MACHINE_OK
 
 
 cdef void dump_close(void* dump) noexcept nogil:
-    pieces_free(<Pieces*>dump)
+    dump_chunks_free(<DumpChunks*>dump)
 
 
 cdef void* load_begin(void* self) noexcept nogil:
@@ -109,27 +109,27 @@ cdef int load_adopt(void* self, void* load) noexcept nogil:
     return MACHINE_OK
 
 
-cdef void nothing(void* self) noexcept nogil:
+cdef void no_op(void* self) noexcept nogil:
     pass
 
 
-# A non-null dummy for `face.self` below. The real Python machine is not used, because no native thread may touch it.
+# A non-null dummy for `adapter.self` below. The real Python machine is not used, because no native thread may touch it.
 cdef char placeholder = 0
 
 
-cdef StateMachine python_face() noexcept nogil:
-    cdef StateMachine face
-    memset(&face, 0, sizeof(face))
-    face.self = &placeholder
-    face.release = nothing
-    face.dump_read = dump_read
-    face.dump_close = dump_close
-    face.load_begin = load_begin
-    face.load_feed = load_feed
-    face.load_end = load_end
-    face.load_adopt = load_adopt
-    face.load_close = nothing
-    return face
+cdef StateMachine python_machine_adapter() noexcept nogil:
+    cdef StateMachine adapter
+    memset(&adapter, 0, sizeof(adapter))
+    adapter.self = &placeholder
+    adapter.release = no_op
+    adapter.dump_read = dump_read
+    adapter.dump_close = dump_close
+    adapter.load_begin = load_begin
+    adapter.load_feed = load_feed
+    adapter.load_end = load_end
+    adapter.load_adopt = load_adopt
+    adapter.load_close = no_op
+    return adapter
 
 
 # ---------------------------------------------------------------------------------------------------- batches
@@ -142,7 +142,7 @@ cdef ApplyBatch* batch_new(Member* m, int kind) noexcept nogil:
     return batch
 
 
-cdef bint push(Member* m, ApplyBatch* batch) noexcept nogil:
+cdef bint enqueue_batch(Member* m, ApplyBatch* batch) noexcept nogil:
     if batch == NULL or queue_push(m.apply_queue, batch) != PUSHED:
         apply_batch_free(batch)
         return False
@@ -156,21 +156,21 @@ cdef void apply_batch_free(ApplyBatch* batch) noexcept nogil:
         free(batch)
 
 
-cdef bint has_capacity(const Member* m) noexcept nogil:
+cdef bint apply_queue_has_capacity(const Member* m) noexcept nogil:
     return queue_size(m.apply_queue) < queue_capacity(m.apply_queue)
 
 
 cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil:
-    m.python.handed = m.python.restore_index = applied
-    m.python.passed = passed
-    return python_appended(m, m.raft.log.entries.data, m.raft.log.entries.size)
+    m.python.dispatched_index = m.python.restore_index = applied
+    m.python.leader_applied_index = passed
+    return python_on_append(m, m.raft.log.entries.data, m.raft.log.entries.size)
 
 
-cdef bint python_appended(Member* m, const Entry* entries, size_t count) noexcept nogil:
-    return skip_entries_note(m, entries, count) and code_notes_collect(m, entries, count)
+cdef bint python_on_append(Member* m, const Entry* entries, size_t count) noexcept nogil:
+    return skip_entries_collect(m, entries, count) and code_notes_collect(m, entries, count)
 
 
-cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
+cdef bint fill_batch(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
     """Add to `batch` the entries up to `last` that the machine has not been given. Returns False if out of memory.
 
     Stops early when the batch is full, or at a command that may yet be skipped.
@@ -178,68 +178,70 @@ cdef bint fill(Member* m, ApplyBatch* batch, uint64_t last) noexcept nogil:
     cdef size_t bytes = 0
     cdef Entry entry
     cdef int result
-    while m.python.handed < last and batch.entries.size < BATCH_MAX_ENTRIES and bytes < BATCH_MAX_BYTES:
-        result = skip_decision(m, m.python.handed + 1)
+    while m.python.dispatched_index < last and batch.entries.size < BATCH_MAX_ENTRIES and bytes < BATCH_MAX_BYTES:
+        result = skip_decision(m, m.python.dispatched_index + 1)
         if result == DECISION_PENDING:
             break
-        entry = m.raft.log.entries.data[m.python.handed - m.raft.log.offset]
+        entry = m.raft.log.entries.data[m.python.dispatched_index - m.raft.log.offset]
         if result == DECISION_SKIP and entry.kind == ENTRY_NORMAL:
             entry.data = NULL
         if not entries_push(&batch.entries, &entry):
             return False
         bytes += entry_bytes(&entry)
-        m.python.handed += 1
+        m.python.dispatched_index += 1
     return True
 
 
-cdef bint hand_snapshot(Member* m) noexcept nogil:
+cdef bint queue_restore(Member* m) noexcept nogil:
     """Queue the request to restore a snapshot. Returns False if it cannot be queued yet."""
     cdef ApplyBatch* batch
-    if not has_capacity(m):
+    if not apply_queue_has_capacity(m):
         return False
     batch = batch_new(m, BATCH_RESTORE)
     if batch != NULL:
         batch.index = m.python.restore_index
         batch.term = m.python.restore_term
-        batch.back = m.python.going_back
-    m.python.restoring = not push(m, batch)
+        batch.is_rollback = m.python.is_rolling_back
+    m.python.restoring = not enqueue_batch(m, batch)
     return not m.python.restoring
 
 
-cdef int python_hand(Member* m) noexcept nogil:
+cdef int python_dispatch(Member* m) noexcept nogil:
     cdef uint64_t last = m.raft.log.applied
     cdef ApplyBatch* batch
     if m.to_apply.size > m.apply_head and not m.python.dump_after_rollback:
         last = max(last, m.to_apply.data[m.to_apply.size - 1].index)
-    if m.python.restoring and not hand_snapshot(m):
+    if m.python.restoring and not queue_restore(m):
         return OK
-    while m.python.handed < last and has_capacity(m):
-        if m.python.handed < m.raft.log.offset:
+    while m.python.dispatched_index < last and apply_queue_has_capacity(m):
+        if m.python.dispatched_index < m.raft.log.offset:
             return ERR_INVARIANT
         batch = batch_new(m, BATCH_ENTRIES)
-        if batch == NULL or not fill(m, batch, last):
+        if batch == NULL or not fill_batch(m, batch, last):
             apply_batch_free(batch)
             return ERR_MEMORY
         if batch.entries.size == 0:
             apply_batch_free(batch)
             break
-        if not push(m, batch):
+        if not enqueue_batch(m, batch):
             return ERR_MEMORY
     return OK
 
 
-cdef bint python_ask_dump(Member* m) noexcept nogil:
-    m.python.dumping = m.python.handed >= m.raft.log.applied and has_capacity(m) and push(m, batch_new(m, BATCH_DUMP))
+cdef bint python_request_dump(Member* m) noexcept nogil:
+    m.python.dumping = (
+        m.python.dispatched_index >= m.raft.log.applied and apply_queue_has_capacity(m)
+        and enqueue_batch(m, batch_new(m, BATCH_DUMP)))
     return m.python.dumping
 
 
 # ------------------------------------------------------------------------------------------------------- restores
 
-cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) noexcept nogil:
+cdef void begin_restore(Member* m, uint64_t index, uint64_t term, bint back) noexcept nogil:
     m.python.generation += 1
     m.python.restoring = True
-    m.python.going_back = back
-    m.python.restore_index = m.python.handed = index
+    m.python.is_rolling_back = back
+    m.python.restore_index = m.python.dispatched_index = index
     m.python.restore_term = term
     # cancel log compaction until the next snapshot: the entries after `index` must be replayed
     m.snapshots.compact_to = 0
@@ -247,31 +249,31 @@ cdef void begin_generation(Member* m, uint64_t index, uint64_t term, bint back) 
         m.python.dumping = m.snapshots.running = False
 
 
-cdef void python_install(Member* m, const Snapshot* snapshot) noexcept nogil:
-    begin_generation(m, snapshot.index, snapshot.term, False)
-    m.python.raised = 0
-    m.python.behind = max(m.python.behind, snapshot.index)
+cdef void python_install_snapshot(Member* m, const Snapshot* snapshot) noexcept nogil:
+    begin_restore(m, snapshot.index, snapshot.term, False)
+    m.python.raised_index = 0
+    m.python.catch_up_index = max(m.python.catch_up_index, snapshot.index)
 
 
-cdef void python_go_back(Member* m, int64_t now_ns) noexcept nogil:
+cdef void python_roll_back(Member* m, int64_t now_ns) noexcept nogil:
     """Rolls the machine back to this member's last snapshot, and replays the later entries."""
     raft_suspend_lease(m.raft, now_ns)      # stop lease reads before the machine's thread can begin the rollback
-    m.python.behind = max(m.python.behind, m.raft.log.applied)
-    begin_generation(m, m.snapshots.latest.index, m.snapshots.latest.term, True)
+    m.python.catch_up_index = max(m.python.catch_up_index, m.raft.log.applied)
+    begin_restore(m, m.snapshots.latest.index, m.snapshots.latest.term, True)
 
 
-cdef void python_give_up(Member* m, int64_t now_ns) noexcept nogil:
+cdef void python_abandon_state(Member* m, int64_t now_ns) noexcept nogil:
     """Call when a command raised halfway, and the machine cannot roll back because it takes no snapshots. Suspends the
     lease; the machine's state is never read again.
     """
     raft_suspend_lease(m.raft, now_ns)
-    m.python.behind = UINT64_MAX
+    m.python.catch_up_index = UINT64_MAX
 
 
-cdef void python_caught_up(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
-    if m.python.behind == 0 or index < m.python.behind:
+cdef void python_on_applied(Member* m, uint64_t index, int64_t now_ns) noexcept nogil:
+    if m.python.catch_up_index == 0 or index < m.python.catch_up_index:
         return
-    m.python.behind = 0
+    m.python.catch_up_index = 0
     applied_publish(m.applied, m.raft.log.applied)
     if m.raft.lease_suspended and m.raft.failed == OK:
         raft_resume_lease(m.raft, now_ns)

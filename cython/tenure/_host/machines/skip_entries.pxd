@@ -15,7 +15,7 @@ cdef enum HostEntryKind:
 
 cdef struct HostEntry:
     # The payload of an ENTRY_HOST entry. `engine/_runtime/code_history.py` reads it, too.
-    uint32_t what
+    uint32_t kind
     uint32_t unused
     uint64_t value
 

@@ -30,43 +30,44 @@ cdef bint host_entry_decode(const Entry* entry, uint32_t what, uint64_t* value) 
         return False
     memcpy(&said, (<Blob*>entry.data).bytes(), sizeof(HostEntry))
     value[0] = said.value
-    return said.what == what
+    return said.kind == what
 
 
 cdef bint has_skip_entry(const Member* m, uint64_t index) noexcept nogil:
     cdef size_t i
-    for i in range(m.python.marks.size):
-        if m.python.marks.data[i].index == index:
+    for i in range(m.python.skip_entries.size):
+        if m.python.skip_entries.data[i].index == index:
             return True
     return False
 
 
 cdef int skip_decision(const Member* m, uint64_t index) noexcept nogil:
-    cdef int found = DECISION_PENDING if index == m.python.raised else DECISION_APPLY
+    cdef int found = DECISION_PENDING if index == m.python.raised_index else DECISION_APPLY
     cdef size_t i
-    for i in range(m.python.marks.size):
-        if m.python.marks.data[i].index == index:
-            if m.python.marks.data[i].entry <= m.raft.log.committed:
+    for i in range(m.python.skip_entries.size):
+        if m.python.skip_entries.data[i].index == index:
+            if m.python.skip_entries.data[i].entry_index <= m.raft.log.committed:
                 return DECISION_SKIP
             found = DECISION_PENDING
     return found
 
 
-cdef bint skip_entries_note(Member* m, const Entry* entries, size_t count) noexcept nogil:
+cdef bint skip_entries_collect(Member* m, const Entry* entries, size_t count) noexcept nogil:
     """Updates the member's list of skip entries. Call when `entries` are appended to the log, where they overwrite any
     older entries at the same indexes. Returns False if out of memory.
     """
     cdef SkipEntry mark
-    cdef size_t i = m.python.marks.size
+    cdef size_t i = m.python.skip_entries.size
     while count and i > 0:
         i -= 1
         # Drop a skip entry that is overwritten, or covered by a snapshot.
-        if m.python.marks.data[i].entry >= entries[0].index or m.python.marks.data[i].entry <= m.raft.log.offset:
-            m.python.marks.remove(i)
+        if (m.python.skip_entries.data[i].entry_index >= entries[0].index
+                or m.python.skip_entries.data[i].entry_index <= m.raft.log.offset):
+            m.python.skip_entries.remove(i)
     for i in range(count):
         if host_entry_decode(&entries[i], HOST_SKIP, &mark.index) and mark.index < entries[i].index:
-            mark.entry = entries[i].index
-            mark.heeded = False
-            if not m.python.marks.push(mark):
+            mark.entry_index = entries[i].index
+            mark.is_handled = False
+            if not m.python.skip_entries.push(mark):
                 return False
     return True

@@ -8,10 +8,10 @@ from tenure._core.compiled cimport Queue, loop_wakeup_arm, loop_wakeup_drain, lo
 from tenure._host.state.compiled cimport Waiter, inbox_new, inbox_release, waiter_give_up, waiter_release
 
 cdef enum:
-    INBOX = 65536
+    INBOX_CAPACITY = 65536
 
 
-cdef void* popped(Queue* queue) noexcept:
+cdef void* pop_one(Queue* queue) noexcept:
     """Pop the queue's oldest item; null if the queue is empty. For one thread at a time."""
     cdef void* item = NULL
     return item if queue_pop_batch(queue, &item, 1) else NULL
@@ -37,7 +37,7 @@ cdef class CompletionInbox:
 
     def __cinit__(self):
         self.inbox = inbox_new()
-        if self.inbox == NULL or not queue_open(&self.inbox.queue, INBOX) or loop_wakeup_open(&self.inbox.wakeup) != 0:
+        if self.inbox == NULL or not queue_open(&self.inbox.queue, INBOX_CAPACITY) or loop_wakeup_open(&self.inbox.wakeup) != 0:
             raise MemoryError("out of memory or file descriptors while creating an inbox")
         loop_wakeup_arm(&self.inbox.wakeup)
 
@@ -50,7 +50,7 @@ cdef class CompletionInbox:
     @property
     def capacity(self) -> int:
         """The maximum number of pending submissions. Within this limit, every outcome fits into the inbox."""
-        return INBOX
+        return INBOX_CAPACITY
 
     def drain(self, list finished not None) -> None:
         """Append (tag, outcome) to `finished` for every submission that has finished by now.
@@ -64,7 +64,7 @@ cdef class CompletionInbox:
         loop_wakeup_arm(&self.inbox.wakeup)  # arm before popping, so an item pushed later makes the descriptor readable
         while True:
             with cython.critical_section(self):
-                item = popped(&self.inbox.queue)
+                item = pop_one(&self.inbox.queue)
             if item == NULL:
                 return
             waiter = <Waiter*>item

@@ -17,12 +17,12 @@ from libc.string cimport memcpy, memset
 from tenure._core.blob cimport Blob, blob_new
 from tenure._core.compiled cimport PUSH_CLOSED, PUSH_FULL, PushResult, clock_monotonic_ns, wakeup_wait
 from tenure._host.compiled cimport (
-    AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, IS_SOUND, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED,
-    SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_report, submission_free,
+    AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, PASSED_CHECK, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED,
+    SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit_report, submission_free,
 )
-from tenure._host.machines.compiled cimport PIECES_MAGIC, apply_batch_free, code_note_add, pieces_add, pieces_new
+from tenure._host.machines.compiled cimport DUMP_CHUNKS_MAGIC, apply_batch_free, code_note_add, dump_chunks_add, dump_chunks_new
 from tenure._host.state.compiled cimport (
-    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_NO_ANSWER, OUTCOME_OK, OUTCOME_REFUSED, Applied, ApplyBatch,
+    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_NO_ANSWER, OUTCOME_OK, OUTCOME_REFUSED, ApplyBatch, ApplyResult,
     MachineSettings,
 )
 from tenure._host.state.gauges cimport gauge_get, gauge_set
@@ -36,12 +36,12 @@ from tenure.errors import InvalidArgument
 
 cdef enum:
     # `gather` stops joining batches once their commands reach this size, since the commands are copied for Python
-    GATHERED_BYTES = 1 << 20
+    MAX_GATHERED_BYTES = 1 << 20
 
 ENTRIES, DUMP, RESTORE = 0, int(BATCH_DUMP), int(BATCH_RESTORE)
 
 
-cdef object foreign():
+cdef object foreign_snapshot_error():
     return InvalidArgument("state_machine: the directory holds the state of another kind of machine", field="state_machine")
 
 
@@ -67,8 +67,8 @@ cdef class SnapshotPieces:
         head = self.take(8)
         if head is not None:
             memcpy(&magic, <const char*>head, 8)
-        if magic != PIECES_MAGIC:
-            raise foreign()
+        if magic != DUMP_CHUNKS_MAGIC:
+            raise foreign_snapshot_error()
 
     def __dealloc__(self):
         if self.source != NULL:
@@ -86,7 +86,7 @@ cdef class SnapshotPieces:
         memcpy(&size, <const char*>head, 8)
         piece = self.take(size) if size else b""
         if piece is None:
-            raise foreign()
+            raise foreign_snapshot_error()
         return piece
 
     cdef bytes take(self, uint64_t size):
@@ -174,7 +174,8 @@ cdef class MachineEdge:
 
     def remember(self, uint64_t passed, uint64_t term, uint64_t fingerprint) -> None:
         """Restore state kept outside the log: an index that a leader has applied, and one term's code fingerprint."""
-        self.core.member.python.passed = max(self.core.member.python.passed, min(passed, self.last_index))
+        self.core.member.python.leader_applied_index = max(
+            self.core.member.python.leader_applied_index, min(passed, self.last_index))
         if fingerprint != 0 and not code_note_add(self.core.member, term, fingerprint):
             raise MemoryError("cannot allocate memory for a member")
 
@@ -183,7 +184,7 @@ cdef class MachineEdge:
     @property
     def passed(self) -> int:
         """The highest index that a leader is known to have applied or skipped."""
-        return gauge_get(&self.core.member.python.passed)
+        return gauge_get(&self.core.member.python.leader_applied_index)
 
     @property
     def first_leader_term(self) -> int:
@@ -207,7 +208,7 @@ cdef class MachineEdge:
     cdef int gather(self, ApplyBatch* batch, list entries, size_t enough) except -1:
         """Append the entries of `batch`, then those of the next queued batches, until `entries` has `enough` items."""
         cdef size_t size = append_entries(batch, entries)
-        while <size_t>len(entries) < enough and size < GATHERED_BYTES:
+        while <size_t>len(entries) < enough and size < MAX_GATHERED_BYTES:
             self.ahead = self.pop()
             if self.ahead == NULL or self.ahead.kind != BATCH_ENTRIES or self.ahead.generation != self.generation:
                 break
@@ -240,7 +241,7 @@ cdef class MachineEdge:
             if batch.kind == BATCH_DUMP:
                 return DUMP, None
             if batch.kind == BATCH_RESTORE:
-                return RESTORE, (batch.index, batch.term, bool(batch.back))
+                return RESTORE, (batch.index, batch.term, bool(batch.is_rollback))
             self.gather(batch, entries, enough)
             return ENTRIES, entries
         finally:
@@ -275,11 +276,11 @@ cdef class MachineEdge:
         return s
 
     cdef int submit(self, Submission* s) except -1:
-        cdef PushResult result = host_report(self.core.host, s)
+        cdef PushResult result = host_submit_report(self.core.host, s)
         while result == PUSH_FULL:
             with nogil:
                 wakeup_wait(&self.core.host.shared.applies_wakeup, clock_monotonic_ns() + 1_000_000)
-            result = host_report(self.core.host, s)
+            result = host_submit_report(self.core.host, s)
         if result == PUSH_CLOSED:
             submission_free(s)
         return 0
@@ -297,7 +298,7 @@ cdef class MachineEdge:
         cdef Py_ssize_t i
         cdef bint refused
         try:
-            s.results = <Applied*>calloc(len(fixed) + 1, sizeof(Applied))
+            s.results = <ApplyResult*>calloc(len(fixed) + 1, sizeof(ApplyResult))
             if s.results == NULL:
                 raise MemoryError("cannot allocate memory for results")
             s.results_count = len(fixed)
@@ -335,9 +336,9 @@ cdef class MachineEdge:
         s.flags = AWAITS_CHECK if awaits_check else 0
         try:
             if pieces is not None:
-                s.dump = pieces_new()
+                s.dump = dump_chunks_new()
                 for piece in pieces:
-                    if s.dump == NULL or not pieces_add(s.dump, PyBytes_AsString(piece), PyBytes_Size(piece)):
+                    if s.dump == NULL or not dump_chunks_add(s.dump, PyBytes_AsString(piece), PyBytes_Size(piece)):
                         raise MemoryError("cannot allocate memory for a snapshot")
         except BaseException:
             submission_free(s)
@@ -347,8 +348,8 @@ cdef class MachineEdge:
     def checked(self, uint64_t index, bint is_sound, int64_t rest_ns) -> None:
         """Report whether the snapshot at `index` can be loaded, and how long the next one should wait. Thread-safe."""
         cdef Submission* s = self.prepare(SUBMIT_CHECKED, index)
-        s.flags = IS_SOUND if is_sound else 0
-        s.rest_ns = rest_ns
+        s.flags = PASSED_CHECK if is_sound else 0
+        s.cooldown_ns = rest_ns
         self.submit(s)
 
     def hashed(self, uint64_t index, uint64_t state_hash) -> None:

@@ -13,4 +13,4 @@ cdef struct WalOptions:
     uint32_t evictable_databases    # a bit for each database whose keys may be evicted
     # How long after a quorum read the member keeps asking the leader for grants; 0 = never.
     int64_t grants_wanted_ns
-    bint tells_address          # this member announces its address, so that peers dial that address
+    bint tells_address              # this member announces its address, so that peers dial that address

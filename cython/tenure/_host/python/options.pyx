@@ -30,7 +30,7 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     host.stall_limit_ns = left.pop("stall_limit_ns", raft.election_ticks * host.tick_ns)
     host.shutdown_limit_ns = left.pop("shutdown_limit_ns", 2_000_000_000)
     host.busy_poll_ns = left.pop("busy_poll_ns", 0)
-    host.trial_ns = left.pop("upgrade_trial_ns", 0)
+    host.upgrade_trial_ns = left.pop("upgrade_trial_ns", 0)
     left.pop("dumps", None)
     wal.segment_bytes = left.pop("segment_bytes", 64 << 20)
     wal.sync = left.pop("fsync", True)

@@ -14,7 +14,7 @@ cdef enum:
 
 cdef enum ForwardFlags:
     # Bits of `ForwardHead.flags`. Older builds of tenure (up to commit 39ca597c) neither set nor read them.
-    FORWARD_FLAGGED = 1         # the sender's build knows these flags, and the codes ANSWER_EMPTY and OUTCOME_DROPPED
+    FORWARD_HAS_FLAGS = 1       # the sender's build knows these flags, and the codes ANSWER_EMPTY and OUTCOME_DROPPED
     FORWARD_MAY_BLOCK = 2
 
 cdef enum:

@@ -25,19 +25,19 @@ cdef struct PeerRequests:
     Forwarder* forwarder
     PeerRequest* oldest         # the ends of the list of requests that have no outcome yet
     PeerRequest* newest
-    PeerRequest* free
+    PeerRequest* free_list
     # Answers that a full send queue dropped. Each is sent later as OUTCOME_UNKNOWN, if its peer is still connected.
-    Vec[LostAnswer] lost
+    Vec[LostAnswer] lost_answers
 
 # Returns null if out of memory.
 cdef PeerRequests* peer_requests_new(Forwarder* forwarder) noexcept nogil
 cdef void peer_requests_free(PeerRequests* p) noexcept nogil        # call once every request has its outcome; accepts null
 
 # Handles a frame of the kind DATA_FORWARD or DATA_GIVE_UP. Other kinds are ignored.
-cdef void peer_requests_data(PeerRequests* p, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
+cdef void peer_requests_on_data(PeerRequests* p, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil
 # Cancels the peer's blocking commands, after a connection to or from the peer has broken or opened. The peer repeats the
 # commands whose clients still wait.
 cdef void peer_requests_cancel(PeerRequests* p, uint64_t peer) noexcept nogil
 cdef void peer_requests_tick(PeerRequests* p) noexcept nogil
-# When `peer_requests_tick` is next needed: 0 (at once) if `lost` has answers to send, otherwise INT64_MAX.
+# When `peer_requests_tick` is next needed: 0 (at once) if `lost_answers` has answers to send, otherwise INT64_MAX.
 cdef int64_t peer_requests_due_ns(const PeerRequests* p) noexcept nogil

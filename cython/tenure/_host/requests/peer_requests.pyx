@@ -16,11 +16,11 @@ from libc.string cimport memcpy
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._host.group.compiled cimport OUTCOME_CLOSED, OUTCOME_GIVEN_UP, OUTCOME_OK, OUTCOME_UNKNOWN, Member
 from tenure._host.requests.forward_frames cimport (
-    ANSWER_EMPTY, DATA_ANSWER, DATA_FORWARD, DATA_GIVE_UP, FORWARD_FLAGGED, FORWARD_MAY_BLOCK, ForwardHead,
+    ANSWER_EMPTY, DATA_ANSWER, DATA_FORWARD, DATA_GIVE_UP, FORWARD_HAS_FLAGS, FORWARD_MAY_BLOCK, ForwardHead,
 )
 from tenure._host.requests.repetition cimport FROM_PEER
 from tenure._host.state.compiled cimport PHASE_GIVEN_UP, PHASE_IN_DOUBT, PHASE_OPEN, Caller
-from tenure._net.compiled cimport PeerStatistics, transport_send_data, transport_statistics
+from tenure._net.compiled cimport PeerStatistics, transport_peer_statistics, transport_send_data
 from tenure._raft.types cimport ERR_NOT_LEADER, ERR_OVERLOADED, LEADER
 
 
@@ -35,17 +35,17 @@ cdef void peer_requests_free(PeerRequests* p) noexcept nogil:
     cdef PeerRequest* r
     if p == NULL:
         return
-    while p.free != NULL:
-        r = p.free
-        p.free = r.newer
+    while p.free_list != NULL:
+        r = p.free_list
+        p.free_list = r.newer
         free(r)
-    p.lost.release()
+    p.lost_answers.release()
     free(p)
 
 
 cdef bint is_connected(const PeerRequests* p, uint64_t peer) noexcept nogil:
     cdef PeerStatistics link
-    return transport_statistics(p.forwarder.transport, peer, &link) and link.connected
+    return transport_peer_statistics(p.forwarder.transport, peer, &link) and link.connected
 
 
 # ------------------------------------------------------------------------------------------------------------- answers
@@ -56,7 +56,7 @@ cdef bint send_answer(PeerRequests* p, uint64_t peer, const AnswerHead* head, Bl
         value.bytes() if value != NULL else NULL, value.size if value != NULL else 0)
 
 
-cdef void answer(
+cdef void answer_peer_request(
         const PeerRequest* r, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
     """Send a request's outcome to its peer.
 
@@ -65,40 +65,40 @@ cdef void answer(
     """
     cdef PeerRequests* p = r.requests
     cdef LostAnswer sent
-    if code == OUTCOME_OK and value != NULL and value.size == 0 and r.flags & FORWARD_FLAGGED:
+    if code == OUTCOME_OK and value != NULL and value.size == 0 and r.flags & FORWARD_HAS_FLAGS:
         code = ANSWER_EMPTY
     sent.peer = r.peer
     sent.head = AnswerHead(r.incarnation, r.request_id, code, p.forwarder.member.group, index, term, leader)
-    if not send_answer(p, r.peer, &sent.head, value) and r.flags & FORWARD_FLAGGED and is_connected(p, r.peer):
+    if not send_answer(p, r.peer, &sent.head, value) and r.flags & FORWARD_HAS_FLAGS and is_connected(p, r.peer):
         sent.head.code = OUTCOME_UNKNOWN
-        p.lost.push(sent)
+        p.lost_answers.push(sent)
 
 
 cdef void peer_requests_tick(PeerRequests* p) noexcept nogil:
     cdef size_t i, kept = 0
     cdef LostAnswer* one
-    for i in range(p.lost.size):
-        one = &p.lost.data[i]
+    for i in range(p.lost_answers.size):
+        one = &p.lost_answers.data[i]
         if is_connected(p, one.peer) and not send_answer(p, one.peer, &one.head, NULL):
-            p.lost.data[kept] = one[0]
+            p.lost_answers.data[kept] = one[0]
             kept += 1
-    p.lost.size = kept
+    p.lost_answers.size = kept
 
 
 cdef int64_t peer_requests_due_ns(const PeerRequests* p) noexcept nogil:
-    return 0 if p.lost.size else INT64_MAX
+    return 0 if p.lost_answers.size else INT64_MAX
 
 
-cdef void request_done(
+cdef void on_peer_request_done(
         Completion* completion, int32_t code, uint64_t index, uint64_t term, uint64_t leader, Blob* value) noexcept nogil:
     cdef PeerRequest* r = <PeerRequest*>completion
     cdef PeerRequests* p = r.requests
-    if code == OUTCOME_GIVEN_UP and r.is_cut_off and not r.flags & FORWARD_FLAGGED:
-        code = OUTCOME_UNKNOWN                  # an older peer (no FORWARD_FLAGGED) resends only after this code
+    if code == OUTCOME_GIVEN_UP and r.is_cut_off and not r.flags & FORWARD_HAS_FLAGS:
+        code = OUTCOME_UNKNOWN                  # an older peer (no FORWARD_HAS_FLAGS) resends only after this code
     # A closing member sends no OUTCOME_UNKNOWN. The peer infers that outcome when the connection closes, and so does not
     # resend the command to this member.
     if code != OUTCOME_UNKNOWN or p.forwarder.member.raft.failed != OUTCOME_CLOSED:
-        answer(r, code, index, term, leader, value)
+        answer_peer_request(r, code, index, term, leader, value)
     blob_release(value)
     if r.older == NULL:
         p.oldest = r.newer
@@ -108,17 +108,17 @@ cdef void request_done(
         p.newest = r.older
     else:
         r.newer.older = r.older
-    r.newer = p.free
-    p.free = r
+    r.newer = p.free_list
+    p.free_list = r
 
 
 # ------------------------------------------------------------------------------------------------------------ arrivals
 
 cdef PeerRequest* request_new(PeerRequests* p, const PeerRequest* arrived) noexcept nogil:
     """Copy `arrived` to the end of the list of open requests, and return the new element. Null if out of memory."""
-    cdef PeerRequest* r = p.free
+    cdef PeerRequest* r = p.free_list
     if r != NULL:
-        p.free = r.newer
+        p.free_list = r.newer
     else:
         r = <PeerRequest*>calloc(1, sizeof(PeerRequest))
         if r == NULL:
@@ -140,9 +140,9 @@ cdef void on_forward(PeerRequests* p, uint64_t peer, const ForwardHead* head, co
     cdef PeerRequest* r
     cdef Blob* command
     cdef Caller caller
-    arrived.completion.done = request_done
+    arrived.completion.done = on_peer_request_done
     arrived.completion.phase = PHASE_IN_DOUBT
-    arrived.completion.behind = NULL
+    arrived.completion.original = NULL
     arrived.requests = p
     arrived.peer = peer
     arrived.incarnation = head.incarnation
@@ -150,7 +150,7 @@ cdef void on_forward(PeerRequests* p, uint64_t peer, const ForwardHead* head, co
     arrived.flags = head.flags
     arrived.is_cut_off = False
     if head.group != m.group or m.raft.role != LEADER or m.raft.term != head.term:
-        answer(&arrived, ERR_NOT_LEADER, 0, m.raft.term, m.raft.lead, NULL)
+        answer_peer_request(&arrived, ERR_NOT_LEADER, 0, m.raft.term, m.raft.lead, NULL)
         return
     if head.flags & FORWARD_MAY_BLOCK and not is_connected(p, peer):
         # Drop the command, since no answer could be sent. The peer resends it once the connection to the peer opens.
@@ -159,14 +159,14 @@ cdef void on_forward(PeerRequests* p, uint64_t peer, const ForwardHead* head, co
     r = request_new(p, &arrived) if command != NULL else NULL
     if r == NULL:
         blob_release(command)
-        answer(&arrived, ERR_OVERLOADED, 0, m.raft.term, m.raft.lead, NULL)
+        answer_peer_request(&arrived, ERR_OVERLOADED, 0, m.raft.term, m.raft.lead, NULL)
         return
     caller.waiter = NULL
     caller.completion = &r.completion
     forwarder_submit(p.forwarder, command, &caller, FROM_PEER)
 
 
-cdef inline void cancel(PeerRequest* r) noexcept nogil:
+cdef inline void cancel_peer_request(PeerRequest* r) noexcept nogil:
     """Cancel a request that may block.
 
     Any other command continues, because later commands of its connection may already have been evaluated.
@@ -180,7 +180,7 @@ cdef void on_give_up(PeerRequests* p, uint64_t peer, const ForwardHead* head) no
     while r != NULL and (r.request_id != head.request_id or r.peer != peer or r.incarnation != head.incarnation):
         r = r.newer
     if r != NULL:
-        cancel(r)
+        cancel_peer_request(r)
 
 
 cdef void peer_requests_cancel(PeerRequests* p, uint64_t peer) noexcept nogil:
@@ -188,11 +188,11 @@ cdef void peer_requests_cancel(PeerRequests* p, uint64_t peer) noexcept nogil:
     while r != NULL:
         if r.peer == peer:
             r.is_cut_off = True
-            cancel(r)
+            cancel_peer_request(r)
         r = r.newer
 
 
-cdef void peer_requests_data(PeerRequests* p, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
+cdef void peer_requests_on_data(PeerRequests* p, uint64_t peer, uint32_t kind, const char* bytes, uint32_t size) noexcept nogil:
     cdef ForwardHead head
     if size < sizeof(head):
         return

@@ -15,7 +15,7 @@ cdef enum SubmitFlags:
     # known or its caller is gone.
     REPEATABLE = 2
     # A deduplicated request that does not block. If its outcome is unknown, it is resent, unless a later request of its
-    # connection already has an answer. MAX_LOST in forwarder.pyx limits these resends.
+    # connection already has an answer. MAX_IN_DOUBT_TERMS in forwarder.pyx limits these resends.
     ONCE = 4
     # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. The
     # forwarder numbers the request when sending it to another process. A request that this member runs as leader needs
@@ -31,13 +31,13 @@ cdef enum DeliverArgument:
 
 # Returns a new reference to a blocking command, with its timeout reduced by `waited_ms`, to no less than a millisecond.
 # Returns null if out of memory.
-ctypedef Blob* (*Shorten)(Blob* command, uint64_t waited_ms) noexcept nogil
+ctypedef Blob* (*ShortenTimeout)(Blob* command, uint64_t waited_ms) noexcept nogil
 
 cdef struct Envelope:
     # Callbacks with which the forwarder resends a front end's command, which it cannot parse itself. Each may be null.
-    # `repetition` is for a command whose client chose the deduplication number. It returns a new reference to the
+    # `as_retry` is for a command whose client chose the deduplication number. It returns a new reference to the
     # command, marked as a resend, or null if out of memory.
-    Blob* (*repetition)(Blob* command) noexcept nogil
+    Blob* (*as_retry)(Blob* command) noexcept nogil
     # Whether `answer` only rejects this send of the command, and so does not show whether an earlier send was executed.
     bint (*is_refusal)(Blob* answer) noexcept nogil
-    Shorten shorten             # reduces the timeout of a command that may block; null = the command does not block
+    ShortenTimeout shorten_timeout  # reduces the timeout of a command that may block; null = the command does not block

@@ -2,22 +2,23 @@
 
 from libc.stdint cimport uint32_t, uint64_t
 
-from tenure._store.compiled cimport dedup_head, number_in_lane
+from tenure._store.compiled cimport dedup_write_header, lane_request_number
 
-# Spreads the ids of this process's private sessions: seat n has the id `incarnation` + n * SPREAD.
-cdef uint64_t SPREAD = <uint64_t>0x9E3779B97F4A7C15
+# Spreads the ids of this process's private sessions: session n has the id `incarnation` + n * SESSION_ID_STRIDE.
+cdef uint64_t SESSION_ID_STRIDE = <uint64_t>0x9E3779B97F4A7C15
 
 
 cdef bint numbers_assign(RequestNumbers* all, RequestNumber* one, bint may_block) noexcept nogil:
     """Gives a request its number. Returns False if out of memory."""
     if may_block:
-        if all.free_seats.size == 0:
-            if not all.free_seats.reserve(all.seats + 1):   # so that `numbers_end` never allocates
+        if all.free_private_sessions.size == 0:
+            # so that `numbers_unassign` never allocates
+            if not all.free_private_sessions.reserve(all.private_session_count + 1):
                 return False
-            all.seats += 1
-            all.free_seats.push(all.seats)
-        all.free_seats.size -= 1
-        one.seat = all.free_seats.data[all.free_seats.size]
+            all.private_session_count += 1
+            all.free_private_sessions.push(all.private_session_count)
+        all.free_private_sessions.size -= 1
+        one.private_session = all.free_private_sessions.data[all.free_private_sessions.size]
     else:
         one.older = all.newest
         if one.older == NULL:
@@ -30,10 +31,10 @@ cdef bint numbers_assign(RequestNumbers* all, RequestNumber* one, bint may_block
     return True
 
 
-cdef void numbers_end(RequestNumbers* all, RequestNumber* one) noexcept nogil:
+cdef void numbers_unassign(RequestNumbers* all, RequestNumber* one) noexcept nogil:
     """Release the number of a finished request."""
-    if one.seat:
-        all.free_seats.push(one.seat)
+    if one.private_session:
+        all.free_private_sessions.push(one.private_session)
         return
     if one.older == NULL:
         all.oldest = one.newer
@@ -45,16 +46,17 @@ cdef void numbers_end(RequestNumbers* all, RequestNumber* one) noexcept nogil:
         one.newer.older = one.older
 
 
-cdef uint32_t numbers_write_head(
-        const RequestNumbers* all, const RequestNumber* one, uint64_t incarnation, uint64_t lane, bint is_repetition, char* into
+cdef uint32_t numbers_write_header(
+        const RequestNumbers* all, const RequestNumber* one, uint64_t incarnation, uint64_t lane, bint is_retry, char* into
 ) noexcept nogil:
-    """Writes the request's deduplication header, of at most MAX_HEAD_BYTES, and returns its size. `incarnation`
+    """Writes the request's deduplication header, of at most MAX_DEDUP_HEADER_BYTES, and returns its size. `incarnation`
     identifies this process. Requests with the same `lane` keep their order.
     """
-    if one.seat:
-        return dedup_head(into, incarnation + one.seat * SPREAD, one.value, one.value, is_repetition)
-    return dedup_head(into, ~incarnation, number_in_lane(one.value, lane), number_in_lane(all.oldest.value, 0), is_repetition)
+    if one.private_session:
+        return dedup_write_header(into, incarnation + one.private_session * SESSION_ID_STRIDE, one.value, one.value, is_retry)
+    return dedup_write_header(
+        into, ~incarnation, lane_request_number(one.value, lane), lane_request_number(all.oldest.value, 0), is_retry)
 
 
 cdef void numbers_release(RequestNumbers* all) noexcept nogil:
-    all.free_seats.release()
+    all.free_private_sessions.release()

@@ -4,4 +4,4 @@ from tenure._host.state.compiled cimport Member
 from tenure._raft.types cimport Message
 
 # Call for each message before it is sent. Returns True if it must be dropped, because the peer needs a newer snapshot.
-cdef bint newcomers_hold_back(Member* m, const Message* message) noexcept nogil
+cdef bint hold_back_for_snapshot(Member* m, const Message* message) noexcept nogil

@@ -15,8 +15,8 @@ from tenure._raft.state cimport Raft
 cdef struct DiskLag:
     int64_t checked_ns           # the time of the last check
     # when a majority of the voters got ahead of the leader's disk; 0 = no majority is ahead now
-    int64_t behind_ns
-    int64_t lost_ns             # the total time spent behind a majority; shrinks while this disk keeps up
+    int64_t behind_since_ns
+    int64_t total_lag_ns         # the total time spent behind a majority; shrinks while this disk keeps up
 
 # Call at every tick. Returns the voter that should lead instead, or 0.
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil

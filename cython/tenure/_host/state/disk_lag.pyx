@@ -6,18 +6,18 @@ from tenure._raft.state cimport Progress, Raft
 from tenure._raft.types cimport LEADER
 
 cdef enum:
-    TOLERATED_NS = 100_000_000  # a shorter lag is normal variation between disks, and is not counted
-    # The leader hands over once its disk's accumulated lag (`lost_ns`) reaches this value. That much lag costs clients
+    TOLERATED_LAG_NS = 100_000_000  # a shorter lag is normal variation between disks, and is not counted
+    # The leader hands over once its disk's accumulated lag (`total_lag_ns`) reaches this value. That much lag costs clients
     # more time than an election would.
-    HAND_OVER_NS = 3_000_000_000
+    HAND_OVER_AFTER_NS = 3_000_000_000
     # while the disk keeps up, the accumulated lag shrinks by the elapsed time divided by this
-    FADES = 8
+    LAG_DECAY_DIVISOR = 8
     # The maximum elapsed time that one call of `disk_lag_successor` counts. A longer gap between calls means a paused
     # process, not a slow disk.
-    LONGEST_GAP_NS = 500_000_000
+    MAX_GAP_NS = 500_000_000
 
 
-cdef uint64_t best_without(const Raft* r) noexcept nogil:
+cdef uint64_t best_voter_ahead(const Raft* r) noexcept nogil:
     """Return the voter with the longest log if a majority of the voters is ahead of the leader's disk; else 0.
 
     Only a voter that is ahead, and whose state machine does not hang, can be chosen.
@@ -42,22 +42,22 @@ cdef uint64_t best_without(const Raft* r) noexcept nogil:
 
 
 cdef uint64_t disk_lag_successor(DiskLag* lag, const Raft* r, int64_t monotonic_ns) noexcept nogil:
-    cdef int64_t passed_ns = min(monotonic_ns - lag.checked_ns, <int64_t>LONGEST_GAP_NS)
+    cdef int64_t passed_ns = min(monotonic_ns - lag.checked_ns, <int64_t>MAX_GAP_NS)
     cdef uint64_t successor
     lag.checked_ns = monotonic_ns
     if r.role != LEADER:
-        lag.behind_ns = lag.lost_ns = 0
+        lag.behind_since_ns = lag.total_lag_ns = 0
         return 0
-    successor = best_without(r)
+    successor = best_voter_ahead(r)
     if successor == 0:
-        lag.behind_ns = 0
-    elif lag.behind_ns == 0:
-        lag.behind_ns = monotonic_ns
-    if successor == 0 or monotonic_ns - lag.behind_ns < TOLERATED_NS:
-        lag.lost_ns = max(lag.lost_ns - passed_ns // FADES, <int64_t>0)
+        lag.behind_since_ns = 0
+    elif lag.behind_since_ns == 0:
+        lag.behind_since_ns = monotonic_ns
+    if successor == 0 or monotonic_ns - lag.behind_since_ns < TOLERATED_LAG_NS:
+        lag.total_lag_ns = max(lag.total_lag_ns - passed_ns // LAG_DECAY_DIVISOR, <int64_t>0)
         return 0
-    lag.lost_ns += passed_ns
-    if lag.lost_ns < HAND_OVER_NS:
+    lag.total_lag_ns += passed_ns
+    if lag.total_lag_ns < HAND_OVER_AFTER_NS:
         return 0
-    lag.lost_ns = 0             # if the hand-over fails, the lag must build up again first
+    lag.total_lag_ns = 0        # if the hand-over fails, the lag must build up again first
     return successor

@@ -11,8 +11,8 @@ cdef struct BaseConfiguration:
     Configuration configuration
     uint64_t index
 
-# A `MayLose` (_storage/wal_state.pxd), whose context is a BaseConfiguration.
-cdef bint may_lose_tail(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
+# An `AcceptLossCallback` (_storage/wal_state.pxd), whose context is a BaseConfiguration.
+cdef bint can_accept_lost_tail(void* base, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
 # Call when the log is open, and before its recovered entries are taken.
 cdef bint starts_as_sole_voter(const Wal* wal, const BaseConfiguration* base) noexcept nogil
 # Advances a sole voter's term past any terms that its log may have lost. Call after opening the log. Returns a StorageCode.

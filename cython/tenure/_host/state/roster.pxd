@@ -7,20 +7,20 @@ from tenure._raft.types cimport Entry
 
 cdef enum:
     ROSTER_ADDRESS_BYTES = 264  # capacity for "host:port" or "[host]:port" and a NUL; the host is numeric or a name
-    ROSTER_MEMBERS = 256        # the maximum number of entries
+    MAX_ROSTER_MEMBERS = 256    # the maximum number of entries
     DATA_ROSTER = 17            # the kind of data frame that carries a greeting (peer_info.pxd) and an encoded roster
 
 cdef enum RosterCode:
-    ROSTER_SAME = 0
+    ROSTER_UNCHANGED = 0
     ROSTER_CHANGED = 1
     ROSTER_MALFORMED = 2
     ROSTER_FULL = 3             # too many members, or no memory
 
 cdef struct RosterEntry:
     uint64_t id
-    uint64_t index              # the log index at which the member was added or removed; 0 = known from the start
-    uint64_t start              # the member's start counter, if it announced this address itself; else 0
-    char address[ROSTER_ADDRESS_BYTES]      # empty: the member was removed, and its id is never used again
+    uint64_t index                      # the log index at which the member was added or removed; 0 = known from the start
+    uint64_t start_counter              # the member's start counter, if it announced this address itself; else 0
+    char address[ROSTER_ADDRESS_BYTES]  # empty: the member was removed, and its id is never used again
 
 cdef struct Roster:
     Vec[RosterEntry] entries    # sorted by id
@@ -36,9 +36,9 @@ cdef RosterCode roster_set(
 cdef RosterCode roster_set_own(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil
 # Applies a committed membership change. Records the address of each added member. A removed member keeps its entry,
 # with an empty address.
-cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil
+cdef RosterCode roster_apply_change(Roster* roster, const Entry* entry) noexcept nogil
 # Splits an entry's validated address into host and port. `host` needs a capacity of ROSTER_ADDRESS_BYTES.
-cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil
+cdef void roster_split_address(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil
 cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil
 # Merges another host's encoded roster, taking the entries that are newer than this roster's. A malformed roster changes
 # nothing.

@@ -20,17 +20,17 @@ roster does not decide membership; the configuration does.
 from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
-from tenure._net.compiled cimport NAME_BYTES
+from tenure._net.compiled cimport HOST_NAME_BYTES
 from tenure._raft.compiled cimport conf_change_decode
 from tenure._raft.types cimport CHANGE_REMOVE, OK, ConfChange, MemberChange
 
 cdef enum:
-    VERSION = 2
-    HEAD_BYTES = 3
-    ENTRY_BYTES = 26            # the size of an encoded entry, not counting its address
+    ROSTER_VERSION = 2
+    ROSTER_HEADER_BYTES = 3
+    ROSTER_ENTRY_BYTES = 26     # the size of an encoded entry, not counting its address
 
 
-cdef size_t position_of(const Roster* roster, uint64_t id) noexcept nogil:
+cdef size_t roster_position(const Roster* roster, uint64_t id) noexcept nogil:
     cdef size_t at = 0
     while at < roster.entries.size and roster.entries.data[at].id < id:
         at += 1
@@ -38,11 +38,11 @@ cdef size_t position_of(const Roster* roster, uint64_t id) noexcept nogil:
 
 
 cdef const RosterEntry* roster_find(const Roster* roster, uint64_t id) noexcept nogil:
-    cdef size_t at = position_of(roster, id)
+    cdef size_t at = roster_position(roster, id)
     return &roster.entries.data[at] if at < roster.entries.size and roster.entries.data[at].id == id else NULL
 
 
-cdef size_t colon_of(const char* address, size_t size) noexcept nogil:
+cdef size_t find_last_colon(const char* address, size_t size) noexcept nogil:
     """Return the offset of the last colon, which separates the host from the port; 0 if there is none."""
     cdef size_t at = size
     while at > 0:
@@ -52,10 +52,10 @@ cdef size_t colon_of(const char* address, size_t size) noexcept nogil:
     return 0
 
 
-cdef bint is_address(const char* address, size_t size) noexcept nogil:
-    cdef size_t colon = colon_of(address, size), i
+cdef bint is_valid_address(const char* address, size_t size) noexcept nogil:
+    cdef size_t colon = find_last_colon(address, size), i
     cdef uint32_t port = 0
-    if size >= ROSTER_ADDRESS_BYTES or colon == 0 or colon >= NAME_BYTES or colon + 1 == size or size - colon > 6:
+    if size >= ROSTER_ADDRESS_BYTES or colon == 0 or colon >= HOST_NAME_BYTES or colon + 1 == size or size - colon > 6:
         return False
     for i in range(colon):      # addresses are printed in lines of text, so spaces and control characters are invalid
         if not c" " < address[i] <= c"~":
@@ -69,12 +69,12 @@ cdef bint is_address(const char* address, size_t size) noexcept nogil:
     return 0 < port < 65536
 
 
-cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil:
+cdef void roster_split_address(const RosterEntry* entry, char* host, uint16_t* port) noexcept nogil:
     cdef size_t size = 0, colon, i, begin = 0, end
     cdef uint32_t number = 0
     while entry.address[size] != 0:
         size += 1
-    colon = end = colon_of(entry.address, size)
+    colon = end = find_last_colon(entry.address, size)
     if entry.address[0] == c"[":
         begin, end = 1, colon - 1
     memcpy(host, entry.address + begin, end - begin)
@@ -84,7 +84,7 @@ cdef void roster_split(const RosterEntry* entry, char* host, uint16_t* port) noe
     port[0] = <uint16_t>number
 
 
-cdef int rank_of(const RosterEntry* entry) noexcept nogil:
+cdef int entry_precedence(const RosterEntry* entry) noexcept nogil:
     """Return an entry's rank. Of two entries for one member with the same log index, the higher rank wins.
 
     2: the member was removed (empty address, nonzero index). 1: the entry has an address.
@@ -98,62 +98,62 @@ cdef int rank_of(const RosterEntry* entry) noexcept nogil:
 cdef bint is_newer(const RosterEntry* entry, const RosterEntry* known) noexcept nogil:
     if entry.index != known.index:
         return entry.index > known.index
-    if rank_of(entry) != rank_of(known):
-        return rank_of(entry) > rank_of(known)
-    return entry.start > known.start
+    if entry_precedence(entry) != entry_precedence(known):
+        return entry_precedence(entry) > entry_precedence(known)
+    return entry.start_counter > known.start_counter
 
 
 cdef RosterCode roster_set(
         Roster* roster, uint64_t id, uint64_t index, uint64_t start, const char* address, size_t size) noexcept nogil:
     cdef RosterEntry entry
     cdef RosterEntry* known = NULL
-    cdef size_t at = position_of(roster, id)
-    if id == 0 or (size != 0 and not is_address(address, size)):
+    cdef size_t at = roster_position(roster, id)
+    if id == 0 or (size != 0 and not is_valid_address(address, size)):
         return ROSTER_MALFORMED
     memset(&entry, 0, sizeof(entry))
     entry.id = id
     entry.index = index
-    entry.start = start
+    entry.start_counter = start
     if size != 0:
         memcpy(entry.address, address, size)
         if id == roster.own.id:
-            entry.start = roster.own.start
+            entry.start_counter = roster.own.start_counter
             memcpy(entry.address, roster.own.address, ROSTER_ADDRESS_BYTES)
     if at < roster.entries.size and roster.entries.data[at].id == id:
         known = &roster.entries.data[at]
         if not is_newer(&entry, known):
-            return ROSTER_SAME
+            return ROSTER_UNCHANGED
         known[0] = entry
-    elif roster.entries.size >= ROSTER_MEMBERS or not roster.entries.insert(at, entry):
+    elif roster.entries.size >= MAX_ROSTER_MEMBERS or not roster.entries.insert(at, entry):
         return ROSTER_FULL
     roster.revision += 1
     return ROSTER_CHANGED
 
 
 cdef RosterCode roster_set_own(Roster* roster, uint64_t id, uint64_t start, const char* address, size_t size) noexcept nogil:
-    cdef size_t at = position_of(roster, id)
+    cdef size_t at = roster_position(roster, id)
     cdef RosterEntry* known
-    if size == 0 or not is_address(address, size):
+    if size == 0 or not is_valid_address(address, size):
         return ROSTER_MALFORMED
     memset(&roster.own, 0, sizeof(RosterEntry))
     roster.own.id = id
-    roster.own.start = start
+    roster.own.start_counter = start
     memcpy(roster.own.address, address, size)
     if at == roster.entries.size or roster.entries.data[at].id != id:
         return roster_set(roster, id, 0, start, address, size)
     known = &roster.entries.data[at]
-    if rank_of(known) == 2 or (
-            known.start == start and memcmp(known.address, roster.own.address, ROSTER_ADDRESS_BYTES) == 0):
-        return ROSTER_SAME
-    known.start = start
+    if entry_precedence(known) == 2 or (
+            known.start_counter == start and memcmp(known.address, roster.own.address, ROSTER_ADDRESS_BYTES) == 0):
+        return ROSTER_UNCHANGED
+    known.start_counter = start
     memcpy(known.address, roster.own.address, ROSTER_ADDRESS_BYTES)
     roster.revision += 1
     return ROSTER_CHANGED
 
 
-cdef RosterCode roster_learn(Roster* roster, const Entry* entry) noexcept nogil:
+cdef RosterCode roster_apply_change(Roster* roster, const Entry* entry) noexcept nogil:
     cdef ConfChange change
-    cdef RosterCode code, worst = ROSTER_SAME
+    cdef RosterCode code, worst = ROSTER_UNCHANGED
     cdef const MemberChange* one
     cdef int32_t i
     if conf_change_decode(entry, &change) != OK:
@@ -174,9 +174,9 @@ cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil:
     cdef const RosterEntry* entry
     cdef uint16_t count = <uint16_t>roster.entries.size, length
     cdef size_t i
-    if not out.reserve(out.size + HEAD_BYTES + count * (ENTRY_BYTES + ROSTER_ADDRESS_BYTES)):
+    if not out.reserve(out.size + ROSTER_HEADER_BYTES + count * (ROSTER_ENTRY_BYTES + ROSTER_ADDRESS_BYTES)):
         return False
-    out.put_byte(VERSION)
+    out.put_byte(ROSTER_VERSION)
     out.put(&count, 2)
     for i in range(count):
         entry = &roster.entries.data[i]
@@ -185,23 +185,23 @@ cdef bint roster_encode(const Roster* roster, Vec[char]* out) noexcept nogil:
             length += 1
         out.put(&entry.id, 8)
         out.put(&entry.index, 8)
-        out.put(&entry.start, 8)
+        out.put(&entry.start_counter, 8)
         out.put(&length, 2)
         out.put(entry.address, length)
     return not out.failed
 
 
-cdef bint next_entry(
+cdef bint decode_next_entry(
         const char* bytes, uint32_t size, uint32_t* at, RosterEntry* entry, uint16_t* length) noexcept nogil:
     """Decode the entry at `at` and advance. Returns False if the entry is truncated, or has an invalid id or address."""
-    if size - at[0] < ENTRY_BYTES:
+    if size - at[0] < ROSTER_ENTRY_BYTES:
         return False
     memcpy(&entry.id, bytes + at[0], 8)
     memcpy(&entry.index, bytes + at[0] + 8, 8)
-    memcpy(&entry.start, bytes + at[0] + 16, 8)
+    memcpy(&entry.start_counter, bytes + at[0] + 16, 8)
     memcpy(length, bytes + at[0] + 24, 2)
-    at[0] += ENTRY_BYTES
-    if size - at[0] < length[0] or entry.id == 0 or (length[0] != 0 and not is_address(bytes + at[0], length[0])):
+    at[0] += ROSTER_ENTRY_BYTES
+    if size - at[0] < length[0] or entry.id == 0 or (length[0] != 0 and not is_valid_address(bytes + at[0], length[0])):
         return False
     memcpy(entry.address, bytes + at[0], length[0])
     at[0] += length[0]
@@ -210,25 +210,25 @@ cdef bint next_entry(
 
 cdef RosterCode roster_merge(Roster* roster, const char* bytes, uint32_t size) noexcept nogil:
     cdef RosterEntry entry
-    cdef RosterCode code, worst = ROSTER_SAME
-    cdef uint32_t at = HEAD_BYTES
+    cdef RosterCode code, worst = ROSTER_UNCHANGED
+    cdef uint32_t at = ROSTER_HEADER_BYTES
     cdef uint64_t before = 0
     cdef uint16_t count = 0, length = 0, _i
-    if size < HEAD_BYTES or bytes[0] != VERSION:
+    if size < ROSTER_HEADER_BYTES or bytes[0] != ROSTER_VERSION:
         return ROSTER_MALFORMED
     memcpy(&count, bytes + 1, 2)
-    if count > ROSTER_MEMBERS:
+    if count > MAX_ROSTER_MEMBERS:
         return ROSTER_MALFORMED
     for _i in range(count):     # validate everything before applying anything
-        if not next_entry(bytes, size, &at, &entry, &length) or entry.id <= before:
+        if not decode_next_entry(bytes, size, &at, &entry, &length) or entry.id <= before:
             return ROSTER_MALFORMED
         before = entry.id
     if at != size:
         return ROSTER_MALFORMED
-    at = HEAD_BYTES
+    at = ROSTER_HEADER_BYTES
     for _i in range(count):
-        next_entry(bytes, size, &at, &entry, &length)
-        code = roster_set(roster, entry.id, entry.index, entry.start, entry.address, length)
+        decode_next_entry(bytes, size, &at, &entry, &length)
+        code = roster_set(roster, entry.id, entry.index, entry.start_counter, entry.address, length)
         worst = max(worst, code)
     return worst
 
@@ -244,7 +244,7 @@ class RosterError(ValueError):
 
 
 cdef class RosterView:
-    """A standalone roster, with which Python code and tests decode, merge and encode rosters."""
+    """A standalone roster that exposes decoding, merging and encoding to Python code and tests."""
 
     def __dealloc__(self):
         roster_release(&self.roster)
@@ -283,7 +283,7 @@ cdef class RosterView:
     def entries(self) -> list[tuple[int, int, int, str]]:
         """Return (member id, log index, start counter, address) for each entry, sorted by member id."""
         return [
-            (self.roster.entries.data[i].id, self.roster.entries.data[i].index, self.roster.entries.data[i].start,
+            (self.roster.entries.data[i].id, self.roster.entries.data[i].index, self.roster.entries.data[i].start_counter,
              (<bytes>self.roster.entries.data[i].address).decode("ascii", "replace"))
             for i in range(self.roster.entries.size)
         ]
@@ -295,5 +295,5 @@ cdef class RosterView:
         cdef const RosterEntry* entry = roster_find(&self.roster, id)
         if entry == NULL:
             raise KeyError(id)
-        roster_split(entry, host, &port)
+        roster_split_address(entry, host, &port)
         return (<bytes>host).decode("ascii", "replace"), port

@@ -10,7 +10,7 @@ from tenure._raft.state cimport Raft
 
 cdef enum:
     HISTOGRAM_BOUNDS = 19       # the number of bucket bounds: 10, 20, 50, 100 ... microseconds, up to 10 seconds
-    # the size of the ring `History.lapses`; `history_report` omits the slot that is overwritten next
+    # the size of the ring `TimingHistory.lapses`; `history_report` omits the slot that is overwritten next
     LAPSE_SLOTS = 17
 
 # Other threads read the fields of Histogram and Lapse, so access them only through the functions of `gauges.pxd`.
@@ -26,7 +26,7 @@ cdef struct Lapse:
     uint64_t term
     uint64_t quorum_reads
 
-cdef struct History:
+cdef struct TimingHistory:
     Histogram quorum_read       # from the request until it is confirmed and its index is applied
     Histogram write             # on a leader, from the proposal of an entry until it is applied
     Histogram log_write         # from handing entries to the log writer until it reports them durable
@@ -34,13 +34,14 @@ cdef struct History:
     uint64_t lapse_count        # the number of lapses so far; access it through `gauges.pxd`
     # Private to the loop thread:
     Lapse* open_lapse           # the lapse in progress; null = none
-    int64_t watched_ns
-    int64_t expiry_ns           # the lease's expiry at the last check (`watched_ns`); 0 = the lease was not valid
+    int64_t lease_checked_ns
+    int64_t expiry_ns           # the lease's expiry at the last check (`lease_checked_ns`); 0 = the lease was not valid
     uint64_t lease_term
 
 cdef void histogram_add(Histogram* histogram, int64_t duration_ns, uint64_t count) noexcept nogil
 # Records whether the lease was renewed or has lapsed since the last call.
-cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil
+cdef void history_record_lease_state(
+    TimingHistory* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil
 # Counts `count` quorum reads towards the current period without a lease (`open_lapse`), if there is one.
-cdef void history_count_reads(History* h, uint64_t count) noexcept nogil
-cdef dict history_report(const History* h)
+cdef void history_count_reads(TimingHistory* h, uint64_t count) noexcept nogil
+cdef dict history_report(const TimingHistory* h)

@@ -13,7 +13,7 @@ from tenure._host.state.gauges cimport MemberGauges, gauge_add, gauge_get, gauge
 from tenure._raft.state cimport Raft
 from tenure._raft.types cimport CANDIDATE, LEADER, OK
 
-cdef enum Cause:
+cdef enum LapseCause:
     NO_QUORUM, PAUSED, CLOCK, FAILED, STATE_MACHINE, DISK, TRANSFER, NEWER_TERM, STEPPED_DOWN, MEMBERSHIP
     LEADER_LOST, HANDED_OVER
 
@@ -34,10 +34,10 @@ cdef void histogram_add(Histogram* histogram, int64_t duration_ns, uint64_t coun
         gauge_add(&histogram.sum_ns, <uint64_t>duration_ns * count)
 
 
-cdef Cause cause_of_expiry(const History* h, const Raft* r, int64_t now_ns) noexcept nogil:
+cdef LapseCause cause_of_expiry(const TimingHistory* h, const Raft* r, int64_t now_ns) noexcept nogil:
     cdef size_t i
     # a running leader checks its lease at every heartbeat, so such a long gap means that the process was paused
-    if now_ns - h.watched_ns > r.config.promise_ns // 2:
+    if now_ns - h.lease_checked_ns > r.config.promise_ns // 2:
         return PAUSED
     for i in range(r.progress.size):
         if r.progress.data[i].rate_refused:
@@ -45,7 +45,7 @@ cdef Cause cause_of_expiry(const History* h, const Raft* r, int64_t now_ns) noex
     return NO_QUORUM
 
 
-cdef Cause cause_of_withdrawal(const History* h, const Raft* r, bint stalled) noexcept nogil:
+cdef LapseCause cause_of_withdrawal(const TimingHistory* h, const Raft* r, bint stalled) noexcept nogil:
     if r.failed != OK:
         return FAILED
     if r.lease_suspended:
@@ -59,7 +59,7 @@ cdef Cause cause_of_withdrawal(const History* h, const Raft* r, bint stalled) no
     return MEMBERSHIP if r.role == LEADER else STEPPED_DOWN
 
 
-cdef void begin_lapse(History* h, Cause cause, uint64_t term, int64_t began_ns) noexcept nogil:
+cdef void begin_lapse(TimingHistory* h, LapseCause cause, uint64_t term, int64_t began_ns) noexcept nogil:
     cdef Lapse lapse
     memset(&lapse, 0, sizeof(lapse))
     lapse.began_ns = began_ns
@@ -70,7 +70,7 @@ cdef void begin_lapse(History* h, Cause cause, uint64_t term, int64_t began_ns) 
     gauge_add(&h.lapse_count, 1)
 
 
-cdef bint succeeds_another(const History* h, const Raft* r) noexcept nogil:
+cdef bint is_taking_over(const TimingHistory* h, const Raft* r) noexcept nogil:
     """Whether this member is taking over from the leader that it heard last, and has yet to record the lapse.
 
     The lapse is the gap between that leader's lease and this member's.
@@ -81,9 +81,10 @@ cdef bint succeeds_another(const History* h, const Raft* r) noexcept nogil:
     return r.time.term > (gauge_get(&h.lapses[(count - 1) % LAPSE_SLOTS].term) if count else 0)
 
 
-cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil:
+cdef void history_record_lease_state(
+        TimingHistory* h, MemberGauges* gauges, const Raft* r, bint stalled, int64_t now_ns) noexcept nogil:
     cdef int64_t expiry_ns = 0 if r.lease == NULL else lease_expiry_ns(r.lease)
-    now_ns = max(now_ns, h.watched_ns)      # an older reading of the clock would make an expired lease look valid again
+    now_ns = max(now_ns, h.lease_checked_ns)  # an older reading of the clock would make an expired lease look valid again
     cdef bint valid = now_ns < expiry_ns
     if h.expiry_ns != 0:
         if h.expiry_ns <= now_ns and not valid:
@@ -94,18 +95,18 @@ cdef void history_watch_lease(History* h, MemberGauges* gauges, const Raft* r, b
             begin_lapse(h, cause_of_withdrawal(h, r, stalled), h.lease_term, now_ns)
         elif expiry_ns > h.expiry_ns:
             gauge_add(&gauges.lease_renewals, 1)
-    elif h.open_lapse == NULL and succeeds_another(h, r):
+    elif h.open_lapse == NULL and is_taking_over(h, r):
         begin_lapse(h, LEADER_LOST if r.role == LEADER else HANDED_OVER, r.time.term, r.time.heard_ns)
     if h.open_lapse != NULL and (valid or (r.lead != 0 and r.lead != r.config.id)):
         gauge_set(&h.open_lapse.next_leader, r.lead)
         gauge_set(&h.open_lapse.ended_ns, now_ns)
         h.open_lapse = NULL
-    h.watched_ns = now_ns
+    h.lease_checked_ns = now_ns
     h.expiry_ns = expiry_ns if valid else 0
     h.lease_term = r.term
 
 
-cdef void history_count_reads(History* h, uint64_t count) noexcept nogil:
+cdef void history_count_reads(TimingHistory* h, uint64_t count) noexcept nogil:
     if h.open_lapse != NULL:
         gauge_add(&h.open_lapse.quorum_reads, count)
 
@@ -116,7 +117,7 @@ cdef dict histogram_report(const Histogram* histogram):
     return {"bounds_ns": BOUNDS_NS, "counts": copy.counts, "sum_ns": copy.sum_ns}
 
 
-cdef dict history_report(const History* h):
+cdef dict history_report(const TimingHistory* h):
     """Return the latency histograms by name, and the recent periods without a lease, oldest first."""
     cdef uint64_t number, count = gauge_get(&h.lapse_count)
     cdef Lapse copy

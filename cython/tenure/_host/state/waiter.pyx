@@ -80,7 +80,7 @@ cdef void waiter_answer(
 
 
 cdef bint waiter_give_up(Waiter* waiter) noexcept nogil:
-    # relaxed: this one word decides the race with `caller_take`, and orders no other memory
+    # relaxed: this one word decides the race with `caller_try_begin`, and orders no other memory
     return waiter.phase.exchange(PHASE_GIVEN_UP, memory_order_relaxed) == PHASE_OPEN
 
 
@@ -98,14 +98,14 @@ cdef uint32_t waiter_end_joining(Waiter* waiter) noexcept nogil:
     return waiter.joined.exchange(JOINING_ENDED, memory_order_acquire)
 
 
-cdef const Caller* first_behind(const Caller* caller) noexcept nogil:
-    while caller.completion != NULL and caller.completion.behind != NULL:
-        caller = caller.completion.behind
+cdef const Caller* original_caller(const Caller* caller) noexcept nogil:
+    while caller.completion != NULL and caller.completion.original != NULL:
+        caller = caller.completion.original
     return caller
 
 
 cdef bint change_phase(const Caller* caller, uint32_t before, uint32_t after) noexcept nogil:
-    caller = first_behind(caller)
+    caller = original_caller(caller)
     if caller.completion != NULL:
         if caller.completion.phase != before:
             return False
@@ -115,21 +115,21 @@ cdef bint change_phase(const Caller* caller, uint32_t before, uint32_t after) no
     return caller.waiter == NULL or caller.waiter.phase.compare_exchange_strong(before, after, memory_order_relaxed)
 
 
-cdef bint caller_take(const Caller* caller) noexcept nogil:
-    return change_phase(caller, PHASE_OPEN, PHASE_TAKEN) or change_phase(caller, PHASE_IN_DOUBT, PHASE_IN_DOUBT)
+cdef bint caller_try_begin(const Caller* caller) noexcept nogil:
+    return change_phase(caller, PHASE_OPEN, PHASE_BEGUN) or change_phase(caller, PHASE_IN_DOUBT, PHASE_IN_DOUBT)
 
 
-cdef bint caller_put_back(const Caller* caller) noexcept nogil:
-    return change_phase(caller, PHASE_TAKEN, PHASE_OPEN) or change_phase(caller, PHASE_IN_DOUBT, PHASE_OPEN)
+cdef bint caller_reopen(const Caller* caller) noexcept nogil:
+    return change_phase(caller, PHASE_BEGUN, PHASE_OPEN) or change_phase(caller, PHASE_IN_DOUBT, PHASE_OPEN)
 
 
-cdef void caller_doubt(const Caller* caller) noexcept nogil:
-    if not change_phase(caller, PHASE_TAKEN, PHASE_IN_DOUBT):
+cdef void caller_mark_in_doubt(const Caller* caller) noexcept nogil:
+    if not change_phase(caller, PHASE_BEGUN, PHASE_IN_DOUBT):
         change_phase(caller, PHASE_OPEN, PHASE_IN_DOUBT)
 
 
 cdef bint caller_gave_up(const Caller* caller) noexcept nogil:
-    caller = first_behind(caller)
+    caller = original_caller(caller)
     if caller.completion != NULL:
         return caller.completion.phase == PHASE_GIVEN_UP
     # relaxed: the phase orders no other memory

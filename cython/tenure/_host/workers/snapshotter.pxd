@@ -5,29 +5,29 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 from tenure._core.compiled cimport LoopWakeup, StateMachine
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport Snapshot
-from tenure._storage.compiled cimport Directory, SnapshotBytes, StorageError
+from tenure._storage.compiled cimport Directory, SnapshotFileId, StorageError
 
 cdef enum:
     SNAPSHOT_STOPPED = 299      # a value of `SnapshotJob.code`: the host stopped before the job was done
 
 cdef enum SnapshotJobKind:
     JOB_WRITE = 1               # writes `dump` as `snapshot`'s file; removes snapshots with an index below `keep_from`
-    # Reads up to `wanted` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. On entry, `bytes_of` has the
+    # Reads up to `wanted_bytes` bytes at `offset` of `snapshot`'s file into `chunk`, for `peer`. On entry, `file_id` has the
     # size and checksum of the file that the peer has partly received; on return, those of the local file. If the two
     # files differ, `offset` becomes 0.
     JOB_SERVE = 2
-    # Writes `chunk` at `offset` of the file that `bytes_of` identifies. After the last chunk, loads the file into `load`.
+    # Writes `chunk` at `offset` of the file that `file_id` identifies. After the last chunk, loads the file into `load`.
     JOB_STORE = 3
     JOB_DISCARD = 4             # frees `load`. The job is not returned to the loop
-    # Finds a partly received snapshot with an index above `snapshot.index`. On return, `snapshot` and `bytes_of` identify
+    # Finds a partly received snapshot with an index above `snapshot.index`. On return, `snapshot` and `file_id` identify
     # the file, and `offset` is its valid length. If none can be resumed, `snapshot.index` is 0 and the group's partial
     # files are removed.
     JOB_RESUME = 5
-    JOB_FORGET = 6              # removes the group's partly received files. The job is not returned to the loop
-    JOB_IDENTIFY = 7            # writes `member_id` and `start_counter` to the directory's identity file
+    JOB_REMOVE_PARTIAL = 6      # removes the group's partly received files. The job is not returned to the loop
+    JOB_WRITE_IDENTITY = 7      # writes `member_id` and `start_counter` to the directory's identity file
     # Writes `ahead_ns` to disk (_storage/time_note.pxd). That is the clock that the group's members share for TTLs,
     # minus this host's lease clock (`clock_now_ns`). The job is not returned to the loop.
-    JOB_NOTE_TIME = 8
+    JOB_SAVE_TIME = 8
 
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
@@ -42,10 +42,10 @@ cdef struct SnapshotJob:
     uint64_t keep_from
     uint64_t peer
     uint64_t offset
-    SnapshotBytes bytes_of
-    # JOB_SERVE: the peer's request carried a file's size and checksum (`bytes_of`), so the reply carries them too
-    bint in_full
-    size_t wanted
+    SnapshotFileId file_id
+    # JOB_SERVE: the peer's request carried a file's size and checksum (`file_id`), so the reply carries them too
+    bint has_file_id
+    size_t wanted_bytes
     Vec[char] chunk
     # Owned by the job. After the JOB_STORE of the last chunk: a complete, verified state whose snapshot file is
     # durable. For JOB_DISCARD: the state to free.
@@ -54,7 +54,7 @@ cdef struct SnapshotJob:
     uint64_t member_id
     uint64_t start_counter
     int64_t ahead_ns
-    int64_t took_ns
+    int64_t duration_ns
 
 
 cdef extern from "tenure/_host/workers/snapshotter.hpp" namespace "tenure" nogil:

@@ -27,12 +27,12 @@ from tenure._core.compiled cimport (
 )
 from tenure._core.vec cimport Vec
 from tenure._storage.compiled cimport (
-    STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, Directory, ReceivedName, SnapshotBytes, SnapshotName,
-    SnapshotSink, SnapshotSource, StorageError, directory_identify, file_await_descriptors, snapshot_append,
-    snapshot_append_raw, snapshot_bytes, snapshot_check, snapshot_create, snapshot_drop_received, snapshot_finish,
-    snapshot_list_received, snapshot_open, snapshot_open_received, snapshot_publish, snapshot_read, snapshot_read_raw,
-    snapshot_receive, snapshot_remove_below, snapshot_sink_close, snapshot_sink_keep, snapshot_source_close, storage_code_of,
-    time_note_write,
+    STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, Directory, ReceivedName, SnapshotFileId, SnapshotName,
+    SnapshotSink, SnapshotSource, StorageError, directory_set_identity, file_enable_descriptor_wait, snapshot_append,
+    snapshot_append_raw, snapshot_begin_receive, snapshot_create, snapshot_drop_received, snapshot_file_id, snapshot_finish,
+    snapshot_list_received, snapshot_open, snapshot_open_received, snapshot_open_unpublished, snapshot_publish,
+    snapshot_read, snapshot_read_raw, snapshot_remove_below, snapshot_sink_close, snapshot_sink_suspend,
+    snapshot_source_close, storage_code_from_errno, time_note_write,
 )
 
 cdef enum:
@@ -40,24 +40,24 @@ cdef enum:
     MAX_SNAPSHOT_JOBS = 1024
     CHUNK_BYTES = 256 << 10
     # a snapshot file that was opened for peers is closed once no peer has requested it for this long
-    SERVED_FOR_NS = 30_000_000_000
+    SERVED_IDLE_TIMEOUT_NS = 30_000_000_000
 
-cdef struct Served:
+cdef struct ServedFile:
     uint32_t group
     SnapshotName name
     SnapshotSource* source
-    SnapshotBytes bytes
-    int64_t used_ns
+    SnapshotFileId file_id
+    int64_t last_used_ns
 
-cdef struct Incoming:
+cdef struct IncomingFile:
     uint32_t group
     ReceivedName received
     SnapshotSink* sink
 
-cdef struct Archive:
+cdef struct OpenFiles:
     # The files that the thread keeps open between jobs.
-    Vec[Served] served
-    Vec[Incoming] incoming
+    Vec[ServedFile] served
+    Vec[IncomingFile] incoming
 
 
 cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
@@ -70,7 +70,7 @@ cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
         free(job)
 
 
-cdef bint stopping(Snapshotter* snapshotter) noexcept nogil:
+cdef bint is_stopping(Snapshotter* snapshotter) noexcept nogil:
     # acquire: pairs with the release store in `worker_stop`, so the jobs pushed before that store are visible
     return snapshotter.stopping.load(memory_order_acquire) != 0
 
@@ -80,7 +80,7 @@ cdef int write_chunks(Snapshotter* snapshotter, SnapshotJob* job, SnapshotSink* 
     cdef int code = MACHINE_OK
     memset(&chunk, 0, sizeof(chunk))
     while code == MACHINE_OK:
-        if stopping(snapshotter):
+        if is_stopping(snapshotter):
             code = SNAPSHOT_STOPPED
             break
         chunk.clear()
@@ -114,130 +114,130 @@ cdef int write_file(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------ sending and receiving files
 
-cdef SnapshotName name_of(const SnapshotJob* job) noexcept nogil:
+cdef SnapshotName job_snapshot_name(const SnapshotJob* job) noexcept nogil:
     cdef SnapshotName name
     name.index = job.snapshot.index
     name.term = job.snapshot.term
     return name
 
 
-cdef bint same_bytes(const SnapshotBytes* one, const SnapshotBytes* other) noexcept nogil:
+cdef bint is_same_file(const SnapshotFileId* one, const SnapshotFileId* other) noexcept nogil:
     return one.size == other.size and one.checksum == other.checksum
 
 
-cdef void close_unused(Archive* archive, int64_t now_ns) noexcept nogil:
+cdef void close_idle_files(OpenFiles* files, int64_t now_ns) noexcept nogil:
     """Close the snapshot files that were opened for peers, but not requested lately.
 
     A removed file takes disk space for as long as it is open.
     """
-    cdef size_t i = archive.served.size
+    cdef size_t i = files.served.size
     while i > 0:
         i -= 1
-        if now_ns - archive.served.data[i].used_ns > SERVED_FOR_NS:
-            snapshot_source_close(archive.served.data[i].source)
-            archive.served.remove(i)
+        if now_ns - files.served.data[i].last_used_ns > SERVED_IDLE_TIMEOUT_NS:
+            snapshot_source_close(files.served.data[i].source)
+            files.served.remove(i)
 
 
-cdef int read_through(Snapshotter* snapshotter, SnapshotSource* source, Vec[char]* chunk) noexcept nogil:
+cdef int verify_chunks(Snapshotter* snapshotter, SnapshotSource* source, Vec[char]* chunk) noexcept nogil:
     cdef int code
     while True:
-        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, chunk)
+        code = SNAPSHOT_STOPPED if is_stopping(snapshotter) else snapshot_read(source, chunk)
         if code != STORAGE_OK or chunk.size == 0:
             return code
 
 
-cdef int open_served(
-        Snapshotter* snapshotter, Archive* archive, SnapshotJob* job, Served** found) noexcept nogil:
+cdef int open_served_file(
+        Snapshotter* snapshotter, OpenFiles* files, SnapshotJob* job, ServedFile** found) noexcept nogil:
     """Set `found` to the file that the job asks for.
 
     A file that is not open yet is opened and verified. Returns a StorageCode.
     """
     cdef const Directory* directory = <const Directory*>snapshotter.directory
     cdef StorageError error
-    cdef Served added
+    cdef ServedFile added
     cdef int code
     cdef size_t i
-    for i in range(archive.served.size):
-        found[0] = &archive.served.data[i]
+    for i in range(files.served.size):
+        found[0] = &files.served.data[i]
         if found[0].group == job.group and found[0].name.index == job.snapshot.index and (
                 found[0].name.term == job.snapshot.term):
             return STORAGE_OK
     added.group = job.group
-    added.name = name_of(job)
+    added.name = job_snapshot_name(job)
     added.source = snapshot_open(directory, job.group, &added.name, &error)
     if added.source == NULL:
         return error.code
-    code = read_through(snapshotter, added.source, &job.chunk)
+    code = verify_chunks(snapshotter, added.source, &job.chunk)
     if code == STORAGE_OK:
-        code = snapshot_bytes(added.source, &added.bytes)
-    if code == STORAGE_OK and not archive.served.push(added):
+        code = snapshot_file_id(added.source, &added.file_id)
+    if code == STORAGE_OK and not files.served.push(added):
         code = STORAGE_MEMORY
     if code != STORAGE_OK:
         snapshot_source_close(added.source)
         return code
-    found[0] = &archive.served.data[archive.served.size - 1]
+    found[0] = &files.served.data[files.served.size - 1]
     return STORAGE_OK
 
 
-cdef int serve(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
-    cdef Served* found = NULL
-    cdef int code = open_served(snapshotter, archive, job, &found)
+cdef int run_serve_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJob* job) noexcept nogil:
+    cdef ServedFile* found = NULL
+    cdef int code = open_served_file(snapshotter, files, job, &found)
     job.chunk.clear()
     if code != STORAGE_OK:
         return code
-    found.used_ns = clock_monotonic_ns()
-    if job.in_full and not same_bytes(&job.bytes_of, &found.bytes):
+    found.last_used_ns = clock_monotonic_ns()
+    if job.has_file_id and not is_same_file(&job.file_id, &found.file_id):
         job.offset = 0
-    job.bytes_of = found.bytes
-    return snapshot_read_raw(found.source, job.offset, job.wanted, &job.chunk)
+    job.file_id = found.file_id
+    return snapshot_read_raw(found.source, job.offset, job.wanted_bytes, &job.chunk)
 
 
-cdef void drop_incoming(Archive* archive, uint32_t group) noexcept nogil:
-    cdef size_t i = archive.incoming.size
+cdef void drop_incoming_file(OpenFiles* files, uint32_t group) noexcept nogil:
+    cdef size_t i = files.incoming.size
     while i > 0:
         i -= 1
-        if archive.incoming.data[i].group == group:
-            snapshot_sink_close(archive.incoming.data[i].sink)
-            archive.incoming.remove(i)
+        if files.incoming.data[i].group == group:
+            snapshot_sink_close(files.incoming.data[i].sink)
+            files.incoming.remove(i)
 
 
-cdef int forget(Archive* archive, const Directory* directory, uint32_t group) noexcept nogil:
+cdef int remove_partial_files(OpenFiles* files, const Directory* directory, uint32_t group) noexcept nogil:
     cdef StorageError error
-    drop_incoming(archive, group)
+    drop_incoming_file(files, group)
     return snapshot_drop_received(directory, group, &error)
 
 
-cdef int receive(
-        Archive* archive, const Directory* directory, uint32_t group, const ReceivedName* received, uint64_t offset
+cdef int open_incoming_file(
+        OpenFiles* files, const Directory* directory, uint32_t group, const ReceivedName* received, uint64_t offset
 ) noexcept nogil:
     """Open the file that the group is receiving, for writing at `offset`. Returns a StorageCode."""
     cdef StorageError error
-    cdef Incoming added
+    cdef IncomingFile added
     added.group = group
     added.received = received[0]
-    added.sink = snapshot_receive(directory, group, received, offset, &error)
+    added.sink = snapshot_begin_receive(directory, group, received, offset, &error)
     if added.sink == NULL:
         return error.code
-    if archive.incoming.push(added):
+    if files.incoming.push(added):
         return STORAGE_OK
     snapshot_sink_close(added.sink)
     return STORAGE_MEMORY
 
 
-cdef SnapshotSink* incoming(Archive* archive, const SnapshotJob* job) noexcept nogil:
+cdef SnapshotSink* incoming(OpenFiles* files, const SnapshotJob* job) noexcept nogil:
     """Return the partly received file to append the job's chunk to; null if it is not open at the job's offset."""
-    cdef Incoming* found
+    cdef IncomingFile* found
     cdef size_t i
-    for i in range(archive.incoming.size):
-        found = &archive.incoming.data[i]
+    for i in range(files.incoming.size):
+        found = &files.incoming.data[i]
         if found.group == job.group and found.received.name.index == job.snapshot.index and (
-                found.received.name.term == job.snapshot.term and same_bytes(&found.received.bytes, &job.bytes_of)
+                found.received.name.term == job.snapshot.term and is_same_file(&found.received.file_id, &job.file_id)
                 and found.sink.offset == job.offset):
             return found.sink
     return NULL
 
 
-cdef int sound_bytes(
+cdef int find_valid_length(
         Snapshotter* snapshotter, SnapshotJob* job, const ReceivedName* received, uint64_t* offset) noexcept nogil:
     """Set `offset` to the end of a partial file's last valid chunk, before any footer. Returns a StorageCode."""
     cdef StorageError error
@@ -249,7 +249,7 @@ cdef int sound_bytes(
         return error.code
     while code == STORAGE_OK:
         offset[0] = source.offset
-        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.chunk)
+        code = SNAPSHOT_STOPPED if is_stopping(snapshotter) else snapshot_read(source, &job.chunk)
         if job.chunk.size == 0:
             break
     snapshot_source_close(source)
@@ -257,7 +257,7 @@ cdef int sound_bytes(
     return STORAGE_OK if code == STORAGE_CORRUPT else code
 
 
-cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+cdef int run_resume_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJob* job) noexcept nogil:
     cdef const Directory* directory = <const Directory*>snapshotter.directory
     cdef Vec[ReceivedName] names
     cdef ReceivedName best
@@ -266,42 +266,42 @@ cdef int resume(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) no
     cdef int code
     memset(&names, 0, sizeof(names))
     memset(&job.snapshot, 0, sizeof(job.snapshot))
-    drop_unfinished(archive, job.group)
+    close_partial_files(files, job.group)
     code = snapshot_list_received(directory, job.group, &names, &error)
     if code == STORAGE_OK and names.size == 1 and names.data[0].name.index > above:
         best = names.data[0]
-        code = sound_bytes(snapshotter, job, &best, &offset)
+        code = find_valid_length(snapshotter, job, &best, &offset)
         if code == STORAGE_OK and offset > 0:
-            code = receive(archive, directory, job.group, &best, offset)
+            code = open_incoming_file(files, directory, job.group, &best, offset)
         if code == STORAGE_OK and offset > 0:
             job.snapshot.index = best.name.index
             job.snapshot.term = best.name.term
-            job.bytes_of = best.bytes
+            job.file_id = best.file_id
             job.offset = offset
     names.release()
     job.chunk.clear()
     if job.snapshot.index == 0 and code != SNAPSHOT_STOPPED:
         # Nothing can be resumed: there are several partial files, an outdated one, or no valid one. Remove them.
-        forget(archive, directory, job.group)
+        remove_partial_files(files, directory, job.group)
     return SNAPSHOT_STOPPED if code == SNAPSHOT_STOPPED else STORAGE_OK
 
 
-cdef void drop_unfinished(Archive* archive, uint32_t group) noexcept nogil:
+cdef void close_partial_files(OpenFiles* files, uint32_t group) noexcept nogil:
     """Close the group's partly received files, but keep them on disk."""
-    cdef size_t i = archive.incoming.size
+    cdef size_t i = files.incoming.size
     while i > 0:
         i -= 1
-        if archive.incoming.data[i].group == group:
-            snapshot_sink_keep(archive.incoming.data[i].sink)
-            archive.incoming.remove(i)
+        if files.incoming.data[i].group == group:
+            snapshot_sink_suspend(files.incoming.data[i].sink)
+            files.incoming.remove(i)
 
 
-cdef int load_received(
+cdef int load_received_file(
         Snapshotter* snapshotter, SnapshotSink* sink, const Directory* directory, SnapshotJob* job) noexcept nogil:
     """Verify a completely received file, and build its state in `job.load`. Returns a value for `job.code`."""
     cdef StorageError error
-    cdef SnapshotName name = name_of(job)
-    cdef SnapshotSource* source = snapshot_check(sink, directory, job.group, &name, &error)
+    cdef SnapshotName name = job_snapshot_name(job)
+    cdef SnapshotSource* source = snapshot_open_unpublished(sink, directory, job.group, &name, &error)
     cdef int code = STORAGE_OK, machine = MACHINE_OK
     if source == NULL:
         return error.code
@@ -310,7 +310,7 @@ cdef int load_received(
     if job.load == NULL:
         machine = MACHINE_NO_MEMORY
     while machine == MACHINE_OK:
-        code = SNAPSHOT_STOPPED if stopping(snapshotter) else snapshot_read(source, &job.chunk)
+        code = SNAPSHOT_STOPPED if is_stopping(snapshotter) else snapshot_read(source, &job.chunk)
         if code != STORAGE_OK:
             break
         if job.chunk.size == 0:
@@ -323,27 +323,27 @@ cdef int load_received(
     return code
 
 
-cdef int store(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+cdef int run_store_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJob* job) noexcept nogil:
     cdef const Directory* directory = <const Directory*>snapshotter.directory
     cdef ReceivedName received
     cdef SnapshotSink* sink
     cdef int code
     if job.offset == 0:
-        forget(archive, directory, job.group)
-        received.name = name_of(job)
-        received.bytes = job.bytes_of
-        code = receive(archive, directory, job.group, &received, 0)
+        remove_partial_files(files, directory, job.group)
+        received.name = job_snapshot_name(job)
+        received.file_id = job.file_id
+        code = open_incoming_file(files, directory, job.group, &received, 0)
         if code != STORAGE_OK:
             return code
-    sink = incoming(archive, job)
+    sink = incoming(files, job)
     if sink == NULL:
         return STORAGE_MISUSE
     job.bytes = job.chunk.size
     code = snapshot_append_raw(sink, job.chunk.data, job.chunk.size)
-    if code == STORAGE_OK and sink.offset < job.bytes_of.size:
+    if code == STORAGE_OK and sink.offset < job.file_id.size:
         return code
     if code == STORAGE_OK:
-        code = load_received(snapshotter, sink, directory, job)
+        code = load_received_file(snapshotter, sink, directory, job)
     if code == STORAGE_OK:
         code = snapshot_publish(sink)
     job.error = sink.error
@@ -351,46 +351,46 @@ cdef int store(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noe
         job.machine.load_close(job.load)
         job.load = NULL
     if code == SNAPSHOT_STOPPED:
-        drop_unfinished(archive, job.group)
+        close_partial_files(files, job.group)
     else:
-        drop_incoming(archive, job.group)
+        drop_incoming_file(files, job.group)
     return code
 
 
-cdef void archive_release(Archive* archive) noexcept nogil:
+cdef void open_files_release(OpenFiles* files) noexcept nogil:
     cdef size_t i
-    for i in range(archive.served.size):
-        snapshot_source_close(archive.served.data[i].source)
-    archive.served.release()
-    for i in range(archive.incoming.size):
-        snapshot_sink_keep(archive.incoming.data[i].sink)
-    archive.incoming.release()
+    for i in range(files.served.size):
+        snapshot_source_close(files.served.data[i].source)
+    files.served.release()
+    for i in range(files.incoming.size):
+        snapshot_sink_suspend(files.incoming.data[i].sink)
+    files.incoming.release()
 
 
-cdef int identify(Snapshotter* snapshotter, const SnapshotJob* job) noexcept nogil:
+cdef int store_identity(Snapshotter* snapshotter, const SnapshotJob* job) noexcept nogil:
     """Store the job's member id and start counter in the directory's identity file.
 
     Once the log is open, no other thread writes the identity file.
     """
-    cdef int result = directory_identify(
+    cdef int result = directory_set_identity(
         <Directory*><void*>snapshotter.directory, job.member_id, job.start_counter)
-    return <int>STORAGE_OK if result == 0 else <int>storage_code_of(result)
+    return <int>STORAGE_OK if result == 0 else <int>storage_code_from_errno(result)
 
 
-cdef int run(Snapshotter* snapshotter, Archive* archive, SnapshotJob* job) noexcept nogil:
+cdef int run_snapshot_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJob* job) noexcept nogil:
     if job.kind == JOB_WRITE:
         return write_file(snapshotter, job)
     if job.kind == JOB_SERVE:
-        return serve(snapshotter, archive, job)
+        return run_serve_job(snapshotter, files, job)
     if job.kind == JOB_RESUME:
-        return resume(snapshotter, archive, job)
-    if job.kind == JOB_IDENTIFY:
-        return identify(snapshotter, job)
-    return store(snapshotter, archive, job)
+        return run_resume_job(snapshotter, files, job)
+    if job.kind == JOB_WRITE_IDENTITY:
+        return store_identity(snapshotter, job)
+    return run_store_job(snapshotter, files, job)
 
 
-cdef bint is_answered(const SnapshotJob* job) noexcept nogil:
-    return job.kind != JOB_DISCARD and job.kind != JOB_FORGET and job.kind != JOB_NOTE_TIME
+cdef bint returns_to_loop(const SnapshotJob* job) noexcept nogil:
+    return job.kind != JOB_DISCARD and job.kind != JOB_REMOVE_PARTIAL and job.kind != JOB_SAVE_TIME
 
 
 # ----------------------------------------------------------------------------------------------------------- the thread
@@ -398,28 +398,28 @@ cdef bint is_answered(const SnapshotJob* job) noexcept nogil:
 cdef void* snapshotter_body(void* argument) noexcept nogil:
     cdef Snapshotter* snapshotter = <Snapshotter*><Worker*>argument
     cdef SnapshotJob* job
-    cdef Archive archive
+    cdef OpenFiles files
     cdef int64_t began
-    memset(&archive, 0, sizeof(archive))
-    file_await_descriptors(&snapshotter.stopping)
+    memset(&files, 0, sizeof(files))
+    file_enable_descriptor_wait(&snapshotter.stopping)
     while True:
-        if stopping(snapshotter):
-            archive_release(&archive)
+        if is_stopping(snapshotter):
+            open_files_release(&files)
             return NULL
         began = clock_monotonic_ns()
-        close_unused(&archive, began)
+        close_idle_files(&files, began)
         if queue_pop_batch(&snapshotter.todo, <void**>&job, 1) == 0:
-            wakeup_wait(&snapshotter.wakeup, began + SERVED_FOR_NS if archive.served.size else -1)
+            wakeup_wait(&snapshotter.wakeup, began + SERVED_IDLE_TIMEOUT_NS if files.served.size else -1)
             continue
-        if is_answered(job):
-            job.code = run(snapshotter, &archive, job)
-            job.took_ns = clock_monotonic_ns() - began
+        if returns_to_loop(job):
+            job.code = run_snapshot_job(snapshotter, &files, job)
+            job.duration_ns = clock_monotonic_ns() - began
             queue_push(&snapshotter.done, job)      # cannot fail: `done` has capacity for all jobs in flight
             loop_wakeup_notify(snapshotter.loop)
             continue
-        if job.kind == JOB_FORGET:
-            forget(&archive, <const Directory*>snapshotter.directory, job.group)
-        elif job.kind == JOB_NOTE_TIME:
+        if job.kind == JOB_REMOVE_PARTIAL:
+            remove_partial_files(&files, <const Directory*>snapshotter.directory, job.group)
+        elif job.kind == JOB_SAVE_TIME:
             time_note_write(
                 (<const Directory*>snapshotter.directory).path, job.group, clock_now_ns(), job.ahead_ns)
         snapshot_job_free(job)
@@ -437,7 +437,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
 
 
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
-    cdef bint answered = is_answered(job)   # read before the push, after which the thread may free the job
+    cdef bint answered = returns_to_loop(job)  # read before the push, after which the thread may free the job
     if (answered and snapshotter.in_flight >= MAX_SNAPSHOT_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
         return False
     snapshotter.in_flight += answered

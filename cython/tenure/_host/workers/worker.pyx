@@ -8,7 +8,7 @@ from tenure._core.posix cimport pthread_join, thread_start
 
 cdef bint worker_start(
         Worker* worker, LoopWakeup* loop, const char* name, size_t max_todo, size_t max_done, WorkerBody body) noexcept nogil:
-    """Opens the queues and starts the thread. Returns False if out of memory or threads; the queues are freed then."""
+    """Opens the queues and starts the thread. If out of memory or threads, frees the queues and returns False."""
     worker.loop = loop
     if queue_open(&worker.todo, max_todo) and queue_open(&worker.done, max_done):
         if thread_start(&worker.thread, name, 0, body, worker) == 0:

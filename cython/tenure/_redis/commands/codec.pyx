@@ -12,7 +12,7 @@ from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     ARGUMENTS_ON_STACK = 8
-    DEEPEST = 64                # the maximum nesting depth of a reply
+    MAX_REPLY_DEPTH = 64        # the maximum nesting depth of a reply
 
 
 class ReplyError(Exception):
@@ -51,7 +51,7 @@ cdef struct ReplyCursor:
     const char* end
 
 
-cdef bytes take_line(ReplyCursor* p):
+cdef bytes read_reply_line(ReplyCursor* p):
     cdef const char* begin = p.at
     while p.at + 1 < p.end:
         if p.at[0] == c"\r" and p.at[1] == c"\n":
@@ -61,15 +61,15 @@ cdef bytes take_line(ReplyCursor* p):
     raise ValueError("the reply is incomplete")
 
 
-cdef object take_reply(ReplyCursor* p, int depth):
+cdef object decode_reply_value(ReplyCursor* p, int depth):
     cdef char kind
     cdef Py_ssize_t size
     cdef const char* begin
-    if p.at == p.end or depth > DEEPEST:
+    if p.at == p.end or depth > MAX_REPLY_DEPTH:
         raise ValueError("the reply is incomplete")
     kind = p.at[0]
     p.at += 1
-    line = take_line(p)
+    line = read_reply_line(p)
     if kind == c":" or kind == c"(":
         return int(line)
     if kind == c"+":
@@ -92,12 +92,12 @@ cdef object take_reply(ReplyCursor* p, int depth):
         p.at += size + 2
         return begin[:size] if kind == c"$" else begin[4:size]      # a verbatim string begins with "txt:"
     if kind == c"*" or kind == c"~" or kind == c">":
-        return [take_reply(p, depth + 1) for _ in range(size)]
+        return [decode_reply_value(p, depth + 1) for _ in range(size)]
     if kind == c"%":
         found = {}
         for _ in range(size):
-            key = take_reply(p, depth + 1)
-            found[key] = take_reply(p, depth + 1)
+            key = decode_reply_value(p, depth + 1)
+            found[key] = decode_reply_value(p, depth + 1)
         return found
     raise ValueError("the reply is malformed")
 
@@ -107,7 +107,7 @@ def decode(bytes reply not None) -> object:
     cdef ReplyCursor p
     p.at = reply
     p.end = p.at + len(reply)
-    said = take_reply(&p, 0)
+    said = decode_reply_value(&p, 0)
     if p.at != p.end:
         raise ValueError("unexpected data after the reply")
     if isinstance(said, ReplyError):

@@ -6,10 +6,10 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    MAX_REPLY, Call, changed, find_typed, is_word, parse_integer, random_below, reply_array, reply_bulk, reply_error,
-    reply_integer, reply_nil, reply_syntax, sample_ranks, take_integer,
+    MAX_REPLY_BYTES, Call, find_typed, is_keyword, parse_integer, parse_integer_or_reply, random_below, record_write_result,
+    reply_array, reply_bulk, reply_error, reply_integer, reply_nil, reply_syntax_error, sample_ranks,
 )
-from tenure._redis.encodings.compiled cimport member_of, reply_scored, score_of
+from tenure._redis.encodings.compiled cimport member_of, reply_scored_member, score_of
 from tenure._store.state.compiled cimport TYPE_SORTED_SET, Element, Type, drop_element, key_find
 from tenure._store.tree.compiled cimport Item
 
@@ -17,9 +17,9 @@ cdef enum:
     EMPTY_ELEMENT_BYTES = 6     # "$0\r\n\r\n"
 
 
-cdef bint reply_can_hold(Call* c, uint64_t count) noexcept nogil:
+cdef bint check_reply_capacity(Call* c, uint64_t count) noexcept nogil:
     """Whether `count` empty elements would fit into one reply. If not, replies with an error."""
-    if count <= MAX_REPLY // EMPTY_ELEMENT_BYTES:
+    if count <= MAX_REPLY_BYTES // EMPTY_ELEMENT_BYTES:
         return True
     reply_error(c, b"ERR the reply would be too large: ask for less at once")
     return False
@@ -30,7 +30,7 @@ cdef void reply_elements_count(Call* c, Type type) noexcept nogil:
     cdef bint refused
     cdef const Item* item = find_typed(c, c.arguments[1], type, &refused)
     if not refused:
-        reply_integer(c, <int64_t>live_fields_of(c, item).count)
+        reply_integer(c, <int64_t>find_live_fields(c, item).count)
 
 
 cdef void remove_elements(Call* c, Type type) noexcept nogil:
@@ -40,13 +40,13 @@ cdef void remove_elements(Call* c, Type type) noexcept nogil:
     cdef const Item* item = find_typed(c, c.arguments[1], type, &refused)
     cdef int64_t gone = 0
     cdef uint32_t i
-    if refused or c.full:
+    if refused or c.store_full:
         return
     for i in range(2, c.count):
         if i > 2:               # the collection may have moved, or been deleted with its last element
             item = key_find(c.base, c.root, c.database, c.arguments[1])
-        if field_to_write(c, item, c.arguments[i], &element):
-            if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[i])):
+        if find_field_for_write(c, item, c.arguments[i], &element):
+            if not record_write_result(c, drop_element(&c.store.head, c.database, c.arguments[1], c.arguments[i])):
                 return
             gone += 1
     reply_integer(c, gone)
@@ -55,7 +55,7 @@ cdef void remove_elements(Call* c, Type type) noexcept nogil:
 cdef void reply_element(Call* c, const LiveFields* live, const Element* listed, uint64_t number, bint values) noexcept nogil:
     cdef Element element = listed[number] if listed != NULL else live_field_at(c, live, number)
     if live.hash.type == TYPE_SORTED_SET:
-        reply_scored(c, member_of(&element), score_of(&element), values)
+        reply_scored_member(c, member_of(&element), score_of(&element), values)
         return
     if values and c.protocol == 3:
         reply_array(c, 2)
@@ -71,11 +71,11 @@ cdef void reply_sample(Call* c, const LiveFields* live, uint64_t count, bint rep
     memset(&listed, 0, sizeof(listed))
     if not repeats:
         numbers = sample_ranks(live.count, count)
-        c.lost = c.lost or numbers == NULL
+        c.out_of_memory = c.out_of_memory or numbers == NULL
     if is_listing_faster(live, count):
         listed = list_live_fields(c, live)
     reply_array(c, count * (2 if values and c.protocol == 2 else 1))
-    while i < count and not c.lost:
+    while i < count and not c.out_of_memory:
         reply_element(c, live, listed.data, random_below(live.count) if repeats else numbers[i], values)
         i += 1
     listed.release()
@@ -88,10 +88,10 @@ cdef void reply_random_elements(Call* c, Type type, const char* with_values) noe
     cdef Item* item
     cdef int64_t count = 0
     cdef LiveFields live
-    if c.count > 2 and not take_integer(c, c.arguments[2], &count):
+    if c.count > 2 and not parse_integer_or_reply(c, c.arguments[2], &count):
         return
-    if c.count > 4 or (values and not is_word(c.arguments[3], with_values)):
-        reply_syntax(c)
+    if c.count > 4 or (values and not is_keyword(c.arguments[3], with_values)):
+        reply_syntax_error(c)
         return
     if count < -(INT64_MAX // 2) or (values and count > INT64_MAX // 2):
         reply_error(c, b"ERR value is out of range")
@@ -105,14 +105,14 @@ cdef void reply_random_elements(Call* c, Type type, const char* with_values) noe
         else:
             reply_array(c, 0)
         return
-    live = live_fields_of(c, item)
+    live = find_live_fields(c, item)
     if c.count == 2:
         reply_element(c, &live, NULL, random_below(live.count), False)
-    elif not c.undecided and (count >= 0 or reply_can_hold(c, <uint64_t>-count * (2 if values else 1))):
+    elif not c.undecided and (count >= 0 or check_reply_capacity(c, <uint64_t>-count * (2 if values else 1))):
         reply_sample(c, &live, <uint64_t>-count if count < 0 else min(<uint64_t>count, live.count), count < 0, values)
 
 
-cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil:
+cdef uint32_t parse_multi_pop_arguments(Call* c, const char* one, const char* other, int64_t* count) noexcept nogil:
     """Parses the arguments of LMPOP and ZMPOP: numkeys key [key ...] `one`|`other` [COUNT count]. Returns the position
     of `one` or `other`, which follows the last key. After replying with an error, returns 0.
     """
@@ -123,21 +123,21 @@ cdef uint32_t take_multi_pop(Call* c, const char* one, const char* other, int64_
         reply_error(c, b"ERR numkeys should be greater than 0")
         return 0
     if keys > <int64_t>c.count - 3:
-        reply_syntax(c)
+        reply_syntax_error(c)
         return 0
     word = 2 + <uint32_t>keys
-    if not is_word(c.arguments[word], one) and not is_word(c.arguments[word], other):
-        reply_syntax(c)
+    if not is_keyword(c.arguments[word], one) and not is_keyword(c.arguments[word], other):
+        reply_syntax_error(c)
         return 0
     if c.count == word + 1:
         return word
-    if c.count == word + 2 or not is_word(c.arguments[word + 1], b"count"):
-        reply_syntax(c)
+    if c.count == word + 2 or not is_keyword(c.arguments[word + 1], b"count"):
+        reply_syntax_error(c)
         return 0
     if not parse_integer(c.arguments[word + 2], count) or count[0] < 1:
         reply_error(c, b"ERR count should be greater than 0")
         return 0
     if c.count > word + 3:
-        reply_syntax(c)
+        reply_syntax_error(c)
         return 0
     return word

@@ -7,35 +7,35 @@ from tenure._redis.compiled cimport random_below
 from tenure._store.tree.compiled cimport keys_equal
 
 cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
-    uint64_t folded(uint64_t a, uint64_t b) noexcept
+    uint64_t multiply_and_fold(uint64_t a, uint64_t b) noexcept
 
 cdef enum:
-    FIRST_SLOTS = 64
+    INITIAL_SLOTS = 64
 
 
-cdef void distinct_init(Distinct* d) noexcept nogil:
-    memset(d, 0, sizeof(Distinct))
+cdef void distinct_init(DistinctMembers* d) noexcept nogil:
+    memset(d, 0, sizeof(DistinctMembers))
     d.seed = random_below(UINT64_MAX)
     d.factor = random_below(UINT64_MAX) | 1
 
 
-cdef inline uint32_t member_hash(const Distinct* d, Key member) noexcept nogil:
+cdef inline uint32_t member_hash(const DistinctMembers* d, Key member) noexcept nogil:
     """Hash a member. Unlike the store's digest, this function has no collisions that hold for every seed."""
-    cdef uint64_t state = folded(d.seed ^ member.size, d.factor), word
+    cdef uint64_t state = multiply_and_fold(d.seed ^ member.size, d.factor), word
     cdef size_t at = 0
     while at + 8 <= member.size:
         memcpy(&word, member.bytes + at, 8)
-        state = folded(state ^ word, d.factor)
+        state = multiply_and_fold(state ^ word, d.factor)
         at += 8
     word = 0
     while at < member.size:
         word = word << 8 | <unsigned char>member.bytes[at]
         at += 1
-    return <uint32_t>folded(folded(state ^ word, d.factor), d.factor)
+    return <uint32_t>multiply_and_fold(multiply_and_fold(state ^ word, d.factor), d.factor)
 
 
-cdef bint double_slots(Distinct* d) noexcept nogil:
-    cdef size_t count = max(<size_t>FIRST_SLOTS, 2 * d.slots.size), i, at
+cdef bint double_slots(DistinctMembers* d) noexcept nogil:
+    cdef size_t count = max(<size_t>INITIAL_SLOTS, 2 * d.slots.size), i, at
     cdef Vec[uint64_t] grown
     memset(&grown, 0, sizeof(grown))
     if count > UINT32_MAX or grown.extend(count) == NULL:
@@ -52,7 +52,7 @@ cdef bint double_slots(Distinct* d) noexcept nogil:
     return True
 
 
-cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil:
+cdef int64_t distinct_intern(DistinctMembers* d, Key member) noexcept nogil:
     """Returns the member's number. A new member is added with the next number. Returns -1 if out of memory."""
     cdef uint64_t hash = member_hash(d, member)
     cdef uint32_t number
@@ -71,6 +71,6 @@ cdef int64_t distinct_number(Distinct* d, Key member) noexcept nogil:
     return <int64_t>d.members.size - 1
 
 
-cdef void distinct_release(Distinct* d) noexcept nogil:
+cdef void distinct_release(DistinctMembers* d) noexcept nogil:
     d.members.release()
     d.slots.release()

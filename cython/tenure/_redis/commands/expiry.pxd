@@ -1,6 +1,6 @@
 # The expiry options of commands: EX, PX, EXAT and PXAT.
 
-cdef enum ExpiryWord:
+cdef enum ExpiryOption:
     EXPIRY_NONE = 0             # the argument is not an expiry option
     EXPIRY_EX = 1
     EXPIRY_PX = 2

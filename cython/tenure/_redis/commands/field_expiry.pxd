@@ -2,6 +2,6 @@
 
 from libc.stdint cimport int64_t
 
-cdef inline int64_t latest_field_date() noexcept nogil:
+cdef inline int64_t max_field_expiry_date() noexcept nogil:
     """Redis keeps a field's expiry in 46 bits of milliseconds, and refuses later ones."""
     return (<int64_t>1 << 46) - 1

@@ -8,31 +8,32 @@ from libc.stdio cimport snprintf
 from libc.string cimport memset
 
 from tenure._redis.compiled cimport (
-    FLAG_ADMIN, FLAG_DANGEROUS, FLAG_MANY, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call,
-    changed, declare, is_word, parse_unsigned, reply_error, reply_ok, reply_syntax, take_integer,
+    FLAG_ADMIN, FLAG_COMPOUND, FLAG_DANGEROUS, FLAG_NO_MULTI, FLAG_NO_SCRIPT, FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call,
+    declare, is_keyword, parse_integer_or_reply, parse_unsigned, record_write_result, reply_error, reply_ok,
+    reply_syntax_error,
 )
 from tenure._store.state.compiled cimport (
-    MARK_BY_DEFAULT, MARK_EVICTABLE, MARK_PROTECTED, POLICIES, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, CacheMark,
-    MemorySetting, change_memory_setting, event_flags_read, event_flags_set, expect_eviction, mark_database, policy_name,
-    store_follow_settings,
+    MARK_EVICTABLE, MARK_EVICTABLE_BY_DEFAULT, MARK_PROTECTED, POLICY_COUNT, SETTING_DATABASES, SETTING_LIMIT,
+    SETTING_POLICY, CacheMark, MemorySetting, change_memory_setting, event_flags_set, mark_database, parse_event_flags,
+    policy_name, store_reload_settings, update_can_evict,
 )
-from tenure._store.tree.compiled cimport OWN_DATABASE, Key, literal_key
+from tenure._store.tree.compiled cimport INTERNAL_DATABASE, Key, literal_key
 
 cdef enum:
-    UNITS = 8
+    MEMORY_UNIT_COUNT = 8
 
 cdef struct GroupSetting:
-    bint is_of_events
+    bint is_event_setting
     MemorySetting which
     uint64_t value
 
-cdef const char* unit_names[UNITS]
-cdef uint64_t unit_bytes[UNITS]
+cdef const char* unit_names[MEMORY_UNIT_COUNT]
+cdef uint64_t unit_bytes[MEMORY_UNIT_COUNT]
 unit_names[:] = [b"", b"b", b"k", b"kb", b"m", b"mb", b"g", b"gb"]
 unit_bytes[:] = [1, 1, 1000, 1 << 10, 1_000_000, 1 << 20, 1_000_000_000, 1 << 30]
 
 
-cdef Key take_digits(Key* text) noexcept nogil:
+cdef Key split_leading_digits(Key* text) noexcept nogil:
     cdef Key digits = Key(text.bytes, 0)
     while digits.size < text.size and c"0" <= text.bytes[digits.size] <= c"9":
         digits.size += 1
@@ -40,12 +41,12 @@ cdef Key take_digits(Key* text) noexcept nogil:
     return digits
 
 
-cdef bint parse_limit(Key text, uint64_t* bytes) noexcept nogil:
+cdef bint parse_memory_limit(Key text, uint64_t* bytes) noexcept nogil:
     """Parse a memory limit such as 100mb. 0 means no limit, and becomes UINT64_MAX."""
     cdef int i
-    if parse_unsigned(take_digits(&text), bytes):
-        for i in range(UNITS):
-            if is_word(text, unit_names[i]) and bytes[0] <= <uint64_t>INT64_MAX // unit_bytes[i]:
+    if parse_unsigned(split_leading_digits(&text), bytes):
+        for i in range(MEMORY_UNIT_COUNT):
+            if is_keyword(text, unit_names[i]) and bytes[0] <= <uint64_t>INT64_MAX // unit_bytes[i]:
                 bytes[0] = bytes[0] * unit_bytes[i] if bytes[0] else UINT64_MAX
                 return True
     return False
@@ -53,9 +54,9 @@ cdef bint parse_limit(Key text, uint64_t* bytes) noexcept nogil:
 
 cdef bint parse_policy(Key text, uint64_t* policy) noexcept nogil:
     policy[0] = 0
-    while policy[0] < POLICIES and not is_word(text, policy_name(policy[0])):
+    while policy[0] < POLICY_COUNT and not is_keyword(text, policy_name(policy[0])):
         policy[0] += 1
-    return policy[0] < POLICIES
+    return policy[0] < POLICY_COUNT
 
 
 cdef bint parse_databases(Key text, uint64_t* databases) noexcept nogil:
@@ -65,7 +66,7 @@ cdef bint parse_databases(Key text, uint64_t* databases) noexcept nogil:
     while text.size:
         if text.bytes[0] == c"," or text.bytes[0] == c" ":
             text = Key(text.bytes + 1, text.size - 1)
-        elif parse_unsigned(take_digits(&text), &number) and number < OWN_DATABASE:
+        elif parse_unsigned(split_leading_digits(&text), &number) and number < INTERNAL_DATABASE:
             databases[0] |= <uint64_t>1 << number
         else:
             return False
@@ -81,85 +82,85 @@ cdef bint refuse_setting(Call* c, Key name, const char* why) noexcept nogil:
     return False
 
 
-cdef bint take_group_setting(Call* c, Key name, Key text, GroupSetting* setting) noexcept nogil:
+cdef bint parse_group_setting(Call* c, Key name, Key text, GroupSetting* setting) noexcept nogil:
     """Parse one setting's name and value. If either is invalid, reply with an error and return False."""
     cdef uint32_t event_flags
     memset(setting, 0, sizeof(GroupSetting))
-    if is_word(name, b"maxmemory"):
+    if is_keyword(name, b"maxmemory"):
         setting.which = SETTING_LIMIT
-        return parse_limit(text, &setting.value) or refuse_setting(c, name, b"argument must be a memory value")
-    if is_word(name, b"maxmemory-policy"):
+        return parse_memory_limit(text, &setting.value) or refuse_setting(c, name, b"argument must be a memory value")
+    if is_keyword(name, b"maxmemory-policy"):
         setting.which = SETTING_POLICY
         return parse_policy(text, &setting.value) or refuse_setting(
             c, name, b"argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, volatile-ttl, "
             b"allkeys-lru, allkeys-lfu, allkeys-random, noeviction")
-    if is_word(name, b"evictable-databases"):
+    if is_keyword(name, b"evictable-databases"):
         setting.which = SETTING_DATABASES
         return parse_databases(text, &setting.value) or refuse_setting(
             c, name, b"argument must be numbers from 0 to 15, such as 1,2")
-    if not is_word(name, b"notify-keyspace-events"):
+    if not is_keyword(name, b"notify-keyspace-events"):
         return refuse_setting(c, name, b"the group does not store this setting")
-    setting.is_of_events = True
-    return event_flags_read(text, &event_flags) or refuse_setting(
+    setting.is_event_setting = True
+    return parse_event_flags(text, &event_flags) or refuse_setting(
         c, name, b"Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")
 
 
 cdef bint store_setting(Call* c, const GroupSetting* setting, Key text) noexcept nogil:
-    if setting.is_of_events:
-        return changed(c, event_flags_set(&c.store.head, text))
-    return changed(c, change_memory_setting(&c.store.head, &c.store.started, setting.which, setting.value))
+    if setting.is_event_setting:
+        return record_write_result(c, event_flags_set(&c.store.head, text))
+    return record_write_result(c, change_memory_setting(&c.store.head, &c.store.startup_settings, setting.which, setting.value))
 
 
-cdef void configure(Call* c) noexcept nogil:
+cdef void tenure_config(Call* c) noexcept nogil:
     """TENURE.CONFIG name value [name value ...]. Changes all the settings, or none of them."""
     cdef GroupSetting setting
     cdef uint32_t i
     if c.count % 2 == 0:
-        reply_syntax(c)
+        reply_syntax_error(c)
         return
     for i in range(1, c.count, 2):
-        if not take_group_setting(c, c.arguments[i], c.arguments[i + 1], &setting):
+        if not parse_group_setting(c, c.arguments[i], c.arguments[i + 1], &setting):
             return
     for i in range(1, c.count, 2):
-        take_group_setting(c, c.arguments[i], c.arguments[i + 1], &setting)
+        parse_group_setting(c, c.arguments[i], c.arguments[i + 1], &setting)
         if not store_setting(c, &setting, c.arguments[i + 1]):
             return
-    store_follow_settings(c.store)
-    expect_eviction(c.store)
+    store_reload_settings(c.store)
+    update_can_evict(c.store)
     reply_ok(c)
 
 
 cdef void set_event_flags(Call* c) noexcept nogil:
     cdef GroupSetting setting
-    if take_group_setting(c, literal_key(b"notify-keyspace-events"), c.arguments[1], &setting) and store_setting(
+    if parse_group_setting(c, literal_key(b"notify-keyspace-events"), c.arguments[1], &setting) and store_setting(
             c, &setting, c.arguments[1]):
         reply_ok(c)
 
 
-cdef void evictable(Call* c) noexcept nogil:
+cdef void tenure_evictable(Call* c) noexcept nogil:
     """TENURE.EVICTABLE database [YES | NO | DEFAULT]. A cache sends it on every start."""
     cdef int64_t database
-    cdef CacheMark mark = MARK_BY_DEFAULT
-    if c.count == 3 and is_word(c.arguments[2], b"yes"):
+    cdef CacheMark mark = MARK_EVICTABLE_BY_DEFAULT
+    if c.count == 3 and is_keyword(c.arguments[2], b"yes"):
         mark = MARK_EVICTABLE
-    elif c.count == 3 and is_word(c.arguments[2], b"no"):
+    elif c.count == 3 and is_keyword(c.arguments[2], b"no"):
         mark = MARK_PROTECTED
-    elif c.count > 3 or (c.count == 3 and not is_word(c.arguments[2], b"default")):
-        reply_syntax(c)
+    elif c.count > 3 or (c.count == 3 and not is_keyword(c.arguments[2], b"default")):
+        reply_syntax_error(c)
         return
-    if not take_integer(c, c.arguments[1], &database):
+    if not parse_integer_or_reply(c, c.arguments[1], &database):
         return
-    if not 0 < database < OWN_DATABASE:
+    if not 0 < database < INTERNAL_DATABASE:
         reply_error(c, b"ERR a cache's database is one from 1 to 15; database 0 is evicted only by maxmemory-policy")
-    elif changed(c, mark_database(&c.store.head, &c.store.started, <uint32_t>database, mark)):
-        store_follow_settings(c.store)
-        expect_eviction(c.store)
+    elif record_write_result(c, mark_database(&c.store.head, &c.store.startup_settings, <uint32_t>database, mark)):
+        store_reload_settings(c.store)
+        update_can_evict(c.store)
         reply_ok(c)
 
 
-declare(b"tenure.config", configure, -3, FLAG_WRITE | FLAG_MANY | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0,
+declare(b"tenure.config", tenure_config, -3, FLAG_WRITE | FLAG_COMPOUND | FLAG_ADMIN | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0,
         GROUP_SERVER, b"7.4.0", b"What CONFIG SET does with the settings of memory.")
-declare(b"tenure.evictable", evictable, -2, FLAG_WRITE | FLAG_MANY | FLAG_DANGEROUS | FLAG_NO_SCRIPT, 0, 0, 0, GROUP_GENERIC,
-        b"7.4.0", b"Says whether the keys of a database may be evicted.")
+declare(b"tenure.evictable", tenure_evictable, -2, FLAG_WRITE | FLAG_COMPOUND | FLAG_DANGEROUS | FLAG_NO_SCRIPT, 0, 0, 0,
+        GROUP_GENERIC, b"7.4.0", b"Says whether the keys of a database may be evicted.")
 declare(b"tenure.notices", set_event_flags, 2, FLAG_WRITE | FLAG_NO_SCRIPT | FLAG_NO_MULTI, 0, 0, 0, GROUP_SERVER, b"7.0.0",
         b"What CONFIG SET notify-keyspace-events does.")

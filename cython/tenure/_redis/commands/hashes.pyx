@@ -4,30 +4,34 @@ from libc.stdint cimport INT64_MAX, INT64_MIN, int64_t, uint32_t
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HASH, Call, changed, declare,
-    encode_integer, find_typed, parse_integer, reply_array, reply_bulk, reply_error, reply_integer, reply_map, reply_nil,
-    reply_ok, reply_wrong_arity, take_integer,
+    FLAG_COMPOUND, FLAG_DENY_OOM, FLAG_FAST, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HASH, Call, declare, find_typed,
+    format_redis_integer, parse_integer, parse_integer_or_reply, record_write_result, reply_array, reply_bulk, reply_error,
+    reply_integer, reply_map, reply_nil, reply_ok, reply_wrong_arity,
 )
 from tenure._redis.encodings.floats cimport FLOAT_BYTES, add_floats
 from tenure._store.state.compiled cimport (
-    NEVER, TYPE_HASH, Element, Walk, field_ends_find, put_element, set_field_end, walk_element, walk_first, walk_next,
+    NEVER, TYPE_HASH, Element, ElementWalk, field_expiries_find, put_element, set_field_expiry, walk_element, walk_first,
+    walk_next,
 )
 from tenure._store.tree.compiled cimport Item, Key
 
 
-cdef inline Item* hash_of(Call* c, bint* refused) noexcept nogil:
+cdef inline Item* find_hash(Call* c, bint* refused) noexcept nogil:
     return find_typed(c, c.arguments[1], TYPE_HASH, refused)
 
 
 cdef inline bint put_field(Call* c, Key field, Key value) noexcept nogil:
-    """Set a field, unless the call is `full`: an expired field may then remain, and the new value would inherit its TTL."""
-    return not c.full and changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, field, value))
+    """Set a field, unless `store_full` is set: an expired field may then remain, and the value would inherit its TTL."""
+    return (
+        not c.store_full
+        and record_write_result(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_HASH, field, value))
+    )
 
 
 cdef void hget(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
-    cdef Item* item = hash_of(c, &refused)
+    cdef Item* item = find_hash(c, &refused)
     if refused:
         return
     if peek_field(c, item, c.arguments[2], &element):
@@ -39,7 +43,7 @@ cdef void hget(Call* c) noexcept nogil:
 cdef void hmget(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
-    cdef Item* item = hash_of(c, &refused)
+    cdef Item* item = find_hash(c, &refused)
     cdef uint32_t i
     if refused:
         return
@@ -63,18 +67,19 @@ cdef bint put_fields(Call* c, int64_t* added) noexcept nogil:
     if c.count % 2:
         reply_wrong_arity(c)
         return False
-    item = hash_of(c, &refused)
+    item = find_hash(c, &refused)
     added[0] = 0
     if refused:
         return False
-    cdef bint has_ttls = item != NULL and field_ends_find(c.base, c.root, c.database, c.arguments[1]) != NULL
+    cdef bint has_ttls = item != NULL and field_expiries_find(c.base, c.root, c.database, c.arguments[1]) != NULL
     for i in range(2, c.count, 2):
-        added[0] += not field_to_write(c, item, c.arguments[i], &element)
+        added[0] += not find_field_for_write(c, item, c.arguments[i], &element)
         if not put_field(c, c.arguments[i], c.arguments[i + 1]):
             return False
-        if has_ttls and not changed(c, set_field_end(&c.store.head, c.database, c.arguments[1], c.arguments[i], NEVER)):
+        if has_ttls and not record_write_result(
+                c, set_field_expiry(&c.store.head, c.database, c.arguments[1], c.arguments[i], NEVER)):
             return False
-        item = hash_of(c, &refused)     # the hash may have moved
+        item = find_hash(c, &refused)   # the hash may have moved
     return True
 
 
@@ -93,10 +98,10 @@ cdef void hmset(Call* c) noexcept nogil:
 cdef void hsetnx(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
-    cdef Item* item = hash_of(c, &refused)
+    cdef Item* item = find_hash(c, &refused)
     if refused:
         return
-    if field_to_write(c, item, c.arguments[2], &element):
+    if find_field_for_write(c, item, c.arguments[2], &element):
         reply_integer(c, 0)
     elif put_field(c, c.arguments[2], c.arguments[3]):
         reply_integer(c, 1)
@@ -109,7 +114,7 @@ cdef void hdel(Call* c) noexcept nogil:
 cdef void hexists(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
-    cdef Item* item = hash_of(c, &refused)
+    cdef Item* item = find_hash(c, &refused)
     if not refused:
         reply_integer(c, peek_field(c, item, c.arguments[2], &element))
 
@@ -121,7 +126,7 @@ cdef void hlen(Call* c) noexcept nogil:
 cdef void hstrlen(Call* c) noexcept nogil:
     cdef bint refused
     cdef Element element
-    cdef Item* item = hash_of(c, &refused)
+    cdef Item* item = find_hash(c, &refused)
     if not refused:
         reply_integer(c, element.value.size if peek_field(c, item, c.arguments[2], &element) else 0)
 
@@ -133,21 +138,21 @@ cdef inline void reply_field(Call* c, const Element* field, bint keys, bint valu
         reply_bulk(c, field.value)
 
 
-cdef void reply_all(Call* c, bint keys, bint values) noexcept nogil:
+cdef void reply_all_fields(Call* c, bint keys, bint values) noexcept nogil:
     cdef bint refused
     cdef Vec[Element] fields
     cdef Element element
     cdef size_t i
-    cdef Walk w
-    cdef const Item* item = hash_of(c, &refused)
-    cdef LiveFields live = live_fields_of(c, <const Item*>NULL if refused else item)
+    cdef ElementWalk w
+    cdef const Item* item = find_hash(c, &refused)
+    cdef LiveFields live = find_live_fields(c, <const Item*>NULL if refused else item)
     if refused or c.undecided:
         return
     if keys and values:
         reply_map(c, live.count)
     else:
         reply_array(c, live.count)
-    if live.expired:
+    if live.expired_count:
         fields = list_live_fields(c, &live)
         for i in range(fields.size):
             reply_field(c, &fields.data[i], keys, values)
@@ -160,15 +165,15 @@ cdef void reply_all(Call* c, bint keys, bint values) noexcept nogil:
 
 
 cdef void hgetall(Call* c) noexcept nogil:
-    reply_all(c, True, True)
+    reply_all_fields(c, True, True)
 
 
 cdef void hkeys(Call* c) noexcept nogil:
-    reply_all(c, True, False)
+    reply_all_fields(c, True, False)
 
 
 cdef void hvals(Call* c) noexcept nogil:
-    reply_all(c, False, True)
+    reply_all_fields(c, False, True)
 
 
 cdef void hincrby(Call* c) noexcept nogil:
@@ -178,12 +183,12 @@ cdef void hincrby(Call* c) noexcept nogil:
     cdef Item* item
     cdef int64_t by, value = 0
     cdef Key encoded
-    if not take_integer(c, c.arguments[3], &by):
+    if not parse_integer_or_reply(c, c.arguments[3], &by):
         return
-    item = hash_of(c, &refused)
+    item = find_hash(c, &refused)
     if refused:
         return
-    if field_to_write(c, item, c.arguments[2], &element) and not parse_integer(element.value, &value):
+    if find_field_for_write(c, item, c.arguments[2], &element) and not parse_integer(element.value, &value):
         reply_error(c, b"ERR hash value is not an integer")
         return
     if (by < 0 and value < INT64_MIN - by) or (by > 0 and value > INT64_MAX - by):
@@ -191,7 +196,7 @@ cdef void hincrby(Call* c) noexcept nogil:
         return
     value += by
     encoded.bytes = text
-    encoded.size = encode_integer(value, text)
+    encoded.size = format_redis_integer(value, text)
     if put_field(c, c.arguments[2], encoded):
         reply_integer(c, value)
 
@@ -206,10 +211,10 @@ cdef void hincrbyfloat(Call* c) noexcept nogil:
     if size <= 0:
         reply_error(c, b"ERR value is not a valid float" if size == 0 else b"ERR value is NaN or Infinity")
         return
-    item = hash_of(c, &refused)
+    item = find_hash(c, &refused)
     if refused:
         return
-    if field_to_write(c, item, c.arguments[2], &element):
+    if find_field_for_write(c, item, c.arguments[2], &element):
         size = 0 if element.value.size == 0 else add_floats(
             element.value.bytes, element.value.size, c.arguments[3].bytes, c.arguments[3].size, text)
         if size <= 0:
@@ -225,25 +230,25 @@ cdef void hrandfield(Call* c) noexcept nogil:
     reply_random_elements(c, TYPE_HASH, b"withvalues")
 
 
-declare(b"hdel", hdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+declare(b"hdel", hdel, -3, FLAG_WRITE | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Deletes fields.")
 declare(b"hexists", hexists, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Checks whether a field exists.")
 declare(b"hget", hget, 3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns the value of a field.")
 declare(b"hgetall", hgetall, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all fields with their values.")
-declare(b"hincrby", hincrby, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+declare(b"hincrby", hincrby, 4, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Adds to an integer in a field.")
-declare(b"hincrbyfloat", hincrbyfloat, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.6.0",
-        b"Adds to a number in a field.")
+declare(b"hincrbyfloat", hincrbyfloat, 4, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH,
+        b"2.6.0", b"Adds to a number in a field.")
 declare(b"hkeys", hkeys, 2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns all fields.")
 declare(b"hlen", hlen, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Counts the fields.")
 declare(b"hmget", hmget, -3, FLAG_READ | FLAG_FAST, 1, 1, 1, GROUP_HASH, b"2.0.0", b"Returns the values of several fields.")
-declare(b"hmset", hmset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
-        b"Sets several fields.")
+declare(b"hmset", hmset, -4, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH,
+        b"2.0.0", b"Sets several fields.")
 declare(b"hrandfield", hrandfield, -2, FLAG_READ, 1, 1, 1, GROUP_HASH, b"6.2.0", b"Returns fields at random.")
-declare(b"hset", hset, -4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
-        b"Sets fields.")
-declare(b"hsetnx", hsetnx, 4, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
+declare(b"hset", hset, -4, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH,
+        b"2.0.0", b"Sets fields.")
+declare(b"hsetnx", hsetnx, 4, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"2.0.0",
         b"Sets a field if it does not exist.")
 declare(b"hstrlen", hstrlen, 3, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HASH, b"3.2.0",
         b"Returns the length of a field's value.")

@@ -5,18 +5,18 @@ from libc.string cimport memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_MANY, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, changed, declare,
-    find_typed, read_typed, reply_error, reply_integer, reply_ok, string_of,
+    FLAG_COMPOUND, FLAG_DENY_OOM, FLAG_FAST, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_HYPERLOGLOG, Call, declare,
+    find_typed, read_typed, record_write_result, reply_error, reply_integer, reply_ok, string_or_empty,
 )
 from tenure._redis.encodings.compiled cimport (
-    REGISTERS, SKETCH_HEAD, has_count, hyperloglog_estimate, hyperloglog_group, hyperloglog_merge, hyperloglog_write,
-    is_dense, is_sketch, register_of,
+    REGISTER_COUNT, SKETCH_HEADER_BYTES, has_cached_count, hash_to_register, hyperloglog_estimate, hyperloglog_merge,
+    hyperloglog_pack_group, hyperloglog_write, is_dense, is_sketch,
 )
-from tenure._store.state.compiled cimport NEVER, TYPE_STRING, end_of, put_string, splice_string
+from tenure._store.state.compiled cimport NEVER, TYPE_STRING, expiry_of, put_string, splice_string
 from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum:
-    FEW_REGISTERS = 16                    # PFADD updates a dense string in place if at most this many registers change
+    MAX_IN_PLACE_REGISTERS = 16           # PFADD updates a dense string in place if at most this many registers change
 
 
 cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item** item) noexcept nogil:
@@ -27,10 +27,10 @@ cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item**
         return False
     if item[0] == NULL:
         return True
-    if not is_sketch(string_of(c, item[0])):
+    if not is_sketch(string_or_empty(c, item[0])):
         reply_error(c, b"WRONGTYPE Key is not a valid HyperLogLog string value.")
         return False
-    if not hyperloglog_merge(registers, string_of(c, item[0])):
+    if not hyperloglog_merge(registers, string_or_empty(c, item[0])):
         reply_error(c, b"INVALIDOBJ Corrupted HLL object detected")
         return False
     return True
@@ -38,21 +38,21 @@ cdef bint merge_key(Call* c, Key key, bint is_source, uint8_t* registers, Item**
 
 cdef bint put_registers(Call* c, const Item* item, const uint8_t* registers) noexcept nogil:
     """Store the registers in the first key, whose current value is `item`."""
-    cdef int64_t end_ms = end_of(item) if item != NULL else NEVER
+    cdef int64_t expiry_ms = expiry_of(item) if item != NULL else NEVER
     cdef Vec[char] bytes
     cdef Key value
     cdef bint done
     memset(&bytes, 0, sizeof(bytes))
-    if not changed(c, hyperloglog_write(registers, &bytes)):
+    if not record_write_result(c, hyperloglog_write(registers, &bytes)):
         return False
     value.bytes = bytes.data
     value.size = <uint32_t>bytes.size
-    done = changed(c, put_string(&c.store.head, c.database, c.arguments[1], end_ms, value))
+    done = record_write_result(c, put_string(&c.store.head, c.database, c.arguments[1], expiry_ms, value))
     bytes.release()
     return done
 
 
-cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* positions, uint32_t count) noexcept nogil:
+cdef bint put_register_groups(Call* c, const uint8_t* registers, const uint32_t* positions, uint32_t count) noexcept nogil:
     """Update a few registers of a dense string, so that the log gets only those and not all 12 KB."""
     cdef char bytes[3]
     cdef Key chunk
@@ -60,16 +60,16 @@ cdef bint put_groups(Call* c, const uint8_t* registers, const uint32_t* position
     chunk.bytes = bytes
     chunk.size = sizeof(bytes)
     for i in range(count):
-        hyperloglog_group(registers, positions[i] // 4, bytes)
-        if not changed(c, splice_string(
-                &c.store.head, c.database, c.arguments[1], SKETCH_HEAD + 3 * (positions[i] // 4), chunk.size, chunk)):
+        hyperloglog_pack_group(registers, positions[i] // 4, bytes)
+        if not record_write_result(c, splice_string(
+                &c.store.head, c.database, c.arguments[1], SKETCH_HEADER_BYTES + 3 * (positions[i] // 4), chunk.size, chunk)):
             return False
     return True
 
 
 cdef void pfadd(Call* c) noexcept nogil:
-    cdef uint8_t registers[REGISTERS]
-    cdef uint32_t positions[FEW_REGISTERS]
+    cdef uint8_t registers[REGISTER_COUNT]
+    cdef uint32_t positions[MAX_IN_PLACE_REGISTERS]
     cdef uint32_t i, position, raised = 0
     cdef uint8_t rank
     cdef Item* item
@@ -79,18 +79,18 @@ cdef void pfadd(Call* c) noexcept nogil:
     if not merge_key(c, c.arguments[1], False, registers, &item):
         return
     for i in range(2, c.count):
-        position = register_of(c.arguments[i], &rank)
+        position = hash_to_register(c.arguments[i], &rank)
         if rank > registers[position]:
             registers[position] = rank
-            if raised < FEW_REGISTERS:
+            if raised < MAX_IN_PLACE_REGISTERS:
                 positions[raised] = position
             raised += 1
     if item != NULL and raised == 0:
         reply_integer(c, 0)
         return
-    value = string_of(c, item)
-    if item != NULL and is_dense(value) and not has_count(value) and raised <= FEW_REGISTERS:
-        done = put_groups(c, registers, positions, raised)
+    value = string_or_empty(c, item)
+    if item != NULL and is_dense(value) and not has_cached_count(value) and raised <= MAX_IN_PLACE_REGISTERS:
+        done = put_register_groups(c, registers, positions, raised)
     else:
         done = put_registers(c, item, registers)
     if done:
@@ -98,7 +98,7 @@ cdef void pfadd(Call* c) noexcept nogil:
 
 
 cdef void pfcount(Call* c) noexcept nogil:
-    cdef uint8_t registers[REGISTERS]
+    cdef uint8_t registers[REGISTER_COUNT]
     cdef Item* item
     cdef uint32_t i
     memset(registers, 0, sizeof(registers))
@@ -109,7 +109,7 @@ cdef void pfcount(Call* c) noexcept nogil:
 
 
 cdef void pfmerge(Call* c) noexcept nogil:
-    cdef uint8_t registers[REGISTERS]
+    cdef uint8_t registers[REGISTER_COUNT]
     cdef Item* target
     cdef Item* item
     cdef uint32_t i
@@ -123,9 +123,9 @@ cdef void pfmerge(Call* c) noexcept nogil:
         reply_ok(c)
 
 
-declare(b"pfadd", pfadd, -2, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_HYPERLOGLOG,
-        b"2.8.9", b"Adds elements to a HyperLogLog.")
+declare(b"pfadd", pfadd, -2, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1,
+        GROUP_HYPERLOGLOG, b"2.8.9", b"Adds elements to a HyperLogLog.")
 declare(b"pfcount", pfcount, -2, FLAG_READ | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
         b"Estimates the number of distinct elements.")
-declare(b"pfmerge", pfmerge, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_HYPERLOGLOG, b"2.8.9",
-        b"Merges several HyperLogLogs.")
+declare(b"pfmerge", pfmerge, -2, FLAG_WRITE | FLAG_DENY_OOM | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, -1, 1, GROUP_HYPERLOGLOG,
+        b"2.8.9", b"Merges several HyperLogLogs.")

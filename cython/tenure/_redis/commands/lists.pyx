@@ -6,38 +6,38 @@ from libc.string cimport memcmp, memcpy, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_FAST, FLAG_GROWS, FLAG_LINEAR, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE, GROUP_LIST, Call,
-    announce, announce_changes, changed, copy_keys, declare, find_typed, is_word, parse_integer, peek_key, reply_array,
-    reply_bulk, reply_error, reply_integer, reply_nil, reply_nil_array, reply_ok, reply_syntax, reply_wrong_arity, still_lacks,
-    take_integer,
+    FLAG_COMPOUND, FLAG_DENY_OOM, FLAG_FAST, FLAG_LINEAR, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_SHORT_REPLY, FLAG_WRITE,
+    GROUP_LIST, Call, copy_keys, declare, emit_change_events, emit_event, find_typed, is_keyword, parse_integer,
+    parse_integer_or_reply, peek_key, record_write_result, reply_array, reply_bulk, reply_error, reply_integer, reply_nil,
+    reply_nil_array, reply_ok, reply_syntax_error, reply_wrong_arity, should_keep_waiting,
 )
 from tenure._redis.encodings.compiled cimport Position, position_between, position_copy, position_key, position_step
 from tenure._store.state.compiled cimport (
-    MAX_BESIDES, NOTIFY_GENERIC, NOTIFY_LIST, TYPE_LIST, WHOLE_WRITE, Element, Walk, drop_element, drop_key, drop_range,
-    elements_below, elements_count, end_of, put_element, set_end, walk_back, walk_element, walk_first, walk_last, walk_next,
-    walk_select,
+    ENTRY_TOO_LARGE, MAX_ENTRY_OVERHEAD, NOTIFY_GENERIC, NOTIFY_LIST, TYPE_LIST, Element, ElementWalk, count_elements_below,
+    drop_element, drop_key, drop_range, elements_count, expiry_of, put_element, set_expiry, walk_element, walk_first,
+    walk_last, walk_next, walk_previous, walk_select,
 )
 from tenure._store.tree.compiled cimport Item, Key
 
 cdef enum:
-    RENUMBERED_BYTES = 224      # the size limit of a window's first position; the later ones are at most 16 bytes longer
-    SHORTER_PER_DOUBLING = 6    # after 32 doublings the window is the whole list, whose first position has at most 9 bytes
+    MAX_RENUMBER_POSITION_BYTES = 224  # the size limit of a window's first position; the later ones are at most 16 bytes longer
+    SHRINK_BYTES_PER_DOUBLING = 6  # after 32 doublings the window is the whole list, whose first position has at most 9 bytes
 
 
-cdef inline Item* list_at(Call* c, Key key, bint* refused) noexcept nogil:
+cdef inline Item* find_list(Call* c, Key key, bint* refused) noexcept nogil:
     return find_typed(c, key, TYPE_LIST, refused)
 
 
-cdef inline uint64_t length_of(Call* c, const Item* item) noexcept nogil:
+cdef inline uint64_t list_length(Call* c, const Item* item) noexcept nogil:
     return elements_count(c.base, item) if item != NULL else 0
 
 
-cdef inline bint same_bytes(Key a, Key b) noexcept nogil:
+cdef inline bint are_bytes_equal(Key a, Key b) noexcept nogil:
     return a.size == b.size and memcmp(a.bytes, b.bytes, a.size) == 0
 
 
 cdef bint element_at_end(Call* c, const Item* item, bint left, Element* element) noexcept nogil:
-    cdef Walk w
+    cdef ElementWalk w
     if item == NULL:
         return False
     if left:
@@ -49,22 +49,22 @@ cdef bint element_at_end(Call* c, const Item* item, bint left, Element* element)
 
 # ---------------------------------------------------------------------------------------------------------- both ends
 
-cdef bint push_one(Call* c, Key key, bint left, Key value) noexcept nogil:
+cdef bint push_list_element(Call* c, Key key, bint left, Key value) noexcept nogil:
     """Pushes a value onto a key that holds a list or does not exist. Returns False if the store is full."""
     cdef bint refused
     cdef Position position
     cdef Element end
     end.key.size = 0
-    if element_at_end(c, list_at(c, key, &refused), left, &end):
+    if element_at_end(c, find_list(c, key, &refused), left, &end):
         position_step(end.key, -1 if left else 1, &position)
     else:
         position_step(end.key, 0, &position)
-    return changed(c, put_element(&c.store.head, c.database, key, TYPE_LIST, position_key(&position), value))
+    return record_write_result(c, put_element(&c.store.head, c.database, key, TYPE_LIST, position_key(&position), value))
 
 
-cdef void push(Call* c, bint left, bint only_there) noexcept nogil:
+cdef void run_list_push(Call* c, bint left, bint only_there) noexcept nogil:
     cdef bint refused
-    cdef Item* item = list_at(c, c.arguments[1], &refused)
+    cdef Item* item = find_list(c, c.arguments[1], &refused)
     cdef uint32_t i
     if refused:
         return
@@ -72,25 +72,25 @@ cdef void push(Call* c, bint left, bint only_there) noexcept nogil:
         reply_integer(c, 0)
         return
     for i in range(2, c.count):
-        if not push_one(c, c.arguments[1], left, c.arguments[i]):
+        if not push_list_element(c, c.arguments[1], left, c.arguments[i]):
             return
-    reply_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
+    reply_integer(c, <int64_t>list_length(c, find_list(c, c.arguments[1], &refused)))
 
 
 cdef void lpush(Call* c) noexcept nogil:
-    push(c, True, False)
+    run_list_push(c, True, False)
 
 
 cdef void rpush(Call* c) noexcept nogil:
-    push(c, False, False)
+    run_list_push(c, False, False)
 
 
 cdef void lpushx(Call* c) noexcept nogil:
-    push(c, True, True)
+    run_list_push(c, True, True)
 
 
 cdef void rpushx(Call* c) noexcept nogil:
-    push(c, False, True)
+    run_list_push(c, False, True)
 
 
 cdef bint copy_values(Call* c, Vec[Key]* values, Vec[char]* copies) noexcept nogil:
@@ -99,8 +99,8 @@ cdef bint copy_values(Call* c, Vec[Key]* values, Vec[char]* copies) noexcept nog
     for i in range(values.size):
         bytes += values.data[i].size
     # checked before copying, because one large value may be repeated many times
-    if bytes > 2 * (c.store.head.max_value_size + MAX_BESIDES):
-        c.store.head.too_large = WHOLE_WRITE
+    if bytes > 2 * (c.store.head.max_value_size + MAX_ENTRY_OVERHEAD):
+        c.store.head.rejected_size = ENTRY_TOO_LARGE
         return False
     return copy_keys(values, copies)
 
@@ -112,9 +112,12 @@ cdef void store_list(Call* c, Key key, Vec[Key]* values) noexcept nogil:
     cdef Vec[char] copies
     cdef uint64_t i
     memset(&copies, 0, sizeof(copies))
-    if changed(c, copy_values(c, values, &copies)) and changed(c, drop_key(&c.store.head, c.database, key)):
+    if (
+        record_write_result(c, copy_values(c, values, &copies))
+        and record_write_result(c, drop_key(&c.store.head, c.database, key))
+    ):
         for i in range(values.size):
-            if not push_one(c, key, False, values.data[i]):
+            if not push_list_element(c, key, False, values.data[i]):
                 break
         reply_integer(c, <int64_t>values.size)
     copies.release()
@@ -125,15 +128,15 @@ cdef bint pop_list_element(Call* c, Key key, const Item* item, bint left) noexce
     cdef Element element
     element_at_end(c, item, left, &element)
     reply_bulk(c, element.value)
-    return changed(c, drop_element(&c.store.head, c.database, key, element.key))
+    return record_write_result(c, drop_element(&c.store.head, c.database, key, element.key))
 
 
 cdef void pop_list_elements(Call* c, Key key, bint left, uint64_t count) noexcept nogil:
     cdef bint refused
-    cdef Item* item = list_at(c, key, &refused)
-    cdef uint64_t length = length_of(c, item), _i
+    cdef Item* item = find_list(c, key, &refused)
+    cdef uint64_t length = list_length(c, item), _i
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     count = min(count, length)
     reply_array(c, count)
     walk_select(&w, c.base, item, 0 if left else length - 1)
@@ -143,12 +146,12 @@ cdef void pop_list_elements(Call* c, Key key, bint left, uint64_t count) noexcep
         if left:
             walk_next(&w)
         else:
-            walk_back(&w)
-    changed(c, drop_range(&c.store.head, c.database, key, 0 if left else length - count, count))
-    announce_changes(c, b"lpop" if left else b"rpop")
+            walk_previous(&w)
+    record_write_result(c, drop_range(&c.store.head, c.database, key, 0 if left else length - count, count))
+    emit_change_events(c, b"lpop" if left else b"rpop")
 
 
-cdef void pop_list(Call* c, bint left) noexcept nogil:
+cdef void run_list_pop(Call* c, bint left) noexcept nogil:
     cdef bint refused
     cdef Item* item
     cdef int64_t count = 0
@@ -158,7 +161,7 @@ cdef void pop_list(Call* c, bint left) noexcept nogil:
     if c.count == 3 and (not parse_integer(c.arguments[2], &count) or count < 0):
         reply_error(c, b"ERR value is out of range, must be positive")
         return
-    item = list_at(c, c.arguments[1], &refused)
+    item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
     if item == NULL:
@@ -173,16 +176,16 @@ cdef void pop_list(Call* c, bint left) noexcept nogil:
 
 
 cdef void lpop(Call* c) noexcept nogil:
-    pop_list(c, True)
+    run_list_pop(c, True)
 
 
 cdef void rpop(Call* c) noexcept nogil:
-    pop_list(c, False)
+    run_list_pop(c, False)
 
 
-cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noexcept nogil:
+cdef void move_list_element(Call* c, Key source, Key target, bint left, bint to_left) noexcept nogil:
     cdef bint refused
-    cdef Item* item = list_at(c, source, &refused)
+    cdef Item* item = find_list(c, source, &refused)
     cdef Element element
     cdef char copy[1024]
     cdef char* bytes = copy
@@ -192,7 +195,7 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
     if item == NULL:
         reply_nil(c)
         return
-    list_at(c, target, &refused)
+    find_list(c, target, &refused)
     if refused:
         return
     element_at_end(c, item, left, &element)
@@ -200,47 +203,47 @@ cdef void move_one(Call* c, Key source, Key target, bint left, bint to_left) noe
     if value.size > sizeof(copy):       # the value needs a copy, because it points into a list that changes
         bytes = <char*>malloc(value.size)
         if bytes == NULL:
-            c.full = True
+            c.store_full = True
             return
     memcpy(bytes, value.bytes, value.size)
     value.bytes = bytes
-    if push_one(c, target, to_left, value):     # push before popping, so a rotated list is never empty and keeps its TTL
-        announce_changes(c, b"lpush" if to_left else b"rpush")
-        pop_list_element(c, source, list_at(c, source, &refused), left)
-        announce_changes(c, b"lpop" if left else b"rpop")
+    if push_list_element(c, target, to_left, value):  # push before popping, so a rotated list is never empty and keeps its TTL
+        emit_change_events(c, b"lpush" if to_left else b"rpush")
+        pop_list_element(c, source, find_list(c, source, &refused), left)
+        emit_change_events(c, b"lpop" if left else b"rpop")
     if bytes != copy:
         free(bytes)
 
 
-cdef bint take_side(Call* c, Key word, bint* left) noexcept nogil:
-    left[0] = is_word(word, b"left")
-    if left[0] or is_word(word, b"right"):
+cdef bint parse_list_side(Call* c, Key word, bint* left) noexcept nogil:
+    left[0] = is_keyword(word, b"left")
+    if left[0] or is_keyword(word, b"right"):
         return True
-    reply_syntax(c)
+    reply_syntax_error(c)
     return False
 
 
 cdef void lmove(Call* c) noexcept nogil:
     cdef bint left, to_left
-    if take_side(c, c.arguments[3], &left) and take_side(c, c.arguments[4], &to_left):
-        move_one(c, c.arguments[1], c.arguments[2], left, to_left)
+    if parse_list_side(c, c.arguments[3], &left) and parse_list_side(c, c.arguments[4], &to_left):
+        move_list_element(c, c.arguments[1], c.arguments[2], left, to_left)
 
 
 cdef void rpoplpush(Call* c) noexcept nogil:
-    move_one(c, c.arguments[1], c.arguments[2], False, True)
+    move_list_element(c, c.arguments[1], c.arguments[2], False, True)
 
 
 cdef void lmpop(Call* c) noexcept nogil:
     cdef int64_t count
     cdef bint left, refused
-    cdef uint32_t i, word = take_multi_pop(c, b"left", b"right", &count)
+    cdef uint32_t i, word = parse_multi_pop_arguments(c, b"left", b"right", &count)
     if word == 0:
         return
-    left = is_word(c.arguments[word], b"left")
+    left = is_keyword(c.arguments[word], b"left")
     for i in range(2, word):
-        if still_lacks(c, c.arguments[i], TYPE_LIST):
+        if should_keep_waiting(c, c.arguments[i], TYPE_LIST):
             continue
-        if list_at(c, c.arguments[i], &refused) != NULL and not refused:
+        if find_list(c, c.arguments[i], &refused) != NULL and not refused:
             reply_array(c, 2)
             reply_bulk(c, c.arguments[i])
             pop_list_elements(c, c.arguments[i], left, <uint64_t>count)
@@ -254,14 +257,14 @@ cdef void lmpop(Call* c) noexcept nogil:
 
 cdef void llen(Call* c) noexcept nogil:
     cdef bint refused
-    cdef Item* item = list_at(c, c.arguments[1], &refused)
+    cdef Item* item = find_list(c, c.arguments[1], &refused)
     if not refused:
-        reply_integer(c, <int64_t>length_of(c, item))
+        reply_integer(c, <int64_t>list_length(c, item))
 
 
-cdef bint select_element(Call* c, const Item* item, int64_t index, Element* element) noexcept nogil:
-    cdef int64_t length = <int64_t>length_of(c, item)
-    cdef Walk w
+cdef bint find_list_element(Call* c, const Item* item, int64_t index, Element* element) noexcept nogil:
+    cdef int64_t length = <int64_t>list_length(c, item)
+    cdef ElementWalk w
     index += length if index < 0 else 0
     if index < 0 or index >= length:
         return False
@@ -273,21 +276,22 @@ cdef void lindex(Call* c) noexcept nogil:
     cdef bint refused
     cdef int64_t index
     cdef Element element
-    cdef Item* item = list_at(c, c.arguments[1], &refused)
+    cdef Item* item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
     if item == NULL:
         reply_nil(c)
-    elif take_integer(c, c.arguments[2], &index):
-        if select_element(c, item, index, &element):
+    elif parse_integer_or_reply(c, c.arguments[2], &index):
+        if find_list_element(c, item, index, &element):
             reply_bulk(c, element.value)
         else:
             reply_nil(c)
 
 
-cdef bint take_list_range(Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
+cdef bint resolve_list_range(
+        Call* c, const Item* item, int64_t begin, int64_t end, int64_t* first, int64_t* count) noexcept nogil:
     """Convert inclusive start and stop indexes to `first` and `count`. Returns False if the range is empty."""
-    cdef int64_t length = <int64_t>length_of(c, item)
+    cdef int64_t length = <int64_t>list_length(c, item)
     begin = max(begin + length if begin < 0 else begin, <int64_t>0)
     end = min(end + length if end < 0 else end, length - 1)
     first[0] = begin
@@ -299,14 +303,14 @@ cdef void lrange(Call* c) noexcept nogil:
     cdef bint refused
     cdef int64_t begin, end, count
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     cdef Item* item
-    if not take_integer(c, c.arguments[2], &begin) or not take_integer(c, c.arguments[3], &end):
+    if not parse_integer_or_reply(c, c.arguments[2], &begin) or not parse_integer_or_reply(c, c.arguments[3], &end):
         return
-    item = list_at(c, c.arguments[1], &refused)
+    item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
-    if not take_list_range(c, item, begin, end, &begin, &count):
+    if not resolve_list_range(c, item, begin, end, &begin, &count):
         reply_array(c, 0)
         return
     reply_array(c, <uint64_t>count)
@@ -318,8 +322,8 @@ cdef void lrange(Call* c) noexcept nogil:
         count -= 1
 
 
-cdef inline bint drop_ranked(Call* c, uint64_t rank, uint64_t count) noexcept nogil:
-    return count == 0 or changed(c, drop_range(&c.store.head, c.database, c.arguments[1], rank, count))
+cdef inline bint drop_list_range(Call* c, uint64_t rank, uint64_t count) noexcept nogil:
+    return count == 0 or record_write_result(c, drop_range(&c.store.head, c.database, c.arguments[1], rank, count))
 
 
 cdef void ltrim(Call* c) noexcept nogil:
@@ -327,22 +331,22 @@ cdef void ltrim(Call* c) noexcept nogil:
     cdef int64_t begin, end, count
     cdef uint64_t length
     cdef Item* item
-    if not take_integer(c, c.arguments[2], &begin) or not take_integer(c, c.arguments[3], &end):
+    if not parse_integer_or_reply(c, c.arguments[2], &begin) or not parse_integer_or_reply(c, c.arguments[3], &end):
         return
-    item = list_at(c, c.arguments[1], &refused)
+    item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
-    length = length_of(c, item)
+    length = list_length(c, item)
     if item != NULL:
-        if not take_list_range(c, item, begin, end, &begin, &count):
-            if not changed(c, drop_key(&c.store.head, c.database, c.arguments[1])):
+        if not resolve_list_range(c, item, begin, end, &begin, &count):
+            if not record_write_result(c, drop_key(&c.store.head, c.database, c.arguments[1])):
                 return
-        elif not drop_ranked(c, <uint64_t>(begin + count), length - <uint64_t>(begin + count)) or not drop_ranked(
+        elif not drop_list_range(c, <uint64_t>(begin + count), length - <uint64_t>(begin + count)) or not drop_list_range(
                 c, 0, <uint64_t>begin):
             return
-        announce(c, NOTIFY_LIST, b"ltrim", c.database, c.arguments[1])      # even if nothing was removed
+        emit_event(c, NOTIFY_LIST, b"ltrim", c.database, c.arguments[1])    # even if nothing was removed
         if peek_key(c, c.arguments[1]) == NULL:
-            announce(c, NOTIFY_GENERIC, b"del", c.database, c.arguments[1])
+            emit_event(c, NOTIFY_GENERIC, b"del", c.database, c.arguments[1])
     reply_ok(c)
 
 
@@ -350,23 +354,25 @@ cdef void lset(Call* c) noexcept nogil:
     cdef bint refused
     cdef int64_t index
     cdef Element element
-    cdef Item* item = list_at(c, c.arguments[1], &refused)
+    cdef Item* item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
     if item == NULL:
         reply_error(c, b"ERR no such key")
-    elif take_integer(c, c.arguments[2], &index):
-        if not select_element(c, item, index, &element):
+    elif parse_integer_or_reply(c, c.arguments[2], &index):
+        if not find_list_element(c, item, index, &element):
             reply_error(c, b"ERR index out of range")
-        elif changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, element.key, c.arguments[3])):
+        elif record_write_result(
+                c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, element.key, c.arguments[3])):
             reply_ok(c)
 
 
-cdef inline bint put_at(Call* c, Position* position, Key value) noexcept nogil:
-    return changed(c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, position_key(position), value))
+cdef inline bint put_list_element(Call* c, Position* position, Key value) noexcept nogil:
+    return record_write_result(
+        c, put_element(&c.store.head, c.database, c.arguments[1], TYPE_LIST, position_key(position), value))
 
 
-cdef struct Window:
+cdef struct RenumberWindow:
     # The elements with first <= index < end, which get new positions between `low` and `high`.
     int64_t first
     int64_t end
@@ -376,39 +382,39 @@ cdef struct Window:
 
 cdef void position_at(Call* c, const Item* item, int64_t index, Position* into) noexcept nogil:
     """The position of the element at `index`. For an index one beyond either end, a new position beyond that end."""
-    cdef int64_t nearest = min(max(index, <int64_t>0), <int64_t>length_of(c, item) - 1)
+    cdef int64_t nearest = min(max(index, <int64_t>0), <int64_t>list_length(c, item) - 1)
     cdef Element element
-    select_element(c, item, nearest, &element)
+    find_list_element(c, item, nearest, &element)
     if index == nearest:
         position_copy(element.key, into)
     else:
         position_step(element.key, index - nearest, into)
 
 
-cdef void find_window(Call* c, const Item* item, int64_t index, Window* window) noexcept nogil:
+cdef void find_renumber_window(Call* c, const Item* item, int64_t index, RenumberWindow* window) noexcept nogil:
     """Find the neighbours of `index` to renumber, by doubling a window until its new positions are short enough.
 
     Each doubling lowers the size limit, so larger windows need renumbering less often.
     """
-    cdef int64_t radius = 1, max_size = RENUMBERED_BYTES
+    cdef int64_t radius = 1, max_size = MAX_RENUMBER_POSITION_BYTES
     cdef Position first
     while True:
-        window.first, window.end = max(index - radius, <int64_t>0), min(index + radius, <int64_t>length_of(c, item))
+        window.first, window.end = max(index - radius, <int64_t>0), min(index + radius, <int64_t>list_length(c, item))
         position_at(c, item, window.first - 1, &window.low)
         position_at(c, item, window.end, &window.high)
         if position_between(position_key(&window.low), position_key(&window.high), &first) and first.size <= max_size:
             return
         radius *= 2
-        max_size -= SHORTER_PER_DOUBLING
+        max_size -= SHRINK_BYTES_PER_DOUBLING
 
 
-cdef bint refill_window(Call* c, Window* window, const Vec[Key]* values) noexcept nogil:
+cdef bint refill_window(Call* c, RenumberWindow* window, const Vec[Key]* values) noexcept nogil:
     cdef Position position
     cdef size_t i
-    if not drop_ranked(c, <uint64_t>window.first, <uint64_t>(window.end - window.first)):
+    if not drop_list_range(c, <uint64_t>window.first, <uint64_t>(window.end - window.first)):
         return False
     for i in range(values.size):
-        if not position_between(position_key(&window.low), position_key(&window.high), &position) or not put_at(
+        if not position_between(position_key(&window.low), position_key(&window.high), &position) or not put_list_element(
                 c, &position, values.data[i]):
             return False
         window.low = position
@@ -417,49 +423,49 @@ cdef bint refill_window(Call* c, Window* window, const Vec[Key]* values) noexcep
 
 cdef bint insert_and_renumber(Call* c, const Item* item, uint64_t index, Key value) noexcept nogil:
     """Insert a value where no position is free, by giving the neighbours new positions."""
-    cdef int64_t expiry_ms = end_of(item), i
+    cdef int64_t expiry_ms = expiry_of(item), i
     cdef bint done = True
     cdef Vec[Key] values
     cdef Vec[char] copies
     cdef Element element
-    cdef Window window
+    cdef RenumberWindow window
     memset(&values, 0, sizeof(values))
     memset(&copies, 0, sizeof(copies))
-    find_window(c, item, <int64_t>index, &window)
+    find_renumber_window(c, item, <int64_t>index, &window)
     for i in range(window.first, window.end):
-        done = done and select_element(c, item, i, &element) and values.push(element.value)
+        done = done and find_list_element(c, item, i, &element) and values.push(element.value)
     done = (
         done and values.insert(index - <uint64_t>window.first, value) and copy_values(c, &values, &copies)
         and refill_window(c, &window, &values)
-        and set_end(&c.store.head, c.database, c.arguments[1], expiry_ms))      # emptying the list would have dropped its TTL
+        and set_expiry(&c.store.head, c.database, c.arguments[1], expiry_ms))   # emptying the list would have dropped its TTL
     values.release()
     copies.release()
-    return changed(c, done)
+    return record_write_result(c, done)
 
 
 cdef void linsert(Call* c) noexcept nogil:
-    cdef bint refused, before = is_word(c.arguments[2], b"before"), found = False
+    cdef bint refused, before = is_keyword(c.arguments[2], b"before"), found = False
     cdef Item* item
     cdef Element element, adjacent
     cdef Position position
-    cdef Walk w
-    if not before and not is_word(c.arguments[2], b"after"):
-        reply_syntax(c)
+    cdef ElementWalk w
+    if not before and not is_keyword(c.arguments[2], b"after"):
+        reply_syntax_error(c)
         return
-    item = list_at(c, c.arguments[1], &refused)
+    item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
     if item == NULL:
         reply_integer(c, 0)
         return
     walk_first(&w, c.base, item)
-    while walk_element(&w, &element) and not same_bytes(element.value, c.arguments[3]):
+    while walk_element(&w, &element) and not are_bytes_equal(element.value, c.arguments[3]):
         walk_next(&w)
     if not walk_element(&w, &element):
         reply_integer(c, -1)
         return
     if before:
-        walk_back(&w)
+        walk_previous(&w)
     else:
         walk_next(&w)
     found = walk_element(&w, &adjacent)
@@ -467,12 +473,12 @@ cdef void linsert(Call* c) noexcept nogil:
         position_step(element.key, -1 if before else 1, &position)
     elif not position_between(adjacent.key if before else element.key, element.key if before else adjacent.key, &position):
         position.size = 0
-    if put_at(c, &position, c.arguments[4]) if position.size else insert_and_renumber(
-            c, item, elements_below(c.base, item, element.key) + (0 if before else 1), c.arguments[4]):
-        reply_integer(c, <int64_t>length_of(c, list_at(c, c.arguments[1], &refused)))
+    if put_list_element(c, &position, c.arguments[4]) if position.size else insert_and_renumber(
+            c, item, count_elements_below(c.base, item, element.key) + (0 if before else 1), c.arguments[4]):
+        reply_integer(c, <int64_t>list_length(c, find_list(c, c.arguments[1], &refused)))
 
 
-cdef inline int64_t magnitude(int64_t number) noexcept nogil:
+cdef inline int64_t saturating_abs(int64_t number) noexcept nogil:
     """Return the absolute value, clamped to INT64_MAX. No list is long enough for the clamping to matter."""
     return number if number >= 0 else -max(number, -INT64_MAX)
 
@@ -482,22 +488,22 @@ cdef void lrem(Call* c) noexcept nogil:
     cdef int64_t wanted, gone = 0
     cdef uint64_t rank = 0, left
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     cdef Item* item
-    if not take_integer(c, c.arguments[2], &wanted):
+    if not parse_integer_or_reply(c, c.arguments[2], &wanted):
         return
-    item = list_at(c, c.arguments[1], &refused)
+    item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
     backwards = wanted < 0
-    wanted = magnitude(wanted)
-    left = length_of(c, item)
+    wanted = saturating_abs(wanted)
+    left = list_length(c, item)
     rank = left - 1 if backwards else 0
     while left and (wanted == 0 or gone < wanted):
         walk_select(&w, c.base, item, rank)
-        while left and walk_element(&w, &element) and not same_bytes(element.value, c.arguments[3]):
+        while left and walk_element(&w, &element) and not are_bytes_equal(element.value, c.arguments[3]):
             if backwards:
-                walk_back(&w)
+                walk_previous(&w)
                 rank -= 1
             else:
                 walk_next(&w)
@@ -505,9 +511,9 @@ cdef void lrem(Call* c) noexcept nogil:
             left -= 1
         if left == 0:
             break
-        if not changed(c, drop_element(&c.store.head, c.database, c.arguments[1], element.key)):
+        if not record_write_result(c, drop_element(&c.store.head, c.database, c.arguments[1], element.key)):
             return
-        item = list_at(c, c.arguments[1], &refused)
+        item = find_list(c, c.arguments[1], &refused)
         gone += 1
         left -= 1
         rank -= 1 if backwards else 0
@@ -519,40 +525,40 @@ cdef void lpos(Call* c) noexcept nogil:
     cdef int64_t rank = 1, count = 1, most = 0, length, at, seen = 0, matches = 0, found = 0
     cdef uint32_t i = 3
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     cdef Item* item
     while i < c.count:
         if i + 1 == c.count:
-            reply_syntax(c)
+            reply_syntax_error(c)
             return
-        if is_word(c.arguments[i], b"rank"):
-            if not take_integer(c, c.arguments[i + 1], &rank):
+        if is_keyword(c.arguments[i], b"rank"):
+            if not parse_integer_or_reply(c, c.arguments[i + 1], &rank):
                 return
             if rank == 0:
                 reply_error(c, b"ERR RANK can't be zero: use 1 to start from the first match, 2 from the second "
                             b"... or use negative to start from the end of the list")
                 return
-        elif is_word(c.arguments[i], b"count"):
+        elif is_keyword(c.arguments[i], b"count"):
             several = True
             if not parse_integer(c.arguments[i + 1], &count) or count < 0:
                 reply_error(c, b"ERR COUNT can't be negative")
                 return
-        elif is_word(c.arguments[i], b"maxlen"):
+        elif is_keyword(c.arguments[i], b"maxlen"):
             if not parse_integer(c.arguments[i + 1], &most) or most < 0:
                 reply_error(c, b"ERR MAXLEN can't be negative")
                 return
         else:
-            reply_syntax(c)
+            reply_syntax_error(c)
             return
         i += 2
-    item = list_at(c, c.arguments[1], &refused)
+    item = find_list(c, c.arguments[1], &refused)
     if refused:
         return
-    length = <int64_t>length_of(c, item)
+    length = <int64_t>list_length(c, item)
     backwards = rank < 0
-    rank = magnitude(rank)
+    rank = saturating_abs(rank)
     if several:
-        count_matches(c, item, backwards, rank, count, most, &matches)
+        count_lpos_matches(c, item, backwards, rank, count, most, &matches)
         reply_array(c, <uint64_t>matches)
     if item != NULL:
         if backwards:
@@ -560,7 +566,7 @@ cdef void lpos(Call* c) noexcept nogil:
         else:
             walk_first(&w, c.base, item)
         while walk_element(&w, &element) and (most == 0 or seen < most) and (count == 0 or found < count):
-            if same_bytes(element.value, c.arguments[2]):
+            if are_bytes_equal(element.value, c.arguments[2]):
                 rank -= 1
                 if rank <= 0:
                     at = length - 1 - seen if backwards else seen
@@ -568,19 +574,19 @@ cdef void lpos(Call* c) noexcept nogil:
                     found += 1
             seen += 1
             if backwards:
-                walk_back(&w)
+                walk_previous(&w)
             else:
                 walk_next(&w)
     if found == 0 and not several:
         reply_nil(c)
 
 
-cdef void count_matches(
+cdef void count_lpos_matches(
         Call* c, const Item* item, bint backwards, int64_t rank, int64_t count, int64_t most, int64_t* matches) noexcept nogil:
     """Count the matches first, because the reply begins with their number."""
     cdef int64_t seen = 0
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     if item == NULL:
         return
     if backwards:
@@ -588,44 +594,44 @@ cdef void count_matches(
     else:
         walk_first(&w, c.base, item)
     while walk_element(&w, &element) and (most == 0 or seen < most) and (count == 0 or matches[0] < count):
-        if same_bytes(element.value, c.arguments[2]):
+        if are_bytes_equal(element.value, c.arguments[2]):
             rank -= 1
             matches[0] += rank <= 0
         seen += 1
         if backwards:
-            walk_back(&w)
+            walk_previous(&w)
         else:
             walk_next(&w)
 
 
 declare(b"lindex", lindex, 3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns an element by its index.")
-declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_LIST,
-        b"2.2.0", b"Inserts an element before or after another.")
+declare(b"linsert", linsert, 5, FLAG_WRITE | FLAG_DENY_OOM | FLAG_COMPOUND | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1,
+        GROUP_LIST, b"2.2.0", b"Inserts an element before or after another.")
 declare(b"llen", llen, 2, FLAG_READ | FLAG_FAST | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Returns the length of a list.")
-declare(b"lmove", lmove, 5, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_LIST, b"6.2.0",
+declare(b"lmove", lmove, 5, FLAG_WRITE | FLAG_DENY_OOM | FLAG_COMPOUND, 1, 2, 1, GROUP_LIST, b"6.2.0",
         b"Moves an element between two lists.")
-declare(b"lmpop", lmpop, -4, FLAG_WRITE | FLAG_MANY | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_LIST, b"7.0.0",
+declare(b"lmpop", lmpop, -4, FLAG_WRITE | FLAG_COMPOUND | FLAG_MOVABLE_KEYS, 0, 0, 0, GROUP_LIST, b"7.0.0",
         b"Pops elements from the first non-empty list.")
-declare(b"lpop", lpop, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
+declare(b"lpop", lpop, -2, FLAG_WRITE | FLAG_FAST | FLAG_COMPOUND, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Pops the first elements.")
 declare(b"lpos", lpos, -3, FLAG_READ, 1, 1, 1, GROUP_LIST, b"6.0.6", b"Returns the indexes of matching elements.")
-declare(b"lpush", lpush, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
-        b"Prepends elements.")
-declare(b"lpushx", lpushx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
+declare(b"lpush", lpush, -3, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
+        b"1.0.0", b"Prepends elements.")
+declare(b"lpushx", lpushx, -3, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
         b"2.2.0", b"Prepends elements if the list exists.")
 declare(b"lrange", lrange, 4, FLAG_READ, 1, 1, 1, GROUP_LIST, b"1.0.0", b"Returns a range of elements.")
-declare(b"lrem", lrem, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_LIST, b"1.0.0",
+declare(b"lrem", lrem, 4, FLAG_WRITE | FLAG_COMPOUND | FLAG_SHORT_REPLY | FLAG_LINEAR, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Removes matching elements.")
-declare(b"lset", lset, 4, FLAG_WRITE | FLAG_GROWS | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
+declare(b"lset", lset, 4, FLAG_WRITE | FLAG_DENY_OOM | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Sets an element by its index.")
-declare(b"ltrim", ltrim, 4, FLAG_WRITE | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
+declare(b"ltrim", ltrim, 4, FLAG_WRITE | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Keeps a range of elements and removes the rest.")
-declare(b"rpop", rpop, -2, FLAG_WRITE | FLAG_FAST | FLAG_MANY, 1, 1, 1, GROUP_LIST, b"1.0.0",
+declare(b"rpop", rpop, -2, FLAG_WRITE | FLAG_FAST | FLAG_COMPOUND, 1, 1, 1, GROUP_LIST, b"1.0.0",
         b"Pops the last elements.")
-declare(b"rpoplpush", rpoplpush, 3, FLAG_WRITE | FLAG_GROWS | FLAG_MANY, 1, 2, 1, GROUP_LIST, b"1.2.0",
+declare(b"rpoplpush", rpoplpush, 3, FLAG_WRITE | FLAG_DENY_OOM | FLAG_COMPOUND, 1, 2, 1, GROUP_LIST, b"1.2.0",
         b"Moves the last element to the front of a list.")
-declare(b"rpush", rpush, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST, b"1.0.0",
-        b"Appends elements.")
-declare(b"rpushx", rpushx, -3, FLAG_WRITE | FLAG_GROWS | FLAG_FAST | FLAG_MANY | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
+declare(b"rpush", rpush, -3, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
+        b"1.0.0", b"Appends elements.")
+declare(b"rpushx", rpushx, -3, FLAG_WRITE | FLAG_DENY_OOM | FLAG_FAST | FLAG_COMPOUND | FLAG_SHORT_REPLY, 1, 1, 1, GROUP_LIST,
         b"2.2.0", b"Appends elements if the list exists.")

@@ -10,6 +10,6 @@ from tenure._store.tree.compiled cimport Item
 cdef struct LiveFields:
     # Valid until the hash is changed. In a collection of another type, all elements are live.
     const Item* hash
-    const Item* ends            # see field_ends.pxd; null if no field has a TTL
-    uint64_t expired
+    const Item* expiries        # see field_ends.pxd; null if no field has a TTL
+    uint64_t expired_count
     uint64_t count

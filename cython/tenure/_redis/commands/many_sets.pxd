@@ -6,13 +6,13 @@
 from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport Item, Key
 
-cdef enum Combination:
+cdef enum SetOperation:
     INTERSECTION, UNION, DIFFERENCE
 
 cdef enum:
-    FEW_SETS = 8
+    MANY_SETS_THRESHOLD = 8
 
-cdef struct Subtracted:
+cdef struct SubtractedSets:
     # The sets that a difference subtracts from its first set.
     Vec[Item*] sets             # the sets that are searched one by one
     Vec[Key] members            # the sorted members of all the other sets

@@ -13,6 +13,6 @@ cdef enum:
 # again; that later change is reported instead.
 cdef bint reply_change(Call* c, const KeyChange* one) noexcept nogil
 # Builds a request to release the lock that `request` waits for; null if there is none or out of memory. Thread-safe.
-cdef Blob* withdrawal_new(Blob* request) noexcept nogil
-# Sends a request from `withdrawal_new` to the leader, and takes ownership of the caller's reference to it.
-cdef void withdraw(Forwarder* f, Blob* withdrawal) noexcept nogil
+cdef Blob* lock_withdrawal_new(Blob* request) noexcept nogil
+# Sends a request from `lock_withdrawal_new` to the leader, and takes ownership of the caller's reference to it.
+cdef void submit_lock_withdrawal(Forwarder* f, Blob* withdrawal) noexcept nogil

@@ -5,5 +5,5 @@ cdef struct ZaddOptions:
     bint xx
     bint gt
     bint lt
-    bint changes                # CH: also count the members whose score changed
-    bint increments
+    bint ch                     # CH: also count the members whose score changed
+    bint incr

@@ -9,67 +9,71 @@ from libc.string cimport memchr, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_GROWS, FLAG_MANY, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, declare, has_expired, is_word,
-    parse_float, read_key, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax, reply_wrong_type, take_integer,
+    FLAG_COMPOUND, FLAG_DENY_OOM, FLAG_MOVABLE_KEYS, FLAG_READ, FLAG_WRITE, GROUP_GENERIC, Call, declare, has_expired,
+    is_keyword, parse_float, parse_integer_or_reply, read_key, reply_array, reply_bulk, reply_error, reply_nil,
+    reply_syntax_error, reply_wrong_type,
 )
 from tenure._redis.encodings.compiled cimport member_of
 from tenure._store.state.compiled cimport (
-    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, Walk, end_of, has_only_expired_fields, key_find,
-    value_bytes, walk_element, walk_first, walk_next,
+    TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, ElementWalk, expiry_of, has_only_expired_fields,
+    key_find, value_bytes, walk_element, walk_first, walk_next,
 )
 from tenure._store.tree.compiled cimport Item, Key, key_compare
 
-cdef struct Sorted:
+cdef struct SortEntry:
     Key element
     Key weight                  # the value to sort by; `bytes` is null if there is none
     double number
 
 cdef extern from "<algorithm>" namespace "std" nogil:
-    void sort(Sorted* begin, Sorted* end, bint (*before)(Sorted a, Sorted b) noexcept nogil) noexcept
-    void reverse(Sorted* begin, Sorted* end) noexcept
+    void sort(SortEntry* begin, SortEntry* end, bint (*before)(SortEntry a, SortEntry b) noexcept nogil) noexcept
+    void reverse(SortEntry* begin, SortEntry* end) noexcept
 
 cdef struct SortOptions:
-    bint backward
+    bint descending
     bint as_text                # ALPHA
-    bint as_it_is               # BY a pattern without `*`: do not sort
-    Key by                      # the BY pattern; if `bytes` is null, sort by the elements themselves
+    bint no_sort                # BY a pattern without `*`: do not sort
+    Key by_pattern              # the BY pattern; if `bytes` is null, sort by the elements themselves
     Key target                  # the STORE key; if its bytes are null, the result is sent as the reply
     int64_t offset
     int64_t limit               # negative if there is no limit
-    Vec[Key] get
+    Vec[Key] get_patterns
 
 
-cdef bint take_sort_options(Call* c, bint stores, SortOptions* o) noexcept nogil:
+cdef bint parse_sort_options(Call* c, bint stores, SortOptions* o) noexcept nogil:
     cdef uint32_t i = 2, left
     cdef Key word
     o.limit = -1
     while i < c.count:
         word = c.arguments[i]
         left = c.count - i - 1
-        if is_word(word, b"asc"):
-            o.backward = False
-        elif is_word(word, b"desc"):
-            o.backward = True
-        elif is_word(word, b"alpha"):
+        if is_keyword(word, b"asc"):
+            o.descending = False
+        elif is_keyword(word, b"desc"):
+            o.descending = True
+        elif is_keyword(word, b"alpha"):
             o.as_text = True
-        elif is_word(word, b"limit") and left >= 2:
-            if not take_integer(c, c.arguments[i + 1], &o.offset) or not take_integer(c, c.arguments[i + 2], &o.limit):
+        elif is_keyword(word, b"limit") and left >= 2:
+            if (
+                not parse_integer_or_reply(c, c.arguments[i + 1], &o.offset)
+                or not parse_integer_or_reply(c, c.arguments[i + 2], &o.limit)
+            ):
                 return False
             i += 2
-        elif stores and is_word(word, b"store") and left:
+        elif stores and is_keyword(word, b"store") and left:
             i += 1
             o.target = c.arguments[i]
-        elif is_word(word, b"by") and left:
+        elif is_keyword(word, b"by") and left:
             i += 1
-            o.by = c.arguments[i]
-            o.as_it_is = o.as_it_is or memchr(o.by.bytes, c"*", o.by.size) == NULL
-        elif is_word(word, b"get") and left:
+            o.by_pattern = c.arguments[i]
+            o.no_sort = o.no_sort or memchr(o.by_pattern.bytes, c"*", o.by_pattern.size) == NULL
+        elif is_keyword(word, b"get") and left:
             i += 1
-            if not o.get.push(c.arguments[i]):
-                c.lost = c.full = True
+            if not o.get_patterns.push(c.arguments[i]):
+                c.out_of_memory = c.store_full = True
                 return False
         else:
-            reply_syntax(c)
+            reply_syntax_error(c)
             return False
         i += 1
     return True
@@ -89,7 +93,7 @@ cdef bint split_field(Key* key, Key* field) noexcept nogil:
     return False
 
 
-cdef Key value_of(Call* c, const Item* item, bint in_hash, Key field) noexcept nogil:
+cdef Key find_string_or_field(Call* c, const Item* item, bint in_hash, Key field) noexcept nogil:
     cdef Element element
     cdef Key none
     none.bytes = NULL
@@ -107,14 +111,14 @@ cdef const Item* read_without_removal(Call* c, Key key) noexcept nogil:
     A pattern can name any number of keys, so removing the expired ones could exceed the size limit of a log entry.
     """
     cdef const Item* item = key_find(c.base, c.root, c.database, key)
-    if item != NULL and has_expired(c, end_of(item)):
+    if item != NULL and has_expired(c, expiry_of(item)):
         return NULL
     if item != NULL and item.type == TYPE_HASH and has_only_expired_fields(c.base, c.root, c.database, item, c.now_ms):
         return item
     return read_key(c, key)
 
 
-cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
+cdef Key lookup_by_pattern(Call* c, Key pattern, Key element) noexcept nogil:
     """The value that a pattern selects for `element`. Its bytes are null if there is none."""
     cdef Vec[char] name
     cdef const char* star
@@ -124,31 +128,31 @@ cdef Key look_up(Call* c, Key pattern, Key element) noexcept nogil:
         return element
     star = <const char*>memchr(pattern.bytes, c"*", pattern.size)
     if star == NULL:
-        return value_of(c, NULL, False, field)
+        return find_string_or_field(c, NULL, False, field)
     before.size = <uint32_t>(star - pattern.bytes)
     behind.bytes = star + 1
     behind.size = pattern.size - before.size - 1
     in_hash = split_field(&behind, &field)
     memset(&name, 0, sizeof(name))
     if not name.reserve(<size_t>before.size + element.size + behind.size + 1):
-        c.lost = True
-        return value_of(c, NULL, False, field)
+        c.out_of_memory = True
+        return find_string_or_field(c, NULL, False, field)
     name.put(before.bytes, before.size)
     name.put(element.bytes, element.size)
     name.put(behind.bytes, behind.size)
-    c.lost = c.lost or name.failed
-    key = value_of(c, read_without_removal(c, Key(name.data, <uint32_t>name.size)), in_hash, field)
+    c.out_of_memory = c.out_of_memory or name.failed
+    key = find_string_or_field(c, read_without_removal(c, Key(name.data, <uint32_t>name.size)), in_hash, field)
     name.release()
     return key
 
 
 # ------------------------------------------------------------------------------------------------------------ sorting
 
-cdef bint by_number(Sorted a, Sorted b) noexcept nogil:
+cdef bint numeric_less(SortEntry a, SortEntry b) noexcept nogil:
     return a.number < b.number or (a.number == b.number and key_compare(a.element, b.element) < 0)
 
 
-cdef bint by_text(Sorted a, Sorted b) noexcept nogil:
+cdef bint alpha_less(SortEntry a, SortEntry b) noexcept nogil:
     cdef int order
     if a.weight.bytes == NULL or b.weight.bytes == NULL:
         order = <int>(a.weight.bytes != NULL) - <int>(b.weight.bytes != NULL)
@@ -157,10 +161,10 @@ cdef bint by_text(Sorted a, Sorted b) noexcept nogil:
     return order < 0 or (order == 0 and key_compare(a.element, b.element) < 0)
 
 
-cdef bint gather(Call* c, const Item* item, Vec[Sorted]* all) noexcept nogil:
+cdef bint collect_sort_entries(Call* c, const Item* item, Vec[SortEntry]* all) noexcept nogil:
     cdef Element element
-    cdef Sorted one
-    cdef Walk w
+    cdef SortEntry one
+    cdef ElementWalk w
     memset(&one, 0, sizeof(one))
     if item == NULL:
         return True
@@ -176,62 +180,62 @@ cdef bint gather(Call* c, const Item* item, Vec[Sorted]* all) noexcept nogil:
     return True
 
 
-cdef bint weigh(Call* c, const SortOptions* o, Vec[Sorted]* all) noexcept nogil:
+cdef bint look_up_weights(Call* c, const SortOptions* o, Vec[SortEntry]* all) noexcept nogil:
     """Look up each element's weight. If a weight must be a number and is not, reply with an error and return False."""
-    cdef Sorted* one
+    cdef SortEntry* one
     cdef uint64_t i
     for i in range(all.size):
         one = &all.data[i]
-        one.weight = look_up(c, o.by, one.element) if o.by.bytes != NULL else one.element
+        one.weight = lookup_by_pattern(c, o.by_pattern, one.element) if o.by_pattern.bytes != NULL else one.element
         if not o.as_text and one.weight.size and not parse_float(one.weight, &one.number):
             reply_error(c, b"ERR One or more scores can't be converted into double")
             return False
     return True
 
 
-cdef bint put_in_order(Call* c, const Item* item, SortOptions* o, Vec[Sorted]* all) noexcept nogil:
-    if o.as_it_is and o.target.bytes != NULL and item != NULL and item.type == TYPE_SET:
-        o.as_it_is = False      # a stored result needs a defined order
+cdef bint sort_elements(Call* c, const Item* item, SortOptions* o, Vec[SortEntry]* all) noexcept nogil:
+    if o.no_sort and o.target.bytes != NULL and item != NULL and item.type == TYPE_SET:
+        o.no_sort = False       # a stored result needs a defined order
         o.as_text = True
-        o.by.bytes = NULL
-    if not o.as_it_is:
-        if not weigh(c, o, all):
+        o.by_pattern.bytes = NULL
+    if not o.no_sort:
+        if not look_up_weights(c, o, all):
             return False
-        sort(all.data, all.data + all.size, by_text if o.as_text else by_number)
-    if o.backward:
+        sort(all.data, all.data + all.size, alpha_less if o.as_text else numeric_less)
+    if o.descending:
         reverse(all.data, all.data + all.size)
     return True
 
 
 # ------------------------------------------------------------------------------------------------------------ results
 
-cdef inline uint64_t first_wanted(const SortOptions* o, uint64_t all) noexcept nogil:
+cdef inline uint64_t limit_start(const SortOptions* o, uint64_t all) noexcept nogil:
     return min(<uint64_t>max(o.offset, <int64_t>0), all)
 
 
-cdef inline uint64_t count_wanted(const SortOptions* o, uint64_t all) noexcept nogil:
-    cdef uint64_t count = all - first_wanted(o, all)
+cdef inline uint64_t limit_count(const SortOptions* o, uint64_t all) noexcept nogil:
+    cdef uint64_t count = all - limit_start(o, all)
     return count if o.limit < 0 else min(count, <uint64_t>o.limit)
 
 
-cdef bint collect(Call* c, const SortOptions* o, const Vec[Sorted]* all, Vec[Key]* results) noexcept nogil:
-    cdef uint64_t begin = first_wanted(o, all.size), i, k
-    for i in range(begin, begin + count_wanted(o, all.size)):
-        if o.get.size == 0 and not results.push(all.data[i].element):
+cdef bint collect_sort_results(Call* c, const SortOptions* o, const Vec[SortEntry]* all, Vec[Key]* results) noexcept nogil:
+    cdef uint64_t begin = limit_start(o, all.size), i, k
+    for i in range(begin, begin + limit_count(o, all.size)):
+        if o.get_patterns.size == 0 and not results.push(all.data[i].element):
             return False
-        for k in range(o.get.size):
-            if not results.push(look_up(c, o.get.data[k], all.data[i].element)):
+        for k in range(o.get_patterns.size):
+            if not results.push(lookup_by_pattern(c, o.get_patterns.data[k], all.data[i].element)):
                 return False
     return True
 
 
-cdef void answer(Call* c, const SortOptions* o, Vec[Key]* results) noexcept nogil:
+cdef void reply_or_store_results(Call* c, const SortOptions* o, Vec[Key]* results) noexcept nogil:
     cdef uint64_t i
     if o.target.bytes != NULL:
         for i in range(results.size):
             if results.data[i].bytes == NULL:
                 results.data[i] = Key(b"", 0)
-        if not c.full:
+        if not c.store_full:
             store_list(c, o.target, results)
         return
     reply_array(c, results.size)
@@ -243,27 +247,27 @@ cdef void answer(Call* c, const SortOptions* o, Vec[Key]* results) noexcept nogi
 
 
 cdef void run_sort(Call* c, bint stores) noexcept nogil:
-    cdef Vec[Sorted] all
+    cdef Vec[SortEntry] all
     cdef Vec[Key] results
     cdef SortOptions o
     cdef Item* item
     memset(&all, 0, sizeof(all))
     memset(&results, 0, sizeof(results))
     memset(&o, 0, sizeof(o))
-    if take_sort_options(c, stores, &o):
+    if parse_sort_options(c, stores, &o):
         item = read_key(c, c.arguments[1])
         if item != NULL and item.type != TYPE_LIST and item.type != TYPE_SET and item.type != TYPE_SORTED_SET:
             reply_wrong_type(c)
-        elif not gather(c, item, &all):
-            c.lost = c.full = True
-        elif reply_can_hold(c, count_wanted(&o, all.size) * o.get.size) and put_in_order(c, item, &o, &all):
-            if collect(c, &o, &all, &results):
-                answer(c, &o, &results)
+        elif not collect_sort_entries(c, item, &all):
+            c.out_of_memory = c.store_full = True
+        elif check_reply_capacity(c, limit_count(&o, all.size) * o.get_patterns.size) and sort_elements(c, item, &o, &all):
+            if collect_sort_results(c, &o, &all, &results):
+                reply_or_store_results(c, &o, &results)
             else:
-                c.lost = c.full = True
+                c.out_of_memory = c.store_full = True
     results.release()
     all.release()
-    o.get.release()
+    o.get_patterns.release()
 
 
 cdef void sort_(Call* c) noexcept nogil:
@@ -274,7 +278,7 @@ cdef void sort_ro(Call* c) noexcept nogil:
     run_sort(c, False)
 
 
-declare(b"sort", sort_, -2, FLAG_WRITE | FLAG_GROWS | FLAG_MANY | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_GENERIC, b"1.0.0",
+declare(b"sort", sort_, -2, FLAG_WRITE | FLAG_DENY_OOM | FLAG_COMPOUND | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_GENERIC, b"1.0.0",
         b"Returns or stores the elements of a list, a set or a sorted set in order.")
 declare(b"sort_ro", sort_ro, -2, FLAG_READ | FLAG_MOVABLE_KEYS, 1, 1, 1, GROUP_GENERIC, b"7.0.0",
         b"Returns the elements of a list, a set or a sorted set in order.")

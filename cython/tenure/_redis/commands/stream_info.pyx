@@ -5,15 +5,16 @@ from libc.stdio cimport snprintf
 from libc.string cimport memcpy
 
 from tenure._redis.compiled cimport (
-    FLAG_READ, GROUP_STREAM, Call, date_of_time, declare, is_word, reply_array, reply_bulk, reply_error, reply_help,
-    reply_integer, reply_map, reply_nil, reply_text, take_integer,
+    FLAG_READ, GROUP_STREAM, Call, declare, is_keyword, parse_integer_or_reply, reply_array, reply_bulk, reply_error,
+    reply_help, reply_integer, reply_map, reply_nil, reply_text, time_to_date,
 )
 from tenure._redis.encodings.compiled cimport (
-    CONSUMER_RECORD, ENTRY_RECORD, GROUP_RECORD, HELD_RECORD, NAME_RECORD, PENDING_RECORD, Consumer, Group, Pending,
-    RecordKey, Stream, consumer_key, entries_count, entry_at_end, group_find, group_key, id_in, id_of, kind_key, name_in,
-    pending_find, record_at, record_find, records_count, records_seek, reply_entry, reply_id, stream_open,
+    CONSUMER_NAME_RECORD, CONSUMER_PENDING_RECORD, CONSUMER_RECORD, ENTRY_RECORD, GROUP_RECORD, PENDING_RECORD, Consumer,
+    ConsumerGroup, PendingEntry, RecordKey, Stream, consumer_key, entries_count, entry_at_end, group_find, group_key,
+    kind_key, make_stream_id, pending_find, record_at, record_find, record_id, record_name, records_count, records_seek,
+    reply_entry, reply_id, stream_open,
 )
-from tenure._store.state.compiled cimport Element, Walk, elements_count, walk_next
+from tenure._store.state.compiled cimport Element, ElementWalk, elements_count, walk_next
 
 
 cdef bint open_stream(Call* c, Stream* s) noexcept nogil:
@@ -24,60 +25,60 @@ cdef bint open_stream(Call* c, Stream* s) noexcept nogil:
     return s.item != NULL
 
 
-cdef uint64_t held_by(const Stream* s, const Group* group, const Consumer* consumer) noexcept nogil:
-    cdef RecordKey held = consumer_key(HELD_RECORD, group.number, consumer.number)
+cdef uint64_t consumer_pending_count(const Stream* s, const ConsumerGroup* group, const Consumer* consumer) noexcept nogil:
+    cdef RecordKey held = consumer_key(CONSUMER_PENDING_RECORD, group.number, consumer.number)
     return records_count(s, &held)
 
 
-cdef uint64_t count_of_records(const Stream* s, RecordKey prefix) noexcept nogil:
+cdef uint64_t count_records_with_prefix(const Stream* s, RecordKey prefix) noexcept nogil:
     return records_count(s, &prefix)
 
 
-cdef void reply_read(Call* c, const Group* group) noexcept nogil:
-    if group.read < 0:
+cdef void reply_entries_read(Call* c, const ConsumerGroup* group) noexcept nogil:
+    if group.entries_read < 0:
         reply_nil(c)
     else:
-        reply_integer(c, group.read)
+        reply_integer(c, group.entries_read)
 
 
 # --------------------------------------------------------------------------------------------------- GROUPS and CONSUMERS
 
-cdef void groups(Call* c) noexcept nogil:
+cdef void xinfo_groups(Call* c) noexcept nogil:
     cdef RecordKey prefix = kind_key(GROUP_RECORD)
     cdef Element element
-    cdef Group group
+    cdef ConsumerGroup group
     cdef Stream s
-    cdef Walk w
+    cdef ElementWalk w
     if not open_stream(c, &s):
         return
     reply_array(c, records_count(&s, &prefix))
     records_seek(&s, &prefix, &w)
     while record_at(&w, &prefix, &element):
-        memcpy(&group, element.value.bytes, sizeof(Group))
+        memcpy(&group, element.value.bytes, sizeof(ConsumerGroup))
         reply_map(c, 6)
         reply_text(c, b"name")
-        reply_bulk(c, name_in(&element))
+        reply_bulk(c, record_name(&element))
         reply_text(c, b"consumers")
-        reply_integer(c, <int64_t>count_of_records(&s, group_key(CONSUMER_RECORD, group.number)))
+        reply_integer(c, <int64_t>count_records_with_prefix(&s, group_key(CONSUMER_RECORD, group.number)))
         reply_text(c, b"pending")
-        reply_integer(c, <int64_t>count_of_records(&s, group_key(PENDING_RECORD, group.number)))
+        reply_integer(c, <int64_t>count_records_with_prefix(&s, group_key(PENDING_RECORD, group.number)))
         reply_text(c, b"last-delivered-id")
-        reply_id(c, group.last)
+        reply_id(c, group.last_delivered_id)
         reply_text(c, b"entries-read")
-        reply_read(c, &group)
+        reply_entries_read(c, &group)
         reply_text(c, b"lag")
         reply_lag(c, &s, &group)
         walk_next(&w)
 
 
-cdef void consumers(Call* c) noexcept nogil:
+cdef void xinfo_consumers(Call* c) noexcept nogil:
     cdef char text[512]
     cdef Consumer consumer
     cdef RecordKey prefix
     cdef Element element
-    cdef Group group
+    cdef ConsumerGroup group
     cdef Stream s
-    cdef Walk w
+    cdef ElementWalk w
     if not open_stream(c, &s):
         return
     if not group_find(&s, c.arguments[3], &group):
@@ -94,9 +95,9 @@ cdef void consumers(Call* c) noexcept nogil:
         memcpy(&consumer, element.value.bytes, sizeof(Consumer))
         reply_map(c, 3)
         reply_text(c, b"name")
-        reply_bulk(c, name_in(&element))
+        reply_bulk(c, record_name(&element))
         reply_text(c, b"pending")
-        reply_integer(c, <int64_t>held_by(&s, &group, &consumer))
+        reply_integer(c, <int64_t>consumer_pending_count(&s, &group, &consumer))
         reply_text(c, b"idle")
         reply_integer(c, max(c.now_ms - consumer.seen_ms, <int64_t>0))
         walk_next(&w)
@@ -104,71 +105,72 @@ cdef void consumers(Call* c) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- STREAM
 
-cdef void reply_pending_info(Call* c, const Stream* s, const Group* group, RecordKey prefix, int64_t limit) noexcept nogil:
+cdef void reply_pending_info(
+        Call* c, const Stream* s, const ConsumerGroup* group, RecordKey prefix, int64_t limit) noexcept nogil:
     """Reply with the pending entries of a consumer, or of a group (with consumer names), as selected by `prefix`."""
     cdef bint named = prefix.bytes[0] == PENDING_RECORD
     cdef uint64_t count = min(records_count(s, &prefix), <uint64_t>limit)
     cdef Element element, name
     cdef RecordKey by_number
-    cdef Pending pending
-    cdef Walk w
+    cdef PendingEntry pending
+    cdef ElementWalk w
     reply_array(c, count)
     records_seek(s, &prefix, &w)
     while count and record_at(&w, &prefix, &element):
-        pending_find(s, group.number, id_in(&element), &pending)
+        pending_find(s, group.number, record_id(&element), &pending)
         reply_array(c, 4 if named else 3)
-        reply_id(c, id_in(&element))
+        reply_id(c, record_id(&element))
         if named:
-            by_number = consumer_key(NAME_RECORD, group.number, pending.consumer)
+            by_number = consumer_key(CONSUMER_NAME_RECORD, group.number, pending.consumer)
             record_find(s, &by_number, &name)
             reply_bulk(c, name.value)
-        reply_integer(c, date_of_time(c, pending.delivered_ms))
-        reply_integer(c, pending.deliveries)
+        reply_integer(c, time_to_date(c, pending.delivered_ms))
+        reply_integer(c, pending.delivery_count)
         walk_next(&w)
         count -= 1
 
 
-cdef void reply_consumers(Call* c, const Stream* s, const Group* group, int64_t limit) noexcept nogil:
+cdef void reply_consumers(Call* c, const Stream* s, const ConsumerGroup* group, int64_t limit) noexcept nogil:
     cdef RecordKey prefix = group_key(CONSUMER_RECORD, group.number)
     cdef Consumer consumer
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     reply_array(c, records_count(s, &prefix))
     records_seek(s, &prefix, &w)
     while record_at(&w, &prefix, &element):
         memcpy(&consumer, element.value.bytes, sizeof(Consumer))
         reply_map(c, 4)
         reply_text(c, b"name")
-        reply_bulk(c, name_in(&element))
+        reply_bulk(c, record_name(&element))
         reply_text(c, b"seen-time")
-        reply_integer(c, date_of_time(c, consumer.seen_ms))
+        reply_integer(c, time_to_date(c, consumer.seen_ms))
         reply_text(c, b"pel-count")
-        reply_integer(c, <int64_t>held_by(s, group, &consumer))
+        reply_integer(c, <int64_t>consumer_pending_count(s, group, &consumer))
         reply_text(c, b"pending")
-        reply_pending_info(c, s, group, consumer_key(HELD_RECORD, group.number, consumer.number), limit)
+        reply_pending_info(c, s, group, consumer_key(CONSUMER_PENDING_RECORD, group.number, consumer.number), limit)
         walk_next(&w)
 
 
 cdef void reply_groups(Call* c, const Stream* s, int64_t limit) noexcept nogil:
     cdef RecordKey prefix = kind_key(GROUP_RECORD)
     cdef Element element
-    cdef Group group
-    cdef Walk w
+    cdef ConsumerGroup group
+    cdef ElementWalk w
     reply_array(c, records_count(s, &prefix))
     records_seek(s, &prefix, &w)
     while record_at(&w, &prefix, &element):
-        memcpy(&group, element.value.bytes, sizeof(Group))
+        memcpy(&group, element.value.bytes, sizeof(ConsumerGroup))
         reply_map(c, 7)
         reply_text(c, b"name")
-        reply_bulk(c, name_in(&element))
+        reply_bulk(c, record_name(&element))
         reply_text(c, b"last-delivered-id")
-        reply_id(c, group.last)
+        reply_id(c, group.last_delivered_id)
         reply_text(c, b"entries-read")
-        reply_read(c, &group)
+        reply_entries_read(c, &group)
         reply_text(c, b"lag")
         reply_lag(c, s, &group)
         reply_text(c, b"pel-count")
-        reply_integer(c, <int64_t>count_of_records(s, group_key(PENDING_RECORD, group.number)))
+        reply_integer(c, <int64_t>count_records_with_prefix(s, group_key(PENDING_RECORD, group.number)))
         reply_text(c, b"pending")
         reply_pending_info(c, s, &group, group_key(PENDING_RECORD, group.number), limit)
         reply_text(c, b"consumers")
@@ -180,7 +182,7 @@ cdef void reply_entries(Call* c, const Stream* s, int64_t limit) noexcept nogil:
     cdef RecordKey prefix = kind_key(ENTRY_RECORD)
     cdef uint64_t count = min(entries_count(s), <uint64_t>limit)
     cdef Element element
-    cdef Walk w
+    cdef ElementWalk w
     reply_array(c, count)
     records_seek(s, &prefix, &w)
     while count and record_at(&w, &prefix, &element):
@@ -197,31 +199,31 @@ cdef void reply_entry_at_end(Call* c, const Stream* s, bint last) noexcept nogil
         reply_nil(c)
 
 
-cdef bint take_xinfo_options(Call* c, bint* full, int64_t* limit) noexcept nogil:
+cdef bint parse_xinfo_options(Call* c, bint* full, int64_t* limit) noexcept nogil:
     cdef char text[128]
     full[0] = c.count > 3
     limit[0] = 10
     if c.count > 3 and (
-        not is_word(c.arguments[3], b"full") or (c.count != 4 and (c.count != 6 or not is_word(c.arguments[4], b"count")))
+        not is_keyword(c.arguments[3], b"full") or (c.count != 4 and (c.count != 6 or not is_keyword(c.arguments[4], b"count")))
     ):
         snprintf(
             text, sizeof(text), b"ERR unknown subcommand or wrong number of arguments for '%.*s'. Try XINFO HELP.",
             <int>c.arguments[1].size, c.arguments[1].bytes)
         reply_error(c, text)
         return False
-    if c.count == 6 and not take_integer(c, c.arguments[5], limit):
+    if c.count == 6 and not parse_integer_or_reply(c, c.arguments[5], limit):
         return False
     if limit[0] <= 0:
         limit[0] = INT64_MAX if limit[0] == 0 else 10
     return True
 
 
-cdef void stream(Call* c) noexcept nogil:
+cdef void xinfo_stream(Call* c) noexcept nogil:
     cdef Element first
     cdef int64_t limit
     cdef bint full
     cdef Stream s
-    if not open_stream(c, &s) or not take_xinfo_options(c, &full, &limit):
+    if not open_stream(c, &s) or not parse_xinfo_options(c, &full, &limit):
         return
     reply_map(c, 9 if full else 10)
     reply_text(c, b"length")
@@ -231,13 +233,13 @@ cdef void stream(Call* c) noexcept nogil:
     reply_text(c, b"radix-tree-nodes")
     reply_integer(c, <int64_t>elements_count(c.base, s.item))
     reply_text(c, b"last-generated-id")
-    reply_id(c, s.head.last)
+    reply_id(c, s.head.last_id)
     reply_text(c, b"max-deleted-entry-id")
-    reply_id(c, s.head.deleted)
+    reply_id(c, s.head.max_deleted_id)
     reply_text(c, b"entries-added")
-    reply_integer(c, <int64_t>s.head.added)
+    reply_integer(c, <int64_t>s.head.entries_added)
     reply_text(c, b"recorded-first-entry-id")
-    reply_id(c, id_in(&first) if entry_at_end(&s, False, &first) else id_of(0, 0))
+    reply_id(c, record_id(&first) if entry_at_end(&s, False, &first) else make_stream_id(0, 0))
     if full:
         reply_text(c, b"entries")
         reply_entries(c, &s, limit)
@@ -245,7 +247,7 @@ cdef void stream(Call* c) noexcept nogil:
         reply_groups(c, &s, limit)
     else:
         reply_text(c, b"groups")
-        reply_integer(c, <int64_t>count_of_records(&s, kind_key(GROUP_RECORD)))
+        reply_integer(c, <int64_t>count_records_with_prefix(&s, kind_key(GROUP_RECORD)))
         reply_text(c, b"first-entry")
         reply_entry_at_end(c, &s, False)
         reply_text(c, b"last-entry")
@@ -253,7 +255,8 @@ cdef void stream(Call* c) noexcept nogil:
 
 
 declare(b"xinfo", NULL, -2, 0, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Describes streams.")
-declare(b"xinfo|consumers", consumers, 4, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes the consumers of a group.")
-declare(b"xinfo|groups", groups, 3, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes the groups of a stream.")
+declare(b"xinfo|consumers", xinfo_consumers, 4, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0",
+        b"Describes the consumers of a group.")
+declare(b"xinfo|groups", xinfo_groups, 3, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes the groups of a stream.")
 declare(b"xinfo|help", reply_help, 2, FLAG_READ, 0, 0, 0, GROUP_STREAM, b"5.0.0", b"Lists the subcommands.")
-declare(b"xinfo|stream", stream, -3, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes a stream.")
+declare(b"xinfo|stream", xinfo_stream, -3, FLAG_READ, 2, 2, 1, GROUP_STREAM, b"5.0.0", b"Describes a stream.")

@@ -1,6 +1,6 @@
 # Declares `RedisFrontEnd`, the Python object for a member's Redis server.
 
-from tenure._host.compiled cimport FrontCalls, FrontEnd, HostContext
+from tenure._host.compiled cimport FrontCallbacks, FrontEnd, HostContext
 from tenure._redis.connections.state.compiled cimport Front
 from tenure._store.compiled cimport KeyValueMachine
 
@@ -10,4 +10,4 @@ cdef class RedisFrontEnd(FrontEnd):
     cdef KeyValueMachine machine
     cdef dict options
 
-    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1
+    cdef int open(self, const HostContext* context, FrontCallbacks* calls) except -1

@@ -8,9 +8,10 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.blob cimport Blob, blob_new
 from tenure._host.state.compiled cimport ROSTER_MALFORMED
 from tenure._net.compiled cimport SecureContext
-from tenure._redis.connections.routing.compiled cimport MAP_REFUSAL, part_of
+from tenure._redis.connections.routing.compiled cimport MAP_REFUSAL, read_map_part
 from tenure._redis.connections.state.compiled cimport (
-    FRONT_COUNTS, MAX_IO_THREADS, FrontConfig, FrontCounts, book_set_own, front_count, front_count_name, front_counts_add,
+    FRONT_COUNTS, MAX_IO_THREADS, FrontConfig, FrontCounts, front_count, front_count_name, front_counts_add,
+    set_own_address,
 )
 from tenure._store.state.compiled cimport store_retain
 from tenure._host.python.compiled import CoreError
@@ -75,12 +76,12 @@ cdef class RedisFrontEnd(FrontEnd):
             "limits": limits, "map": None, "other_groups": other_groups,
         }
         if share is not None:
-            machine.store.share.group, machine.store.share.count, self.options["map"] = share
+            machine.store.slot_share.group, machine.store.slot_share.group_count, self.options["map"] = share
 
     def __dealloc__(self):
         front_free(self.front)
 
-    cdef int open(self, const HostContext* context, FrontCalls* calls) except -1:
+    cdef int open(self, const HostContext* context, FrontCallbacks* calls) except -1:
         cdef FrontConfig config
         cdef SecureContext tls = self.options["tls"]
         cdef bytes address, told
@@ -113,11 +114,11 @@ cdef class RedisFrontEnd(FrontEnd):
         if self.options["map"] is not None:
             self.set_map(self.options["map"])
         self.front.references += 1          # the host's reference; not shared yet
-        front_calls(self.front, calls)
+        fill_front_callbacks(self.front, calls)
         host, port = self.options["reached"]
         port = port or self.front.port
         told = b"[%b]:%d" % (host, port) if b":" in host else b"%b:%d" % (host, port)
-        if book_set_own(&self.front.book, told, len(told)) == ROSTER_MALFORMED:
+        if set_own_address(&self.front.known_addresses, told, len(told)) == ROSTER_MALFORMED:
             front_close(self.front)
             front_free(self.front)
             calls.self = NULL
@@ -132,12 +133,12 @@ cdef class RedisFrontEnd(FrontEnd):
     @property
     def identity(self) -> int:
         """With several groups, the random id of this member's cluster; 0 until it has joined one."""
-        return 0 if self.front == NULL else self.front.orders.identity.load(memory_order_relaxed)   # relaxed: it is polled
+        return 0 if self.front == NULL else self.front.shared.identity.load(memory_order_relaxed)   # relaxed: it is polled
 
     def set_obstacle(self, bytes text not None) -> None:
         """Set the one-line reason that INFO gives for this member having no leader. An empty string clears it."""
         if self.front != NULL:
-            self.front.orders.set_obstacle(text, len(text))
+            self.front.shared.set_obstacle(text, len(text))
 
     def set_map(self, bytes encoded not None) -> None:
         """Replace the map of all groups, which `cluster.pxd` describes. Thread-safe once a host has opened this object."""
@@ -145,8 +146,8 @@ cdef class RedisFrontEnd(FrontEnd):
         if map == NULL:
             raise MemoryError("cannot allocate memory for the group map")
         # relaxed: for a moment, a client may get CLUSTERDOWN in place of MOVED
-        self.front.orders.is_replaced.store(part_of(map, MAP_REFUSAL).size != 0, memory_order_relaxed)
-        self.front.orders.set_map(map)
+        self.front.shared.is_replaced.store(read_map_part(map, MAP_REFUSAL).size != 0, memory_order_relaxed)
+        self.front.shared.set_map(map)
 
     def gauges(self) -> dict:
         """Return the front end's counters by name, summed over all threads."""

@@ -16,9 +16,9 @@ cdef struct Cell:
 cdef enum:
     MAX_CELLS = 4
 
-cdef bint is_on_the_map(Point point) noexcept nogil
+cdef bint is_valid_point(Point point) noexcept nogil
 cdef uint64_t point_score(Point point) noexcept nogil
-cdef Point point_at(uint64_t score) noexcept nogil          # the centre of this score's cell
+cdef Point point_from_score(uint64_t score) noexcept nogil  # the centre of this score's cell
 cdef void point_geohash(Point point, char* into) noexcept nogil     # writes the 11 characters of the standard geohash
 cdef double distance_between(Point a, Point b) noexcept nogil       # metres
 cdef double latitude_distance(double a, double b) noexcept nogil

@@ -17,15 +17,15 @@ from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
-    REGISTERS = 16384
-    SKETCH_HEAD = 16
-    DENSE_BYTES = SKETCH_HEAD + REGISTERS * 6 // 8
+    REGISTER_COUNT = 16384
+    SKETCH_HEADER_BYTES = 16
+    DENSE_BYTES = SKETCH_HEADER_BYTES + REGISTER_COUNT * 6 // 8
 
 cdef bint is_sketch(Key value) noexcept nogil
 cdef inline bint is_dense(Key value) noexcept nogil:
     return value.bytes[4] == 0
 
-cdef inline bint has_count(Key value) noexcept nogil:
+cdef inline bint has_cached_count(Key value) noexcept nogil:
     """Whether the cached count is valid. Code that changes a register must invalidate it."""
     return not value.bytes[15] & 0x80
 
@@ -33,8 +33,8 @@ cdef inline bint has_count(Key value) noexcept nogil:
 cdef bint hyperloglog_merge(uint8_t* registers, Key value) noexcept nogil
 cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil
 # Computes an element's register and the value that it sets there.
-cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil
-# Packs four registers into their three bytes of the dense encoding. These bytes belong at SKETCH_HEAD + 3 * group.
-cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil
+cdef uint32_t hash_to_register(Key thing, uint8_t* rank) noexcept nogil
+# Packs four registers into their three bytes of the dense encoding. These bytes belong at SKETCH_HEADER_BYTES + 3 * group.
+cdef void hyperloglog_pack_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil
 # Encodes the registers as a string: sparse if that is short enough, otherwise dense. Returns False if out of memory.
 cdef bint hyperloglog_write(const uint8_t* registers, Vec[char]* into) noexcept nogil

@@ -13,22 +13,22 @@ cdef extern from *:
 cdef enum:
     INDEX_BITS = 14
     MAX_RANK = 64 - INDEX_BITS + 1
-    SPARSE_BYTES = 3000         # a longer value uses the dense encoding
-    SPARSE_RANK = 32
+    MAX_SPARSE_BYTES = 3000     # a longer value uses the dense encoding
+    MAX_SPARSE_RANK = 32
 
 cdef uint64_t SEED = 0xADC83B19
 cdef double ALPHA = 0.721347520444481703680     # 1 / (2 ln 2)
 
 
 cdef bint is_sketch(Key value) noexcept nogil:
-    if value.size < SKETCH_HEAD or memcmp(value.bytes, b"HYLL", strlen(b"HYLL")) != 0:
+    if value.size < SKETCH_HEADER_BYTES or memcmp(value.bytes, b"HYLL", strlen(b"HYLL")) != 0:
         return False
     return value.bytes[4] == 1 or (value.bytes[4] == 0 and value.size == DENSE_BYTES)
 
 
 # ------------------------------------------------------------------------------------------------------------- hashing
 
-cdef uint64_t hashed(Key thing) noexcept nogil:
+cdef uint64_t murmur_hash64a(Key thing) noexcept nogil:
     """MurmurHash64A, the variant of MurmurHash2 for 64-bit machines (A. Appleby)."""
     cdef uint64_t factor = <uint64_t>0xC6A4A7935BD1E995, word, hash_ = SEED ^ thing.size * factor
     cdef const char* at = thing.bytes
@@ -48,10 +48,10 @@ cdef uint64_t hashed(Key thing) noexcept nogil:
     return hash_ ^ hash_ >> 47
 
 
-cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil:
-    cdef uint64_t hash_ = hashed(thing)
+cdef uint32_t hash_to_register(Key thing, uint8_t* rank) noexcept nogil:
+    cdef uint64_t hash_ = murmur_hash64a(thing)
     rank[0] = <uint8_t>(__builtin_ctzll(hash_ >> INDEX_BITS | <uint64_t>1 << (64 - INDEX_BITS)) + 1)
-    return <uint32_t>(hash_ % REGISTERS)
+    return <uint32_t>(hash_ % REGISTER_COUNT)
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
@@ -59,7 +59,7 @@ cdef uint32_t register_of(Key thing, uint8_t* rank) noexcept nogil:
 cdef void merge_dense(uint8_t* registers, const uint8_t* bytes) noexcept nogil:
     """Three bytes hold four registers."""
     cdef uint32_t i, word, k
-    for i in range(0, <uint32_t>REGISTERS, 4):
+    for i in range(0, <uint32_t>REGISTER_COUNT, 4):
         word = bytes[0] | <uint32_t>bytes[1] << 8 | <uint32_t>bytes[2] << 16
         for k in range(4):
             registers[i + k] = max(registers[i + k], <uint8_t>(word >> (6 * k) & 63))
@@ -82,18 +82,18 @@ cdef bint merge_sparse(uint8_t* registers, const uint8_t* bytes, uint32_t size) 
                 return False
             count = (<uint32_t>(code & 63) << 8 | bytes[at]) + 1
         at += 1
-        if i + count > REGISTERS:
+        if i + count > REGISTER_COUNT:
             return False
         for _k in range(count):
             registers[i] = max(registers[i], rank)
             i += 1
-    return i == REGISTERS
+    return i == REGISTER_COUNT
 
 
 cdef bint hyperloglog_merge(uint8_t* registers, Key value) noexcept nogil:
-    cdef const uint8_t* bytes = <const uint8_t*>value.bytes + SKETCH_HEAD
+    cdef const uint8_t* bytes = <const uint8_t*>value.bytes + SKETCH_HEADER_BYTES
     if not is_dense(value):
-        return merge_sparse(registers, bytes, value.size - SKETCH_HEAD)
+        return merge_sparse(registers, bytes, value.size - SKETCH_HEADER_BYTES)
     merge_dense(registers, bytes)
     return True
 
@@ -126,10 +126,10 @@ cdef double tau(double x) noexcept nogil:
 
 cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil:
     cdef uint32_t counts[64]
-    cdef double all = REGISTERS, z
+    cdef double all = REGISTER_COUNT, z
     cdef uint32_t i
     memset(counts, 0, sizeof(counts))
-    for i in range(<uint32_t>REGISTERS):
+    for i in range(<uint32_t>REGISTER_COUNT):
         counts[registers[i]] += 1
     z = all * tau((all - counts[MAX_RANK]) / all)
     i = MAX_RANK - 1
@@ -142,8 +142,8 @@ cdef uint64_t hyperloglog_estimate(const uint8_t* registers) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- writing
 
-cdef void write_head(Vec[char]* into, bint dense) noexcept nogil:
-    cdef char head[SKETCH_HEAD]
+cdef void write_sketch_header(Vec[char]* into, bint dense) noexcept nogil:
+    cdef char head[SKETCH_HEADER_BYTES]
     memset(head, 0, sizeof(head))
     copy_literal(head, b"HYLL")
     head[4] = 0 if dense else 1
@@ -152,7 +152,7 @@ cdef void write_head(Vec[char]* into, bint dense) noexcept nogil:
     into.put(head, sizeof(head))
 
 
-cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil:
+cdef void hyperloglog_pack_group(const uint8_t* registers, uint32_t group, char* into) noexcept nogil:
     cdef const uint8_t* four = registers + 4 * group
     cdef uint32_t word = four[0] | <uint32_t>four[1] << 6 | <uint32_t>four[2] << 12 | <uint32_t>four[3] << 18
     memcpy(into, &word, 3)
@@ -161,24 +161,24 @@ cdef void hyperloglog_group(const uint8_t* registers, uint32_t group, char* into
 cdef void write_dense(const uint8_t* registers, Vec[char]* into) noexcept nogil:
     cdef uint32_t i
     cdef char group[3]
-    write_head(into, True)
-    for i in range(<uint32_t>REGISTERS // 4):
-        hyperloglog_group(registers, i, group)
+    write_sketch_header(into, True)
+    for i in range(<uint32_t>REGISTER_COUNT // 4):
+        hyperloglog_pack_group(registers, i, group)
         into.put(group, sizeof(group))
 
 
 cdef bint write_sparse(const uint8_t* registers, Vec[char]* into) noexcept nogil:
-    """Write the sparse encoding. Returns False if it would be too long, or if a register exceeds SPARSE_RANK."""
+    """Write the sparse encoding. Returns False if it would be too long, or if a register exceeds MAX_SPARSE_RANK."""
     cdef uint32_t i = 0, count, most
     cdef uint8_t rank
-    write_head(into, False)
-    while i < REGISTERS:
+    write_sketch_header(into, False)
+    while i < REGISTER_COUNT:
         rank = registers[i]
-        most = 4 if rank else REGISTERS
+        most = 4 if rank else REGISTER_COUNT
         count = 1
-        while count < most and i + count < REGISTERS and registers[i + count] == rank:
+        while count < most and i + count < REGISTER_COUNT and registers[i + count] == rank:
             count += 1
-        if rank > SPARSE_RANK or into.size + 2 > SPARSE_BYTES:
+        if rank > MAX_SPARSE_RANK or into.size + 2 > MAX_SPARSE_BYTES:
             return False
         if rank:
             into.put_byte(<char>(0x80 | (rank - 1) << 2 | (count - 1)))

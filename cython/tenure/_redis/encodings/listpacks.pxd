@@ -13,7 +13,7 @@ cdef struct ListpackItem:
     int64_t number
     char text[24]               # the integer as text, filled in by `listpack_bytes`
 
-cdef void listpack_begin(Reading* r, Key bytes) noexcept nogil
-cdef bint listpack_next(Reading* r, ListpackItem* item) noexcept nogil  # False at the end, or if the listpack is corrupt
-cdef int64_t listpack_number(Reading* r) noexcept nogil                 # the next element, which must be a number
-cdef Key listpack_bytes(ListpackItem* item) noexcept nogil              # valid until the item is moved
+cdef void listpack_begin(RdbReader* r, Key bytes) noexcept nogil
+cdef bint listpack_next(RdbReader* r, ListpackItem* item) noexcept nogil  # False at the end, or if the listpack is corrupt
+cdef int64_t listpack_next_number(RdbReader* r) noexcept nogil            # the next element, which must be a number
+cdef Key listpack_bytes(ListpackItem* item) noexcept nogil                # valid until the item is moved

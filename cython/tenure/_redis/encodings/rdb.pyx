@@ -4,73 +4,73 @@ from libc.stdint cimport UINT32_MAX, int8_t, int16_t, int32_t, int64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset
 
-from tenure._redis.compiled cimport encode_integer
-from tenure._store.state.compiled cimport MAX_VALUE
-from tenure._store.tree.compiled cimport swapped64
+from tenure._redis.compiled cimport format_redis_integer
+from tenure._store.state.compiled cimport MAX_VALUE_BYTES
+from tenure._store.tree.compiled cimport byteswap64
 
-cdef uint64_t remainders[256]               # the table of CRC-64/Jones, lowest bit first
+cdef uint64_t crc_table[256]                # the table of CRC-64/Jones, lowest bit first
 
 
-cdef void fill_remainders() noexcept nogil:
+cdef void fill_crc_table() noexcept nogil:
     cdef uint64_t value
     cdef uint32_t i, _k
     for i in range(256):
         value = i
         for _k in range(8):
             value = value >> 1 ^ (<uint64_t>0x95AC9329AC4BC9B5 if value & 1 else 0)
-        remainders[i] = value
+        crc_table[i] = value
 
 
-fill_remainders()
+fill_crc_table()
 
 
-cdef uint64_t continue_checksum(uint64_t value, const char* bytes, uint64_t size) noexcept nogil:
+cdef uint64_t update_checksum(uint64_t value, const char* bytes, uint64_t size) noexcept nogil:
     cdef uint64_t i
     for i in range(size):
-        value = remainders[(value ^ <uint8_t>bytes[i]) & 0xFF] ^ value >> 8
+        value = crc_table[(value ^ <uint8_t>bytes[i]) & 0xFF] ^ value >> 8
     return value
 
 
 cdef uint64_t checksum(const char* bytes, uint64_t size) noexcept nogil:
-    return continue_checksum(0, bytes, size)
+    return update_checksum(0, bytes, size)
 
 
 cdef int payload_version(Key payload) noexcept nogil:
     cdef uint64_t stored
     cdef int version = 0
-    if payload.size < FOOT_BYTES:
+    if payload.size < FOOTER_BYTES:
         return -1
-    memcpy(&version, payload.bytes + payload.size - FOOT_BYTES, 2)
+    memcpy(&version, payload.bytes + payload.size - FOOTER_BYTES, 2)
     memcpy(&stored, payload.bytes + payload.size - 8, 8)
     return version if checksum(payload.bytes, payload.size - 8) == stored else -1
 
 
 # ------------------------------------------------------------------------------------------------------------- reading
 
-cdef void reading_begin(Reading* r, Key bytes) noexcept nogil:
-    memset(r, 0, sizeof(Reading))
+cdef void rdb_reader_init(RdbReader* r, Key bytes) noexcept nogil:
+    memset(r, 0, sizeof(RdbReader))
     r.at = <const uint8_t*>bytes.bytes
     r.end = r.at + bytes.size
-    r.most = MAX_VALUE
+    r.max_string_bytes = MAX_VALUE_BYTES
 
 
-cdef void reading_release(Reading* r) noexcept nogil:
+cdef void rdb_reader_release(RdbReader* r) noexcept nogil:
     cdef size_t i
-    for i in range(r.unpacked.size):
-        free(r.unpacked.data[i])
-    r.unpacked.release()
+    for i in range(r.decoded_strings.size):
+        free(r.decoded_strings.data[i])
+    r.decoded_strings.release()
 
 
-cdef const uint8_t* read_bytes(Reading* r, uint64_t size) noexcept nogil:
+cdef const uint8_t* read_bytes(RdbReader* r, uint64_t size) noexcept nogil:
     cdef const uint8_t* bytes = r.at
-    if r.bad or size > <uint64_t>(r.end - r.at):
-        r.bad = True
+    if r.failed or size > <uint64_t>(r.end - r.at):
+        r.failed = True
         return NULL
     r.at += size
     return bytes
 
 
-cdef uint64_t read_little(Reading* r, uint32_t bytes) noexcept nogil:
+cdef uint64_t read_little_endian(RdbReader* r, uint32_t bytes) noexcept nogil:
     cdef const uint8_t* at = read_bytes(r, bytes)
     cdef uint64_t value = 0
     if at != NULL:
@@ -78,35 +78,35 @@ cdef uint64_t read_little(Reading* r, uint32_t bytes) noexcept nogil:
     return value
 
 
-cdef uint64_t read_length_after(Reading* r, uint8_t first) noexcept nogil:
+cdef uint64_t read_length_rest(RdbReader* r, uint8_t first) noexcept nogil:
     if first >> 6 == 0:
         return first
     if first >> 6 == 1:
-        return <uint64_t>(first & 63) << 8 | read_little(r, 1)
+        return <uint64_t>(first & 63) << 8 | read_little_endian(r, 1)
     if first == 0x80:
-        return swapped64(read_little(r, 4)) >> 32
+        return byteswap64(read_little_endian(r, 4)) >> 32
     if first == 0x81:
-        return swapped64(read_little(r, 8))
-    r.bad = True
+        return byteswap64(read_little_endian(r, 8))
+    r.failed = True
     return 0
 
 
-cdef uint64_t read_length(Reading* r) noexcept nogil:
-    return read_length_after(r, <uint8_t>read_little(r, 1))
+cdef uint64_t read_length(RdbReader* r) noexcept nogil:
+    return read_length_rest(r, <uint8_t>read_little_endian(r, 1))
 
 
-cdef char* allocate(Reading* r, uint64_t size) noexcept nogil:
-    cdef char* bytes = <char*>malloc(size + 1) if size <= r.most else NULL
-    if size > r.most:
-        r.too_large = size
-    if bytes == NULL or not r.unpacked.push(bytes):
+cdef char* allocate_string(RdbReader* r, uint64_t size) noexcept nogil:
+    cdef char* bytes = <char*>malloc(size + 1) if size <= r.max_string_bytes else NULL
+    if size > r.max_string_bytes:
+        r.rejected_size = size
+    if bytes == NULL or not r.decoded_strings.push(bytes):
         free(bytes)
-        r.bad = True
+        r.failed = True
         return NULL
     return bytes
 
 
-cdef bint unpack(const uint8_t* at, const uint8_t* end, char* into, uint64_t size) noexcept nogil:
+cdef bint lzf_decompress(const uint8_t* at, const uint8_t* end, char* into, uint64_t size) noexcept nogil:
     """Decompress LZF, which consists of literal runs and back references.
 
     Returns False if the input is corrupt or does not yield exactly `size` bytes.
@@ -144,40 +144,40 @@ cdef bint unpack(const uint8_t* at, const uint8_t* end, char* into, uint64_t siz
     return done == size
 
 
-cdef Key read_packed(Reading* r) noexcept nogil:
+cdef Key read_compressed(RdbReader* r) noexcept nogil:
     cdef uint64_t packed = read_length(r), size = read_length(r)
     cdef const uint8_t* bytes = read_bytes(r, packed)
-    cdef char* into = allocate(r, size) if bytes != NULL else NULL
+    cdef char* into = allocate_string(r, size) if bytes != NULL else NULL
     cdef Key string
-    if into == NULL or not unpack(bytes, bytes + packed, into, size):
-        r.bad = True
+    if into == NULL or not lzf_decompress(bytes, bytes + packed, into, size):
+        r.failed = True
         return Key(b"", 0)
     string.bytes = into
     string.size = <uint32_t>size
     return string
 
 
-cdef Key read_number(Reading* r, uint8_t kind) noexcept nogil:
-    cdef char* into = allocate(r, 24)
-    cdef uint64_t bits = read_little(r, 1 << kind)
+cdef Key read_number(RdbReader* r, uint8_t kind) noexcept nogil:
+    cdef char* into = allocate_string(r, 24)
+    cdef uint64_t bits = read_little_endian(r, 1 << kind)
     cdef int64_t value = <int8_t>bits if kind == 0 else <int16_t>bits if kind == 1 else <int32_t>bits
     cdef Key string
     if into == NULL:
         return Key(b"", 0)
     string.bytes = into
-    string.size = encode_integer(value, into)
+    string.size = format_redis_integer(value, into)
     return string
 
 
-cdef Key read_string(Reading* r) noexcept nogil:
-    cdef uint8_t first = <uint8_t>read_little(r, 1)
+cdef Key read_string(RdbReader* r) noexcept nogil:
+    cdef uint8_t first = <uint8_t>read_little_endian(r, 1)
     cdef uint64_t size
     cdef Key string
     if first == 0xC3:
-        return read_packed(r)
+        return read_compressed(r)
     if 0xC0 <= first <= 0xC2:
         return read_number(r, first & 3)
-    size = read_length_after(r, first)
+    size = read_length_rest(r, first)
     string.bytes = <const char*>read_bytes(r, size)
     string.size = <uint32_t>size
     return string if string.bytes != NULL else Key(b"", 0)
@@ -185,14 +185,14 @@ cdef Key read_string(Reading* r) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------- writing
 
-cdef void write_bytes(Writing* w, const void* bytes, uint64_t size) noexcept nogil:
+cdef void write_bytes(RdbWriter* w, const void* bytes, uint64_t size) noexcept nogil:
     # The result becomes a `Key` or a listpack, whose sizes have 32 bits.
-    w.lost = w.lost or w.bytes.size + size > UINT32_MAX or not w.bytes.append(bytes, size)
+    w.out_of_memory = w.out_of_memory or w.bytes.size + size > UINT32_MAX or not w.bytes.append(bytes, size)
 
 
-cdef void write_length(Writing* w, uint64_t length) noexcept nogil:
+cdef void write_length(RdbWriter* w, uint64_t length) noexcept nogil:
     cdef uint8_t bytes[9]
-    cdef uint64_t turned = swapped64(length)
+    cdef uint64_t turned = byteswap64(length)
     if length < 64:
         bytes[0] = <uint8_t>length
         write_bytes(w, bytes, 1)
@@ -206,7 +206,7 @@ cdef void write_length(Writing* w, uint64_t length) noexcept nogil:
         write_bytes(w, bytes, 9)
 
 
-cdef void write_string(Writing* w, Key bytes) noexcept nogil:
+cdef void write_string(RdbWriter* w, Key bytes) noexcept nogil:
     write_length(w, bytes.size)
     write_bytes(w, bytes.bytes, bytes.size)
 
@@ -215,7 +215,7 @@ cdef void write_string(Writing* w, Key bytes) noexcept nogil:
 
 def crc64(bytes data not None, uint64_t previous=0) -> int:
     """The RDB checksum of `data`. `previous` is the checksum of the preceding bytes."""
-    return continue_checksum(previous, data, len(data))
+    return update_checksum(previous, data, len(data))
 
 
 def decompress(bytes data not None, uint64_t size) -> bytes:
@@ -224,7 +224,7 @@ def decompress(bytes data not None, uint64_t size) -> bytes:
     cdef bytearray result
     if size <= 88 * <uint64_t>len(data):       # three compressed bytes yield at most 264
         result = bytearray(size)
-        if unpack(begin, begin + len(data), result, size):
+        if lzf_decompress(begin, begin + len(data), result, size):
             return bytes(result)
     raise ValueError("a compressed string is damaged")
 

@@ -7,25 +7,25 @@
 
 namespace tenure {
 
-constexpr std::size_t REMEMBERED_BYTES = 488;  // longer keys are not cached
+constexpr std::size_t MAX_CACHED_KEY_BYTES = 488;  // longer keys are not cached
 
-struct RememberedCursor {
+struct CachedCursor {
     std::atomic<bool> in_use;
     std::uint32_t size;
     std::uint64_t name;
-    char bytes[REMEMBERED_BYTES];
+    char bytes[MAX_CACHED_KEY_BYTES];
 };
 
-static RememberedCursor remembered[4096];  // pages are only allocated when they are used
+static CachedCursor remembered[4096];  // pages are only allocated when they are used
 
-inline RememberedCursor* cursor_enter(std::uint64_t name) noexcept {
-    RememberedCursor* slot = &remembered[(name >> 24) % 4096];
+inline CachedCursor* lock_cursor_slot(std::uint64_t name) noexcept {
+    CachedCursor* slot = &remembered[(name >> 24) % 4096];
     return slot->in_use.exchange(true, std::memory_order_acquire) ? nullptr : slot;
 }
 
-inline void cursor_remember(std::uint64_t name, const char* bytes, std::uint32_t size) noexcept {
-    if (size > REMEMBERED_BYTES) return;
-    RememberedCursor* slot = cursor_enter(name);
+inline void cursor_cache_put(std::uint64_t name, const char* bytes, std::uint32_t size) noexcept {
+    if (size > MAX_CACHED_KEY_BYTES) return;
+    CachedCursor* slot = lock_cursor_slot(name);
     if (slot == nullptr) return;
     slot->name = name;
     slot->size = size;
@@ -34,8 +34,8 @@ inline void cursor_remember(std::uint64_t name, const char* bytes, std::uint32_t
 }
 
 // Copies the cursor's key to `into`. Returns false if the key is not in the cache, or its slot is in use.
-inline bool cursor_recall(std::uint64_t name, char* into, std::uint32_t* size) noexcept {
-    RememberedCursor* slot = cursor_enter(name);
+inline bool cursor_cache_get(std::uint64_t name, char* into, std::uint32_t* size) noexcept {
+    CachedCursor* slot = lock_cursor_slot(name);
     if (slot == nullptr) return false;
     const bool known = slot->name == name;
     if (known) {
@@ -46,8 +46,8 @@ inline bool cursor_recall(std::uint64_t name, char* into, std::uint32_t* size) n
     return known;
 }
 
-inline void cursors_forget() noexcept {
-    for (RememberedCursor& slot : remembered) slot.name = 0;
+inline void cursor_cache_clear() noexcept {
+    for (CachedCursor& slot : remembered) slot.name = 0;
 }
 
 }  // namespace tenure

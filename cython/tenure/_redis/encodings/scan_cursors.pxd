@@ -13,7 +13,7 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._store.tree.compiled cimport Cursor, Key
 
-cdef uint64_t scan_cursor(const char* base, uint32_t root, Key key) noexcept nogil
+cdef uint64_t make_scan_cursor(const char* base, uint32_t root, Key key) noexcept nogil
 # Seeks to the key of the scan cursor `name`, but not before `begin`. Cursor 0, or one that cannot be found, seeks to the
 # first key from `begin` on. `shape` is the layout of this tree's keys (`node.pxd`).
 cdef void scan_seek(

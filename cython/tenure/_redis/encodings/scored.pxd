@@ -14,7 +14,7 @@ from tenure._store.tree.compiled cimport Key
 cdef enum:
     SCORE_BYTES = 8
 
-cdef struct Scored:
+cdef struct ScoredMember:
     Key member
     double score
 
@@ -27,17 +27,17 @@ cdef inline Key member_of(const Element* element) noexcept nogil:
 
 
 cdef double score_of(const Element* element) noexcept nogil
-# `score_order` returns an integer that sorts as the scores do. `encode_order` writes that integer as 8 bytes.
-cdef uint64_t score_order(double score) noexcept nogil
-cdef void encode_order(uint64_t order, char* into) noexcept nogil
+# `sortable_score` returns an integer that sorts as the scores do. `encode_sortable_score` writes that integer as 8 bytes.
+cdef uint64_t sortable_score(double score) noexcept nogil
+cdef void encode_sortable_score(uint64_t order, char* into) noexcept nogil
 
 # Puts a member into the sorted set at `key`. Returns False if the store is full.
-cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil
+cdef bint put_scored_member(Call* c, Key key, Key member, double score) noexcept nogil
 # Sorts by score, then by member.
-cdef void sort_scored(Vec[Scored]* found) noexcept nogil
+cdef void sort_scored_members(Vec[ScoredMember]* found) noexcept nogil
 # Replaces the key with a sorted set of these members, which may point into its old value. An empty set deletes it.
 # Replies with the count.
-cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogil
+cdef void store_scored_members(Call* c, Key key, const Vec[ScoredMember]* found) noexcept nogil
 # Reply with an array of members, and with their scores if `scores` is set. In RESP3, each pair is a nested array.
 cdef void reply_scored_header(Call* c, uint64_t count, bint scores) noexcept nogil
-cdef void reply_scored(Call* c, Key member, double score, bint scores) noexcept nogil
+cdef void reply_scored_member(Call* c, Key member, double score, bint scores) noexcept nogil

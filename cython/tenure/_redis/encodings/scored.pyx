@@ -3,28 +3,28 @@
 from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcpy, memset
 
-from tenure._redis.compiled cimport changed, reply_array, reply_bulk, reply_float, reply_integer
+from tenure._redis.compiled cimport record_write_result, reply_array, reply_bulk, reply_float, reply_integer
 from tenure._store.state.compiled cimport TYPE_SORTED_SET, drop_key, put_element
-from tenure._store.tree.compiled cimport key_compare, swapped64
+from tenure._store.tree.compiled cimport byteswap64, key_compare
 
 cdef extern from "<algorithm>" namespace "std" nogil:
-    void sort(Scored* begin, Scored* end, bint (*before)(Scored a, Scored b) noexcept nogil) noexcept
+    void sort(ScoredMember* begin, ScoredMember* end, bint (*before)(ScoredMember a, ScoredMember b) noexcept nogil) noexcept
 
 cdef enum:
-    SHORT_MEMBER = 248
+    SHORT_MEMBER_BYTES = 248
 
-cdef uint64_t SIGN = <uint64_t>1 << 63
+cdef uint64_t SIGN_BIT = <uint64_t>1 << 63
 
 
-cdef uint64_t score_order(double score) noexcept nogil:
+cdef uint64_t sortable_score(double score) noexcept nogil:
     cdef uint64_t bits
     score += 0.0                # turns negative zero into positive zero
     memcpy(&bits, &score, SCORE_BYTES)
-    return ~bits if bits & SIGN else bits | SIGN
+    return ~bits if bits & SIGN_BIT else bits | SIGN_BIT
 
 
-cdef void encode_order(uint64_t order, char* into) noexcept nogil:
-    order = swapped64(order)
+cdef void encode_sortable_score(uint64_t order, char* into) noexcept nogil:
+    order = byteswap64(order)
     memcpy(into, &order, SCORE_BYTES)
 
 
@@ -32,37 +32,38 @@ cdef double score_of(const Element* element) noexcept nogil:
     cdef uint64_t bits
     cdef double score
     memcpy(&bits, element.key.bytes, SCORE_BYTES)
-    bits = swapped64(bits)
-    bits = bits ^ SIGN if bits & SIGN else ~bits
+    bits = byteswap64(bits)
+    bits = bits ^ SIGN_BIT if bits & SIGN_BIT else ~bits
     memcpy(&score, &bits, SCORE_BYTES)
     return score
 
 
-cdef bint put_scored(Call* c, Key key, Key member, double score) noexcept nogil:
-    cdef char short_one[SCORE_BYTES + SHORT_MEMBER]
+cdef bint put_scored_member(Call* c, Key key, Key member, double score) noexcept nogil:
+    cdef char short_one[SCORE_BYTES + SHORT_MEMBER_BYTES]
     cdef char order[SCORE_BYTES]
     cdef Vec[char] element
     cdef bint done
-    if member.size > SHORT_MEMBER:
+    if member.size > SHORT_MEMBER_BYTES:
         memset(&element, 0, sizeof(element))
     else:
         element.borrow(short_one, sizeof(short_one))
-    encode_order(score_order(score), order)
-    done = changed(c, element.append(order, SCORE_BYTES) and element.append(member.bytes, member.size) and put_element(
-        &c.store.head, c.database, key, TYPE_SORTED_SET, Key(element.data, <uint32_t>element.size), Key(b"", 0)))
+    encode_sortable_score(sortable_score(score), order)
+    done = record_write_result(
+        c, element.append(order, SCORE_BYTES) and element.append(member.bytes, member.size) and put_element(
+            &c.store.head, c.database, key, TYPE_SORTED_SET, Key(element.data, <uint32_t>element.size), Key(b"", 0)))
     element.release()
     return done
 
 
-cdef bint comes_before(Scored a, Scored b) noexcept nogil:
+cdef bint scored_member_less(ScoredMember a, ScoredMember b) noexcept nogil:
     return a.score < b.score or (a.score == b.score and key_compare(a.member, b.member) < 0)
 
 
-cdef void sort_scored(Vec[Scored]* found) noexcept nogil:
-    sort(found.data, found.data + found.size, comes_before)
+cdef void sort_scored_members(Vec[ScoredMember]* found) noexcept nogil:
+    sort(found.data, found.data + found.size, scored_member_less)
 
 
-cdef bint copy_members(const Vec[Scored]* found, Vec[char]* copies) noexcept nogil:
+cdef bint copy_members(const Vec[ScoredMember]* found, Vec[char]* copies) noexcept nogil:
     cdef uint64_t bytes = 0, i
     for i in range(found.size):
         bytes += found.data[i].member.size
@@ -73,16 +74,19 @@ cdef bint copy_members(const Vec[Scored]* found, Vec[char]* copies) noexcept nog
     return not copies.failed
 
 
-cdef void store_scored(Call* c, Key key, const Vec[Scored]* found) noexcept nogil:
+cdef void store_scored_members(Call* c, Key key, const Vec[ScoredMember]* found) noexcept nogil:
     cdef Vec[char] copies
     cdef Key member
     cdef uint64_t i
     memset(&copies, 0, sizeof(copies))
-    if changed(c, copy_members(found, &copies)) and changed(c, drop_key(&c.store.head, c.database, key)):
+    if (
+        record_write_result(c, copy_members(found, &copies))
+        and record_write_result(c, drop_key(&c.store.head, c.database, key))
+    ):
         member.bytes = copies.data
         for i in range(found.size):
             member.size = found.data[i].member.size
-            if not put_scored(c, key, member, found.data[i].score):
+            if not put_scored_member(c, key, member, found.data[i].score):
                 break
             member.bytes += member.size
         reply_integer(c, <int64_t>found.size)
@@ -93,7 +97,7 @@ cdef void reply_scored_header(Call* c, uint64_t count, bint scores) noexcept nog
     reply_array(c, count * 2 if scores and c.protocol != 3 else count)
 
 
-cdef void reply_scored(Call* c, Key member, double score, bint scores) noexcept nogil:
+cdef void reply_scored_member(Call* c, Key member, double score, bint scores) noexcept nogil:
     if scores and c.protocol == 3:
         reply_array(c, 2)
     reply_bulk(c, member)

@@ -4,14 +4,14 @@ from libc.stdint cimport uint8_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 cdef enum:
-    BLOCK = 64
+    SHA1_BLOCK_BYTES = 64
 
 
-cdef inline uint32_t turned(uint32_t word, int bits) noexcept nogil:
+cdef inline uint32_t rotate_left(uint32_t word, int bits) noexcept nogil:
     return (word << bits) | (word >> (32 - bits))
 
 
-cdef void add_block(uint32_t* h, const uint8_t* block) noexcept nogil:
+cdef void sha1_compress(uint32_t* h, const uint8_t* block) noexcept nogil:
     cdef uint32_t w[80]
     cdef uint32_t a = h[0], b = h[1], c = h[2], d = h[3], e = h[4], next_
     cdef int t
@@ -19,9 +19,9 @@ cdef void add_block(uint32_t* h, const uint8_t* block) noexcept nogil:
         w[t] = <uint32_t>block[4 * t] << 24 | <uint32_t>block[4 * t + 1] << 16
         w[t] |= <uint32_t>block[4 * t + 2] << 8 | block[4 * t + 3]
     for t in range(16, 80):
-        w[t] = turned(w[t - 3] ^ w[t - 8] ^ w[t - 14] ^ w[t - 16], 1)
+        w[t] = rotate_left(w[t - 3] ^ w[t - 8] ^ w[t - 14] ^ w[t - 16], 1)
     for t in range(80):
-        next_ = turned(a, 5) + e + w[t]
+        next_ = rotate_left(a, 5) + e + w[t]
         if t < 20:
             next_ += ((b & c) | (~b & d)) + <uint32_t>0x5A827999
         elif t < 40:
@@ -32,7 +32,7 @@ cdef void add_block(uint32_t* h, const uint8_t* block) noexcept nogil:
             next_ += (b ^ c ^ d) + <uint32_t>0xCA62C1D6
         e = d
         d = c
-        c = turned(b, 30)
+        c = rotate_left(b, 30)
         b = a
         a = next_
     h[0] += a
@@ -42,9 +42,9 @@ cdef void add_block(uint32_t* h, const uint8_t* block) noexcept nogil:
     h[4] += e
 
 
-cdef void sha1_text(const char* bytes, size_t size, char* into) noexcept nogil:
+cdef void sha1_hex(const char* bytes, size_t size, char* into) noexcept nogil:
     cdef uint32_t h[5]
-    cdef uint8_t last[2 * BLOCK]
+    cdef uint8_t last[2 * SHA1_BLOCK_BYTES]
     cdef size_t at = 0, rest, padded
     cdef int i
     h[0] = <uint32_t>0x67452301
@@ -52,18 +52,18 @@ cdef void sha1_text(const char* bytes, size_t size, char* into) noexcept nogil:
     h[2] = <uint32_t>0x98BADCFE
     h[3] = <uint32_t>0x10325476
     h[4] = <uint32_t>0xC3D2E1F0
-    while size - at >= BLOCK:
-        add_block(h, <const uint8_t*>bytes + at)
-        at += BLOCK
+    while size - at >= SHA1_BLOCK_BYTES:
+        sha1_compress(h, <const uint8_t*>bytes + at)
+        at += SHA1_BLOCK_BYTES
     rest = size - at
-    padded = BLOCK if rest < BLOCK - 8 else 2 * BLOCK
+    padded = SHA1_BLOCK_BYTES if rest < SHA1_BLOCK_BYTES - 8 else 2 * SHA1_BLOCK_BYTES
     memset(last, 0, sizeof(last))
     memcpy(last, bytes + at, rest)
     last[rest] = 0x80
     for i in range(8):
         last[padded - 1 - i] = <uint8_t>(<uint64_t>size * 8 >> (8 * i))
-    add_block(h, last)
-    if padded > BLOCK:
-        add_block(h, last + BLOCK)
+    sha1_compress(h, last)
+    if padded > SHA1_BLOCK_BYTES:
+        sha1_compress(h, last + SHA1_BLOCK_BYTES)
     for i in range(40):
         into[i] = b"0123456789abcdef"[(h[i // 8] >> (28 - 4 * (i % 8))) & 15]

@@ -14,42 +14,42 @@
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._redis.compiled cimport Call
-from tenure._store.state.compiled cimport Element, Walk
+from tenure._store.state.compiled cimport Element, ElementWalk
 from tenure._store.tree.compiled cimport Item, Key
 
-cdef enum Kind:
+cdef enum RecordKind:
     HEAD_RECORD = 0
     ENTRY_RECORD = 1
     GROUP_RECORD = 2
     CONSUMER_RECORD = 3
-    NAME_RECORD = 4
+    CONSUMER_NAME_RECORD = 4
     PENDING_RECORD = 5
-    HELD_RECORD = 6
+    CONSUMER_PENDING_RECORD = 6
 
-cdef struct Id:
+cdef struct StreamId:
     uint64_t ms
     uint64_t sequence
 
 # The next four structs are stored byte for byte, and have no padding.
 cdef struct StreamHead:
-    Id last
-    Id deleted                  # the highest id that XDEL removed
-    uint64_t added              # the number of entries ever added
-    uint64_t groups             # the number of consumer groups ever created
+    StreamId last_id
+    StreamId max_deleted_id     # the highest id that XDEL removed
+    uint64_t entries_added      # the number of entries ever added
+    uint64_t groups_created     # the number of consumer groups ever created
 
-cdef struct Group:
-    Id last                     # the last delivered id
-    int64_t read                # entries-read: the number of entries up to `last`; -1 if unknown
+cdef struct ConsumerGroup:
+    StreamId last_delivered_id  # the last delivered id
+    int64_t entries_read        # entries-read: the number of entries up to `last_delivered_id`; -1 if unknown
     uint32_t number
-    uint32_t consumers          # the number of consumers ever created
+    uint32_t consumers_created  # the number of consumers ever created
 
 cdef struct Consumer:
     int64_t seen_ms
     uint64_t number
 
-cdef struct Pending:
+cdef struct PendingEntry:
     int64_t delivered_ms
-    int64_t deliveries
+    int64_t delivery_count
     uint64_t consumer
 
 cdef struct Stream:
@@ -65,54 +65,55 @@ cdef struct RecordKey:
 
 # ---- ids
 
-cdef inline int id_compare(Id a, Id b) noexcept nogil:
+cdef inline int id_compare(StreamId a, StreamId b) noexcept nogil:
     if a.ms != b.ms:
         return -1 if a.ms < b.ms else 1
     return -1 if a.sequence < b.sequence else a.sequence > b.sequence
 
-cdef inline bint id_is_zero(Id id) noexcept nogil:
+cdef inline bint id_is_zero(StreamId id) noexcept nogil:
     return id.ms == 0 and id.sequence == 0
 
-cdef Id id_of(uint64_t ms, uint64_t sequence) noexcept nogil
-cdef bint id_step(Id* id, bint back) noexcept nogil             # moves to the next or previous id; False if there is none
-cdef void reply_id(Call* c, Id id) noexcept nogil
+cdef StreamId make_stream_id(uint64_t ms, uint64_t sequence) noexcept nogil
+cdef bint id_step(StreamId* id, bint back) noexcept nogil       # moves to the next or previous id; False if there is none
+cdef void reply_id(Call* c, StreamId id) noexcept nogil
 # Parses `ms-sequence` or `ms`. `sequence` is the default for the second form.
-cdef bint parse_id(Key text, uint64_t sequence, Id* id) noexcept nogil
-cdef bint take_id(Call* c, Key text, Id* id) noexcept nogil     # replies with an error and returns False if the id is invalid
+cdef bint parse_id(Key text, uint64_t sequence, StreamId* id) noexcept nogil
+# replies with an error and returns False if the id is invalid
+cdef bint parse_id_or_reply(Call* c, Key text, StreamId* id) noexcept nogil
 # Parses a bound of a range: `-`, `+`, an id, or `(` and an id for an exclusive bound.
-cdef bint take_bound(Call* c, Key text, bint begins, Id* id) noexcept nogil
+cdef bint parse_id_bound(Call* c, Key text, bint begins, StreamId* id) noexcept nogil
 
 # ---- keys of records
 
-cdef RecordKey kind_key(Kind kind) noexcept nogil
-cdef RecordKey entry_key(Id id) noexcept nogil
+cdef RecordKey kind_key(RecordKind kind) noexcept nogil
+cdef RecordKey entry_key(StreamId id) noexcept nogil
 # The prefix of a group's records.
-cdef RecordKey group_key(Kind kind, uint64_t group) noexcept nogil
-cdef RecordKey consumer_key(Kind kind, uint64_t group, uint64_t consumer) noexcept nogil
-cdef RecordKey pending_key(uint64_t group, Id id) noexcept nogil
-cdef RecordKey held_key(uint64_t group, uint64_t consumer, Id id) noexcept nogil
-cdef Id id_in(const Element* element) noexcept nogil            # the id at the end of a key
-cdef Key name_in(const Element* element) noexcept nogil         # the name in the key of a group's or a consumer's record
+cdef RecordKey group_key(RecordKind kind, uint64_t group) noexcept nogil
+cdef RecordKey consumer_key(RecordKind kind, uint64_t group, uint64_t consumer) noexcept nogil
+cdef RecordKey pending_key(uint64_t group, StreamId id) noexcept nogil
+cdef RecordKey consumer_pending_key(uint64_t group, uint64_t consumer, StreamId id) noexcept nogil
+cdef StreamId record_id(const Element* element) noexcept nogil  # the id at the end of a key
+cdef Key record_name(const Element* element) noexcept nogil     # the name in the key of a group's or a consumer's record
 
 # ---- reading
 
 # Looks up the stream. If the key has another type, replies WRONGTYPE and returns False.
 cdef bint stream_open(Stream* s, Call* c, Key key) noexcept nogil
 # Like `stream_open`, but a write command counts the hit or miss too.
-cdef bint stream_read(Stream* s, Call* c, Key key) noexcept nogil
+cdef bint stream_open_for_read(Stream* s, Call* c, Key key) noexcept nogil
 cdef bint record_find(const Stream* s, const RecordKey* key, Element* element) noexcept nogil
-cdef uint64_t records_below(const Stream* s, const RecordKey* key) noexcept nogil
+cdef uint64_t count_records_below(const Stream* s, const RecordKey* key) noexcept nogil
 # Counts the records with this prefix.
 cdef uint64_t records_count(const Stream* s, const RecordKey* prefix) noexcept nogil
-cdef void records_seek(const Stream* s, const RecordKey* key, Walk* w) noexcept nogil
+cdef void records_seek(const Stream* s, const RecordKey* key, ElementWalk* w) noexcept nogil
 # The walk's current element, if it has this prefix.
-cdef bint record_at(const Walk* w, const RecordKey* prefix, Element* element) noexcept nogil
+cdef bint record_at(const ElementWalk* w, const RecordKey* prefix, Element* element) noexcept nogil
 cdef uint64_t entries_count(const Stream* s) noexcept nogil
-cdef uint64_t entries_between(const Stream* s, Id first, Id last) noexcept nogil
+cdef uint64_t count_entries_between(const Stream* s, StreamId first, StreamId last) noexcept nogil
 cdef bint entry_at_end(const Stream* s, bint last, Element* element) noexcept nogil     # False if there is no entry
-cdef bint group_find(const Stream* s, Key name, Group* group) noexcept nogil
-cdef bint consumer_find(const Stream* s, const Group* group, Key name, Consumer* consumer) noexcept nogil
-cdef bint pending_find(const Stream* s, uint64_t group, Id id, Pending* pending) noexcept nogil
+cdef bint group_find(const Stream* s, Key name, ConsumerGroup* group) noexcept nogil
+cdef bint consumer_find(const Stream* s, const ConsumerGroup* group, Key name, Consumer* consumer) noexcept nogil
+cdef bint pending_find(const Stream* s, uint64_t group, StreamId id, PendingEntry* pending) noexcept nogil
 
 # ---- changes. These return False if the store is full.
 
@@ -120,15 +121,15 @@ cdef bint record_drop(Stream* s, const RecordKey* key) noexcept nogil
 # Removes the first `count` records with this prefix. There must be at least that many.
 cdef bint records_drop(Stream* s, const RecordKey* prefix, uint64_t count) noexcept nogil
 # Stores `s.head`, and creates the stream if necessary.
-cdef bint head_put(Stream* s) noexcept nogil
-cdef bint entry_put(Stream* s, Id id, const Key* fields, uint32_t count) noexcept nogil
-cdef bint group_put(Stream* s, Key name, const Group* group) noexcept nogil
+cdef bint stream_head_put(Stream* s) noexcept nogil
+cdef bint entry_put(Stream* s, StreamId id, const Key* fields, uint32_t count) noexcept nogil
+cdef bint group_put(Stream* s, Key name, const ConsumerGroup* group) noexcept nogil
 cdef bint group_drop(Stream* s, Key name) noexcept nogil
-cdef bint consumer_drop(Stream* s, const Group* group, Key name) noexcept nogil
+cdef bint consumer_drop(Stream* s, const ConsumerGroup* group, Key name) noexcept nogil
 # Marks the named consumer as seen now, and creates it if necessary.
-cdef bint consumer_seen(Stream* s, Key group_name, Group* group, Key name, Consumer* consumer) noexcept nogil
-cdef bint pending_put(Stream* s, uint64_t group, Id id, const Pending* pending) noexcept nogil
-cdef bint pending_drop(Stream* s, uint64_t group, Id id) noexcept nogil                 # also False if the entry is not pending
+cdef bint consumer_touch(Stream* s, Key group_name, ConsumerGroup* group, Key name, Consumer* consumer) noexcept nogil
+cdef bint pending_put(Stream* s, uint64_t group, StreamId id, const PendingEntry* pending) noexcept nogil
+cdef bint pending_drop(Stream* s, uint64_t group, StreamId id) noexcept nogil           # also False if the entry is not pending
 
 # ---- replies
 

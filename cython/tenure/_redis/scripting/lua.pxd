@@ -1,8 +1,8 @@
 # The Lua C API, loaded at run time from a third-party library.
 #
 # lupa's extension module for LuaJIT exports the whole C API of Lua 5.1, so tenure neither builds nor ships Lua. The library is
-# opened once, when this module is imported. Without the library, `lua.newstate` is null and `lua_missing` says what to install.
-# Any thread may call the API, each with its own Lua state.
+# opened once, when this module is imported. Without the library, `lua.newstate` is null and `lua_missing_error` says what
+# to install. Any thread may call the API, each with its own Lua state.
 #
 # A Lua error unwinds the C stack like an exception. So callers of these functions must hold nothing that needs freeing, and
 # must run inside a protected call or a coroutine.
@@ -56,7 +56,7 @@ cdef struct Lua:
     void (*setallocf)(State* L, Allocate allocate, void* data) noexcept nogil
     int (*sethook)(State* L, Hook hook, int mask, int count) noexcept nogil
     int (*gc)(State* L, int what, int data) noexcept nogil
-    int (*setmode)(State* L, int debug, int mode) noexcept nogil    # luaJIT_setmode
+    int (*setmode)(State* L, int debug, int mode) noexcept nogil  # luaJIT_setmode
     # libraries
     int (*open_base)(State* L) noexcept nogil
     int (*open_table)(State* L) noexcept nogil
@@ -71,7 +71,7 @@ cdef struct Lua:
     int (*yield_)(State* L, int results) noexcept nogil
     int (*isyieldable)(State* L) noexcept nogil
     int (*error)(State* L) noexcept nogil
-    int (*raise_)(State* L, const char* format, ...) noexcept nogil     # luaL_error
+    int (*raise_)(State* L, const char* format, ...) noexcept nogil  # luaL_error
     int (*argument_error)(State* L, int argument, const char* text) noexcept nogil
     int (*type_error)(State* L, int argument, const char* wanted) noexcept nogil
     int (*loadbuffer)(State* L, const char* text, size_t size, const char* name, const char* mode) noexcept nogil

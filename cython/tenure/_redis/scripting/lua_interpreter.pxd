@@ -15,11 +15,11 @@ from tenure._redis.users.compiled cimport User
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
-    SHA_BYTES = 40              # a SHA1 in hexadecimal
-    KEPT_SCRIPTS = 500
-    SLOTS = 2048                # size of the hash tables `by_text` and `by_sha`
-    MAX_STACK = 256 << 10      # the part of the thread's stack that nested calls between C and Lua may use
-    MAX_HELD_NS = 125_000_000  # the limit for a script that cannot pause: in MULTI, or inside a library function
+    SHA_BYTES = 40                      # a SHA1 in hexadecimal
+    MAX_CACHED_SCRIPTS = 500
+    SCRIPT_TABLE_SLOTS = 2048           # size of the hash tables `by_text` and `by_sha`
+    MAX_C_STACK_BYTES = 256 << 10       # the part of the thread's stack that nested calls between C and Lua may use
+    MAX_UNPAUSABLE_NS = 125_000_000     # the limit for a script that cannot pause: in MULTI, or inside a library function
 
 cdef enum ScriptFlags:
     SCRIPT_NO_WRITES = 1 << 0
@@ -27,93 +27,93 @@ cdef enum ScriptFlags:
     SCRIPT_ALLOW_STALE = 1 << 2
     SCRIPT_NO_CLUSTER = 1 << 3
     SCRIPT_CROSS_SLOT = 1 << 4
-    SCRIPT_DECLARED = 1 << 5    # the script declared its flags; Redis is stricter with such scripts
+    SCRIPT_FLAGS_DECLARED = 1 << 5  # the script declared its flags; Redis is stricter with such scripts
 
 cdef struct Script:
     char sha[SHA_BYTES]
     bint is_library             # a library of functions, not a script for EVAL
     uint32_t flags
     int32_t reference           # registry reference to the compiled script, or to a library's table of functions
-    bint writes                 # the script has written before, so it is not tried as a read
-    uint64_t known              # digest of the group's own database when the script was last found there
+    bint has_written            # the script has written before, so it is not tried as a read
+    uint64_t verified_digest    # digest of the group's own database when the script was last found there
     char* text
     uint32_t text_size
 
-cdef enum Outcome:
-    OUTCOME_OPEN = 0
+cdef enum ScriptOutcome:
+    OUTCOME_RUNNING = 0
     OUTCOME_UNDECIDED = 1       # the script ran as a read, and must run again as an atomic write
     OUTCOME_FULL = 2            # the store has no space for the script's writes
-    OUTCOME_LATE = 3            # the script exceeded its time limit
+    OUTCOME_TIME_LIMIT = 3      # the script exceeded its time limit
     OUTCOME_GIVEN_UP = 4        # the script was killed, or its caller gave up
 
 cdef struct Interpreter:
     State* main
-    State* thread               # the coroutine that scripts run in
+    State* thread                         # the coroutine that scripts run in
     int32_t thread_reference
-    int32_t run_reference       # this and the references below are in the Lua registry; see lua_sandbox.pyx
-    int32_t names_reference     # the table that holds the globals of scripts
-    int32_t globals_reference   # the read-only proxy through which scripts see that table
-    int32_t library_reference   # the globals of libraries, which are restricted during FUNCTION LOAD
-    int32_t loading_reference   # the function that turns that restriction on and off
-    Allocate allocate           # Lua's original allocator, which the sandbox calls within its memory limit
-    void* allocate_data
+    int32_t run_reference                 # this and the references below are in the Lua registry; see lua_sandbox.pyx
+    int32_t globals_table_reference       # the table that holds the globals of scripts
+    int32_t globals_proxy_reference       # the read-only proxy through which scripts see that table
+    int32_t library_globals_reference     # the globals of libraries, which are restricted during FUNCTION LOAD
+    int32_t set_loading_reference         # the function that turns that restriction on and off
+    Allocate allocate                     # Lua's original allocator, which the sandbox calls within its memory limit
+    void* allocator_context
     uint64_t used_bytes
     Hook hook
-    uint64_t paced_bytes        # the hook runs often enough for blocks of this size (lua_limits.pyx)
-    bint hurried                # the hook is set to run at the next instruction
-    Interpreter* next           # the next in the list of spare interpreters
+    uint64_t hook_scale_bytes             # the hook runs often enough for blocks of this size (lua_limits.pyx)
+    bint hook_is_immediate                # the hook is set to run at the next instruction
+    Interpreter* next                     # the next in the list of spare interpreters
     Vec[Script] scripts
-    uint16_t by_text[SLOTS]     # each slot is an index into `scripts` plus one, or 0 if empty
-    uint16_t by_sha[SLOTS]
+    uint16_t by_text[SCRIPT_TABLE_SLOTS]  # each slot is an index into `scripts` plus one, or 0 if empty
+    uint16_t by_sha[SCRIPT_TABLE_SLOTS]
     # Settings of cjson, which last as long as a script
     bint json_changed
-    int32_t json_depth
+    int32_t json_encode_depth
     int32_t json_decode_depth
     int32_t json_precision
     int32_t json_sparse_ratio
     int32_t json_sparse_safe
     bint json_sparse_convert
-    int32_t json_invalid        # how NaN and infinity are encoded: 0 raises an error, 1 writes them, 2 writes null
+    int32_t json_encode_invalid           # how NaN and infinity are encoded: 0 raises an error, 1 writes them, 2 writes null
     bint json_decode_invalid
 
     # ---- the running script
     Call* call
-    Call inner
-    Vec[Key] arguments          # the arguments of `inner`
-    Vec[char] numbers           # the text of the arguments that were Lua numbers
+    Call inner_call
+    Vec[Key] arguments          # the arguments of `inner_call`
+    Vec[char] number_texts      # the text of the arguments that were Lua numbers
     Vec[char] reply
     Vec[char] text              # a scratch buffer
-    int32_t function            # registry reference to the script, or to the library table that holds `function_name`
+    int32_t function_reference  # registry reference to the script, or to the library table that holds `function_name`
     Key function_name           # in lower case; valid only until the function starts; empty for EVAL
     Vec[char] name              # the script's name in error messages
-    uint32_t keys_at            # the index of the first key in the call's arguments
+    uint32_t first_key          # the index of the first key in the call's arguments
     uint32_t keys_count
-    uint32_t script             # index into `scripts`
+    uint32_t script_index       # index into `scripts`
     bint has_keys               # KEYS and ARGV are global
     bint read_only
     bint restricted             # the script may do only what `user` is permitted to do
     User user
-    bint allow_full
+    bint allow_oom
     bint was_full               # the store was full when the script began
-    bint wrote
+    bint has_written
     bint failed                 # the script failed, and `text` holds the error
-    Outcome outcome
+    ScriptOutcome outcome
     bint pausing                # the coroutine was suspended because the host needs its thread
     bint stopping               # the script must end but cannot yield, so the hook raises errors until it can
     bint killed                 # SCRIPT KILL or FUNCTION KILL arrived while the script was paused
-    int64_t began_ns
+    int64_t started_ns
     int64_t slice_end_ns
-    int64_t held_from_ns        # the thread's CPU time when `is_held` began to count, or 0
-    uintptr_t stack_at          # the C stack address at which Lua was entered; see `descend`
+    int64_t cpu_start_ns        # the thread's CPU time when `has_run_too_long` began to count, or 0
+    uintptr_t stack_base        # the C stack address at which Lua was entered; see `check_callback_depth`
     uint32_t steps              # work done by long-running functions since the last clock check
     # ---- the library that is being loaded
     bint loading
     Vec[char]* functions        # receives the functions that the library registers; may be null
 
 
-cdef inline void note_stack(Interpreter* i) noexcept nogil:
+cdef inline void record_stack_base(Interpreter* i) noexcept nogil:
     cdef char here
-    i.stack_at = <uintptr_t>&here
+    i.stack_base = <uintptr_t>&here
 
 
 cdef inline Interpreter* interpreter_of(State* L) noexcept nogil:

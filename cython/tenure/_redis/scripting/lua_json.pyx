@@ -1,6 +1,6 @@
 """Implements the `cjson` library for Lua scripts. It writes and reads JSON as lua-cjson 2.1 does.
 
-Output is built in the interpreter's scratch buffer, up to MAX_TEXT bytes. Both encoding and decoding limit the depth of
+Output is built in the interpreter's scratch buffer, up to MAX_JSON_BYTES bytes. Both encoding and decoding limit the depth of
 nesting. A table is encoded as an array if all its keys are positive integers and it is not too sparse.
 """
 
@@ -11,11 +11,11 @@ from libc.stdlib cimport strtod
 from libc.string cimport strcmp, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._redis.compiled cimport encode_integer
+from tenure._redis.compiled cimport format_redis_integer
 
 cdef enum:
-    MAX_TEXT = 64 << 20       # bytes of JSON
-    MAX_SETTING = 1_000_000
+    MAX_JSON_BYTES = 64 << 20  # bytes of JSON
+    MAX_SETTING_VALUE = 1_000_000
     DEFAULT_DEPTH = 1000
     DEFAULT_PRECISION = 14
 
@@ -23,19 +23,19 @@ cdef enum:
 cdef void reset_json(Interpreter* i) noexcept nogil:
     """Restores the default settings after a script changed them."""
     i.json_changed = False
-    i.json_depth = i.json_decode_depth = DEFAULT_DEPTH
+    i.json_encode_depth = i.json_decode_depth = DEFAULT_DEPTH
     i.json_precision = DEFAULT_PRECISION
     i.json_sparse_convert = False
     i.json_sparse_ratio = 2
     i.json_sparse_safe = 10
-    i.json_invalid = 0
+    i.json_encode_invalid = 0
     i.json_decode_invalid = True
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
 
 cdef void put_json(State* L, Interpreter* i, const char* bytes, size_t size) noexcept nogil:
-    if i.text.size + size > MAX_TEXT or not i.text.append(bytes, size):
+    if i.text.size + size > MAX_JSON_BYTES or not i.text.append(bytes, size):
         lua.raise_(L, b"not enough memory")
 
 
@@ -43,7 +43,7 @@ cdef inline void put_json_literal(State* L, Interpreter* i, const char* literal)
     put_json(L, i, literal, strlen(literal))
 
 
-cdef void refuse_to_serialise(State* L, const char* what, const char* why) noexcept nogil:
+cdef void raise_cannot_serialise(State* L, const char* what, const char* why) noexcept nogil:
     lua.raise_(L, b"Cannot serialise %s: %s", what, why)
 
 
@@ -90,14 +90,14 @@ cdef void put_json_number(State* L, Interpreter* i, int at) noexcept nogil:
     cdef double value = lua.tonumber(L, at)
     cdef char text[64]
     if isinf(value) or isnan(value):
-        if i.json_invalid == 0:
-            refuse_to_serialise(L, b"number", b"must not be NaN or Inf")
-        if i.json_invalid == 2:
+        if i.json_encode_invalid == 0:
+            raise_cannot_serialise(L, b"number", b"must not be NaN or Inf")
+        if i.json_encode_invalid == 2:
             put_json_literal(L, i, b"null")
             return
         snprintf(text, sizeof(text), b"%s", b"nan" if isnan(value) else b"inf" if value > 0 else b"-inf")
     elif -1e14 < value < 1e14 and <double><int64_t>value == value and i.json_precision == DEFAULT_PRECISION and value != 0:
-        put_json(L, i, text, encode_integer(<int64_t>value, text))       # the same text, but faster
+        put_json(L, i, text, format_redis_integer(<int64_t>value, text))  # the same text, but faster
         return
     else:
         snprintf(text, sizeof(text), b"%.*g", i.json_precision, value)
@@ -119,7 +119,7 @@ cdef int array_length(State* L, Interpreter* i) noexcept nogil:
         pop(L, 1)
     if i.json_sparse_ratio > 0 and most > <double>count * i.json_sparse_ratio and most > i.json_sparse_safe:
         if not i.json_sparse_convert:
-            refuse_to_serialise(L, b"table", b"excessively sparse array")
+            raise_cannot_serialise(L, b"table", b"excessively sparse array")
         return -1
     return <int>most
 
@@ -156,7 +156,7 @@ cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
             pop(L, 1)
             put_json_literal(L, i, b":")
         else:
-            refuse_to_serialise(L, type_name(type), b"table key must be a number or string")
+            raise_cannot_serialise(L, type_name(type), b"table key must be a number or string")
         put_json_value(L, i, depth)
         pop(L, 1)
     put_json_literal(L, i, b"}")
@@ -165,7 +165,7 @@ cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
 cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
     """Encode the value on top of the stack, without popping it."""
     cdef int type = lua.type(L, -1), count
-    look_up(L, i, 1)
+    count_work(L, i, 1)
     if type == LUA_STRING:
         put_string(L, i)
     elif type == LUA_NUMBER:
@@ -177,7 +177,7 @@ cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
             put_json_literal(L, i, b"false")
     elif type == LUA_TABLE:
         depth += 1
-        if depth > i.json_depth or not lua.checkstack(L, 4):
+        if depth > i.json_encode_depth or not lua.checkstack(L, 4):
             lua.raise_(L, b"Cannot serialise, excessive nesting (%d)", depth)
         count = array_length(L, i)
         if count > 0:
@@ -187,10 +187,10 @@ cdef void put_json_value(State* L, Interpreter* i, int depth) noexcept nogil:
     elif type == LUA_NIL or (type == LUA_POINTER and lua.topointer(L, -1) == NULL):
         put_json_literal(L, i, b"null")
     else:
-        refuse_to_serialise(L, type_name(type), b"type not supported")
+        raise_cannot_serialise(L, type_name(type), b"type not supported")
 
 
-cdef int encode(State* L) noexcept nogil:
+cdef int json_encode(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     if lua.gettop(L) != 1:
         return lua.argument_error(L, 1, b"expected 1 argument")
@@ -213,30 +213,30 @@ token_names[:] = [
     b"T_OBJ_BEGIN", b"T_OBJ_END", b"T_ARR_BEGIN", b"T_ARR_END", b"T_STRING", b"T_NUMBER", b"T_BOOLEAN", b"T_NULL", b"T_COLON",
     b"T_COMMA", b"T_END", b"T_ERROR"]
 
-cdef struct Parse:
+cdef struct JsonParser:
     Interpreter* interpreter
     const char* begin
     const char* at
     const char* end             # points at a zero byte
     JsonToken token
     const char* token_at
-    const char* wrong           # the error message, if the token is TOKEN_ERROR
+    const char* error           # the error message, if the token is TOKEN_ERROR
     double number
     bint value
     int depth
 
 
-cdef void unexpected(State* L, Parse* p, const char* wanted) noexcept nogil:
-    cdef const char* found = p.wrong if p.token == TOKEN_ERROR else token_names[<int>p.token]
+cdef void raise_unexpected_token(State* L, JsonParser* p, const char* wanted) noexcept nogil:
+    cdef const char* found = p.error if p.token == TOKEN_ERROR else token_names[<int>p.token]
     lua.raise_(L, b"Expected %s but found %s at character %d", wanted, found, <int>(p.token_at - p.begin) + 1)
 
 
-cdef void fail(Parse* p, const char* why) noexcept nogil:
+cdef void set_parse_error(JsonParser* p, const char* why) noexcept nogil:
     p.token = TOKEN_ERROR
-    p.wrong = why
+    p.error = why
 
 
-cdef int hexadecimal(const char* text) noexcept nogil:
+cdef int parse_hex4(const char* text) noexcept nogil:
     """Parse four hex digits; -1 if they are invalid."""
     cdef int value = 0, i, digit
     for i in range(4):
@@ -251,7 +251,7 @@ cdef int hexadecimal(const char* text) noexcept nogil:
     return value
 
 
-cdef uint32_t put_letter(char* into, uint32_t code) noexcept nogil:
+cdef uint32_t put_utf8(char* into, uint32_t code) noexcept nogil:
     """Encode a code point as UTF-8. Returns the number of bytes."""
     if code < 0x80:
         into[0] = <char>code
@@ -272,26 +272,26 @@ cdef uint32_t put_letter(char* into, uint32_t code) noexcept nogil:
     return 4
 
 
-cdef bint read_unicode(Parse* p, char* into, uint32_t* size) noexcept nogil:
+cdef bint read_unicode_escape(JsonParser* p, char* into, uint32_t* size) noexcept nogil:
     """Parse the digits after a backslash and a u. A surrogate pair is one character."""
-    cdef int code = hexadecimal(p.at), other
+    cdef int code = parse_hex4(p.at), other
     if code < 0:
         return False
     p.at += 4
     if (code & 0xF800) == 0xD800:
         if code & 0x400 or p.at[0] != c"\\" or p.at[1] != c"u":
             return False
-        other = hexadecimal(p.at + 2)
+        other = parse_hex4(p.at + 2)
         if other < 0 or (other & 0xFC00) != 0xDC00:
             return False
         p.at += 6
         code = 0x10000 + ((code & 0x3FF) << 10 | (other & 0x3FF))
-    size[0] = put_letter(into, <uint32_t>code)
+    size[0] = put_utf8(into, <uint32_t>code)
     return True
 
 
-cdef void read_string(Parse* p) noexcept nogil:
-    """Decode a JSON string into the scratch buffer, whose capacity `decode` has reserved."""
+cdef void read_string(JsonParser* p) noexcept nogil:
+    """Decode a JSON string into the scratch buffer, whose capacity `json_decode` has reserved."""
     cdef Vec[char]* out = &p.interpreter.text
     cdef char encoded[4]
     cdef const char* plain
@@ -305,7 +305,7 @@ cdef void read_string(Parse* p) noexcept nogil:
         letter = p.at[0]
         if letter == 0 and p.at == p.end:
             p.token_at = p.at
-            fail(p, b"unexpected end of string")
+            set_parse_error(p, b"unexpected end of string")
             return
         if letter != c"\\":
             plain = p.at
@@ -318,9 +318,9 @@ cdef void read_string(Parse* p) noexcept nogil:
         if letter == c"u":
             escape = p.at
             p.at += 2
-            if not read_unicode(p, encoded, &size):
+            if not read_unicode_escape(p, encoded, &size):
                 p.token_at = escape
-                fail(p, b"invalid unicode escape code")
+                set_parse_error(p, b"invalid unicode escape code")
                 return
             out.put(encoded, size)
             continue
@@ -338,15 +338,15 @@ cdef void read_string(Parse* p) noexcept nogil:
             out.put_byte(13)
         else:
             p.token_at = p.at
-            fail(p, b"invalid escape code")
+            set_parse_error(p, b"invalid escape code")
             return
         p.at += 2
     p.at += 1
     if out.failed:
-        fail(p, b"not enough memory")
+        set_parse_error(p, b"not enough memory")
 
 
-cdef bint is_unusual_number(const char* at) noexcept nogil:
+cdef bint is_non_json_number(const char* at) noexcept nogil:
     """Whether a number starts here that strtod accepts but JSON forbids: +1, inf, nan, hexadecimal, leading zeros."""
     if at[0] == c"+":
         return True
@@ -360,7 +360,7 @@ cdef bint is_unusual_number(const char* at) noexcept nogil:
         (at[0] | 32) == c"n" and (at[1] | 32) == c"a" and (at[2] | 32) == c"n")
 
 
-cdef void read_number(Parse* p) noexcept nogil:
+cdef void read_number(JsonParser* p) noexcept nogil:
     cdef char* end
     cdef const char* at = p.at
     cdef int64_t whole = 0
@@ -374,12 +374,12 @@ cdef void read_number(Parse* p) noexcept nogil:
         return
     p.number = strtod(p.at, &end)
     if end == p.at:
-        fail(p, b"invalid number")
+        set_parse_error(p, b"invalid number")
     else:
         p.at = end
 
 
-cdef void read_token(Parse* p) noexcept nogil:
+cdef void read_token(JsonParser* p) noexcept nogil:
     cdef char letter
     while p.at[0] == c" " or p.at[0] == c"\t" or p.at[0] == c"\n" or p.at[0] == c"\r":
         p.at += 1
@@ -388,20 +388,20 @@ cdef void read_token(Parse* p) noexcept nogil:
     if letter == c'"':
         read_string(p)
     elif letter == c"-" or c"0" <= letter <= c"9":
-        if not p.interpreter.json_decode_invalid and is_unusual_number(p.at):
-            fail(p, b"invalid number")
+        if not p.interpreter.json_decode_invalid and is_non_json_number(p.at):
+            set_parse_error(p, b"invalid number")
         else:
             read_number(p)
     elif letter == 0:           # a zero byte inside the text also ends it, as in Redis
         p.token = TOKEN_END
-    elif memcmp_word(p.at, b"true") or memcmp_word(p.at, b"false"):
+    elif starts_with_word(p.at, b"true") or starts_with_word(p.at, b"false"):
         p.token = TOKEN_BOOLEAN
         p.value = letter == c"t"
         p.at += strlen(b"true") if p.value else strlen(b"false")
-    elif memcmp_word(p.at, b"null"):
+    elif starts_with_word(p.at, b"null"):
         p.token = TOKEN_NULL
         p.at += strlen(b"null")
-    elif p.interpreter.json_decode_invalid and is_unusual_number(p.at):
+    elif p.interpreter.json_decode_invalid and is_non_json_number(p.at):
         read_number(p)
     else:
         p.at += 1
@@ -419,10 +419,10 @@ cdef void read_token(Parse* p) noexcept nogil:
             p.token = TOKEN_COMMA
         else:
             p.at -= 1
-            fail(p, b"invalid token")
+            set_parse_error(p, b"invalid token")
 
 
-cdef inline bint memcmp_word(const char* at, const char* word) noexcept nogil:
+cdef inline bint starts_with_word(const char* at, const char* word) noexcept nogil:
     """Whether the text at `at` starts with `word`. The text's terminating zero stops the comparison."""
     while word[0] and at[0] == word[0]:
         at += 1
@@ -430,23 +430,23 @@ cdef inline bint memcmp_word(const char* at, const char* word) noexcept nogil:
     return word[0] == 0
 
 
-cdef void deeper(State* L, Parse* p) noexcept nogil:
+cdef void enter_nested(State* L, JsonParser* p) noexcept nogil:
     p.depth += 1
     if p.depth > p.interpreter.json_decode_depth or not lua.checkstack(L, 4):
         lua.raise_(L, b"Found too many nested data structures (%d) at character %d", p.depth, <int>(p.at - p.begin))
 
 
-cdef void push_object(State* L, Parse* p) noexcept nogil:
-    deeper(L, p)
+cdef void push_object(State* L, JsonParser* p) noexcept nogil:
+    enter_nested(L, p)
     lua.createtable(L, 0, 0)
     read_token(p)
     while p.token != TOKEN_OBJECT_END:
         if p.token != TOKEN_STRING:
-            unexpected(L, p, b"object key string")
+            raise_unexpected_token(L, p, b"object key string")
         lua.pushlstring(L, p.interpreter.text.data, p.interpreter.text.size)
         read_token(p)
         if p.token != TOKEN_COLON:
-            unexpected(L, p, b"colon")
+            raise_unexpected_token(L, p, b"colon")
         read_token(p)
         push_json_value(L, p)
         lua.rawset(L, -3)
@@ -454,16 +454,16 @@ cdef void push_object(State* L, Parse* p) noexcept nogil:
         if p.token == TOKEN_OBJECT_END:
             break
         if p.token != TOKEN_COMMA:
-            unexpected(L, p, b"comma or object end")
+            raise_unexpected_token(L, p, b"comma or object end")
         read_token(p)
         if p.token == TOKEN_OBJECT_END:
-            unexpected(L, p, b"object key string")
+            raise_unexpected_token(L, p, b"object key string")
     p.depth -= 1
 
 
-cdef void push_array(State* L, Parse* p) noexcept nogil:
+cdef void push_array(State* L, JsonParser* p) noexcept nogil:
     cdef int count = 0
-    deeper(L, p)
+    enter_nested(L, p)
     lua.createtable(L, 0, 0)
     read_token(p)
     while p.token != TOKEN_ARRAY_END:
@@ -474,14 +474,14 @@ cdef void push_array(State* L, Parse* p) noexcept nogil:
         if p.token == TOKEN_ARRAY_END:
             break
         if p.token != TOKEN_COMMA:
-            unexpected(L, p, b"comma or array end")
+            raise_unexpected_token(L, p, b"comma or array end")
         read_token(p)
         if p.token == TOKEN_ARRAY_END:
-            unexpected(L, p, b"value")
+            raise_unexpected_token(L, p, b"value")
     p.depth -= 1
 
 
-cdef void push_json_value(State* L, Parse* p) noexcept nogil:
+cdef void push_json_value(State* L, JsonParser* p) noexcept nogil:
     """Push the value of the token that was read."""
     if p.token == TOKEN_STRING:
         lua.pushlstring(L, p.interpreter.text.data, p.interpreter.text.size)
@@ -496,11 +496,11 @@ cdef void push_json_value(State* L, Parse* p) noexcept nogil:
     elif p.token == TOKEN_NULL:
         lua.pushlightuserdata(L, NULL)
     else:
-        unexpected(L, p, b"value")
+        raise_unexpected_token(L, p, b"value")
 
 
-cdef int decode(State* L) noexcept nogil:
-    cdef Parse p
+cdef int json_decode(State* L) noexcept nogil:
+    cdef JsonParser p
     cdef size_t size
     cdef int type = lua.type(L, 1)
     if lua.gettop(L) != 1:
@@ -520,7 +520,7 @@ cdef int decode(State* L) noexcept nogil:
     push_json_value(L, &p)
     read_token(&p)
     if p.token != TOKEN_END:
-        unexpected(L, &p, b"the end")
+        raise_unexpected_token(L, &p, b"the end")
     if p.interpreter.text.capacity > 1 << 20:
         p.interpreter.text.release()
     return 1
@@ -528,14 +528,14 @@ cdef int decode(State* L) noexcept nogil:
 
 # ----------------------------------------------------------------------------------------------------------- settings
 
-cdef bint given(State* L, int at) noexcept nogil:
+cdef bint has_argument(State* L, int at) noexcept nogil:
     return lua.gettop(L) >= at and lua.type(L, at) != LUA_NIL
 
 
-cdef int32_t take_json_setting(State* L, int at, int32_t least, int32_t most, int32_t now) noexcept nogil:
+cdef int32_t parse_json_setting(State* L, int at, int32_t least, int32_t most, int32_t now) noexcept nogil:
     cdef double value
     cdef char text[96]
-    if not given(L, at):
+    if not has_argument(L, at):
         return now
     value = lua.tonumber(L, at)
     if lua.type(L, at) != LUA_NUMBER or not least <= value <= most:
@@ -545,8 +545,8 @@ cdef int32_t take_json_setting(State* L, int at, int32_t least, int32_t most, in
     return <int32_t>value
 
 
-cdef bint take_flag(State* L, int at, bint now) noexcept nogil:
-    if not given(L, at):
+cdef bint parse_json_flag(State* L, int at, bint now) noexcept nogil:
+    if not has_argument(L, at):
         return now
     if lua.type(L, at) != LUA_BOOLEAN:
         lua.argument_error(L, at, b"boolean expected")
@@ -556,30 +556,30 @@ cdef bint take_flag(State* L, int at, bint now) noexcept nogil:
 
 cdef int encode_max_depth(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_depth = take_json_setting(L, 1, 1, DEFAULT_DEPTH, i.json_depth)
-    lua.pushnumber(L, i.json_depth)
+    i.json_encode_depth = parse_json_setting(L, 1, 1, DEFAULT_DEPTH, i.json_encode_depth)
+    lua.pushnumber(L, i.json_encode_depth)
     return 1
 
 
 cdef int decode_max_depth(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_decode_depth = take_json_setting(L, 1, 1, DEFAULT_DEPTH, i.json_decode_depth)
+    i.json_decode_depth = parse_json_setting(L, 1, 1, DEFAULT_DEPTH, i.json_decode_depth)
     lua.pushnumber(L, i.json_decode_depth)
     return 1
 
 
 cdef int encode_number_precision(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_precision = take_json_setting(L, 1, 1, DEFAULT_PRECISION, i.json_precision)
+    i.json_precision = parse_json_setting(L, 1, 1, DEFAULT_PRECISION, i.json_precision)
     lua.pushnumber(L, i.json_precision)
     return 1
 
 
 cdef int encode_sparse_array(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_sparse_convert = take_flag(L, 1, i.json_sparse_convert)
-    i.json_sparse_ratio = take_json_setting(L, 2, 0, MAX_SETTING, i.json_sparse_ratio)
-    i.json_sparse_safe = take_json_setting(L, 3, 0, MAX_SETTING, i.json_sparse_safe)
+    i.json_sparse_convert = parse_json_flag(L, 1, i.json_sparse_convert)
+    i.json_sparse_ratio = parse_json_setting(L, 2, 0, MAX_SETTING_VALUE, i.json_sparse_ratio)
+    i.json_sparse_safe = parse_json_setting(L, 3, 0, MAX_SETTING_VALUE, i.json_sparse_safe)
     lua.pushboolean(L, i.json_sparse_convert)
     lua.pushnumber(L, i.json_sparse_ratio)
     lua.pushnumber(L, i.json_sparse_safe)
@@ -589,31 +589,33 @@ cdef int encode_sparse_array(State* L) noexcept nogil:
 cdef int encode_invalid_numbers(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     cdef const char* word
-    if given(L, 1) and lua.type(L, 1) == LUA_STRING:
+    if has_argument(L, 1) and lua.type(L, 1) == LUA_STRING:
         word = lua.tolstring(L, 1, NULL)
         if strcmp(word, b"null") != 0:
             return lua.argument_error(L, 1, b"invalid option")
-        i.json_invalid = 2
+        i.json_encode_invalid = 2
         i.json_changed = True
     else:
-        i.json_invalid = take_flag(L, 1, i.json_invalid == 1) if given(L, 1) else i.json_invalid
-    if i.json_invalid == 2:
+        i.json_encode_invalid = (
+            parse_json_flag(L, 1, i.json_encode_invalid == 1) if has_argument(L, 1) else i.json_encode_invalid
+        )
+    if i.json_encode_invalid == 2:
         lua.pushstring(L, b"null")
     else:
-        lua.pushboolean(L, i.json_invalid)
+        lua.pushboolean(L, i.json_encode_invalid)
     return 1
 
 
 cdef int decode_invalid_numbers(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    i.json_decode_invalid = take_flag(L, 1, i.json_decode_invalid)
+    i.json_decode_invalid = parse_json_flag(L, 1, i.json_decode_invalid)
     lua.pushboolean(L, i.json_decode_invalid)
     return 1
 
 
 cdef int encode_keep_buffer(State* L) noexcept nogil:
     """Has no effect: all scripts share one scratch buffer."""
-    lua.pushboolean(L, take_flag(L, 1, True))
+    lua.pushboolean(L, parse_json_flag(L, 1, True))
     return 1
 
 
@@ -624,8 +626,8 @@ cdef int new_json(State* L) noexcept nogil:
 
 cdef void push_json(State* L) noexcept nogil:
     lua.createtable(L, 0, 16)
-    put_function(L, b"encode", encode)
-    put_function(L, b"decode", decode)
+    put_function(L, b"encode", json_encode)
+    put_function(L, b"decode", json_decode)
     put_function(L, b"encode_max_depth", encode_max_depth)
     put_function(L, b"decode_max_depth", decode_max_depth)
     put_function(L, b"encode_number_precision", encode_number_precision)

@@ -12,47 +12,47 @@ from libc.string cimport memcpy
 
 cdef enum:
     MAX_PACKED_BYTES = 64 << 20
-    MAX_NESTING = 16
+    MAX_PACK_DEPTH = 16
     MAX_UNPACK_DEPTH = 1000           # maximum nesting when unpacking
 
 
 # ------------------------------------------------------------------------------------------------------------ writing
 
-cdef void put_packed(State* L, Interpreter* i, const void* bytes, size_t size) noexcept nogil:
+cdef void put_packed_bytes(State* L, Interpreter* i, const void* bytes, size_t size) noexcept nogil:
     if i.text.size + size > MAX_PACKED_BYTES or not i.text.append(bytes, size):
         lua.raise_(L, b"not enough memory")
 
 
-cdef void put_head(State* L, Interpreter* i, uint8_t sign, uint64_t number, int bytes) noexcept nogil:
+cdef void put_type_header(State* L, Interpreter* i, uint8_t sign, uint64_t number, int bytes) noexcept nogil:
     """Write a type byte and a big-endian number."""
     cdef uint8_t head[9]
     cdef int at
     head[0] = sign
     for at in range(bytes):
         head[1 + at] = <uint8_t>(number >> 8 * (bytes - 1 - at))
-    put_packed(L, i, head, 1 + bytes)
+    put_packed_bytes(L, i, head, 1 + bytes)
 
 
 cdef void put_integer(State* L, Interpreter* i, int64_t value) noexcept nogil:
     if -32 <= value <= 127:
-        put_head(L, i, <uint8_t>value, 0, 0)
+        put_type_header(L, i, <uint8_t>value, 0, 0)
     elif value > 0:
         if value <= 0xFF:
-            put_head(L, i, 0xCC, <uint64_t>value, 1)
+            put_type_header(L, i, 0xCC, <uint64_t>value, 1)
         elif value <= 0xFFFF:
-            put_head(L, i, 0xCD, <uint64_t>value, 2)
+            put_type_header(L, i, 0xCD, <uint64_t>value, 2)
         elif value <= <int64_t>0xFFFFFFFF:
-            put_head(L, i, 0xCE, <uint64_t>value, 4)
+            put_type_header(L, i, 0xCE, <uint64_t>value, 4)
         else:
-            put_head(L, i, 0xCF, <uint64_t>value, 8)
+            put_type_header(L, i, 0xCF, <uint64_t>value, 8)
     elif value >= -0x80:
-        put_head(L, i, 0xD0, <uint64_t>value, 1)
+        put_type_header(L, i, 0xD0, <uint64_t>value, 1)
     elif value >= -0x8000:
-        put_head(L, i, 0xD1, <uint64_t>value, 2)
+        put_type_header(L, i, 0xD1, <uint64_t>value, 2)
     elif value >= -<int64_t>0x80000000:
-        put_head(L, i, 0xD2, <uint64_t>value, 4)
+        put_type_header(L, i, 0xD2, <uint64_t>value, 4)
     else:
-        put_head(L, i, 0xD3, <uint64_t>value, 8)
+        put_type_header(L, i, 0xD3, <uint64_t>value, 8)
 
 
 cdef void put_packed_number(State* L, Interpreter* i, double value) noexcept nogil:
@@ -63,19 +63,20 @@ cdef void put_packed_number(State* L, Interpreter* i, double value) noexcept nog
         put_integer(L, i, <int64_t>value)
     elif <double>short_ == value:
         memcpy(&half, &short_, 4)
-        put_head(L, i, 0xCA, half, 4)
+        put_type_header(L, i, 0xCA, half, 4)
     else:
         memcpy(&full, &value, 8)
-        put_head(L, i, 0xCB, full, 8)
+        put_type_header(L, i, 0xCB, full, 8)
 
 
-cdef void put_count(State* L, Interpreter* i, uint8_t few, uint64_t fewer_than, uint8_t many, uint64_t count) noexcept nogil:
+cdef void put_length_header(
+        State* L, Interpreter* i, uint8_t few, uint64_t fewer_than, uint8_t many, uint64_t count) noexcept nogil:
     if count < fewer_than:
-        put_head(L, i, <uint8_t>(few | count), 0, 0)
+        put_type_header(L, i, <uint8_t>(few | count), 0, 0)
     elif count <= 0xFFFF:
-        put_head(L, i, many, count, 2)
+        put_type_header(L, i, many, count, 2)
     else:
-        put_head(L, i, many + 1, count, 4)
+        put_type_header(L, i, many + 1, count, 4)
 
 
 cdef bint is_array(State* L, uint64_t* count) noexcept nogil:
@@ -98,12 +99,12 @@ cdef void put_table(State* L, Interpreter* i, int level) noexcept nogil:
     if not lua.checkstack(L, 6):
         lua.raise_(L, b"in function mp_encode_lua_table")
     if is_array(L, &count):
-        put_count(L, i, 0x90, 16, 0xDC, count)
+        put_length_header(L, i, 0x90, 16, 0xDC, count)
         for at in range(count):
             lua.rawgeti(L, -1, <int>(at + 1))
             put_packed_value(L, i, level + 1)
         return
-    put_count(L, i, 0x80, 16, 0xDE, count)
+    put_length_header(L, i, 0x80, 16, 0xDE, count)
     lua.pushnil(L)
     while lua.next(L, -2):
         lua.pushvalue(L, -2)
@@ -116,22 +117,22 @@ cdef void put_packed_value(State* L, Interpreter* i, int level) noexcept nogil:
     cdef int type = lua.type(L, -1)
     cdef const char* text
     cdef size_t size
-    look_up(L, i, 1)
+    count_work(L, i, 1)
     if type == LUA_STRING:
         text = lua.tolstring(L, -1, &size)
         if 32 <= size <= 0xFF:
-            put_head(L, i, 0xD9, size, 1)
+            put_type_header(L, i, 0xD9, size, 1)
         else:
-            put_count(L, i, 0xA0, 32, 0xDA, size)
-        put_packed(L, i, text, size)
+            put_length_header(L, i, 0xA0, 32, 0xDA, size)
+        put_packed_bytes(L, i, text, size)
     elif type == LUA_BOOLEAN:
-        put_head(L, i, 0xC3 if lua.toboolean(L, -1) else 0xC2, 0, 0)
+        put_type_header(L, i, 0xC3 if lua.toboolean(L, -1) else 0xC2, 0, 0)
     elif type == LUA_NUMBER:
         put_packed_number(L, i, lua.tonumber(L, -1))
-    elif type == LUA_TABLE and level < MAX_NESTING:
+    elif type == LUA_TABLE and level < MAX_PACK_DEPTH:
         put_table(L, i, level)
     else:
-        put_head(L, i, 0xC0, 0, 0)
+        put_type_header(L, i, 0xC0, 0, 0)
     pop(L, 1)
 
 
@@ -152,13 +153,13 @@ cdef int msgpack_pack(State* L) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ reading
 
-cdef struct Packed:
+cdef struct MsgpackReader:
     const uint8_t* at
     const uint8_t* end
     int depth
 
 
-cdef const uint8_t* take_packed(State* L, Packed* p, uint64_t size) noexcept nogil:
+cdef const uint8_t* read_packed_bytes(State* L, MsgpackReader* p, uint64_t size) noexcept nogil:
     cdef const uint8_t* found = p.at
     if size > <uint64_t>(p.end - p.at):
         lua.raise_(L, b"Missing bytes in input.")
@@ -166,8 +167,8 @@ cdef const uint8_t* take_packed(State* L, Packed* p, uint64_t size) noexcept nog
     return found
 
 
-cdef uint64_t take_packed_number(State* L, Packed* p, int bytes) noexcept nogil:
-    cdef const uint8_t* found = take_packed(L, p, bytes)
+cdef uint64_t read_packed_number(State* L, MsgpackReader* p, int bytes) noexcept nogil:
+    cdef const uint8_t* found = read_packed_bytes(L, p, bytes)
     cdef uint64_t number = 0
     cdef int at
     for at in range(bytes):
@@ -175,11 +176,11 @@ cdef uint64_t take_packed_number(State* L, Packed* p, int bytes) noexcept nogil:
     return number
 
 
-cdef void push_string(State* L, Packed* p, uint64_t size) noexcept nogil:
-    lua.pushlstring(L, <const char*>take_packed(L, p, size), size)
+cdef void push_string(State* L, MsgpackReader* p, uint64_t size) noexcept nogil:
+    lua.pushlstring(L, <const char*>read_packed_bytes(L, p, size), size)
 
 
-cdef void push_table(State* L, Packed* p, uint64_t count, bint pairs) noexcept nogil:
+cdef void push_table(State* L, MsgpackReader* p, uint64_t count, bint pairs) noexcept nogil:
     cdef uint64_t at
     p.depth += 1
     if p.depth > MAX_UNPACK_DEPTH or not lua.checkstack(L, 4):
@@ -199,8 +200,8 @@ cdef void push_table(State* L, Packed* p, uint64_t count, bint pairs) noexcept n
     p.depth -= 1
 
 
-cdef void push_float(State* L, Packed* p, int bytes) noexcept nogil:
-    cdef uint64_t full = take_packed_number(L, p, bytes)
+cdef void push_float(State* L, MsgpackReader* p, int bytes) noexcept nogil:
+    cdef uint64_t full = read_packed_number(L, p, bytes)
     cdef uint32_t half = <uint32_t>full
     cdef float short_
     cdef double value
@@ -214,8 +215,8 @@ cdef void push_float(State* L, Packed* p, int bytes) noexcept nogil:
     lua.pushnumber(L, value)
 
 
-cdef void push_packed_value(State* L, Packed* p) noexcept nogil:
-    cdef uint8_t sign = take_packed(L, p, 1)[0]
+cdef void push_packed_value(State* L, MsgpackReader* p) noexcept nogil:
+    cdef uint8_t sign = read_packed_bytes(L, p, 1)[0]
     if not lua.checkstack(L, 1):
         lua.raise_(L, b"stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
     if sign < 0x80:
@@ -236,31 +237,31 @@ cdef void push_packed_value(State* L, Packed* p) noexcept nogil:
         push_float(L, p, 4 if sign == 0xCA else 8)
     elif 0xCC <= sign <= 0xCF:
         # 64-bit integers are signed in Lua 5.1.
-        lua.pushnumber(L, <double><int64_t>take_packed_number(L, p, 1 << (sign - 0xCC)))
+        lua.pushnumber(L, <double><int64_t>read_packed_number(L, p, 1 << (sign - 0xCC)))
     elif sign == 0xD0:
-        lua.pushnumber(L, <int8_t>take_packed_number(L, p, 1))
+        lua.pushnumber(L, <int8_t>read_packed_number(L, p, 1))
     elif sign == 0xD1:
-        lua.pushnumber(L, <int16_t>take_packed_number(L, p, 2))
+        lua.pushnumber(L, <int16_t>read_packed_number(L, p, 2))
     elif sign == 0xD2:
-        lua.pushnumber(L, <int32_t>take_packed_number(L, p, 4))
+        lua.pushnumber(L, <int32_t>read_packed_number(L, p, 4))
     elif sign == 0xD3:
-        lua.pushnumber(L, <double><int64_t>take_packed_number(L, p, 8))
+        lua.pushnumber(L, <double><int64_t>read_packed_number(L, p, 8))
     elif 0xD9 <= sign <= 0xDB:
-        push_string(L, p, take_packed_number(L, p, 1 << (sign - 0xD9)))
+        push_string(L, p, read_packed_number(L, p, 1 << (sign - 0xD9)))
     elif sign == 0xDC or sign == 0xDD:
-        push_table(L, p, take_packed_number(L, p, 2 if sign == 0xDC else 4), False)
+        push_table(L, p, read_packed_number(L, p, 2 if sign == 0xDC else 4), False)
     elif sign == 0xDE or sign == 0xDF:
-        push_table(L, p, take_packed_number(L, p, 2 if sign == 0xDE else 4), True)
+        push_table(L, p, read_packed_number(L, p, 2 if sign == 0xDE else 4), True)
     else:
         lua.raise_(L, b"Bad data format in input.")
 
 
-cdef int unpack_some(State* L, int limit, int offset, bint everything) noexcept nogil:
+cdef int unpack_values(State* L, int limit, int offset, bint everything) noexcept nogil:
     """Unpack up to `limit` values from `offset`, and return the next offset before them.
 
     With `everything`, unpack all values and return no offset.
     """
-    cdef Packed p
+    cdef MsgpackReader p
     cdef size_t size
     cdef const char* bytes
     cdef int count = 0
@@ -296,16 +297,16 @@ cdef int optional_integer_at(State* L, int at, int otherwise) noexcept nogil:
 
 
 cdef int msgpack_unpack(State* L) noexcept nogil:
-    return unpack_some(L, 0, 0, True)
+    return unpack_values(L, 0, 0, True)
 
 
 cdef int unpack_one(State* L) noexcept nogil:
-    return unpack_some(L, 1, optional_integer_at(L, 2, 0), False)
+    return unpack_values(L, 1, optional_integer_at(L, 2, 0), False)
 
 
 cdef int unpack_limit(State* L) noexcept nogil:
     cdef int limit = optional_integer_at(L, 2, 0), offset = optional_integer_at(L, 3, 0)
-    return unpack_some(L, limit, offset, limit == 0 and offset == 0)
+    return unpack_values(L, limit, offset, limit == 0 and offset == 0)
 
 
 cdef void push_msgpack(State* L) noexcept nogil:

@@ -32,22 +32,22 @@ cdef extern from "<string.h>" nogil:
 cdef enum:
     MAX_CAPTURES = 32
     MAX_MATCH_DEPTH = 200            # the matcher's recursion limit
-    MAX_GSUB_BYTES = 64 << 20       # maximum size of gsub's result
-    OPEN = -1                   # special values of `Capture.size`
+    MAX_GSUB_BYTES = 64 << 20        # maximum size of gsub's result
+    UNFINISHED_CAPTURE = -1          # special values of `Capture.size`
     POSITION_CAPTURE = -2
 
 cdef struct Capture:
     const char* at
     int64_t size
 
-cdef struct Match:
+cdef struct MatchState:
     State* state
     Interpreter* interpreter
     const char* begin           # the start of the subject string
     const char* end
     const char* pattern_end
     int depth
-    int count
+    int capture_count
     Capture captures[MAX_CAPTURES]
 
 
@@ -81,7 +81,7 @@ cdef bint is_of_class(int letter, int kind) noexcept nogil:
     return found != (isupper(kind) != 0)
 
 
-cdef const char* behind_item(Match* m, const char* p) noexcept nogil:
+cdef const char* item_end(MatchState* m, const char* p) noexcept nogil:
     """The position after one item, excluding its quantifier."""
     cdef char first = p[0]
     p += 1
@@ -127,7 +127,7 @@ cdef bint is_in_set(int letter, const char* p, const char* last) noexcept nogil:
     return not found
 
 
-cdef bint fits_one(Match* m, const char* s, const char* p, const char* behind) noexcept nogil:
+cdef bint matches_single(MatchState* m, const char* s, const char* p, const char* behind) noexcept nogil:
     cdef int letter
     if s >= m.end:
         return False
@@ -143,7 +143,7 @@ cdef bint fits_one(Match* m, const char* s, const char* p, const char* behind) n
 
 # ------------------------------------------------------------------------------------------------------------- matching
 
-cdef const char* match_balanced(Match* m, const char* s, const char* p) noexcept nogil:
+cdef const char* match_balanced(MatchState* m, const char* s, const char* p) noexcept nogil:
     cdef int depth = 1
     if p + 1 >= m.pattern_end:
         lua.raise_(m.state, b"unbalanced pattern")
@@ -161,12 +161,12 @@ cdef const char* match_balanced(Match* m, const char* s, const char* p) noexcept
     return NULL
 
 
-cdef const char* match_most(Match* m, const char* s, const char* p, const char* behind, int64_t least) noexcept nogil:
+cdef const char* match_greedy(MatchState* m, const char* s, const char* p, const char* behind, int64_t least) noexcept nogil:
     cdef int64_t count = 0
     cdef const char* found
-    while fits_one(m, s + count, p, behind):
+    while matches_single(m, s + count, p, behind):
         count += 1
-    look_up(m.state, m.interpreter, <uint32_t>min(count, <int64_t>1 << 20))
+    count_work(m.state, m.interpreter, <uint32_t>min(count, <int64_t>1 << 20))
     while count >= least:
         found = match_rest(m, s + count, behind + 1)
         if found != NULL:
@@ -175,48 +175,48 @@ cdef const char* match_most(Match* m, const char* s, const char* p, const char* 
     return NULL
 
 
-cdef const char* match_fewest(Match* m, const char* s, const char* p, const char* behind) noexcept nogil:
+cdef const char* match_lazy(MatchState* m, const char* s, const char* p, const char* behind) noexcept nogil:
     cdef const char* found
     while True:
         found = match_rest(m, s, behind + 1)
         if found != NULL:
             return found
-        if not fits_one(m, s, p, behind):
+        if not matches_single(m, s, p, behind):
             return NULL
         s += 1
 
 
-cdef const char* match_opened(Match* m, const char* s, const char* p, int64_t size) noexcept nogil:
+cdef const char* start_capture(MatchState* m, const char* s, const char* p, int64_t size) noexcept nogil:
     cdef const char* found
-    if m.count == MAX_CAPTURES:
+    if m.capture_count == MAX_CAPTURES:
         lua.raise_(m.state, b"too many captures")
-    m.captures[m.count].at = s
-    m.captures[m.count].size = size
-    m.count += 1
+    m.captures[m.capture_count].at = s
+    m.captures[m.capture_count].size = size
+    m.capture_count += 1
     found = match_rest(m, s, p)
     if found == NULL:
-        m.count -= 1
+        m.capture_count -= 1
     return found
 
 
-cdef const char* match_closed(Match* m, const char* s, const char* p) noexcept nogil:
-    cdef int i = m.count - 1
+cdef const char* end_capture(MatchState* m, const char* s, const char* p) noexcept nogil:
+    cdef int i = m.capture_count - 1
     cdef const char* found
-    while i >= 0 and m.captures[i].size != OPEN:
+    while i >= 0 and m.captures[i].size != UNFINISHED_CAPTURE:
         i -= 1
     if i < 0:
         lua.raise_(m.state, b"invalid pattern capture")
     m.captures[i].size = s - m.captures[i].at
     found = match_rest(m, s, p)
     if found == NULL:
-        m.captures[i].size = OPEN
+        m.captures[i].size = UNFINISHED_CAPTURE
     return found
 
 
-cdef const char* match_again(Match* m, const char* s, int digit) noexcept nogil:
+cdef const char* match_back_reference(MatchState* m, const char* s, int digit) noexcept nogil:
     cdef int i = digit - c"1"
     cdef int64_t size
-    if i < 0 or i >= m.count or m.captures[i].size == OPEN:
+    if i < 0 or i >= m.capture_count or m.captures[i].size == UNFINISHED_CAPTURE:
         lua.raise_(m.state, b"invalid capture index")
     size = m.captures[i].size
     if size != POSITION_CAPTURE and m.end - s >= size and memcmp(m.captures[i].at, s, size) == 0:
@@ -224,13 +224,13 @@ cdef const char* match_again(Match* m, const char* s, int digit) noexcept nogil:
     return NULL
 
 
-cdef bint is_frontier(Match* m, const char* s, const char* p, const char* behind) noexcept nogil:
+cdef bint is_frontier(MatchState* m, const char* s, const char* p, const char* behind) noexcept nogil:
     cdef int before = <unsigned char>(s - 1)[0] if s > m.begin else 0
     cdef int here = <unsigned char>s[0] if s < m.end else 0
     return not is_in_set(before, p, behind - 1) and is_in_set(here, p, behind - 1)
 
 
-cdef const char* match_rest(Match* m, const char* s, const char* p) noexcept nogil:
+cdef const char* match_rest(MatchState* m, const char* s, const char* p) noexcept nogil:
     """Match the pattern from `p` against the text from `s`. Returns the end of the match, or null."""
     cdef const char* found
     if m.depth == MAX_MATCH_DEPTH:
@@ -241,17 +241,17 @@ cdef const char* match_rest(Match* m, const char* s, const char* p) noexcept nog
     return found
 
 
-cdef const char* match_here(Match* m, const char* s, const char* p) noexcept nogil:
+cdef const char* match_here(MatchState* m, const char* s, const char* p) noexcept nogil:
     cdef const char* behind
     cdef char repeat
     while p < m.pattern_end:
-        look_up(m.state, m.interpreter, 1)
+        count_work(m.state, m.interpreter, 1)
         if p[0] == c"(":
             if p + 1 < m.pattern_end and p[1] == c")":
-                return match_opened(m, s, p + 2, POSITION_CAPTURE)
-            return match_opened(m, s, p + 1, OPEN)
+                return start_capture(m, s, p + 2, POSITION_CAPTURE)
+            return start_capture(m, s, p + 1, UNFINISHED_CAPTURE)
         if p[0] == c")":
-            return match_closed(m, s, p + 1)
+            return end_capture(m, s, p + 1)
         if p[0] == c"$" and p + 1 == m.pattern_end:
             return s if s == m.end else NULL
         if p[0] == c"%" and p + 1 < m.pattern_end:
@@ -265,31 +265,31 @@ cdef const char* match_here(Match* m, const char* s, const char* p) noexcept nog
                 p += 2
                 if p == m.pattern_end or p[0] != c"[":
                     lua.raise_(m.state, b"missing '[' after '%%f' in pattern")
-                behind = behind_item(m, p)
+                behind = item_end(m, p)
                 if not is_frontier(m, s, p, behind):
                     return NULL
                 p = behind
                 continue
             if c"0" <= p[1] <= c"9":
-                s = match_again(m, s, p[1])
+                s = match_back_reference(m, s, p[1])
                 if s == NULL:
                     return NULL
                 p += 2
                 continue
-        behind = behind_item(m, p)
+        behind = item_end(m, p)
         repeat = behind[0] if behind < m.pattern_end else 0
         if repeat == c"*" or repeat == c"+":
-            return match_most(m, s, p, behind, repeat == c"+")
+            return match_greedy(m, s, p, behind, repeat == c"+")
         if repeat == c"-":
-            return match_fewest(m, s, p, behind)
+            return match_lazy(m, s, p, behind)
         if repeat == c"?":
-            if fits_one(m, s, p, behind):
+            if matches_single(m, s, p, behind):
                 found = match_rest(m, s + 1, behind + 1)
                 if found != NULL:
                     return found
             p = behind + 1
             continue
-        if not fits_one(m, s, p, behind):
+        if not matches_single(m, s, p, behind):
             return NULL
         s += 1
         p = behind
@@ -298,13 +298,13 @@ cdef const char* match_here(Match* m, const char* s, const char* p) noexcept nog
 
 # ------------------------------------------------------------------------------------------------------------- captures
 
-cdef void push_capture(Match* m, int i, const char* s, const char* e) noexcept nogil:
+cdef void push_capture(MatchState* m, int i, const char* s, const char* e) noexcept nogil:
     """Push capture `i`. If the pattern has no captures, capture 0 is the whole match, from `s` to `e`."""
-    if i >= m.count:
+    if i >= m.capture_count:
         if i != 0:
             lua.raise_(m.state, b"invalid capture index")
         lua.pushlstring(m.state, s, e - s)
-    elif m.captures[i].size == OPEN:
+    elif m.captures[i].size == UNFINISHED_CAPTURE:
         lua.raise_(m.state, b"unfinished capture")
     elif m.captures[i].size == POSITION_CAPTURE:
         lua.pushnumber(m.state, <double>(m.captures[i].at - m.begin + 1))
@@ -312,9 +312,9 @@ cdef void push_capture(Match* m, int i, const char* s, const char* e) noexcept n
         lua.pushlstring(m.state, m.captures[i].at, m.captures[i].size)
 
 
-cdef int push_captures(Match* m, const char* s, const char* e, bint whole) noexcept nogil:
+cdef int push_captures(MatchState* m, const char* s, const char* e, bint whole) noexcept nogil:
     """Push all captures and return their number. If there are none and `whole` is set, push the whole match."""
-    cdef int count = 1 if m.count == 0 and whole else m.count, i
+    cdef int count = 1 if m.capture_count == 0 and whole else m.capture_count, i
     if not lua.checkstack(m.state, count + 2):
         lua.raise_(m.state, b"stack overflow (too many captures)")
     for i in range(count):
@@ -323,13 +323,13 @@ cdef int push_captures(Match* m, const char* s, const char* e, bint whole) noexc
 
 
 cdef void begin_match(
-        State* L, Match* m, const char* text, size_t size, const char* pattern, size_t pattern_size) noexcept nogil:
+        State* L, MatchState* m, const char* text, size_t size, const char* pattern, size_t pattern_size) noexcept nogil:
     m.state = L
     m.interpreter = interpreter_of(L)
     m.begin = text
     m.end = text + size
     m.pattern_end = pattern + pattern_size
-    m.depth = m.count = 0
+    m.depth = m.capture_count = 0
 
 
 cdef const char* string_argument(State* L, int at, size_t* size) noexcept nogil:
@@ -349,7 +349,7 @@ cdef double optional_number_at(State* L, int at, double otherwise) noexcept nogi
 
 # ------------------------------------------------------------------------------------------------------ find and match
 
-cdef bint is_plain(const char* pattern, size_t size) noexcept nogil:
+cdef bint is_literal_pattern(const char* pattern, size_t size) noexcept nogil:
     cdef size_t i
     cdef const char* specials = b"^$*+?.([%-"
     for i in range(size):
@@ -362,7 +362,7 @@ cdef const char* find_plain(const char* text, size_t size, const char* word, siz
     return <const char*>memmem(text, size, word, word_size)
 
 
-cdef int search(State* L, bint finds) noexcept nogil:
+cdef int find_or_match(State* L, bint finds) noexcept nogil:
     cdef size_t size, pattern_size
     cdef const char* text = string_argument(L, 1, &size)
     cdef const char* p = string_argument(L, 2, &pattern_size)
@@ -370,12 +370,12 @@ cdef int search(State* L, bint finds) noexcept nogil:
     cdef const char* e
     cdef double first = optional_number_at(L, 3, 1)
     cdef bint anchored
-    cdef Match m
+    cdef MatchState m
     if first < 0:
         first += <double>size + 1
     first = max(1.0, min(first, <double>size + 1))
     s = text + <size_t>first - 1
-    if finds and ((lua.gettop(L) >= 4 and lua.toboolean(L, 4)) or is_plain(p, pattern_size)):
+    if finds and ((lua.gettop(L) >= 4 and lua.toboolean(L, 4)) or is_literal_pattern(p, pattern_size)):
         s = find_plain(s, text + size - s, p, pattern_size)
         if s != NULL:
             lua.pushnumber(L, <double>(s - text + 1))
@@ -387,7 +387,7 @@ cdef int search(State* L, bint finds) noexcept nogil:
     anchored = pattern_size != 0 and p[0] == c"^"
     p += anchored
     while True:
-        m.count = 0
+        m.capture_count = 0
         e = match_rest(&m, s, p)
         if e != NULL:
             if not finds:
@@ -402,11 +402,11 @@ cdef int search(State* L, bint finds) noexcept nogil:
 
 
 cdef int find(State* L) noexcept nogil:
-    return search(L, True)
+    return find_or_match(L, True)
 
 
 cdef int match(State* L) noexcept nogil:
-    return search(L, False)
+    return find_or_match(L, False)
 
 
 cdef int next_match(State* L) noexcept nogil:
@@ -416,10 +416,10 @@ cdef int next_match(State* L) noexcept nogil:
     cdef const char* p = lua.tolstring(L, LUA_UPVALUES - 2, &pattern_size)
     cdef const char* s = text + <size_t>lua.tonumber(L, LUA_UPVALUES - 3)
     cdef const char* e
-    cdef Match m
+    cdef MatchState m
     begin_match(L, &m, text, size, p, pattern_size)
     while s <= m.end:
-        m.count = 0
+        m.capture_count = 0
         e = match_rest(&m, s, p)
         if e != NULL:
             lua.pushnumber(L, <double>(e - text + (e == s)))     # after an empty match, continue one byte later
@@ -440,35 +440,35 @@ cdef int gmatch(State* L) noexcept nogil:
 
 # ----------------------------------------------------------------------------------------------------------------- gsub
 
-cdef void put_substituted(Match* m, const char* bytes, size_t size) noexcept nogil:
-    """Append to gsub's result, which is kept in parts: see `keep_part`."""
+cdef void append_gsub_output(MatchState* m, const char* bytes, size_t size) noexcept nogil:
+    """Append to gsub's result, which is kept in parts: see `flush_part`."""
     if m.interpreter.text.size + size > MAX_GSUB_BYTES or not m.interpreter.text.append(bytes, size):
         lua.raise_(m.state, b"not enough memory")
 
 
-cdef void put_replaced(Match* m, const char* s, const char* e) noexcept nogil:
+cdef void expand_replacement(MatchState* m, const char* s, const char* e) noexcept nogil:
     """Expand the replacement string: `%1` is a capture, and `%0` the whole match."""
     cdef size_t size, i = 0, part
     cdef const char* text = lua.tolstring(m.state, 3, &size)
     cdef const char* bytes
     while i < size:
         if text[i] != c"%":
-            put_substituted(m, text + i, 1)
+            append_gsub_output(m, text + i, 1)
         else:
             i += 1
             if i == size or not c"0" <= text[i] <= c"9":
-                put_substituted(m, text + i, 1)     # a trailing `%` copies the terminating zero
+                append_gsub_output(m, text + i, 1)  # a trailing `%` copies the terminating zero
             elif text[i] == c"0":
-                put_substituted(m, s, e - s)
+                append_gsub_output(m, s, e - s)
             else:
                 push_capture(m, text[i] - c"1", s, e)
                 bytes = lua.tolstring(m.state, -1, &part)
-                put_substituted(m, bytes, part)
+                append_gsub_output(m, bytes, part)
                 pop(m.state, 1)
         i += 1
 
 
-cdef bint push_asked(Match* m, int type, const char* s, const char* e) noexcept nogil:
+cdef bint push_replacement(MatchState* m, int type, const char* s, const char* e) noexcept nogil:
     """Push the replacement from a function or a table. Returns False if there is none; the match is kept."""
     cdef State* L = m.state
     if type == LUA_FUNCTION:
@@ -485,7 +485,7 @@ cdef bint push_asked(Match* m, int type, const char* s, const char* e) noexcept 
     return True
 
 
-cdef int substitute(State* L) noexcept nogil:
+cdef int gsub(State* L) noexcept nogil:
     cdef size_t size, pattern_size, part
     cdef const char* text = string_argument(L, 1, &size)
     cdef const char* p = string_argument(L, 2, &pattern_size)
@@ -496,10 +496,10 @@ cdef int substitute(State* L) noexcept nogil:
     cdef double most = optional_number_at(L, 4, <double>size + 1)
     cdef int64_t count = 0
     cdef bint anchored
-    cdef Match m
+    cdef MatchState m
     if type != LUA_NUMBER and type != LUA_STRING and type != LUA_TABLE and type != LUA_FUNCTION:
         lua.type_error(L, 3, b"string/function/table")
-    descend(L, interpreter_of(L))
+    check_callback_depth(L, interpreter_of(L))
     lua.settop(L, 3)
     lua.createtable(L, 0, 0)    # collects the result's parts, since the replacement function may reuse the scratch buffer
     begin_match(L, &m, text, size, p, pattern_size)
@@ -507,41 +507,41 @@ cdef int substitute(State* L) noexcept nogil:
     anchored = pattern_size != 0 and p[0] == c"^"
     p += anchored
     while count < most:
-        m.count = 0
+        m.capture_count = 0
         e = match_rest(&m, s, p)
         if e != NULL:
             count += 1
             if type == LUA_STRING or type == LUA_NUMBER:
-                put_replaced(&m, s, e)
+                expand_replacement(&m, s, e)
             else:
-                parts = keep_part(&m, parts)
-                if push_asked(&m, type, s, e):
+                parts = flush_part(&m, parts)
+                if push_replacement(&m, type, s, e):
                     bytes = lua.tolstring(L, -1, &part)
                     m.interpreter.text.clear()
-                    put_substituted(&m, bytes, part)
+                    append_gsub_output(&m, bytes, part)
                     pop(L, 1)
                 else:
                     m.interpreter.text.clear()
-                    put_substituted(&m, s, e - s)
+                    append_gsub_output(&m, s, e - s)
         if e != NULL and e > s:
             s = e
         elif s < m.end:
-            put_substituted(&m, s, 1)
+            append_gsub_output(&m, s, 1)
             s += 1
         else:
             break
         if anchored:
             break
-    put_substituted(&m, s, m.end - s)
+    append_gsub_output(&m, s, m.end - s)
     if parts == 0:
         lua.pushlstring(L, m.interpreter.text.data, m.interpreter.text.size)
     else:
-        join_parts(&m, keep_part(&m, parts))
+        join_parts(&m, flush_part(&m, parts))
     lua.pushnumber(L, <double>count)
     return 2
 
 
-cdef int keep_part(Match* m, int parts) noexcept nogil:
+cdef int flush_part(MatchState* m, int parts) noexcept nogil:
     """Move the scratch buffer's contents into the table at stack index 4. Returns the new number of parts."""
     if m.interpreter.text.size == 0:
         return parts
@@ -551,22 +551,22 @@ cdef int keep_part(Match* m, int parts) noexcept nogil:
     return parts + 1
 
 
-cdef void join_parts(Match* m, int parts) noexcept nogil:
+cdef void join_parts(MatchState* m, int parts) noexcept nogil:
     cdef const char* bytes
     cdef size_t size
     cdef int i
     for i in range(parts):
         lua.rawgeti(m.state, 4, i + 1)
         bytes = lua.tolstring(m.state, -1, &size)
-        put_substituted(m, bytes, size)
+        append_gsub_output(m, bytes, size)
         pop(m.state, 1)
     lua.pushlstring(m.state, m.interpreter.text.data, m.interpreter.text.size)
 
 
-cdef void put_patterns(State* L) noexcept nogil:
+cdef void put_pattern_functions(State* L) noexcept nogil:
     """Adds the functions to the `string` table, which is on top of the stack."""
     put_function(L, b"find", find)
     put_function(L, b"match", match)
     put_function(L, b"gmatch", gmatch)
     put_function(L, b"gfind", gmatch)
-    put_function(L, b"gsub", substitute)
+    put_function(L, b"gsub", gsub)

@@ -14,20 +14,20 @@ from libc.string cimport memchr, memcpy
 
 cdef enum:
     MAX_STRUCT_BYTES = 64 << 20
-    MAX_INTEGER = 32           # maximum size of an integer, in bytes
-    MAX_COUNT = 1 << 30
+    MAX_INTEGER_BYTES = 32     # maximum size of an integer, in bytes
+    MAX_FORMAT_COUNT = 1 << 30
     ALIGNMENT = 8
 
-cdef struct Format:
+cdef struct FormatParser:
     const char* at
-    bint big                    # big-endian
+    bint is_big_endian          # big-endian
     size_t align
     char kind                   # the format letter of the current item
     size_t size                 # the item's size in bytes
-    size_t gap                  # bytes of padding before the item
+    size_t padding              # bytes of padding before the item
 
 
-cdef bint is_number(char kind) noexcept nogil:
+cdef bint is_integer_format(char kind) noexcept nogil:
     return kind == c"b" or kind == c"B" or kind == c"h" or kind == c"H" or kind == c"l" or kind == c"L" or kind == c"i" or (
         kind == c"I" or kind == c"T")
 
@@ -36,23 +36,23 @@ cdef bint is_signed(char kind) noexcept nogil:
     return kind >= c"a"
 
 
-cdef size_t take_count(State* L, Format* f, size_t otherwise) noexcept nogil:
+cdef size_t parse_format_count(State* L, FormatParser* f, size_t otherwise) noexcept nogil:
     cdef size_t count = 0
     if not c"0" <= f.at[0] <= c"9":
         return otherwise
     while c"0" <= f.at[0] <= c"9":
         count = count * 10 + (f.at[0] - c"0")
-        if count > MAX_COUNT:
+        if count > MAX_FORMAT_COUNT:
             lua.raise_(L, b"integral size overflow")
         f.at += 1
     return count
 
 
-cdef bint is_power(size_t value) noexcept nogil:
+cdef bint is_power_of_two(size_t value) noexcept nogil:
     return value > 0 and value & (value - 1) == 0
 
 
-cdef size_t size_of(State* L, Format* f) noexcept nogil:
+cdef size_t parse_item_size(State* L, FormatParser* f) noexcept nogil:
     cdef char kind = f.kind
     cdef char text[32]
     cdef size_t size
@@ -65,11 +65,11 @@ cdef size_t size_of(State* L, Format* f) noexcept nogil:
     if kind == c"l" or kind == c"L" or kind == c"d" or kind == c"T":
         return 8
     if kind == c"c":
-        return take_count(L, f, 1)
+        return parse_format_count(L, f, 1)
     if kind == c"i" or kind == c"I":
-        size = take_count(L, f, 4)
-        if size > MAX_INTEGER:
-            lua.raise_(L, b"integral size %d is larger than limit of %d", <int>size, <int>MAX_INTEGER)
+        size = parse_format_count(L, f, 4)
+        if size > MAX_INTEGER_BYTES:
+            lua.raise_(L, b"integral size %d is larger than limit of %d", <int>size, <int>MAX_INTEGER_BYTES)
         return size
     if kind != c"s" and kind != c" " and kind != c"<" and kind != c">" and kind != c"!":
         snprintf(text, sizeof(text), b"invalid format option '%c'", kind)
@@ -77,38 +77,38 @@ cdef size_t size_of(State* L, Format* f) noexcept nogil:
     return 0
 
 
-cdef bint take_kind(State* L, Format* f, size_t total) noexcept nogil:
+cdef bint next_format_item(State* L, FormatParser* f, size_t total) noexcept nogil:
     """Parse the next part of the format, for the offset `total`. False at the end."""
     cdef size_t size
     while f.at[0] != 0:
         f.kind = f.at[0]
         f.at += 1
-        f.size = size_of(L, f)
-        f.gap = 0
+        f.size = parse_item_size(L, f)
+        f.padding = 0
         if f.kind == c">" or f.kind == c"<":
-            f.big = f.kind == c">"
+            f.is_big_endian = f.kind == c">"
         elif f.kind == c"!":
-            f.align = take_count(L, f, ALIGNMENT)
-            if not is_power(f.align):
+            f.align = parse_format_count(L, f, ALIGNMENT)
+            if not is_power_of_two(f.align):
                 lua.raise_(L, b"alignment %d is not a power of 2", <int>f.align)
         elif f.kind != c" ":
             if f.size and f.kind != c"c" and f.align > 1:
                 # A size that is not a power of 2 gives odd padding, as in the original library.
                 size = min(f.size, f.align)
-                f.gap = (size - (total & (size - 1))) & (size - 1)
+                f.padding = (size - (total & (size - 1))) & (size - 1)
             return True
     return False
 
 
-cdef void begin(State* L, Format* f) noexcept nogil:
+cdef void format_parser_init(State* L, FormatParser* f) noexcept nogil:
     if lua.type(L, 1) != LUA_STRING and lua.type(L, 1) != LUA_NUMBER:
         lua.argument_error(L, 1, b"string expected")
     f.at = lua.tolstring(L, 1, NULL)
-    f.big = False
+    f.is_big_endian = False
     f.align = 1
 
 
-cdef void reverse(char* bytes, size_t size) noexcept nogil:
+cdef void reverse_bytes(char* bytes, size_t size) noexcept nogil:
     cdef size_t i
     cdef char kept
     for i in range(size // 2):
@@ -119,7 +119,7 @@ cdef void reverse(char* bytes, size_t size) noexcept nogil:
 
 # ------------------------------------------------------------------------------------------------------------ packing
 
-cdef char* append_space(State* L, Interpreter* i, size_t size) noexcept nogil:
+cdef char* extend_output(State* L, Interpreter* i, size_t size) noexcept nogil:
     """Extend the packed output by `size` bytes, and return them for the caller to fill."""
     cdef char* added = i.text.extend(size) if i.text.size + size <= MAX_STRUCT_BYTES else NULL
     if added == NULL:
@@ -133,7 +133,7 @@ cdef double number_argument(State* L, int at) noexcept nogil:
     return lua.tonumber(L, at)
 
 
-cdef void pack_integer(double value, Format* f, char* into) noexcept nogil:
+cdef void pack_integer(double value, FormatParser* f, char* into) noexcept nogil:
     cdef uint64_t bits
     cdef size_t i
     if isnan(value) or value < -9_223_372_036_854_775_808.0 or value >= 18_446_744_073_709_551_616.0:
@@ -144,39 +144,39 @@ cdef void pack_integer(double value, Format* f, char* into) noexcept nogil:
         bits = <uint64_t>value
     for i in range(f.size):
         into[i] = <char>(bits >> 8 * i) if i < 8 else 0
-    if f.big:
-        reverse(into, f.size)
+    if f.is_big_endian:
+        reverse_bytes(into, f.size)
 
 
-cdef void pack_float(double value, Format* f, char* into) noexcept nogil:
+cdef void pack_float(double value, FormatParser* f, char* into) noexcept nogil:
     cdef float short_ = <float>value
     if f.size == 4:
         memcpy(into, &short_, 4)
     else:
         memcpy(into, &value, 8)
-    if f.big:
-        reverse(into, f.size)
+    if f.is_big_endian:
+        reverse_bytes(into, f.size)
 
 
 cdef int struct_pack(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
-    cdef Format f
+    cdef FormatParser f
     cdef int argument = 2
     cdef size_t size
     cdef const char* text
-    begin(L, &f)
+    format_parser_init(L, &f)
     i.text.clear()
-    while take_kind(L, &f, i.text.size):
-        while f.gap:
-            append_space(L, i, 1)[0] = 0
-            f.gap -= 1
+    while next_format_item(L, &f, i.text.size):
+        while f.padding:
+            extend_output(L, i, 1)[0] = 0
+            f.padding -= 1
         if f.kind == c"x":
-            append_space(L, i, 1)[0] = 0
+            extend_output(L, i, 1)[0] = 0
             continue
-        if is_number(f.kind):
-            pack_integer(number_argument(L, argument), &f, append_space(L, i, f.size))
+        if is_integer_format(f.kind):
+            pack_integer(number_argument(L, argument), &f, extend_output(L, i, f.size))
         elif f.kind == c"f" or f.kind == c"d":
-            pack_float(number_argument(L, argument), &f, append_space(L, i, f.size))
+            pack_float(number_argument(L, argument), &f, extend_output(L, i, f.size))
         else:
             if lua.type(L, argument) != LUA_STRING and lua.type(L, argument) != LUA_NUMBER:
                 lua.argument_error(L, argument, b"string expected")
@@ -185,9 +185,9 @@ cdef int struct_pack(State* L) noexcept nogil:
                 lua.argument_error(L, argument + 1, b"string too short")
             if f.size:
                 size = f.size
-            memcpy(append_space(L, i, size), text, size)
+            memcpy(extend_output(L, i, size), text, size)
             if f.kind == c"s":
-                append_space(L, i, 1)[0] = 0
+                extend_output(L, i, 1)[0] = 0
         argument += 1
     lua.pushlstring(L, i.text.data, i.text.size)
     return 1
@@ -195,11 +195,11 @@ cdef int struct_pack(State* L) noexcept nogil:
 
 # ---------------------------------------------------------------------------------------------------------- unpacking
 
-cdef double unpack_integer(const char* bytes, Format* f) noexcept nogil:
+cdef double unpack_integer(const char* bytes, FormatParser* f) noexcept nogil:
     cdef uint64_t bits = 0
     cdef size_t i
     for i in range(min(f.size, <size_t>8)):
-        bits |= <uint64_t><uint8_t>bytes[f.size - 1 - i if f.big else i] << 8 * i
+        bits |= <uint64_t><uint8_t>bytes[f.size - 1 - i if f.is_big_endian else i] << 8 * i
     if not is_signed(f.kind):
         return <double>bits
     if f.size < 8 and f.size and bits >> (8 * f.size - 1):
@@ -207,13 +207,13 @@ cdef double unpack_integer(const char* bytes, Format* f) noexcept nogil:
     return <double><int64_t>bits
 
 
-cdef double unpack_float(const char* bytes, Format* f) noexcept nogil:
+cdef double unpack_float(const char* bytes, FormatParser* f) noexcept nogil:
     cdef char copy[8]
     cdef float short_
     cdef double value
     memcpy(copy, bytes, f.size)
-    if f.big:
-        reverse(copy, f.size)
+    if f.is_big_endian:
+        reverse_bytes(copy, f.size)
     if f.size == 4:
         memcpy(&short_, copy, 4)
         value = short_
@@ -223,12 +223,12 @@ cdef double unpack_float(const char* bytes, Format* f) noexcept nogil:
 
 
 cdef int struct_unpack(State* L) noexcept nogil:
-    cdef Format f
+    cdef FormatParser f
     cdef size_t size, at
     cdef const char* bytes
     cdef const char* end
     cdef double begins = 1
-    begin(L, &f)
+    format_parser_init(L, &f)
     if lua.type(L, 2) != LUA_STRING and lua.type(L, 2) != LUA_NUMBER:
         return lua.argument_error(L, 2, b"string expected")
     bytes = lua.tolstring(L, 2, &size)
@@ -240,13 +240,13 @@ cdef int struct_unpack(State* L) noexcept nogil:
         return lua.argument_error(L, 2, b"data string too short")
     at = <size_t>min(begins, 1e15) - 1
     lua.settop(L, 2)
-    while take_kind(L, &f, at):
-        at += f.gap
+    while next_format_item(L, &f, at):
+        at += f.padding
         if at > size or f.size > size - at:
             return lua.argument_error(L, 2, b"data string too short")
         if not lua.checkstack(L, 2):
             return lua.raise_(L, b"stack overflow (too many results)")
-        if is_number(f.kind):
+        if is_integer_format(f.kind):
             lua.pushnumber(L, unpack_integer(bytes + at, &f))
         elif f.kind == c"f" or f.kind == c"d":
             lua.pushnumber(L, unpack_float(bytes + at, &f))
@@ -272,16 +272,16 @@ cdef int struct_unpack(State* L) noexcept nogil:
     return lua.gettop(L) - 2
 
 
-cdef int size_(State* L) noexcept nogil:
-    cdef Format f
+cdef int struct_size(State* L) noexcept nogil:
+    cdef FormatParser f
     cdef size_t total = 0
-    begin(L, &f)
-    while take_kind(L, &f, total):
+    format_parser_init(L, &f)
+    while next_format_item(L, &f, total):
         if f.kind == c"s":
             return lua.argument_error(L, 1, b"option 's' has no fixed size")
         if f.kind == c"c" and f.size == 0:
             return lua.argument_error(L, 1, b"option 'c0' has no fixed size")
-        total += f.gap + f.size
+        total += f.padding + f.size
     lua.pushnumber(L, <double>total)
     return 1
 
@@ -290,4 +290,4 @@ cdef void push_struct(State* L) noexcept nogil:
     lua.createtable(L, 0, 4)
     put_function(L, b"pack", struct_pack)
     put_function(L, b"unpack", struct_unpack)
-    put_function(L, b"size", size_)
+    put_function(L, b"size", struct_size)

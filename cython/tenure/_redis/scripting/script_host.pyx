@@ -24,31 +24,31 @@ cdef int begin_script(State* L) noexcept nogil:
     """
     cdef Interpreter* i = interpreter_of(L)
     cdef Call* c = i.call
-    cdef uint32_t end = i.keys_at + i.keys_count
+    cdef uint32_t end = i.first_key + i.keys_count
     if i.function_name.size == 0:
-        lua.rawgeti(L, LUA_REGISTRY, i.names_reference)
+        lua.rawgeti(L, LUA_REGISTRY, i.globals_table_reference)
         lua.pushvalue(L, LUA_UPVALUES - 2)
-        push_arguments(L, c, i.keys_at, end)
+        push_arguments(L, c, i.first_key, end)
         lua.rawset(L, 1)
         lua.pushvalue(L, LUA_UPVALUES - 3)
         push_arguments(L, c, end, c.count)
         lua.rawset(L, 1)
         i.has_keys = True
-        lua.rawgeti(L, LUA_REGISTRY, i.function)
+        lua.rawgeti(L, LUA_REGISTRY, i.function_reference)
         lua.pushvalue(L, LUA_UPVALUES - 1)
         return 2
     if i.has_keys:
-        lua.rawgeti(L, LUA_REGISTRY, i.names_reference)
+        lua.rawgeti(L, LUA_REGISTRY, i.globals_table_reference)
         lua.pushnil(L)
         lua.setfield(L, 1, b"KEYS")
         lua.pushnil(L)
         lua.setfield(L, 1, b"ARGV")
         i.has_keys = False
-    lua.rawgeti(L, LUA_REGISTRY, i.function)
+    lua.rawgeti(L, LUA_REGISTRY, i.function_reference)
     lua.pushlstring(L, i.function_name.bytes, i.function_name.size)
     lua.rawget(L, -2)
     lua.pushvalue(L, LUA_UPVALUES - 1)
-    push_arguments(L, c, i.keys_at, end)
+    push_arguments(L, c, i.first_key, end)
     push_arguments(L, c, end, c.count)
     return 4
 
@@ -60,7 +60,7 @@ cdef void put_error_text(Vec[char]* into, const char* bytes, size_t size) noexce
     into.append(bytes, size)
 
 
-cdef void put_raised(State* L, Interpreter* i) noexcept nogil:
+cdef void put_raised_error(State* L, Interpreter* i) noexcept nogil:
     """Append the text of the error value on top of the stack to `i.text`."""
     cdef int type = lua.type(L, -1)
     cdef const char* text
@@ -109,7 +109,7 @@ cdef int keep_error(State* L) noexcept nogil:
     """The error handler: records an error's text and location for the reply."""
     cdef Interpreter* i = interpreter_of(L)
     i.text.clear()
-    put_raised(L, i)
+    put_raised_error(L, i)
     while i.text.size and (i.text.data[i.text.size - 1] == c"\n" or i.text.data[i.text.size - 1] == c"\r"):
         i.text.size -= 1
     put_location(L, i)
@@ -122,11 +122,11 @@ cdef int end_script(State* L) noexcept nogil:
     cdef Interpreter* i = interpreter_of(L)
     cdef const char* text
     cdef size_t size
-    if i.outcome != OUTCOME_OPEN:
+    if i.outcome != OUTCOME_RUNNING:
         return 0
     lua.settop(L, 2)
     if lua.toboolean(L, 1):
-        reply_value(L, i.call, i.inner.protocol, 0)
+        reply_value(L, i.call, i.inner_call.protocol, 0)
         return 0
     if not i.failed:            # Lua calls no error handler when it is out of memory
         i.text.clear()
@@ -136,5 +136,5 @@ cdef int end_script(State* L) noexcept nogil:
         text = lua.tolstring(L, 2, &size)
         if text != NULL:
             put_error_text(&i.text, text, size)
-    i.call.lost = i.call.lost or not emit_error(i.call.reply, i.text.data, i.text.size)
+    i.call.out_of_memory = i.call.out_of_memory or not emit_error(i.call.reply, i.text.data, i.text.size)
     return 0

@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._redis.compiled cimport parse_integer, reply_error, reply_ok
-from tenure._redis.users.compiled cimport line_of, user_read, users_in
+from tenure._redis.users.compiled cimport find_user_line, read_user_lines, user_read
 from tenure._store.state.compiled cimport store_is_full
 
 cdef enum:
@@ -31,148 +31,149 @@ def limit_scripts(int64_t milliseconds, int64_t busy_milliseconds) -> None:
     busy_ns = busy_milliseconds * 1_000_000
 
 
-cdef int64_t busy_after_ms() noexcept nogil:
+cdef int64_t busy_threshold_ms() noexcept nogil:
     return busy_ns // 1_000_000
 
 
 # ---------------------------------------------------------------------------------------------------------- inside Lua
 
-cdef void check_clock(State* L, DebugInfo* debug) noexcept nogil:
+cdef void on_count_hook(State* L, DebugInfo* debug) noexcept nogil:
     """The Lua count hook: pauses or aborts a script whose time slice is over."""
     cdef Interpreter* i = interpreter_of(L)
     cdef int64_t now_ns
-    if i.outcome != OUTCOME_OPEN:
-        leave(L, i, i.outcome)
+    if i.outcome != OUTCOME_RUNNING:
+        yield_script(L, i, i.outcome)
         return
-    if i.hurried:
-        pace_hook(i, i.paced_bytes)
+    if i.hook_is_immediate:
+        scale_hook_interval(i, i.hook_scale_bytes)
     now_ns = clock_monotonic_ns()
     if i.loading:
-        if is_held(i, now_ns):
+        if has_run_too_long(i, now_ns):
             raise_error(L, b"ERR FUNCTION LOAD timeout")
         return
     if now_ns < i.slice_end_ns or i.call == NULL:
         return
     if i.call.store == NULL:
-        leave(L, i, OUTCOME_UNDECIDED)
-    elif now_ns - i.began_ns > limit_ns:
-        leave(L, i, OUTCOME_LATE)
+        yield_script(L, i, OUTCOME_UNDECIDED)
+    elif now_ns - i.started_ns > limit_ns:
+        yield_script(L, i, OUTCOME_TIME_LIMIT)
     elif i.call.pausable and lua.isyieldable(L):
         i.pausing = True
         lua.yield_(L, 0)
-    elif is_held(i, now_ns):
-        leave(L, i, OUTCOME_LATE)
+    elif has_run_too_long(i, now_ns):
+        yield_script(L, i, OUTCOME_TIME_LIMIT)
 
 
 # ---------------------------------------------------------------------------------------------------------- outside Lua
 
-cdef void reply_ended(Call* c, Interpreter* i, Outcome outcome) noexcept nogil:
+cdef void reply_aborted(Call* c, Interpreter* i, ScriptOutcome outcome) noexcept nogil:
     if outcome == OUTCOME_UNDECIDED:
         c.undecided = True
     elif outcome == OUTCOME_FULL:
-        c.full = True
+        c.store_full = True
     else:
-        c.undone = True
-        reply_error(c, b"ERR Script ran for too long and was ended. Nothing of it stays." if outcome == OUTCOME_LATE else (
-            b"ERR Script killed by user with SCRIPT KILL. Nothing of it stays."))
+        c.aborted = True
+        reply_error(c, (
+            b"ERR Script ran for too long and was ended. Nothing of it stays." if outcome == OUTCOME_TIME_LIMIT
+            else b"ERR Script killed by user with SCRIPT KILL. Nothing of it stays."))
 
 
-cdef void go_on(Call* c, Interpreter* i) noexcept nogil:
+cdef void run_slice(Call* c, Interpreter* i) noexcept nogil:
     """Run until the script ends or pauses."""
     cdef size_t before = c.reply.size
     cdef int status
     i.pausing = False
-    note_stack(i)
+    record_stack_base(i)
     status = lua.resume(i.thread, 0)
-    if status == LUA_YIELDED and i.outcome == OUTCOME_OPEN:
+    if status == LUA_YIELDED and i.outcome == OUTCOME_RUNNING:
         c.resume = resume_script
-        c.paused = i
+        c.paused_state = i
         return
-    if i.outcome != OUTCOME_OPEN or status != LUA_DONE:
+    if i.outcome != OUTCOME_RUNNING or status != LUA_DONE:
         c.reply.size = before
-        if i.outcome != OUTCOME_OPEN:
-            reply_ended(c, i, i.outcome)
+        if i.outcome != OUTCOME_RUNNING:
+            reply_aborted(c, i, i.outcome)
         else:                   # an error outside the script's own error handler
             reply_error(c, b"ERR Error running script: not enough memory")
     if status == LUA_DONE:
         lua.settop(i.thread, 0)
     else:
-        renew_thread(i)
-    give_interpreter(i)
+        replace_coroutine(i)
+    release_interpreter(i)
 
 
-cdef const char* busy_text(const Interpreter* i) noexcept nogil:
-    return BUSY_FUNCTION if i.scripts.data[i.script].is_library else BUSY_SCRIPT
+cdef const char* busy_error_text(const Interpreter* i) noexcept nogil:
+    return BUSY_FUNCTION if i.scripts.data[i.script_index].is_library else BUSY_SCRIPT
 
 
-cdef const char* busy_with(const Call* paused) noexcept nogil:
-    cdef const Interpreter* i = <const Interpreter*>paused.paused
-    return busy_text(i) if clock_monotonic_ns() - i.began_ns > busy_ns else NULL
+cdef const char* busy_error(const Call* paused) noexcept nogil:
+    cdef const Interpreter* i = <const Interpreter*>paused.paused_state
+    return busy_error_text(i) if clock_monotonic_ns() - i.started_ns > busy_ns else NULL
 
 
 cdef void kill_script(Call* c, bint of_library) noexcept nogil:
-    cdef Interpreter* i = <Interpreter*>c.paused_call.paused if c.paused_call != NULL else NULL
+    cdef Interpreter* i = <Interpreter*>c.paused_call.paused_state if c.paused_call != NULL else NULL
     if i == NULL:
         reply_error(c, b"NOTBUSY No scripts in execution right now.")
-    elif i.scripts.data[i.script].is_library != of_library:
-        reply_error(c, busy_text(i))
+    elif i.scripts.data[i.script_index].is_library != of_library:
+        reply_error(c, busy_error_text(i))
     else:
         i.killed = True
         reply_ok(c)
 
 
 cdef void resume_script(Call* c, bint give_up) noexcept nogil:
-    cdef Interpreter* i = <Interpreter*>c.paused
+    cdef Interpreter* i = <Interpreter*>c.paused_state
     c.resume = NULL
-    c.paused = NULL
+    c.paused_state = NULL
     i.call = c
     if give_up or i.killed:
-        reply_ended(c, i, OUTCOME_GIVEN_UP)
-        renew_thread(i)
-        give_interpreter(i)
+        reply_aborted(c, i, OUTCOME_GIVEN_UP)
+        replace_coroutine(i)
+        release_interpreter(i)
     else:
         i.slice_end_ns = clock_monotonic_ns() + SLICE_NS
-        i.held_from_ns = 0
-        go_on(c, i)
+        i.cpu_start_ns = 0
+        run_slice(c, i)
 
 
-cdef Interpreter* interpreter_for(Call* c) noexcept nogil:
+cdef Interpreter* acquire_call_interpreter(Call* c) noexcept nogil:
     cdef uint64_t version
     cdef Interpreter* i
-    if lua_missing() != NULL:
-        reply_error(c, lua_missing())
+    if lua_missing_error() != NULL:
+        reply_error(c, lua_missing_error())
         return NULL
-    i = take_interpreter(check_clock)
+    i = acquire_interpreter(on_count_hook)
     if i == NULL:
         reply_error(c, b"ERR no memory for a script")
         return NULL
-    i.outcome = OUTCOME_OPEN
+    i.outcome = OUTCOME_RUNNING
     i.killed = False
     i.call = NULL
-    i.restricted = c.for_user.size != 0
-    if i.restricted and not user_read(&i.user, line_of(users_in(c.base, c.root, &version), c.for_user)):
-        give_interpreter(i)
+    i.restricted = c.acl_user.size != 0
+    if i.restricted and not user_read(&i.user, find_user_line(read_user_lines(c.base, c.root, &version), c.acl_user)):
+        release_interpreter(i)
         reply_error(c, b"ERR no memory for a script")
         return NULL
-    i.began_ns = clock_monotonic_ns()
-    i.slice_end_ns = i.began_ns + SLICE_NS
-    i.held_from_ns = 0
+    i.started_ns = clock_monotonic_ns()
+    i.slice_end_ns = i.started_ns + SLICE_NS
+    i.cpu_start_ns = 0
     return i
 
 
-cdef bint is_full(const Call* c) noexcept nogil:
+cdef bint is_store_full(const Call* c) noexcept nogil:
     return c.store != NULL and store_is_full(c.store)
 
 
-cdef const char* flags_refusal(const Call* c, uint32_t flags, bint read_only) noexcept nogil:
+cdef const char* script_flags_error(const Call* c, uint32_t flags, bint read_only) noexcept nogil:
     """The error for a script whose declared flags forbid running it now, or null."""
-    if flags & SCRIPT_NO_CLUSTER and c.share.count:
+    if flags & SCRIPT_NO_CLUSTER and c.slot_share.group_count:
         return b"ERR Can not run script on cluster, 'no-cluster' flag is set."
-    if not flags & SCRIPT_DECLARED or flags & SCRIPT_NO_WRITES:
+    if not flags & SCRIPT_FLAGS_DECLARED or flags & SCRIPT_NO_WRITES:
         return NULL
     if read_only:
         return b"ERR Can not execute a script with write flag using *_ro command."
-    if is_full(c) and not flags & SCRIPT_ALLOW_OOM:
+    if is_store_full(c) and not flags & SCRIPT_ALLOW_OOM:
         return b"OOM allow-oom flag is not set on the script, can not run it when used memory > 'maxmemory'"
     return NULL
 
@@ -180,41 +181,41 @@ cdef const char* flags_refusal(const Call* c, uint32_t flags, bint read_only) no
 cdef void run_script(
         Call* c, Interpreter* i, uint32_t script, Key function, Key name, uint32_t flags, uint32_t keys_count,
         bint read_only) noexcept nogil:
-    cdef const char* wrong = flags_refusal(c, flags, read_only)
+    cdef const char* wrong = script_flags_error(c, flags, read_only)
     if wrong == NULL and not i.name.assign(name.bytes, name.size):
         wrong = b"ERR no memory for a script"
     if wrong != NULL:
         reply_error(c, wrong)
-        give_interpreter(i)
+        release_interpreter(i)
         return
-    if c.store == NULL and i.scripts.data[script].writes and not (read_only or flags & SCRIPT_NO_WRITES):
+    if c.store == NULL and i.scripts.data[script].has_written and not (read_only or flags & SCRIPT_NO_WRITES):
         c.undecided = True
-        give_interpreter(i)
+        release_interpreter(i)
         return
-    i.script = script
-    i.function = i.scripts.data[script].reference
+    i.script_index = script
+    i.function_reference = i.scripts.data[script].reference
     i.function_name = function
-    i.keys_at = 3
+    i.first_key = 3
     i.keys_count = keys_count
     i.read_only = read_only or flags & SCRIPT_NO_WRITES
-    i.allow_full = flags & SCRIPT_ALLOW_OOM
-    i.was_full = is_full(c)
-    i.wrote = i.failed = False
-    i.inner = c[0]
-    i.inner.protocol = 2
-    i.inner.reply = &i.reply
-    i.inner.pausable = False
-    i.inner.ticket = 0          # commands in a script never block
+    i.allow_oom = flags & SCRIPT_ALLOW_OOM
+    i.was_full = is_store_full(c)
+    i.has_written = i.failed = False
+    i.inner_call = c[0]
+    i.inner_call.protocol = 2
+    i.inner_call.reply = &i.reply
+    i.inner_call.pausable = False
+    i.inner_call.ticket = 0     # commands in a script never block
     i.call = c
     lua.rawgeti(i.thread, LUA_REGISTRY, i.run_reference)
-    go_on(c, i)
+    run_slice(c, i)
 
 
 cdef inline bint is_blank(char letter) noexcept nogil:
     return letter == c" " or letter == c"\t" or letter == c"\r"
 
 
-cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil:
+cdef Key next_shebang_word(const char** at, const char* end) noexcept nogil:
     cdef Key word
     word.bytes = at[0]
     while at[0] < end and not is_blank(at[0][0]):
@@ -225,7 +226,7 @@ cdef Key take_shebang_word(const char** at, const char* end) noexcept nogil:
     return word
 
 
-cdef bint take_keys_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil:
+cdef bint parse_key_count(Call* c, const char* no_number, uint32_t* count) noexcept nogil:
     cdef int64_t value
     if not parse_integer(c.arguments[2], &value):
         reply_error(c, no_number)

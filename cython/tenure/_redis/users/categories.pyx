@@ -6,7 +6,7 @@ from libc.string cimport strlen, strstr
 from tenure._redis.compiled cimport (
     FLAG_ADMIN, FLAG_BLOCKING, FLAG_DANGEROUS, FLAG_FAST, FLAG_PUBSUB, FLAG_READ, FLAG_SESSION, FLAG_WRITE, GROUP_BITMAP,
     GROUP_CONNECTION, GROUP_GENERIC, GROUP_GEO, GROUP_HASH, GROUP_HYPERLOGLOG, GROUP_LIST, GROUP_PUBSUB, GROUP_SCRIPTING,
-    GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM, GROUP_STRING, GROUP_TRANSACTIONS, is_word,
+    GROUP_SET, GROUP_SORTED_SET, GROUP_STREAM, GROUP_STRING, GROUP_TRANSACTIONS, is_keyword,
 )
 
 cdef struct Category:
@@ -15,7 +15,7 @@ cdef struct Category:
     int32_t group
     uint32_t flags
 
-cdef Category categories[CATEGORIES]
+cdef Category categories[CATEGORY_COUNT]
 categories[0].name, categories[0].group, categories[0].flags = b"@keyspace", GROUP_GENERIC, 0
 categories[1].name, categories[1].group, categories[1].flags = b"@read", -1, FLAG_READ
 categories[2].name, categories[2].group, categories[2].flags = b"@write", -1, FLAG_WRITE
@@ -52,7 +52,7 @@ cdef inline bint is_one_of(const Command* command, const char* names) noexcept n
     return found != NULL
 
 
-cdef bint category_has(int32_t category, const Command* command) noexcept nogil:
+cdef bint category_contains(int32_t category, const Command* command) noexcept nogil:
     cdef const Category* row = &categories[category]
     if command.run == NULL and not command.flags & FLAG_SESSION:
         # a container command never runs itself, and belongs only to @slow
@@ -73,10 +73,10 @@ cdef bint category_has(int32_t category, const Command* command) noexcept nogil:
     return (command.flags & row.flags) != 0
 
 
-cdef int32_t category_of(Key name) noexcept nogil:
+cdef int32_t find_category(Key name) noexcept nogil:
     cdef int32_t i
     cdef int without = 0 if name.size and name.bytes[0] == c"@" else 1
-    for i in range(<int32_t>CATEGORIES):
-        if is_word(name, categories[i].name + without):
+    for i in range(<int32_t>CATEGORY_COUNT):
+        if is_keyword(name, categories[i].name + without):
             return i
     return -1

@@ -10,15 +10,15 @@ from tenure._store.freshness cimport MAX_PREFIXES, Freshness, copy_age_s, is_lea
 from tenure._store.tree.compiled cimport Key
 from tenure._store.views.compiled cimport View
 
-cdef struct Use:
-    atomic[double] max_age_s    # the smallest `max_age` requested since the last `CopyUse.take`
-    atomic[uint64_t] read       # a bit for each prefix that was read since the last `CopyUse.take`
+cdef struct ReadDemand:
+    atomic[double] max_age_s           # the smallest `max_age` requested since the last `CopyUse.take`
+    atomic[uint64_t] read_prefix_mask  # a bit for each prefix that was read since the last `CopyUse.take`
     int count
     Key prefixes[MAX_PREFIXES]
 
 
 cdef class CopyUse:
-    cdef Use use
+    cdef ReadDemand use
     cdef readonly tuple prefixes
 
 
@@ -26,7 +26,7 @@ cdef class CopyReader:
     cdef View view
     cdef const Freshness* freshness
     cdef CopyUse owner          # keeps `use` alive
-    cdef Use* use
+    cdef ReadDemand* use
 
 
 cdef class CopyCell:
@@ -37,12 +37,12 @@ cdef class CopyCell:
     cdef object __weakref__
 
 
-cdef inline CopyReader current_of(CopyCell cell):
+cdef inline CopyReader current_reader(CopyCell cell):
     with cython.critical_section(cell):
         return cell.current
 
 
-cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_s) noexcept nogil:
+cdef inline double record_demand_and_get_age(const Freshness* freshness, ReadDemand* use, double max_age_s) noexcept nogil:
     """Return the copy's age in seconds, and record that a reader has asked for `max_age_s`."""
     # relaxed: the value is only a hint for how often to poll the log. Compare first, because an unnecessary store would
     # take the cache line from other readers.
@@ -51,7 +51,7 @@ cdef inline double age_for(const Freshness* freshness, Use* use, double max_age_
     return copy_age_s(freshness)
 
 
-cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, double max_age_s) noexcept nogil:
+cdef inline bint can_copy_answer(const Freshness* freshness, ReadDemand* use, Key key, double max_age_s) noexcept nogil:
     """Whether this copy of the store is recent enough to answer a read of `key`.
 
     The result holds for a state that the caller pins after this call. A `max_age_s` of 0 asks for the linearizable
@@ -59,11 +59,11 @@ cdef inline bint copy_covers(const Freshness* freshness, Use* use, Key key, doub
     """
     cdef int i
     if max_age_s > 0:
-        return age_for(freshness, use, max_age_s) < max_age_s
+        return record_demand_and_get_age(freshness, use, max_age_s) < max_age_s
     for i in range(use.count):
         if key.size >= use.prefixes[i].size and memcmp(key.bytes, use.prefixes[i].bytes, use.prefixes[i].size) == 0:
             # relaxed: the bit is only a hint to poll the log and renew this lease, and orders no other access
-            if not use.read.load(memory_order_relaxed) >> i & 1:
-                use.read.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
+            if not use.read_prefix_mask.load(memory_order_relaxed) >> i & 1:
+                use.read_prefix_mask.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
             return is_leased(freshness, i)
     return False

@@ -4,8 +4,8 @@ A read with `max_age` needs a copy that is recent enough. A plain read needs a l
 that no such key is written for a while. Both kinds of read check first and only then pin a state, so a thread may safely be
 paused between any two steps.
 
-Changes are not pushed to a copy: its process polls the log. Each read records its `max_age` or its prefix in `Use`, which
-determines how often the process polls.
+Changes are not pushed to a copy: its process polls the log. Each read records its `max_age` or its prefix in `ReadDemand`,
+which determines how often the process polls.
 """
 
 cimport cython
@@ -14,7 +14,7 @@ from libc.stdint cimport UINT32_MAX, int64_t, uint32_t
 
 from tenure._core.compiled cimport ReadTarget
 from tenure._store.tree.compiled cimport space_at
-from tenure._store.views.compiled cimport is_ours, key_of
+from tenure._store.views.compiled cimport is_from_this_process, key_from_bytes
 from tenure._core.compiled import AppliedIndex, Fence, Lease
 
 
@@ -36,16 +36,16 @@ cdef class CopyUse:
         self.prefixes = prefixes
         self.use.count = <int>len(prefixes)
         for i in range(self.use.count):
-            key_of(<bytes?>prefixes[i], &self.use.prefixes[i])
+            key_from_bytes(<bytes?>prefixes[i], &self.use.prefixes[i])
         self.take()
 
     def look(self) -> tuple:
         """Return the smallest `max_age` requested and a bitmask of the prefixes read, since the last `take`."""
-        return self.use.max_age_s.load(), self.use.read.load()
+        return self.use.max_age_s.load(), self.use.read_prefix_mask.load()
 
     def take(self) -> tuple:
         """Like `look`, but also reset the recorded values."""
-        return self.use.max_age_s.exchange(INFINITY), self.use.read.exchange(0)
+        return self.use.max_age_s.exchange(INFINITY), self.use.read_prefix_mask.exchange(0)
 
     def accept(self, double max_age_s) -> None:
         """Record that a read asked for this `max_age`, so that the process polls the log often enough."""
@@ -68,9 +68,9 @@ cdef int64_t get_from_copy(
     cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # `key` may be null if it is empty
     if key_size > UINT32_MAX or max_age_ns < 0:
         return TENURE_ASK
-    if not copy_covers((<CopyReader>target.view).freshness, (<CopyReader>target.view).use, name, max_age_ns * 1e-9):
+    if not can_copy_answer((<CopyReader>target.view).freshness, (<CopyReader>target.view).use, name, max_age_ns * 1e-9):
         return TENURE_ASK
-    return read_newest(<void*>(<CopyReader>target.view).view, name, buffer, capacity)
+    return read_newest_value(<void*>(<CopyReader>target.view).view, name, buffer, capacity)
 
 
 @cython.final
@@ -89,30 +89,30 @@ cdef class CopyCell:
     @property
     def reader(self):
         """The copy's view, or None. Before assigning a view, set `freshness_offset` to that of the view's `Driver`."""
-        cdef CopyReader reader = current_of(self)
+        cdef CopyReader reader = current_reader(self)
         return None if reader is None else reader.view
 
     @reader.setter
     def reader(self, View view):
         cdef CopyReader reader = (
-            None if view is None or not is_ours(view) else CopyReader(view, self.freshness_offset, self.use))
+            None if view is None or not is_from_this_process(view) else CopyReader(view, self.freshness_offset, self.use))
         cdef ReadTarget target = self.source.own_target()
         target.get = get_from_copy
         target.view = <void*>reader
         with cython.critical_section(self):
-            self.source.point_at(<ReadTarget*>NULL if reader is None else &target, reader)
+            self.source.set_target(<ReadTarget*>NULL if reader is None else &target, reader)
             self.current, reader = reader, self.current     # the former reader is freed outside the lock
 
     @property
     def age_s(self) -> float:
         """Return the copy's maximum lag in seconds."""
-        cdef CopyReader reader = current_of(self)
-        return INFINITY if reader is None or not is_ours(reader.view) else copy_age_s(reader.freshness)
+        cdef CopyReader reader = current_reader(self)
+        return INFINITY if reader is None or not is_from_this_process(reader.view) else copy_age_s(reader.freshness)
 
     def has_lease(self, int number) -> bool:
         """Whether the key prefix at index `number` has a valid lease. The call is not recorded as a read of it."""
-        cdef CopyReader reader = current_of(self)
-        if reader is None or not is_ours(reader.view) or not 0 <= number < MAX_PREFIXES:
+        cdef CopyReader reader = current_reader(self)
+        if reader is None or not is_from_this_process(reader.view) or not 0 <= number < MAX_PREFIXES:
             return False
         return is_leased(reader.freshness, number)
 
@@ -121,7 +121,9 @@ cdef class CopyCell:
 
         If so, a state that the caller pins after this call has the linearizable values of those keys.
         """
-        cdef CopyReader reader = current_of(self)
+        cdef CopyReader reader = current_reader(self)
         cdef Key key
-        key_of(prefix, &key)
-        return reader is not None and is_ours(reader.view) and copy_covers(reader.freshness, reader.use, key, 0)
+        key_from_bytes(prefix, &key)
+        return (
+            reader is not None and is_from_this_process(reader.view)
+            and can_copy_answer(reader.freshness, reader.use, key, 0))

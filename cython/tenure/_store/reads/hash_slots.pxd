@@ -3,4 +3,4 @@
 from tenure._store.tree.compiled cimport Key
 
 
-cdef size_t owner_of(Key key, size_t groups) noexcept nogil
+cdef size_t group_for_key(Key key, size_t groups) noexcept nogil

@@ -10,12 +10,12 @@ from tenure._core.literals cimport equals_literal
 
 
 cdef enum:
-    # The maximum number of digits that `number_in` parses. Up to this many, the digits as an integer and the power of ten that
-    # scales them are both exact as doubles. One division then gives the correctly rounded result.
+    # The maximum number of digits that `parse_json_number` parses. Up to this many, the digits as an integer and the power
+    # of ten that scales them are both exact as doubles. One division then gives the correctly rounded result.
     MAX_DIGITS = 15
 
 
-cdef object number_in(const char* text, Py_ssize_t size):
+cdef object parse_json_number(const char* text, Py_ssize_t size):
     """Parse a short decimal number: an optional minus, digits and at most one point. Returns UNDECIDED for other text."""
     cdef bint is_negative = text[0] == b"-"
     cdef Py_ssize_t at, point = 0, first = is_negative
@@ -35,14 +35,14 @@ cdef object number_in(const char* text, Py_ssize_t size):
     return -digits if is_negative else digits
 
 
-cdef object scalar_in(bytes value):
+cdef object parse_json_scalar(bytes value):
     cdef const char* text = value       # bytes end with a NUL, so `text[0]` is valid even for an empty value
     cdef Py_ssize_t size = len(value)
     if equals_literal(text, size, b"true"):
         return True
     if equals_literal(text, size, b"false"):
         return False
-    return number_in(text, size)
+    return parse_json_number(text, size)
 
 
 cdef class JsonReads:
@@ -77,5 +77,5 @@ cdef class JsonReads:
             value = self.store.get(key, max_age=max_age, timeout=timeout)
         if value is None:
             return default
-        found = scalar_in(value)
+        found = parse_json_scalar(value)
         return self.decode(key, value) if found is UNDECIDED else found

@@ -19,8 +19,8 @@ from datetime import timedelta
 
 # Rate limits of at least this size take the Python path. Below it, `limit * grant.units` fits into 64 bits, since `units`
 # is at most 2 ** 14.
-cdef object LARGEST = 2 ** 48
-cdef object LOWEST = -LARGEST
+cdef object MAX_FAST_LIMIT = 2 ** 48
+cdef object MIN_FAST_LIMIT = -MAX_FAST_LIMIT
 cdef object duration = timedelta
 cdef object new_tuple = tuple.__new__
 
@@ -41,9 +41,9 @@ cdef class Tally:
 
     def add(self, int64_t amount, int64_t ceiling):
         """Add a positive amount and return the new total. Returns 0 without adding if that would exceed `ceiling`."""
-        return self.add_within(amount, ceiling)
+        return self.add_within_ceiling(amount, ceiling)
 
-    cdef inline int64_t add_within(self, int64_t amount, int64_t ceiling) noexcept nogil:
+    cdef inline int64_t add_within_ceiling(self, int64_t amount, int64_t ceiling) noexcept nogil:
         cdef int64_t seen = self.sum.load()
         while seen <= ceiling - amount:
             if self.sum.compare_exchange_weak(seen, seen + amount):
@@ -83,7 +83,7 @@ cdef class LimitShortcut:
         if type(per) is duration:
             per = per.total_seconds()
         if (
-            sliding is False and type(limit) is int and type(cost) is int and 0 < cost <= limit < LARGEST
+            sliding is False and type(limit) is int and type(cost) is int and 0 < cost <= limit < MAX_FAST_LIMIT
             and (type(per) is int or type(per) is float)
         ):
             if type(key) is bytes:
@@ -112,10 +112,10 @@ cdef class LimitShortcut:
             share = limit // self.shares
         confirmed = window.confirmed
         others = window.others
-        if not LOWEST < others < LARGEST:
+        if not MIN_FAST_LIMIT < others < MAX_FAST_LIMIT:
             return None
         available = limit - <int64_t>others
-        total = passed.add_within(cost, min(available - 1, confirmed + share))
+        total = passed.add_within_ceiling(cost, min(available - 1, confirmed + share))
         if total == 0:
             total = passed.sum.load()
             available -= total

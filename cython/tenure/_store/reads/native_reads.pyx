@@ -12,13 +12,14 @@ from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
 
 from tenure._core.compiled cimport Fence, ReadSource, ReadTarget, target_cover
 from tenure._store.compiled cimport KeyValueMachine
-from tenure._store.state.compiled cimport TYPE_STRING, note_read, value_bytes
+from tenure._store.state.compiled cimport TYPE_STRING, record_read, value_bytes
 from tenure._store.tree.compiled cimport (
-    NO_VERSION, Item, Key, ReaderSlot, Root, Shared, Slots, slot_is_intact, slots_try_take, space_at, tree_find,
+    NO_VERSION, Item, Key, ReaderSlot, Root, Shared, Slots, slot_is_intact, slots_try_pin, space_at, tree_find,
 )
 from tenure._store.views.age cimport age_s
 from tenure._store.views.compiled cimport (
-    EXPIRY_PASSED, EXPIRY_UNDECIDED, AttachedReader, ExpiryState, View, covers_key, expiry_state_of, is_ours,
+    EXPIRY_PASSED, EXPIRY_UNDECIDED, AttachedReader, ExpiryState, View, expiry_state_of, is_from_this_process,
+    is_key_covered,
 )
 from tenure._store.views.mapping cimport is_alive
 
@@ -75,18 +76,18 @@ cdef int64_t get_from_member(
     cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # `key` may be NULL if its size is 0
     if key_size > UINT32_MAX or max_age_ns < 0:
         return TENURE_ASK
-    if not (is_recent(target, max_age_ns) or covers_key(shared, target_cover(target), name)):
+    if not (is_recent(target, max_age_ns) or is_key_covered(shared, target_cover(target), name)):
         return TENURE_ASK
-    return read_newest(target.view, name, buffer, capacity)
+    return read_newest_value(target.view, name, buffer, capacity)
 
 
-cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noexcept nogil:
+cdef int64_t read_newest_value(void* view, Key key, char* buffer, size_t capacity) noexcept nogil:
     """Copies a key's value from the newest state of a `View` into `buffer`, if it fits. Returns the value's size,
     TENURE_MISSING or TENURE_ASK. The caller must have checked the lease or the state's age.
     """
     cdef Slots* slots = (<View>view).slots
     cdef const Shared* shared = (<View>view).shared
-    cdef int32_t number = slots_try_take(slots, shared)
+    cdef int32_t number = slots_try_pin(slots, shared)
     if number < 0:
         return TENURE_ASK
     cdef ReaderSlot* pin = &slots.readers[number]
@@ -96,25 +97,25 @@ cdef int64_t read_newest(void* view, Key key, char* buffer, size_t capacity) noe
     # Unpin. release: the reads of the state happen before the writer sees the slot free.
     pin.version.store(NO_VERSION, memory_order_release)
     if size >= 0:
-        note_read((<View>view).reads, 0, key)
+        record_read((<View>view).reads, 0, key)
     return size
 
 
-cdef void point_at_reader(ReadSource source, AttachedReader reader) noexcept:
+cdef void bind_source_to_reader(ReadSource source, AttachedReader reader) noexcept:
     """Makes the C handles of `source` read through `reader`, this process's mapping of another process's store. If
     `reader` is None, they read nothing.
     """
     cdef ReadTarget target
-    if reader is None or not is_ours(reader):
-        source.point_at(NULL, None)
+    if reader is None or not is_from_this_process(reader):
+        source.set_target(NULL, None)
     else:
         target = ReadTarget(
             &reader.words.lease, &reader.words.grant, &reader.words.applied, &reader.shared.received, member_is_alive,
             get_from_member, <void*>reader)
-        source.point_at(&target, reader)
+        source.set_target(&target, reader)
 
 
-cdef void point_at_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
+cdef void bind_source_to_store(ReadSource source, ReadTarget target, object view, ReadSource owner) except *:
     """Make `source` check the lease of `target`, and read keys from `view`.
 
     `target` points into a fence. If that fence belongs to another `ReadSource`, pass that one as `owner`, so that it is
@@ -122,14 +123,14 @@ cdef void point_at_store(ReadSource source, ReadTarget target, object view, Read
     """
     target.get = get_from_member
     target.view = <void*>view
-    source.point_at(&target, (view, owner))
+    source.set_target(&target, (view, owner))
 
 
 def member_source(Fence fence not None, machine):
     """Return the `ReadSource` of a member in this process. It can read keys only if `machine` is a `KeyValueMachine`."""
     cdef ReadSource source = ReadSource(fence)
     if isinstance(machine, KeyValueMachine):
-        point_at_store(source, source.own_target(), (<KeyValueMachine>machine).view, None)
+        bind_source_to_store(source, source.own_target(), (<KeyValueMachine>machine).view, None)
     return source
 
 
@@ -138,4 +139,4 @@ def point_at_member(ReadSource source not None, ReadSource member not None, KeyV
 
     `member` is that member's `ReadSource`, and `machine` is its state machine.
     """
-    point_at_store(source, member.own_target(), machine.view, member)
+    bind_source_to_store(source, member.own_target(), machine.view, member)

@@ -68,11 +68,11 @@ cdef class SettingsCell:
             PyBuffer_Release(&buffer)
         with cython.critical_section(self):
             self.mark = mark
-            # release: pairs with `is_followed_here`, whose caller then sees the instance that this process has stored
+            # release: pairs with `is_updated_by_this_process`, whose caller then sees the instance that this process has stored
             self.page.store(page, memory_order_release)
 
 
-cdef inline bint is_followed_here(SettingsCell cell) noexcept:
+cdef inline bint is_updated_by_this_process(SettingsCell cell) noexcept:
     cdef Address page = cell.page.load(memory_order_acquire)        # acquire: pairs with the setter of `here`
     return page != NULL and page[0] != 0
 
@@ -103,7 +103,7 @@ cdef class SettingsReads:
     def __getattribute__(self, name):
         cdef PyObject* cell = <PyObject*>self.cell
         cdef Loan loan
-        if cell == <PyObject*>None or not is_followed_here(<SettingsCell>cell):
+        if cell == <PyObject*>None or not is_updated_by_this_process(<SettingsCell>cell):
             return self.read(self, name)
         if not loan_begin(&loan, &(<SettingsCell>cell).spares):
             with cython.critical_section(<SettingsCell>cell):

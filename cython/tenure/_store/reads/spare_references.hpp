@@ -97,21 +97,21 @@ inline void defer_reference_count(PyObject* object) noexcept {
 
 // Tracks whether several threads read an object. `thread` is the id of the only reader so far, 0 before the first read,
 // or SEVERAL.
-struct Readership {
+struct ReaderTracker {
     static constexpr unsigned SEVERAL = ~0u;
     std::atomic<unsigned> thread;
 };
 
 // Calls `defer_reference_count` once a second thread reads the object, so that the threads do not contend for its
 // reference count. Until then the object is freed with its last reference, as under a GIL.
-inline void note_reader(Readership* readers, PyObject* object) noexcept {
+inline void note_reader(ReaderTracker* readers, PyObject* object) noexcept {
 #ifdef Py_GIL_DISABLED
     // relaxed, both the load and the store: `thread` orders nothing. If a race overwrites the store, the next read of
     // the object repeats it.
     const unsigned known = readers->thread.load(std::memory_order_relaxed);
-    if (known == Readership::SEVERAL || known == thread_id()) return;
+    if (known == ReaderTracker::SEVERAL || known == thread_id()) return;
     if (known != 0) defer_reference_count(object);
-    readers->thread.store(known == 0 ? thread_id() : Readership::SEVERAL, std::memory_order_relaxed);
+    readers->thread.store(known == 0 ? thread_id() : ReaderTracker::SEVERAL, std::memory_order_relaxed);
 #endif
 }
 

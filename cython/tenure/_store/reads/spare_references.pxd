@@ -10,7 +10,7 @@ cdef extern from "tenure/_store/reads/spare_references.hpp" namespace "tenure":
     cdef struct Loan:
         PyObject* object
 
-    cdef struct Readership:
+    cdef struct ReaderTracker:
         pass
 
     bint loan_begin(Loan* loan, SpareReferences* spares) noexcept
@@ -19,4 +19,4 @@ cdef extern from "tenure/_store/reads/spare_references.hpp" namespace "tenure":
     void spares_drop(SpareReferences* spares) noexcept
     void spares_free(SpareReferences* spares) noexcept
     void defer_reference_count(PyObject* object) noexcept
-    void note_reader(Readership* readers, PyObject* object) noexcept
+    void note_reader(ReaderTracker* readers, PyObject* object) noexcept

@@ -15,17 +15,17 @@ cdef extern from "<algorithm>" namespace "std" nogil:
 cdef enum:
     # If a waiter has at most this many keys, they are inserted and removed one by one, which shifts the sorted array
     # each time. More keys are merged or removed in one pass.
-    FEW_KEYS = 32
+    BULK_KEYS_THRESHOLD = 32
     # `blocked_signal` searches this many of the latest signals for the same key, before it adds a new one. A missed
     # duplicate only costs a retry.
     RECENT_SIGNALS = 32
 
-# A special value of `Signal.named`: the key has no waiter left to retry. Such signals precede all others in
+# A special value of `Signal.last_visited_ticket`: the key has no waiter left to retry. Such signals precede all others in
 # `BlockedRequests.signals`.
-cdef uint64_t DONE = UINT64_MAX
+cdef uint64_t SIGNAL_DONE = UINT64_MAX
 
 
-cdef bint precedes(WaitedKey a, WaitedKey b) noexcept nogil:
+cdef bint waited_key_less(WaitedKey a, WaitedKey b) noexcept nogil:
     return a.digest < b.digest or (a.digest == b.digest and a.ticket < b.ticket)
 
 
@@ -55,7 +55,7 @@ cdef size_t position_of_key(const BlockedRequests* w, uint64_t digest, uint64_t 
     return low
 
 
-cdef Key keep(Vec[char]* out, Key bytes) noexcept nogil:
+cdef Key append_key_copy(Vec[char]* out, Key bytes) noexcept nogil:
     cdef Key kept = Key(out.data + out.size, bytes.size)
     out.put(bytes.bytes, bytes.size)
     return kept
@@ -73,11 +73,11 @@ cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogi
         return NULL
     waiter.id = 0
     waiter.keys = <Key*>(waiter + 1)
-    waiter.count = count
+    waiter.key_count = count
     out.borrow(<char*>(waiter.keys + count), size)
     for i in range(count):
-        waiter.keys[i] = keep(&out, keys[i])
-    waiter.note = keep(&out, note)
+        waiter.keys[i] = append_key_copy(&out, keys[i])
+    waiter.note = append_key_copy(&out, note)
     if out.failed:
         free(waiter)
         return NULL
@@ -85,7 +85,7 @@ cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogi
 
 
 cdef bint blocked_add(
-        BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint even_gone, uint32_t database, const Key* keys,
+        BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint wake_on_delete, uint32_t database, const Key* keys,
         uint32_t count, Key note) noexcept nogil:
     cdef Waiter* waiter
     cdef WaitedKey one
@@ -97,24 +97,24 @@ cdef bint blocked_add(
     if waiter == NULL:
         return False
     waiter.ticket = one.ticket = ticket
-    waiter.until_ms = until_ms
-    waiter.even_gone = even_gone
+    waiter.deadline_ms = until_ms
+    waiter.wake_on_delete = wake_on_delete
     waiter.database = database
     one.waiter = waiter
     for i in range(count):
         one.digest = digest_bytes(keys[i].bytes, keys[i].size, database)
-        one.which = i
-        w.keys.insert(position_of_key(w, one.digest, ticket) if count <= FEW_KEYS else w.keys.size, one)
-    if count > FEW_KEYS:
-        sort(w.keys.data + earlier, w.keys.data + w.keys.size, precedes)
-        inplace_merge(w.keys.data, w.keys.data + earlier, w.keys.data + w.keys.size, precedes)
+        one.key_index = i
+        w.keys.insert(position_of_key(w, one.digest, ticket) if count <= BULK_KEYS_THRESHOLD else w.keys.size, one)
+    if count > BULK_KEYS_THRESHOLD:
+        sort(w.keys.data + earlier, w.keys.data + w.keys.size, waited_key_less)
+        inplace_merge(w.keys.data, w.keys.data + earlier, w.keys.data + w.keys.size, waited_key_less)
     w.waiters.insert(position_of_ticket(w, ticket), waiter)
-    w.earliest_ms = min(w.earliest_ms, until_ms) if w.waiters.size > 1 else until_ms
-    w.even_gone += even_gone
+    w.earliest_deadline_ms = min(w.earliest_deadline_ms, until_ms) if w.waiters.size > 1 else until_ms
+    w.wake_on_delete += wake_on_delete
     return True
 
 
-cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
+cdef bint blocked_set_id(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
     cdef size_t at = position_of_ticket(w, ticket)
     cdef WaitedKey one
     if at == w.waiters.size or w.waiters.data[at].ticket != ticket:
@@ -122,7 +122,7 @@ cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noe
     one.digest = id
     one.ticket = ticket
     one.waiter = w.waiters.data[at]
-    one.which = BY_ID
+    one.key_index = ID_KEY_INDEX
     if not w.keys.insert(position_of_key(w, id, ticket), one):
         return False
     one.waiter.id = id
@@ -132,7 +132,7 @@ cdef bint blocked_identify(BlockedRequests* w, uint64_t ticket, uint64_t id) noe
 cdef void remove_keys_singly(BlockedRequests* w, const Waiter* waiter) noexcept nogil:
     cdef uint64_t digest
     cdef uint32_t i
-    for i in range(waiter.count):
+    for i in range(waiter.key_count):
         digest = digest_bytes(waiter.keys[i].bytes, waiter.keys[i].size, waiter.database)
         w.keys.remove(position_of_key(w, digest, waiter.ticket))
     if waiter.id:
@@ -148,22 +148,22 @@ cdef void remove_keys_in_one_pass(BlockedRequests* w, const Waiter* waiter) noex
     w.keys.size = kept
 
 
-cdef Waiter* take_out(BlockedRequests* w, size_t at) noexcept nogil:
+cdef Waiter* remove_waiter(BlockedRequests* w, size_t at) noexcept nogil:
     """Remove a waiter from the table."""
     cdef Waiter* waiter = w.waiters.data[at]
-    if waiter.count <= FEW_KEYS:
+    if waiter.key_count <= BULK_KEYS_THRESHOLD:
         remove_keys_singly(w, waiter)
     else:
         remove_keys_in_one_pass(w, waiter)
     w.waiters.remove(at)
-    w.even_gone -= waiter.even_gone
+    w.wake_on_delete -= waiter.wake_on_delete
     return waiter
 
 
-cdef void blocked_forget(BlockedRequests* w, uint64_t ticket) noexcept nogil:
+cdef void blocked_remove(BlockedRequests* w, uint64_t ticket) noexcept nogil:
     cdef size_t at = position_of_ticket(w, ticket)
     if at < w.waiters.size and w.waiters.data[at].ticket == ticket:
-        free(take_out(w, at))
+        free(remove_waiter(w, at))
 
 
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil:
@@ -173,7 +173,7 @@ cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key n
     while i < w.keys.size and w.keys.data[i].digest == digest:
         waiter = w.keys.data[i].waiter
         if waiter.note.size == note.size and memcmp(waiter.note.bytes, note.bytes, note.size) == 0:
-            waiter.until_ms = w.earliest_ms = WITHDRAWN
+            waiter.deadline_ms = w.earliest_deadline_ms = WITHDRAWN_DEADLINE
         i += 1
 
 
@@ -182,22 +182,22 @@ cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
     cdef size_t i
     for i in range(w.waiters.size):
         free(w.waiters.data[i])
-    free(w.named)
-    w.named = NULL
+    free(w.retrying)
+    w.retrying = NULL
     w.waiters.release()
     w.keys.release()
     w.signals.release()
-    w.even_gone = 0
+    w.wake_on_delete = 0
 
 
 # ------------------------------------------------------------------------------------------------------------- signals
 
 cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
-    """Return the first signal that is not DONE. A non-empty `signals` array always has such a signal."""
+    """Return the first signal that is not SIGNAL_DONE. A non-empty `signals` array always has such a signal."""
     cdef size_t low = 0, high = w.signals.size - 1, middle
     while low < high:
         middle = (low + high) // 2
-        if w.signals.data[middle].named == DONE:
+        if w.signals.data[middle].last_visited_ticket == SIGNAL_DONE:
             low = middle + 1
         else:
             high = middle
@@ -210,19 +210,19 @@ cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil:
     if i == w.keys.size or w.keys.data[i].digest != digest:
         return
     for i in range(w.signals.size - min(w.signals.size, <size_t>RECENT_SIGNALS), w.signals.size):
-        if w.signals.data[i].digest == digest and w.signals.data[i].named != DONE:
-            w.signals.data[i].named = 0
+        if w.signals.data[i].digest == digest and w.signals.data[i].last_visited_ticket != SIGNAL_DONE:
+            w.signals.data[i].last_visited_ticket = 0
             return
     fresh.digest = digest
-    fresh.named = 0
+    fresh.last_visited_ticket = 0
     w.signals.push(fresh)
 
 
-cdef void blocked_touch(BlockedRequests* w, uint32_t database, Key key) noexcept nogil:
+cdef void blocked_signal_key(BlockedRequests* w, uint32_t database, Key key) noexcept nogil:
     blocked_signal(w, digest_bytes(key.bytes, key.size, database))
 
 
-cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept nogil:
+cdef void blocked_signal_database(BlockedRequests* w, uint32_t database) noexcept nogil:
     """Reports that any key of a database may have changed."""
     cdef size_t i
     for i in range(w.keys.size):
@@ -230,52 +230,52 @@ cdef void blocked_touch_database(BlockedRequests* w, uint32_t database) noexcept
             blocked_signal(w, w.keys.data[i].digest)
 
 
-cdef const WaitedKey* blocked_signalled(BlockedRequests* w) noexcept nogil:
+cdef const WaitedKey* blocked_next_signalled(BlockedRequests* w) noexcept nogil:
     cdef Signal* first
     cdef size_t at
     while w.signals.size:
         first = first_signal(w)
-        at = position_of_key(w, first.digest, first.named + 1)
+        at = position_of_key(w, first.digest, first.last_visited_ticket + 1)
         if at < w.keys.size and w.keys.data[at].digest == first.digest:
             return &w.keys.data[at]
-        blocked_drop(w)
+        blocked_drop_signal(w)
     return NULL
 
 
-cdef uint64_t name(BlockedRequests* w, size_t at, bint over) noexcept nogil:
-    free(w.named)
-    w.named = take_out(w, at)
-    w.over = over
-    return w.named.ticket
+cdef uint64_t begin_retry(BlockedRequests* w, size_t at, bint timed_out) noexcept nogil:
+    free(w.retrying)
+    w.retrying = remove_waiter(w, at)
+    w.timed_out = timed_out
+    return w.retrying.ticket
 
 
-cdef uint64_t blocked_name(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    first_signal(w).named = key.ticket
-    return name(w, position_of_ticket(w, key.ticket), False)
+cdef uint64_t blocked_retry(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
+    first_signal(w).last_visited_ticket = key.ticket
+    return begin_retry(w, position_of_ticket(w, key.ticket), False)
 
 
-cdef void blocked_pass(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    first_signal(w).named = key.ticket
+cdef void blocked_skip(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
+    first_signal(w).last_visited_ticket = key.ticket
 
 
-cdef void blocked_drop(BlockedRequests* w) noexcept nogil:
-    first_signal(w).named = DONE
-    if w.signals.data[w.signals.size - 1].named == DONE:
+cdef void blocked_drop_signal(BlockedRequests* w) noexcept nogil:
+    first_signal(w).last_visited_ticket = SIGNAL_DONE
+    if w.signals.data[w.signals.size - 1].last_visited_ticket == SIGNAL_DONE:
         w.signals.clear()
 
 
-cdef uint64_t blocked_name_late(BlockedRequests* w, int64_t now_ms) noexcept nogil:
+cdef uint64_t blocked_retry_timed_out(BlockedRequests* w, int64_t now_ms) noexcept nogil:
     cdef int64_t earliest_ms = INT64_MAX
     cdef size_t i
-    if w.waiters.size == 0 or w.earliest_ms > now_ms:
+    if w.waiters.size == 0 or w.earliest_deadline_ms > now_ms:
         return 0
     for i in range(w.waiters.size):
-        if w.waiters.data[i].until_ms <= now_ms:
-            return name(w, i, True)
-        earliest_ms = min(earliest_ms, w.waiters.data[i].until_ms)
-    w.earliest_ms = earliest_ms
+        if w.waiters.data[i].deadline_ms <= now_ms:
+            return begin_retry(w, i, True)
+        earliest_ms = min(earliest_ms, w.waiters.data[i].deadline_ms)
+    w.earliest_deadline_ms = earliest_ms
     return 0
 
 
-cdef const Waiter* blocked_named(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    return w.named if w.named != NULL and w.named.ticket == ticket else NULL
+cdef const Waiter* blocked_find_retrying(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
+    return w.retrying if w.retrying != NULL and w.retrying.ticket == ticket else NULL

@@ -9,12 +9,12 @@ cdef class OfStore:
 cdef class Chunks(OfStore):
     cdef Dump* dump
     cdef size_t goal_bytes
-    cdef bint over
+    cdef bint finished
 
 
 cdef class Loading(OfStore):
     cdef Load* load
 
 
-cdef Chunks chunks_of(Store* store, size_t goal_bytes)
-cdef Loading loading_into(Store* store)
+cdef Chunks dump_chunks_new(Store* store, size_t goal_bytes)
+cdef Loading begin_loading(Store* store)

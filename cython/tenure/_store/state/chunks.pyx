@@ -33,7 +33,7 @@ cdef class Chunks(OfStore):
     def __next__(self):
         cdef Vec[char] out
         cdef int code
-        if self.over:
+        if self.finished:
             raise StopIteration
         memset(&out, 0, sizeof(out))
         with nogil:
@@ -41,13 +41,13 @@ cdef class Chunks(OfStore):
         try:
             if code != DUMP_MORE and code != DUMP_END:
                 raise MemoryError("cannot allocate memory for a dump")
-            self.over = code == DUMP_END
+            self.finished = code == DUMP_END
             return out.data[:out.size]
         finally:
             out.release()
 
 
-cdef Chunks chunks_of(Store* store, size_t goal_bytes):
+cdef Chunks dump_chunks_new(Store* store, size_t goal_bytes):
     cdef Chunks chunks = Chunks.__new__(Chunks)
     chunks.dump = dump_new(store.versions)
     if chunks.dump == NULL:
@@ -57,7 +57,7 @@ cdef Chunks chunks_of(Store* store, size_t goal_bytes):
     return chunks
 
 
-cdef int check(int code, str otherwise) except -1:
+cdef int check_load_code(int code, str otherwise) except -1:
     if code == DUMP_NO_MEMORY:
         raise MemoryError("cannot allocate memory to load a dump")
     if code != DUMP_MORE:
@@ -84,14 +84,14 @@ cdef class Loading(OfStore):
         cdef int code
         with nogil:
             code = load_feed(self.load, data, size)
-        check(code, "the data is not a dump")
+        check_load_code(code, "the data is not a dump")
 
     def end(self) -> None:
         """Check that the dump was complete."""
-        check(load_end(self.load), "the dump is incomplete")
+        check_load_code(load_end(self.load), "the dump is incomplete")
 
 
-cdef Loading loading_into(Store* store):
+cdef Loading begin_loading(Store* store):
     cdef Loading loading = Loading.__new__(Loading)
     loading.load = load_new(store.versions)
     if loading.load == NULL:

@@ -11,6 +11,6 @@ from tenure._store.tree.compiled cimport Key
 # step would remove more.
 cdef bint collect_expired(Store* store) noexcept nogil
 # Removes one bounded batch of the expired fields of one hash.
-cdef void collect_fields_of(Store* store, uint32_t database, Key key) noexcept nogil
+cdef void collect_expired_fields(Store* store, uint32_t database, Key key) noexcept nogil
 # Returns the earliest expiry of any key or field; INT64_MAX if none has a TTL.
 cdef int64_t first_expiry_ms(const Store* store) noexcept nogil

@@ -16,13 +16,13 @@
 from libc.stdint cimport uint32_t, uint64_t
 
 cdef struct Compaction:
-    uint64_t least_free_bytes   # the smallest amount of resident but unused memory since the last sweep
+    uint64_t min_free_bytes     # the smallest amount of resident but unused memory since the last sweep
     uint32_t next_slab          # the slab at which the sweep continues; 0 if no sweep is running
-    bint drains                 # the running sweep is the second one, which marks slabs as draining
+    bint is_draining            # the running sweep is the second one, which marks slabs as draining
     uint64_t sparse_bytes       # the free bytes of the sparse slabs swept so far: what relocation would gain
-    bint relocates
+    bint is_relocating
     Relocation relocation
-    uint64_t changes            # the value of `changes_made` (tree/versions.pxd) after the last step of relocation
+    uint64_t last_change_count  # the value of `block_change_count` (tree/versions.pxd) after the last step of relocation
     uint64_t oldest_hold        # the oldest version that a slow reader kept, as of the last step of relocation
     # `relocation.moved_bytes` as of when `oldest_hold` was last set. Bytes moved since then count against the allowance
     # in `movable_bytes`.

@@ -1,12 +1,12 @@
 # Access to a collection's elements, whether they are packed into one value or stored in trees.
 #
-# An element has a key and a value. The key may have an 8-byte *sort prefix* (`front`), such as the score of a sorted set's
+# An element has a key and a value. The key may have an 8-byte *sort prefix*, such as the score of a sorted set's
 # member. Each data type gives keys and values its own meaning; here they are ordered bytes. Any thread may read a pinned or
 # held state (`tree/versions.pxd`), and all returned pointers point into that state.
 
 from libc.stdint cimport int32_t, uint32_t, uint64_t
 
-from tenure._store.tree.compiled cimport MAX_PACKED, Cursor, ElementSpan, Item, Key
+from tenure._store.tree.compiled cimport MAX_PACKED_ELEMENTS, Cursor, ElementSpan, Item, Key
 
 cdef enum Type:
     TYPE_NONE = 0
@@ -21,15 +21,15 @@ cdef struct Element:
     Key key                     # the element's key, including the sort prefix
     Key value
 
-cdef struct Walk:
+cdef struct ElementWalk:
     const char* base
     const char* packed          # the packed value; null if the collection is in trees, and `cursor` has the position
-    ElementSpan spans[MAX_PACKED + 1]
+    ElementSpan spans[MAX_PACKED_ELEMENTS + 1]
     int32_t count
     int32_t at                  # the current index in `spans`; if below 0 or at least `count`, the walk is past an end
     Cursor cursor
 
-cdef inline uint32_t front_bytes(uint32_t type) noexcept nogil:
+cdef inline uint32_t sort_prefix_bytes(uint32_t type) noexcept nogil:
     return 8 if type == TYPE_SORTED_SET else 0
 
 cdef inline bint is_packed(const Item* item) noexcept nogil:
@@ -44,15 +44,15 @@ cdef bint element_find(const char* base, const Item* item, Key key, Element* ele
 # packed.
 cdef uint32_t elements_tree(const Item* item) noexcept nogil
 # How many elements sort before `key`. `key` includes the sort prefix.
-cdef uint64_t elements_below(const char* base, const Item* item, Key key) noexcept nogil
+cdef uint64_t count_elements_below(const char* base, const Item* item, Key key) noexcept nogil
 
 # These iterate over the elements in order. `walk_seek` goes to the first element not below `key`, which includes the sort
 # prefix or a part of it.
-cdef void walk_first(Walk* w, const char* base, const Item* item) noexcept nogil
-cdef void walk_last(Walk* w, const char* base, const Item* item) noexcept nogil
-cdef void walk_seek(Walk* w, const char* base, const Item* item, Key key) noexcept nogil
-cdef void walk_select(Walk* w, const char* base, const Item* item, uint64_t rank) noexcept nogil
+cdef void walk_first(ElementWalk* w, const char* base, const Item* item) noexcept nogil
+cdef void walk_last(ElementWalk* w, const char* base, const Item* item) noexcept nogil
+cdef void walk_seek(ElementWalk* w, const char* base, const Item* item, Key key) noexcept nogil
+cdef void walk_select(ElementWalk* w, const char* base, const Item* item, uint64_t rank) noexcept nogil
 # reads the current element; False past either end
-cdef bint walk_element(const Walk* w, Element* element) noexcept nogil
-cdef void walk_next(Walk* w) noexcept nogil
-cdef void walk_back(Walk* w) noexcept nogil
+cdef bint walk_element(const ElementWalk* w, Element* element) noexcept nogil
+cdef void walk_next(ElementWalk* w) noexcept nogil
+cdef void walk_previous(ElementWalk* w) noexcept nogil

@@ -10,13 +10,13 @@ from tenure._store.tree.compiled cimport Root
 
 # Removes a bounded number of keys, and sets `Store.can_evict`. The leader calls it between requests. Returns True if there
 # is more to remove.
-cdef bint make_room(Store* store, int64_t now_ms) noexcept nogil
-cdef bint has_to_evict(const Store* store) noexcept nogil
+cdef bint evict_step(Store* store, int64_t now_ms) noexcept nogil
+cdef bint needs_eviction(const Store* store) noexcept nogil
 # Updates `Store.can_evict` after a request has changed the memory settings, so that the request's further writes are not
 # refused while something can be evicted.
-cdef void expect_eviction(Store* store) noexcept nogil
+cdef void update_can_evict(Store* store) noexcept nogil
 # Estimates how many bytes of a state could be evicted.
-cdef uint64_t evictable_bytes(const Root* root, Eviction eviction) noexcept nogil
+cdef uint64_t evictable_bytes(const Root* root, EvictionConfig eviction) noexcept nogil
 # Drains this member's log of recently read keys (read_log.pxd) into its LRU and LFU data (uses.pxd). The records are also
-# added to `Store.unshared_reads`, to be sent to the other members.
-cdef void take_reads(Store* store, int64_t now_ms) noexcept nogil
+# added to `Store.unsent_reads`, to be sent to the other members.
+cdef void drain_read_log(Store* store, int64_t now_ms) noexcept nogil

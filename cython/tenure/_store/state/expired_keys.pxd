@@ -9,13 +9,13 @@ from tenure._store.tree.compiled cimport Item, Key, Root
 
 
 cdef inline bint is_expired(const Item* item, int64_t time_ms) noexcept nogil:
-    return 0 < end_of(item) <= time_ms
+    return 0 < expiry_of(item) <= time_ms
 
 
 # How many keys have expired by `time_ms`. They are the first ones in the expiry tree.
 cdef uint64_t expired_count(const char* base, const Root* root, uint32_t keyspace, int64_t time_ms) noexcept nogil
 # The number of keys with first <= key < end (null: no upper bound), including expired ones.
-cdef uint64_t stored_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil
-# Like `stored_between`, but without the keys that have expired by `root.time_ms`. Visits the range or the expired keys,
+cdef uint64_t count_stored_keys(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil
+# Like `count_stored_keys`, but without the keys that have expired by `root.time_ms`. Visits the range or the expired keys,
 # whichever are fewer.
-cdef uint64_t live_between(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil
+cdef uint64_t count_live_keys(const char* base, const Root* root, uint32_t database, Key first, const Key* end) noexcept nogil

@@ -18,16 +18,16 @@
 
 from libc.stdint cimport int64_t, uint32_t
 
-from tenure._core.evaluation cimport Builds
+from tenure._core.evaluation cimport MemberBuilds
 
 # Reads the level from the state. Call it when this member becomes the leader.
-cdef void level_load(Store* store) noexcept nogil
-# Updates the level from the effect kinds that the members' builds support, and copies it to `Head.kinds`. Call it
+cdef void feature_level_load(Store* store) noexcept nogil
+# Updates the level from the effect kinds that the members' builds support, and copies it to `Head.max_effect_kind`. Call it
 # between log entries.
-cdef void level_follow(Store* store, const Builds* builds, int64_t now_ms) noexcept nogil
+cdef void feature_level_update(Store* store, const MemberBuilds* builds, int64_t now_ms) noexcept nogil
 # Sets the level to `reached` without a trial period, and records it in an atomic write of its own. Use it only on a
 # state that was never written to by the leader of a group.
-cdef void level_set(Store* store, uint32_t reached) noexcept nogil
+cdef void feature_level_set(Store* store, uint32_t reached) noexcept nogil
 # Adds the level's record to the entry's last atomic write, if the record is outdated or a trial is running. Call it before
 # the entry is handed to the log.
-cdef void level_record(Store* store) noexcept nogil
+cdef void feature_level_record(Store* store) noexcept nogil

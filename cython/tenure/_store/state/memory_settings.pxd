@@ -19,49 +19,49 @@ from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._store.tree.compiled cimport Root
 
-cdef enum Policy:
+cdef enum EvictionPolicy:
     # These numbers are stored, and `EVICTION_POLICIES` in config.py lists the policies in the same order.
     NO_EVICTION = 0
-    ALL_KEYS_LRU, ALL_KEYS_LFU, ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_LFU, VOLATILE_RANDOM, VOLATILE_TTL, POLICIES
+    ALL_KEYS_LRU, ALL_KEYS_LFU, ALL_KEYS_RANDOM, VOLATILE_LRU, VOLATILE_LFU, VOLATILE_RANDOM, VOLATILE_TTL, POLICY_COUNT
 
 cdef enum MemorySetting:
     SETTING_LIMIT = 0           # the memory limit in bytes; UINT64_MAX if none
     SETTING_POLICY = 1
     SETTING_DATABASES = 2       # a bit for each database that the operator chose for eviction; 0 if none was chosen
-    MEMORY_SETTINGS = 3
+    MEMORY_SETTING_COUNT = 3
 
 cdef enum CacheMark:
-    MARK_BY_DEFAULT = 0         # mark the database as evictable; one that is protected from eviction stays protected
-    MARK_EVICTABLE = 1          # mark the database as evictable, and remove any protection
+    MARK_EVICTABLE_BY_DEFAULT = 0  # mark the database as evictable; one that is protected from eviction stays protected
+    MARK_EVICTABLE = 1             # mark the database as evictable, and remove any protection
     MARK_PROTECTED = 2
 
-cdef struct Marks:
-    uint32_t evictable          # a bit for each database that a cache marked as evictable; adds to SETTING_DATABASES
-    uint32_t never              # a bit for each protected database, which no other setting can make evictable
+cdef struct CacheMarks:
+    uint32_t evictable_databases  # a bit for each database that a cache marked as evictable; adds to SETTING_DATABASES
+    uint32_t protected_databases  # a bit for each protected database, which no other setting can make evictable
 
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
-    Marks marks
+    CacheMarks marks
     # Whether a host has set these settings. A store without a host ignores stored setting changes, and evicts nothing.
     bint is_hosted
 
-cdef struct Eviction:
+cdef struct EvictionConfig:
     # The policy and the databases that are in effect, derived from the settings.
-    Policy policy
+    EvictionPolicy policy
     uint32_t databases          # a bit for each database whose keys may be evicted
 
 
 cdef const char* policy_name(uint64_t policy) noexcept nogil
 # Sets `current` to the settings in effect in a state. Thread-safe. Returns False if the state has changes that do
 # not apply to this member, because the member was started with other values.
-cdef bint memory_settings_in(
+cdef bint load_memory_settings(
     const char* base, const Root* root, const MemorySettings* started, MemorySettings* current) noexcept nogil
-cdef Eviction eviction_of(const MemorySettings* settings) noexcept nogil
+cdef EvictionConfig effective_eviction(const MemorySettings* settings) noexcept nogil
 # Returns the evictable databases to report to clients, a bit for each. The result is 0 if all databases are evictable
 # and SETTING_DATABASES names none.
-cdef uint32_t listed_databases(const MemorySettings* settings) noexcept nogil
+cdef uint32_t reported_evictable_databases(const MemorySettings* settings) noexcept nogil
 
 # These change the stored settings through effects (effects.pxd), and return False if an effect fails.
 cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySetting which, uint64_t value) noexcept nogil
 cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t database, CacheMark mark) noexcept nogil
-cdef bint drop_outdated_changes(Head* h, const MemorySettings* started) noexcept nogil
+cdef bint drop_outdated_settings(Head* h, const MemorySettings* started) noexcept nogil

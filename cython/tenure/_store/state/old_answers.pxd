@@ -11,7 +11,7 @@
 from tenure._store.tree.compiled cimport Key
 
 # Drops the bytes of one session's large answers, in the current atomic write.
-cdef void drop_answers(Store* store, Key session) noexcept nogil
+cdef void drop_large_answers(Store* store, Key session) noexcept nogil
 # Does a step of the sweep that drops idle sessions' answers, if a sweep is due, in the current atomic write. Returns
 # True if there is more to do.
 cdef bint sweep_answers(Store* store) noexcept nogil

@@ -14,7 +14,7 @@ cdef void read_log_free(ReadLog* log) noexcept nogil:
         munmap(log, sizeof(ReadLog))
 
 
-cdef void read_log_follow(ReadLog* log, uint32_t databases) noexcept nogil:
+cdef void read_log_set_databases(ReadLog* log, uint32_t databases) noexcept nogil:
     # relaxed: a reader with a stale value of `databases` only miscounts reads. The test avoids an unnecessary store, which
     # would take the cache line away from every reader.
     if log.databases.load(memory_order_relaxed) != databases:
@@ -34,4 +34,4 @@ cdef void read_log_drain(
             record = log.slots[i].load(memory_order_relaxed)
             if record:
                 log.slots[i].store(0, memory_order_relaxed)
-                take(context, <uint32_t>(record >> 32), min(<uint32_t>record, <uint32_t>MAX_READS))
+                take(context, <uint32_t>(record >> 32), min(<uint32_t>record, <uint32_t>MAX_READ_COUNT))

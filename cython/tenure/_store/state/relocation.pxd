@@ -23,7 +23,7 @@ cdef struct Bookmark:
 
 cdef struct Relocation:
     uint32_t keyspace
-    Bookmark among_keys
-    Bookmark among_elements     # the position within the collection whose key is `among_keys`
+    Bookmark key_position
+    Bookmark element_position   # the position within the collection whose key is `key_position`
     int64_t budget              # the work left in the current step; a visit of an item costs 1
     uint64_t moved_bytes        # the bytes that all walks have copied so far

@@ -8,7 +8,7 @@ minutes after the last such process ends. Only the store's writer calls these fu
 from libc.stdint cimport uint32_t
 
 from tenure._core.vec cimport Vec
-from tenure._store.tree.compiled cimport OWN_DATABASE, Key, Versions, tree_find, tree_rank
+from tenure._store.tree.compiled cimport INTERNAL_DATABASE, Key, Versions, tree_find, tree_rank
 
 cdef enum:
     NOTICE_PREFIX_BYTES = 13
@@ -16,7 +16,7 @@ cdef enum:
 
 
 cdef inline bint has_settings_in_use(const Versions* v) noexcept nogil:
-    cdef uint32_t tree = v.head.databases[<int>OWN_DATABASE].keys
+    cdef uint32_t tree = v.head.databases[<int>INTERNAL_DATABASE].keys
     return tree != 0 and (
         tree_rank(v.base, tree, Key(b"lock\0setting:", NOTICE_PREFIX_BYTES))
         != tree_rank(v.base, tree, Key(b"lock\0setting;", NOTICE_PREFIX_BYTES)))
@@ -29,4 +29,4 @@ cdef inline bint is_setting_in_use(const Versions* v, Key key) noexcept nogil:
     name.put(b"lock\0setting:", NOTICE_PREFIX_BYTES)
     name.put(key.bytes, key.size)
     return not name.failed and tree_find(
-        v.base, v.head.databases[<int>OWN_DATABASE].keys, Key(name.data, <uint32_t>name.size)) != NULL
+        v.base, v.head.databases[<int>INTERNAL_DATABASE].keys, Key(name.data, <uint32_t>name.size)) != NULL

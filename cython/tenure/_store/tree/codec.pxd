@@ -2,22 +2,22 @@
 # first. A string is its size followed by its bytes.
 #
 # The `put_*` functions append to a `Vec`, in which the caller must have reserved the capacity. Reading is safe for any bytes:
-# it never passes the end of its input, and sets `Reader.bad` if the input is truncated or malformed.
+# it never passes the end of its input, and sets `Reader.failed` if the input is truncated or malformed.
 
 from libc.stdint cimport uint8_t, uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
 
 cdef enum:
-    NUMBER_BYTES = 10           # the maximum size of an encoded number
+    MAX_VARINT_BYTES = 10       # the maximum size of an encoded number
 
 cdef struct Reader:
     const char* at
     const char* end
-    bint bad                    # the input was truncated or malformed
+    bint failed                 # the input was truncated or malformed
 
 
-cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:
+cdef inline uint64_t varint_bytes(uint64_t number) noexcept nogil:
     cdef uint64_t bytes = 1
     while number >= 0x80:
         number >>= 7
@@ -25,7 +25,7 @@ cdef inline uint64_t number_bytes(uint64_t number) noexcept nogil:
     return bytes
 
 
-cdef inline void put_number(Vec[char]* out, uint64_t number) noexcept nogil:
+cdef inline void put_varint(Vec[char]* out, uint64_t number) noexcept nogil:
     while number >= 0x80:
         out.put_byte(<char>(number | 0x80))
         number >>= 7
@@ -33,19 +33,19 @@ cdef inline void put_number(Vec[char]* out, uint64_t number) noexcept nogil:
 
 
 cdef inline void put_bytes(Vec[char]* out, Key bytes) noexcept nogil:
-    put_number(out, bytes.size)
+    put_varint(out, bytes.size)
     out.put(bytes.bytes, bytes.size)
 
 
-cdef inline Reader reader_of(const char* bytes, size_t size) noexcept nogil:
+cdef inline Reader make_reader(const char* bytes, size_t size) noexcept nogil:
     cdef Reader r
     r.at = bytes
     r.end = bytes + size
-    r.bad = False
+    r.failed = False
     return r
 
 
-cdef inline uint64_t take_number(Reader* r) noexcept nogil:
+cdef inline uint64_t decode_varint(Reader* r) noexcept nogil:
     cdef uint64_t number = 0
     cdef int shift = 0
     cdef uint8_t byte
@@ -56,17 +56,17 @@ cdef inline uint64_t take_number(Reader* r) noexcept nogil:
         if byte < 0x80:
             return number
         shift += 7
-    r.bad = True
+    r.failed = True
     return 0
 
 
-cdef inline Key take_bytes(Reader* r) noexcept nogil:
+cdef inline Key decode_bytes(Reader* r) noexcept nogil:
     cdef Key bytes
-    cdef uint64_t size = take_number(r)
+    cdef uint64_t size = decode_varint(r)
     bytes.bytes = r.at
     bytes.size = 0
     if size > <uint64_t>(r.end - r.at):
-        r.bad = True
+        r.failed = True
         return bytes
     bytes.size = <uint32_t>size
     r.at += size

@@ -11,7 +11,7 @@ namespace tenure {
 static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers lie in items and logs as they do in little-endian memory");
 
 // XORs the two halves of the 128-bit product, so that every bit of both factors affects every bit of the result.
-inline uint64_t folded(uint64_t a, uint64_t b) noexcept {
+inline uint64_t multiply_and_fold(uint64_t a, uint64_t b) noexcept {
     const unsigned __int128 product = static_cast<unsigned __int128>(a) * b;
     return static_cast<uint64_t>(product) ^ static_cast<uint64_t>(product >> 64);
 }
@@ -19,12 +19,12 @@ inline uint64_t folded(uint64_t a, uint64_t b) noexcept {
 inline uint64_t digest_bytes(const char* bytes, std::size_t size, uint64_t seed) noexcept {
     // Mixing constants: both are odd, and have about as many one bits as zero bits.
     constexpr uint64_t A = 0x9E3779B97F4A7C15u, B = 0xC2B2AE3D27D4EB4Fu;
-    uint64_t digest = folded(seed ^ A, size ^ B);
+    uint64_t digest = multiply_and_fold(seed ^ A, size ^ B);
     uint64_t one, two;
     while (size >= 16) {
         std::memcpy(&one, bytes, 8);
         std::memcpy(&two, bytes + 8, 8);
-        digest = folded(one ^ digest, two ^ A) + digest;
+        digest = multiply_and_fold(one ^ digest, two ^ A) + digest;
         bytes += 16;
         size -= 16;
     }
@@ -35,7 +35,7 @@ inline uint64_t digest_bytes(const char* bytes, std::size_t size, uint64_t seed)
     } else if (size != 0) {
         std::memcpy(&one, bytes, size);
     }
-    return folded(one ^ digest, two ^ B) + digest;
+    return multiply_and_fold(one ^ digest, two ^ B) + digest;
 }
 
 }  // namespace tenure

@@ -8,9 +8,9 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
 
 
-cdef inline Trees trees_in(const Item* item) noexcept nogil:
-    cdef Trees trees
-    memcpy(&trees, item_value(item), sizeof(Trees))
+cdef inline CollectionTrees item_trees(const Item* item) noexcept nogil:
+    cdef CollectionTrees trees
+    memcpy(&trees, item_value(item), sizeof(CollectionTrees))
     return trees
 
 
@@ -20,17 +20,17 @@ cdef inline uint64_t digest_of_value(const char* base, const Item* item) noexcep
     return digest_bytes(item_value(item), item.value_size, 0)
 
 
-cdef inline uint64_t tree_bytes(const Versions* v) noexcept nogil:
+cdef inline uint64_t unretired_bytes(const Versions* v) noexcept nogil:
     """Return the bytes in use minus `retired_bytes`. Only the difference between two results is meaningful.
 
     Call this before and after changing a tree, to learn by how many bytes the tree's nodes have grown.
     """
-    return v.space.in_use - v.retired_bytes
+    return v.space.used_bytes - v.retired_bytes
 
 
-cdef inline uint64_t weight(const char* base, const Item* item) noexcept nogil:
+cdef inline uint64_t item_total_bytes(const char* base, const Item* item) noexcept nogil:
     """The memory of an item, including its blob or the trees of its collection."""
     cdef uint64_t bytes = allocated_bytes(item_bytes(item))
     if item.form == FORM_BLOB:
         return bytes + allocated_bytes(sizeof(StoredBlob) + <uint64_t>blob_of_item(base, item).size)
-    return bytes + trees_in(item).bytes if item.form == FORM_TREES else bytes
+    return bytes + item_trees(item).bytes if item.form == FORM_TREES else bytes

@@ -64,11 +64,11 @@ inline void space_unmap(char* base, std::size_t bytes, int fd) noexcept {
 }
 
 // Returns the pages to the system; they read as zeros afterwards. Best effort: a failure only costs memory.
-inline void pages_give_back(char* begin, std::size_t bytes, bool shared) noexcept {
+inline void release_pages(char* begin, std::size_t bytes, bool shared) noexcept {
     madvise(begin, bytes, shared ? MADV_REMOVE : MADV_DONTNEED);
 }
 
-inline void block_taken(void* block, std::size_t bytes) noexcept {
+inline void unpoison_block(void* block, std::size_t bytes) noexcept {
 #if defined(TENURE_POISONS)
     ASAN_UNPOISON_MEMORY_REGION(block, bytes);
 #else
@@ -77,7 +77,7 @@ inline void block_taken(void* block, std::size_t bytes) noexcept {
 #endif
 }
 
-inline void block_given(void* block, std::size_t bytes) noexcept {
+inline void poison_block(void* block, std::size_t bytes) noexcept {
 #if defined(TENURE_POISONS)
     ASAN_POISON_MEMORY_REGION(block, bytes);
 #else
@@ -98,22 +98,22 @@ struct SlabLock {
     void unlock() noexcept { __atomic_store_n(&word, 0u, __ATOMIC_RELEASE); }  // release: pairs with the exchange in `lock`
 };
 
-// Access to `Region.slabs_cut`, which changes under the lock but is also read without it. Relaxed is enough: the count only
-// grows, and the reader (`space_ready`) leaves a margin of spare slabs.
-inline uint32_t glance(const uint32_t* word) noexcept { return __atomic_load_n(word, __ATOMIC_RELAXED); }
-inline void grow_word(uint32_t* word, uint32_t by) noexcept { __atomic_store_n(word, *word + by, __ATOMIC_RELAXED); }
+// Access to `Region.slabs_high_water`, which changes under the lock but is also read without it. Relaxed is enough: the
+// count only grows, and the reader (`space_can_allocate`) leaves a margin of spare slabs.
+inline uint32_t load_relaxed32(const uint32_t* word) noexcept { return __atomic_load_n(word, __ATOMIC_RELAXED); }
+inline void add_relaxed32(uint32_t* word, uint32_t by) noexcept { __atomic_store_n(word, *word + by, __ATOMIC_RELAXED); }
 
 // Prefetches the cache line at `at`. g++ assumes that a function which only prefetches has no effect, and removes its
 // calls. The empty `asm` prevents that.
-inline void fetch(const void* at) noexcept {
+inline void prefetch(const void* at) noexcept {
     __builtin_prefetch(at);
     asm volatile("");
 }
-inline void fetch_to_write(const void* at) noexcept {
+inline void prefetch_for_write(const void* at) noexcept {
     __builtin_prefetch(at, 1);
     asm volatile("");
 }
-inline uint64_t swapped64(uint64_t x) noexcept { return __builtin_bswap64(x); }
+inline uint64_t byteswap64(uint64_t x) noexcept { return __builtin_bswap64(x); }
 inline int highest_bit(uint64_t x) noexcept { return 63 - __builtin_clzll(x); }  // x must not be 0
 
 }  // namespace tenure

@@ -1,6 +1,6 @@
 // The atomic words that a store's writer and its readers share; `versions.pxd` explains them. `Shared` is in the space
 // (the store's memory region), which other processes may map. So `Shared` has no pointer, lock or process-specific value.
-// `Gate` belongs to this process.
+// `HoldsLock` belongs to this process.
 #pragma once
 #include <sched.h>
 
@@ -56,20 +56,20 @@ inline bool slot_is_intact(const ReaderSlot* slot) noexcept {
 
 inline Shared* shared_begin(void* at) noexcept { return new (at) Shared(); }
 
-struct Gate {
+struct HoldsLock {
     pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;  // held briefly, to change or read the list of holds
     // Tells the writer that its copy of the list of holds is stale. Incremented under the mutex when a hold begins, and
     // at the end of a hold that the writer has already seen.
     std::atomic<uint32_t> changes{0};
 };
 
-inline Gate* gate_new() noexcept { return new (std::nothrow) Gate(); }
-inline void gate_free(Gate* gate) noexcept { delete gate; }
-inline void gate_enter(Gate* gate) noexcept { pthread_mutex_lock(&gate->mutex); }
-inline void gate_leave(Gate* gate) noexcept { pthread_mutex_unlock(&gate->mutex); }
-// release: pairs with the load in `note_holds`. A reader calls this before it unpins, so a writer that finds the reader's
+inline HoldsLock* holds_lock_new() noexcept { return new (std::nothrow) HoldsLock(); }
+inline void holds_lock_free(HoldsLock* holds_lock) noexcept { delete holds_lock; }
+inline void lock_holds(HoldsLock* holds_lock) noexcept { pthread_mutex_lock(&holds_lock->mutex); }
+inline void unlock_holds(HoldsLock* holds_lock) noexcept { pthread_mutex_unlock(&holds_lock->mutex); }
+// release: pairs with the load in `refresh_holds`. A reader calls this before it unpins, so a writer that finds the reader's
 // slot free also sees the new hold.
-inline void gate_changed(Gate* gate) noexcept { gate->changes.fetch_add(1, std::memory_order_release); }
+inline void note_holds_changed(HoldsLock* holds_lock) noexcept { holds_lock->changes.fetch_add(1, std::memory_order_release); }
 
 // Where a thread starts searching for a free slot: the same index each time, so that threads rarely compete for a slot.
 inline uint32_t reader_hint() noexcept {
@@ -79,8 +79,8 @@ inline uint32_t reader_hint() noexcept {
     return mine;
 }
 
-inline void let_others_run() noexcept { sched_yield(); }
+inline void yield_cpu() noexcept { sched_yield(); }
 
-inline void fence_all() noexcept { std::atomic_thread_fence(std::memory_order_seq_cst); }
+inline void full_memory_fence() noexcept { std::atomic_thread_fence(std::memory_order_seq_cst); }
 
 }  // namespace tenure

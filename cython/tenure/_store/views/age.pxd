@@ -8,7 +8,7 @@ from tenure._core.compiled cimport clock_now_ns
 from tenure._store.tree.compiled cimport Shared
 
 
-cdef inline double at_most_s(const Shared* shared, int64_t measured_ns) noexcept nogil:
+cdef inline double max_real_s(const Shared* shared, int64_t measured_ns) noexcept nogil:
     """Convert a measured duration to an upper bound in real seconds, assuming the slowest allowed clock rate."""
     # relaxed: the rate was stored before `fresh_ns`, which the caller has loaded with acquire
     return measured_ns * 1e-9 / shared.slowest_rate.load(memory_order_relaxed)
@@ -19,7 +19,7 @@ cdef inline double age_s(const Shared* shared) noexcept nogil:
 
     The bound applies to a state that the caller pins after this call.
     """
-    # acquire: pairs with the store in `machine_fresh`, so the state published before that store is visible
+    # acquire: pairs with the store in `machine_set_freshness`, so the state published before that store is visible
     cdef int64_t fresh_ns = shared.fresh_ns.load(memory_order_acquire)
     cdef int64_t now_ns = clock_now_ns()
-    return at_most_s(shared, now_ns - fresh_ns) if 0 < fresh_ns <= now_ns else INFINITY
+    return max_real_s(shared, now_ns - fresh_ns) if 0 < fresh_ns <= now_ns else INFINITY

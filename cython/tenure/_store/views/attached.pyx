@@ -19,7 +19,7 @@ from cpython.exc cimport PyErr_CheckSignals, PyErr_SetFromErrno
 from libcpp.atomic cimport memory_order_relaxed, memory_order_release, memory_order_seq_cst
 from posix.mman cimport munmap
 
-from tenure._core.compiled cimport clock_monotonic_ns, is_whole
+from tenure._core.compiled cimport clock_monotonic_ns, covers_all_keys
 from tenure._store.tree.compiled cimport Root, Shared, space_at
 from tenure._store.views.mapping cimport HOLD_CELLS, READABLE_BYTES, clock_offset_ns, round_sleep, slot_page_map, store_map
 from tenure._store.views.prefix_filter cimport filter_sleep
@@ -33,7 +33,7 @@ cdef enum:
 
 # A reader must have the member's memory layout (A10 in design 0012). The handshake compares the versions of tenure, and
 # this checksum tells apart builds of one version for different ABIs.
-LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(Words)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
+LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(MemberWords)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
 
 
 class Incompatible(Exception):
@@ -61,11 +61,11 @@ cdef bint sleep_until_applied(AttachedReader reader, uint64_t index, int64_t dea
             PyErr_CheckSignals()
             view_check(reader, 0)       # raises if a signal handler has forked and this is the child
     finally:
-        if is_ours(reader):
+        if is_from_this_process(reader):
             reader.page.sleepers.fetch_sub(1, memory_order_seq_cst)
 
 
-cdef void write_cell(AttachedReader reader, uint32_t cell, uint64_t content) noexcept:
+cdef void write_hold_cell(AttachedReader reader, uint32_t cell, uint64_t content) noexcept:
     # release: when a hold ends, its reads of the state finish before the member sees that the cell is free
     reader.page.cells[cell].store(content, memory_order_release)
     reader.page.cells_used.store(<uint32_t>reader.cell_users.size, memory_order_release)
@@ -74,7 +74,7 @@ cdef void write_cell(AttachedReader reader, uint32_t cell, uint64_t content) noe
     reader.page.cells_changes.fetch_add(1, memory_order_seq_cst)
 
 
-cdef int64_t free_cell(AttachedReader reader) except -1:
+cdef int64_t allocate_hold_cell(AttachedReader reader) except -1:
     if reader.free_cells.size:
         reader.free_cells.size -= 1
         return reader.free_cells.data[reader.free_cells.size]
@@ -113,14 +113,14 @@ cdef class AttachedReader(View):
         if self.base == NULL:
             PyErr_SetFromErrno(OSError)
         self.shared = <const Shared*>space_at(self.base, self.page.shared_offset)
-        self.words = <const Words*>space_at(self.base, self.page.words_offset)
+        self.words = <const MemberWords*>space_at(self.base, self.page.words_offset)
         self.journal = <Journal*>space_at(self.base, self.page.journal_offset)
         self.slots = &self.page.slots
         self.reads = &self.page.reads
         self.prefix_filter = &self.page.prefix_filter
 
     def __dealloc__(self):
-        if not is_ours(self):   # a forked child lacks these mappings, and may have mapped something else there
+        if not is_from_this_process(self):  # a forked child lacks these mappings, and may have mapped something else there
             return
         if self.base != NULL:
             munmap(<void*>self.base, READABLE_BYTES)
@@ -129,26 +129,26 @@ cdef class AttachedReader(View):
         self.cell_users.release()
         self.free_cells.release()
 
-    cdef int begin_hold(self, Held* held) except -1:
+    cdef int begin_hold(self, HeldRoot* held) except -1:
         with cython.critical_section(self):
             # relaxed: only this process writes cells
             if self.page.cells[self.newest_cell].load(memory_order_relaxed) != held.root.version + 1:
-                self.newest_cell = <uint32_t>free_cell(self)
-                write_cell(self, self.newest_cell, held.root.version + 1)
+                self.newest_cell = <uint32_t>allocate_hold_cell(self)
+                write_hold_cell(self, self.newest_cell, held.root.version + 1)
             held.cell = self.newest_cell
             self.cell_users.data[held.cell] += 1
         return 0
 
-    cdef void end_hold(self, Held* held) noexcept:
+    cdef void end_hold(self, HeldRoot* held) noexcept:
         with cython.critical_section(self):
             self.cell_users.data[held.cell] -= 1
             if self.cell_users.data[held.cell] == 0:
-                self.free_cells.push(held.cell)                 # cannot fail: `free_cell` reserved the capacity
+                self.free_cells.push(held.cell)                 # cannot fail: `allocate_hold_cell` reserved the capacity
                 # If all cells are now free, reset their count, so that the member has none to scan.
                 if self.free_cells.size == self.cell_users.size:
                     self.free_cells.clear()
                     self.cell_users.clear()
-                write_cell(self, held.cell, 0)
+                write_hold_cell(self, held.cell, 0)
 
     cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil:
         if not is_alive(self.words):
@@ -166,12 +166,12 @@ cdef class AttachedReader(View):
     def try_local_read(self) -> int | None:
         """Like `try_lease_read`, but a follower's lease (grant) counts too, if all received entries are applied."""
         cdef Cover cover = reader_cover(self)
-        return cover.applied if is_whole(cover) else None
+        return cover.applied if covers_all_keys(cover) else None
 
     @property
     def alive(self) -> bool:
         """Whether the member is still running. Always False in a forked child."""
-        return is_ours(self) and is_alive(self.words)
+        return is_from_this_process(self) and is_alive(self.words)
 
     @property
     def applied_index(self) -> int:

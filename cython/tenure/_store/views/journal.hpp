@@ -20,20 +20,20 @@ struct Journal {
     alignas(64) std::atomic<uint64_t> oldest;   // position of the oldest record, in words since the journal's creation
     std::atomic<uint64_t> newest;
     std::atomic<uint64_t> recorded;             // the store's version after the newest record
-    // The version up to which the journal is complete, set by `journal_announce`. If it is above `recorded`, the writes
+    // The version up to which the journal is complete, set by `journal_publish_version`. If it is above `recorded`, the writes
     // in between were left out because they concern no watcher.
     std::atomic<uint64_t> version;
     // writer only: whether to omit the writes that cannot be watched (only strings of database 0 can be)
     bool filters;
-    uint64_t examined;                          // writer only: the value of `newest` at the last `journal_announce`
+    uint64_t examined;                          // writer only: the value of `newest` at the last `journal_publish_version`
     // The bytes from this struct to the ring. A pointer would be wrong in another process that maps the journal.
-    uintptr_t distance;
+    uintptr_t ring_offset;
     uint64_t mask;
     // Starting points for searches: the position of one record in each section of the ring.
     std::atomic<uint64_t> landmarks[JOURNAL_LANDMARKS];
 
     std::atomic<uint64_t>* words() const noexcept {
-        return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + distance);
+        return reinterpret_cast<std::atomic<uint64_t>*>(reinterpret_cast<uintptr_t>(this) + ring_offset);
     }
 
     // Returns the filter of the key prefixes that the member's own process watches. The filter lies after the ring, where
@@ -41,7 +41,7 @@ struct Journal {
     PrefixFilter* prefix_filter() const noexcept { return reinterpret_cast<PrefixFilter*>(words() + mask + 1); }
 };
 
-inline Journal* journal_make(uint64_t words) noexcept {
+inline Journal* journal_allocate(uint64_t words) noexcept {
     Journal* j = new (std::nothrow) Journal();
     if (j == nullptr) return nullptr;
     void* ring = std::calloc(1, 8 * words + sizeof(PrefixFilter));  // pages are only allocated when they are written
@@ -49,20 +49,20 @@ inline Journal* journal_make(uint64_t words) noexcept {
         delete j;
         return nullptr;
     }
-    j->distance = reinterpret_cast<uintptr_t>(ring) - reinterpret_cast<uintptr_t>(j);
+    j->ring_offset = reinterpret_cast<uintptr_t>(ring) - reinterpret_cast<uintptr_t>(j);
     j->mask = words - 1;
     return j;
 }
 
-inline Journal* journal_make_at(void* memory, uint64_t words) noexcept {
+inline Journal* journal_init_at(void* memory, uint64_t words) noexcept {
     Journal* j = new (memory) Journal();
-    j->distance = sizeof(Journal);
+    j->ring_offset = sizeof(Journal);
     j->mask = words - 1;
     new (j->prefix_filter()) PrefixFilter();
     return j;
 }
 
-inline void journal_unmake(Journal* j) noexcept {
+inline void journal_destroy(Journal* j) noexcept {
     if (j != nullptr) std::free(j->words());
     delete j;
 }
@@ -81,14 +81,14 @@ inline const char* journal_in_place(const Journal* j, uint64_t at) noexcept {
     return reinterpret_cast<const char*>(j->words() + (at & j->mask));
 }
 
-// The writer calls `journal_give_up_until` before it overwrites words below the new `oldest`. A reader calls
-// `journal_was_there` after it has read words. The two fences pair, so a reader that saw an overwritten word also sees the
+// The writer calls `journal_discard_before` before it overwrites words below the new `oldest`. A reader calls
+// `journal_is_intact` after it has read words. The two fences pair, so a reader that saw an overwritten word also sees the
 // new `oldest`.
-inline void journal_give_up_until(Journal* j, uint64_t oldest) noexcept {
+inline void journal_discard_before(Journal* j, uint64_t oldest) noexcept {
     j->oldest.store(oldest, std::memory_order_relaxed);
     std::atomic_thread_fence(std::memory_order_release);
 }
-inline bool journal_was_there(const Journal* j, uint64_t at) noexcept {
+inline bool journal_is_intact(const Journal* j, uint64_t at) noexcept {
     std::atomic_thread_fence(std::memory_order_acquire);
     return j->oldest.load(std::memory_order_relaxed) <= at;
 }

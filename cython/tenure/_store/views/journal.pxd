@@ -36,17 +36,17 @@ cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
         atomic[uint64_t]* landmarks
         PrefixFilter* prefix_filter() noexcept
 
-cdef struct Record:
-    uint64_t before
-    uint64_t behind
+cdef struct JournalRecord:
+    uint64_t version_before
+    uint64_t version_after
     Vec[char] entry             # copied in whole words, so bytes beyond `size` may follow
     uint64_t size
     uint64_t next               # where the next record begins
 
 cdef enum JournalCode:
-    JOURNAL_READ = 0
+    JOURNAL_OK = 0
     JOURNAL_END = 1             # no record at this position yet
-    JOURNAL_GONE = 2            # the record was overwritten
+    JOURNAL_UNAVAILABLE = 2     # the record was overwritten, or its changes cannot be listed
     JOURNAL_NO_MEMORY = 3
 
 cdef inline uint64_t journal_bytes() noexcept nogil:
@@ -60,13 +60,13 @@ cdef void journal_release(Journal* j) noexcept nogil   # the last release frees 
 
 # ---- functions only for the thread that applies log entries
 
-# Appends an entry that takes the store from version `before` to version `behind`. Readers can see the record at once.
-# Sleeping readers are woken only by the next `journal_announce`, whose argument is the store's newest version.
-cdef void journal_add(Journal* j, uint64_t before, uint64_t behind, const char* entry, uint64_t size) noexcept nogil
-cdef void journal_announce(Journal* j, uint64_t version) noexcept nogil
+# Appends an entry that takes the store from version `before` to version `after`. Readers can see the record at once.
+# Sleeping readers are woken only by the next `journal_publish_version`, whose argument is the store's newest version.
+cdef void journal_add(Journal* j, uint64_t before, uint64_t after, const char* entry, uint64_t size) noexcept nogil
+cdef void journal_publish_version(Journal* j, uint64_t version) noexcept nogil
 # Wakes the process that owns the filter `f`, if the announced records from position `at` on may change a key that it
-# watches, or if its watchers must catch up with the ring (see PART_WORDS in journal.pyx). `journal_announce` calls this
-# function for the member's own process.
+# watches, or if its watchers must catch up with the ring (see WAKE_INTERVAL_WORDS in journal.pyx).
+# `journal_publish_version` calls this function for the member's own process.
 cdef void journal_notify(const Journal* j, uint64_t at, PrefixFilter* f) noexcept nogil
 # Drops all records, and continues after `version`. Call it when the state was replaced, since earlier records do not lead
 # to the new state.
@@ -75,4 +75,4 @@ cdef void journal_restart(Journal* j, uint64_t version) noexcept nogil
 # ---- functions for readers, on any thread
 
 # Reads the record at position `at`. With `head`, reads only its versions and size, without the entry.
-cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, Record* into) noexcept nogil
+cdef JournalCode journal_read(const Journal* j, uint64_t at, bint head, JournalRecord* into) noexcept nogil

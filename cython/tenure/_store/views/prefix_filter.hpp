@@ -37,7 +37,7 @@ inline uint16_t filter_index(uint64_t hash, int which) noexcept {
 }
 
 // `step` is 1 to add a prefix, and -1 to remove one that was added.
-inline void filter_count(PrefixFilter* f, const char* prefix, uint32_t size, int step) noexcept {
+inline void filter_update(PrefixFilter* f, const char* prefix, uint32_t size, int step) noexcept {
     uint64_t hash = FILTER_SEED;
     size = std::min(size, FILTER_PREFIX_BYTES);
     for (uint32_t i = 0; i < size; ++i) hash = filter_hash(hash, prefix[i]);
@@ -75,7 +75,8 @@ inline void filter_wake(PrefixFilter* f) noexcept {
 inline void filter_sleep(PrefixFilter* f, uint32_t round, int64_t deadline_ns) noexcept {
     const timespec until{static_cast<time_t>(deadline_ns / 1000000000), static_cast<long>(deadline_ns % 1000000000)};
     f->sleepers.fetch_add(1);
-    if (f->round.load() == round) syscall(SYS_futex, &f->round, FUTEX_WAIT_BITSET, round, &until, nullptr, FUTEX_BITSET_MATCH_ANY);
+    if (f->round.load() == round)
+        syscall(SYS_futex, &f->round, FUTEX_WAIT_BITSET, round, &until, nullptr, FUTEX_BITSET_MATCH_ANY);
     f->sleepers.fetch_sub(1);
 }
 

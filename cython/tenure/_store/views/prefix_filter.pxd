@@ -11,7 +11,7 @@ cdef extern from "tenure/_store/views/prefix_filter.hpp" namespace "tenure" nogi
     cdef cppclass PrefixFilter:
         atomic[uint32_t] round
 
-    void filter_count(PrefixFilter* f, const char* prefix, uint32_t size, int step) noexcept
+    void filter_update(PrefixFilter* f, const char* prefix, uint32_t size, int step) noexcept
     bint filter_is_empty(const PrefixFilter* f) noexcept
     bint filter_matches(const PrefixFilter* f, const char* key, uint32_t size) noexcept
     void filter_wake(PrefixFilter* f) noexcept

@@ -18,7 +18,7 @@ cdef enum ExpiryState:
     EXPIRY_PASSED = 1
     EXPIRY_UNDECIDED = 2
 
-cdef struct Held:
+cdef struct HeldRoot:
     Root root
     Hold* hold                  # in the member's own process: the hold that keeps `root` from being freed
     uint32_t cell               # used in an attached process: the cell of the slot page that names this state
@@ -35,28 +35,28 @@ cdef class View:
     # Detects forks: the value of `current_generation` when the view was made. A forked child finds another value there.
     cdef uint64_t generation
 
-    cdef int begin_hold(self, Held* held) except -1     # holds `held.root`, which the caller has pinned
-    cdef void end_hold(self, Held* held) noexcept
+    cdef int begin_hold(self, HeldRoot* held) except -1  # holds `held.root`, which the caller has pinned
+    cdef void end_hold(self, HeldRoot* held) noexcept
     # Sleeps on `prefix_filter`, as `filter_sleep` does. Returns False if the member has stopped.
     cdef bint await_journal(self, uint32_t round, int64_t deadline_ns) noexcept nogil
 
 
-cdef inline bint is_ours(View view) noexcept:
+cdef inline bint is_from_this_process(View view) noexcept:
     """Whether this process made the view. False in a forked child, which must not touch the view's memory."""
     # relaxed: only a fork changes `current_generation`
     return view.current_generation.load(memory_order_relaxed) == view.generation
 
 
-cdef View local_view(Store* store, Journal* journal)    # takes ownership of one reference to `store` and one to `journal`
+cdef View local_view_new(Store* store, Journal* journal)  # takes ownership of one reference to `store` and one to `journal`
 cdef int view_check(View view, uint32_t database) except -1
 
 # Whether a key has expired. With `clock`, a key that has expired by this member's estimate of the group's time, but not by
 # the state's time, is EXPIRY_UNDECIDED. If `clock` is null, only the state's time counts.
 cdef ExpiryState expiry_state_of(const Root* root, const Item* item, const Shared* clock) noexcept nogil
-# `key_of` and `reads_key` make a `Key` that points into the Python object. `reads_key` takes bytes or text, and returns
-# False if `key` has another type or is invalid.
-cdef int key_of(bytes data, Key* key) except -1
-cdef bint reads_key(object key, Key* name) except -1
+# `key_from_bytes` and `try_parse_key` make a `Key` that points into the Python object. `try_parse_key` takes bytes or text,
+# and returns False if `key` has another type or is invalid.
+cdef int key_from_bytes(bytes data, Key* key) except -1
+cdef bint try_parse_key(object key, Key* name) except -1
 
 # ---- reads of the newest committed state
 
@@ -71,4 +71,4 @@ cdef Root view_root(View view) except *
 
 # ---- reads of a held state, which stays readable while the store changes
 
-cdef object string_of(const char* base, const Item* item)
+cdef object copy_string_value(const char* base, const Item* item)

@@ -9,7 +9,7 @@
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed
 
-from tenure._core.compiled cimport Cover, is_whole
+from tenure._core.compiled cimport Cover, covers_all_keys
 from tenure._store.tree.compiled cimport TOUCHED_SLOTS, Key, Shared
 
 
@@ -17,20 +17,20 @@ cdef extern from "tenure/_store/tree/digest.hpp" namespace "tenure" nogil:
     uint64_t digest_bytes(const char* bytes, size_t size, uint64_t seed) noexcept
 
 
-cdef inline atomic[int64_t]* slot_of(const Shared* shared, Key key) noexcept nogil:
+cdef inline atomic[int64_t]* touched_slot(const Shared* shared, Key key) noexcept nogil:
     return <atomic[int64_t]*>&shared.touched[digest_bytes(key.bytes, key.size, 0) % TOUCHED_SLOTS]
 
 
-cdef inline bint covers_key(const Shared* shared, Cover cover, Key key) noexcept nogil:
+cdef inline bint is_key_covered(const Shared* shared, Cover cover, Key key) noexcept nogil:
     """Whether a local read of `key` is linearizable, given `cover`, the result of a lease or grant check.
 
     The caller must pin the state after that check. Whether the key has expired is a separate question.
     """
-    if is_whole(cover):
+    if covers_all_keys(cover):
         return True
     # relaxed: `barrier` and the key's slot only increase, and both were stored before the release store in
     # `received_publish` that `cover.received` was read from
-    return cover.applied >= max(shared.barrier.load(memory_order_relaxed), slot_of(shared, key).load(memory_order_relaxed))
+    return cover.applied >= max(shared.barrier.load(memory_order_relaxed), touched_slot(shared, key).load(memory_order_relaxed))
 
 
 cdef inline int64_t received_time_ms(const Shared* shared) noexcept nogil:
@@ -43,7 +43,7 @@ cdef inline int64_t received_time_ms(const Shared* shared) noexcept nogil:
     return shared.received_time_ms.load(memory_order_relaxed)
 
 
-cdef void received_entry(Shared* shared, uint64_t index, const char* entry, uint32_t size) noexcept nogil
+cdef void received_add_entry(Shared* shared, uint64_t index, const char* entry, uint32_t size) noexcept nogil
 # Tells readers that the log ends at index `last`. If `examined` is False, some entries were not passed to
-# `received_entry`, so readers must assume that the entries up to `last` change every key.
+# `received_add_entry`, so readers must assume that the entries up to `last` change every key.
 cdef void received_publish(Shared* shared, uint64_t last, bint examined) noexcept nogil

@@ -6,7 +6,7 @@ from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
-    WHOLE = 0xFFFFFFFF          # a value of `Watch.number`: all changes of the atomic write `Watch.version` were seen
+    ALL_CHANGES = 0xFFFFFFFF    # a value of `Watch.changes_seen`: all changes of the atomic write `Watch.version` were seen
 
 cdef struct KeyChange:
     uint64_t version
@@ -22,12 +22,12 @@ cdef struct Watch:
     Key first
     Key end                     # exclusive; if `end.bytes` is null, there is no upper bound
     uint64_t version            # the version of the last atomic write that was seen, in part or as a whole
-    uint64_t number             # how many changes of the atomic write `version` were seen, or WHOLE for all
-    uint64_t at                 # the position in the journal; meaningless unless `placed`
-    bint placed
-    Record record
-    Vec[KeyChange] found        # the changes that `watch_next` found; their keys and values point into `record`
+    uint64_t changes_seen       # how many changes of the atomic write `version` were seen, or ALL_CHANGES for all
+    uint64_t position           # the position in the journal; meaningless unless `has_position`
+    bint has_position
+    JournalRecord record
+    Vec[KeyChange] changes      # the changes that `watch_next` found; their keys and values point into `record`
 
-# Reads the next record. After JOURNAL_READ, `found` has the record's unseen changes in the watched range, perhaps none.
+# Reads the next record. After JOURNAL_OK, `changes` has the record's unseen changes in the watched range, perhaps none.
 cdef JournalCode watch_next(Watch* w) noexcept nogil
 cdef void watch_release(Watch* w) noexcept nogil

@@ -14,16 +14,16 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
 
 from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._store.state.compiled cimport (
-    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_END, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
-    EFFECT_STRING, EFFECT_SWAP, Change, take_change,
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_EXPIRY, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
+    EFFECT_STRING, EFFECT_SWAP, Change, decode_change,
 )
 from tenure._store.tree.compiled cimport Key, Reader, key_compare
-from tenure._store.views.prefix_filter cimport filter_count, filter_matches, filter_wake
+from tenure._store.views.prefix_filter cimport filter_matches, filter_update, filter_wake
 
 
-cdef bint follows(const Watch* w, uint64_t before) noexcept nogil:
+cdef bint has_seen_up_to(const Watch* w, uint64_t before) noexcept nogil:
     """Whether the watcher has seen everything up to version `before`, and so needs only the records after that version."""
-    return before < w.version or (before == w.version and w.number == WHOLE)
+    return before < w.version or (before == w.version and w.changes_seen == ALL_CHANGES)
 
 
 cdef bint find_position(Watch* w) noexcept nogil:
@@ -34,53 +34,53 @@ cdef bint find_position(Watch* w) noexcept nogil:
     cdef const Journal* j = w.journal
     cdef JournalCode code
     cdef uint64_t before
-    while not w.placed:
+    while not w.has_position:
         # acquire: the record at `oldest` is then either readable, or `journal_read` reports it as gone
-        w.at = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)
+        w.position = journal_skip(j, j.oldest.load(memory_order_acquire), w.version)
         # acquire: pairs with `add_record`, whose records are then visible
         before = j.recorded.load(memory_order_acquire)
-        code = journal_read(j, w.at, True, &w.record)
-        if code == JOURNAL_READ:
-            before = w.record.before
-        if code != JOURNAL_GONE and not follows(w, before):
+        code = journal_read(j, w.position, True, &w.record)
+        if code == JOURNAL_OK:
+            before = w.record.version_before
+        if code != JOURNAL_UNAVAILABLE and not has_seen_up_to(w, before):
             return False
-        while code == JOURNAL_READ and follows(w, w.record.behind):
-            w.at = w.record.next
-            code = journal_read(j, w.at, True, &w.record)
-        w.placed = code != JOURNAL_GONE
+        while code == JOURNAL_OK and has_seen_up_to(w, w.record.version_after):
+            w.position = w.record.next
+            code = journal_read(j, w.position, True, &w.record)
+        w.has_position = code != JOURNAL_UNAVAILABLE
     return True
 
 
-cdef inline bint is_new(const Watch* w, const KeyChange* one) noexcept nogil:
-    return one.version > w.version or (one.version == w.version and one.number > w.number)
+cdef inline bint is_unseen_change(const Watch* w, const KeyChange* one) noexcept nogil:
+    return one.version > w.version or (one.version == w.version and one.number > w.changes_seen)
 
 
-cdef bint note(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+cdef bint collect_change(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
     """Add a change to `found` if it is unseen and in the watched range. Returns False if out of memory."""
-    if not is_new(w, one) or database != 0 or key_compare(key, w.first) < 0:
+    if not is_unseen_change(w, one) or database != 0 or key_compare(key, w.first) < 0:
         return True
     if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
         return True
     one.kind = kind
     one.key = key
-    return w.found.push(one[0])
+    return w.changes.push(one[0])
 
 
-cdef inline bint replaces_database(const Change* c) noexcept nogil:
+cdef inline bint is_database_replaced(const Change* c) noexcept nogil:
     if c.kind == EFFECT_FLUSH:
         return c.number == 0 or c.number == ALL_DATABASES
-    return c.kind == EFFECT_SWAP and (c.database == 0 or c.other == 0)
+    return c.kind == EFFECT_SWAP and (c.database == 0 or c.target_or_type == 0)
 
 
-cdef JournalCode pass_summary(Watch* w) noexcept nogil:
+cdef JournalCode skip_summary(Watch* w) noexcept nogil:
     # Skip a record that the cursor has already passed: the cursor may come from a member that is further ahead.
-    if not follows(w, w.record.behind):
-        if summary_touches(w.record.entry.data, w.record.size, w.first, w.end):
-            return JOURNAL_GONE
-        w.version = w.record.behind
-        w.number = WHOLE
-    w.at = w.record.next
-    return JOURNAL_READ
+    if not has_seen_up_to(w, w.record.version_after):
+        if summary_may_overlap(w.record.entry.data, w.record.size, w.first, w.end):
+            return JOURNAL_UNAVAILABLE
+        w.version = w.record.version_after
+        w.changes_seen = ALL_CHANGES
+    w.position = w.record.next
+    return JOURNAL_OK
 
 
 cdef JournalCode take_record(Watch* w) noexcept nogil:
@@ -90,69 +90,69 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
     cdef Change c
     memset(&c, 0, sizeof(c))
     c.kind = EFFECT_ATOMIC_WRITE
-    one.version = w.record.before
+    one.version = w.record.version_before
     one.number = 0
     while r.at < r.end and fits:
-        take_change(&r, &c)
+        decode_change(&r, &c)
         one.number += 1
         one.value = c.value
-        if r.bad or (is_new(w, &one) and replaces_database(&c)):
-            return JOURNAL_GONE
+        if r.failed or (is_unseen_change(w, &one) and is_database_replaced(&c)):
+            return JOURNAL_UNAVAILABLE
         if c.kind == EFFECT_ATOMIC_WRITE:
             one.version += 1
             one.number = 0
         elif c.kind == EFFECT_MOVE:
-            fits = note(w, &one, EFFECT_DROP, c.database, c.key)
+            fits = collect_change(w, &one, EFFECT_DROP, c.database, c.key)
             one.number += 1
-            fits = fits and note(w, &one, c.kind, c.other, c.second)
+            fits = fits and collect_change(w, &one, c.kind, c.target_or_type, c.second_key)
         elif c.kind == EFFECT_COPY:
-            fits = note(w, &one, c.kind, c.other, c.second)
-        elif c.kind == EFFECT_STRING or c.kind == EFFECT_DROP or c.kind == EFFECT_SPLICE or c.kind == EFFECT_END:
-            fits = note(w, &one, c.kind, c.database, c.key)
+            fits = collect_change(w, &one, c.kind, c.target_or_type, c.second_key)
+        elif c.kind == EFFECT_STRING or c.kind == EFFECT_DROP or c.kind == EFFECT_SPLICE or c.kind == EFFECT_EXPIRY:
+            fits = collect_change(w, &one, c.kind, c.database, c.key)
     if not fits:
         return JOURNAL_NO_MEMORY
     # Never move the cursor back: it may come from a member that is further ahead.
     if one.version >= w.version:
         w.version = one.version
-        w.number = WHOLE
-    w.at = w.record.next
-    return JOURNAL_READ
+        w.changes_seen = ALL_CHANGES
+    w.position = w.record.next
+    return JOURNAL_OK
 
 
 cdef JournalCode watch_next(Watch* w) noexcept nogil:
-    cdef JournalCode code = JOURNAL_GONE
+    cdef JournalCode code = JOURNAL_UNAVAILABLE
     cdef uint64_t reached = 0, recorded = 0
-    w.found.clear()
+    w.changes.clear()
     # If the record was overwritten, find the position again. The watcher may not have needed that record: its cursor may
     # come from a member that is further ahead.
-    while code == JOURNAL_GONE:
+    while code == JOURNAL_UNAVAILABLE:
         if not find_position(w):
-            return JOURNAL_GONE
-        # seq_cst: pairs with `journal_announce`, so the records up to this version are visible. The load is also ordered
+            return JOURNAL_UNAVAILABLE
+        # seq_cst: pairs with `journal_publish_version`, so the records up to this version are visible. The load is also ordered
         # after the watcher's change of the filter; see prefix_filter.hpp.
         reached = w.journal.version.load(memory_order_seq_cst)
         recorded = w.journal.recorded.load(memory_order_acquire)
-        code = journal_read(w.journal, w.at, False, &w.record)
-        w.placed = code != JOURNAL_GONE
+        code = journal_read(w.journal, w.position, False, &w.record)
+        w.has_position = code != JOURNAL_UNAVAILABLE
     if code == JOURNAL_END and reached > w.version:
         # If no record is left although the watcher has not reached `recorded`, then `journal_restart` was dropping the
         # records while `find_position` ran.
-        if not follows(w, recorded):
-            return JOURNAL_GONE
+        if not has_seen_up_to(w, recorded):
+            return JOURNAL_UNAVAILABLE
         # skip the writes up to `reached`: the journal left them out, as they concern no watcher
         w.version = reached
-        w.number = WHOLE
-        return JOURNAL_READ
-    if code != JOURNAL_READ:
+        w.changes_seen = ALL_CHANGES
+        return JOURNAL_OK
+    if code != JOURNAL_OK:
         return code
-    if not follows(w, w.record.before):
-        return JOURNAL_GONE
-    return pass_summary(w) if <unsigned char>w.record.entry.data[0] == SUMMARY else take_record(w)
+    if not has_seen_up_to(w, w.record.version_before):
+        return JOURNAL_UNAVAILABLE
+    return skip_summary(w) if <unsigned char>w.record.entry.data[0] == RECORD_SUMMARY else take_record(w)
 
 
 cdef void watch_release(Watch* w) noexcept nogil:
     w.record.entry.release()
-    w.found.release()
+    w.changes.release()
 
 
 class Forgotten(Exception):
@@ -174,7 +174,7 @@ cdef class Interest:
 
     def __cinit__(self, machine):
         self.prefixes = set()
-        self.view = view_of(machine)
+        self.view = as_view(machine)
 
     def add(self, bytes prefix not None) -> None:
         view_check(self.view, 0)
@@ -191,14 +191,14 @@ cdef class Interest:
         """Discard all prefixes, and wake the threads in `wait`. Without this call, the prefixes stay in the filter."""
         while self.prefixes:
             self.count(self.prefixes.pop(), -1)
-        if is_ours(self.view):
+        if is_from_this_process(self.view):
             filter_wake(self.view.prefix_filter)
 
     cdef int count(self, bytes prefix, int step) except -1:
         cdef Key key
-        key_of(prefix, &key)
-        if is_ours(self.view):
-            filter_count(self.view.prefix_filter, key.bytes, key.size, step)
+        key_from_bytes(prefix, &key)
+        if is_from_this_process(self.view):
+            filter_update(self.view.prefix_filter, key.bytes, key.size, step)
         return 0
 
     @property
@@ -234,18 +234,18 @@ cdef class Watcher:
     cdef tuple bounds           # keeps alive the bytes that `watch.first` and `watch.end` point into
     cdef Watch watch
 
-    def __cinit__(self, machine, uint64_t version, uint64_t number=WHOLE, *,
+    def __cinit__(self, machine, uint64_t version, uint64_t number=ALL_CHANGES, *,
                   bytes first=b"", bytes end=None, bint filtered=False):
         self.filtered = filtered
-        self.view = view_of(machine)
+        self.view = as_view(machine)
         view_check(self.view, 0)
         self.bounds = (first, end)
         self.watch.journal = self.view.journal
         self.watch.version = version
-        self.watch.number = number
-        key_of(first, &self.watch.first)
+        self.watch.changes_seen = number
+        key_from_bytes(first, &self.watch.first)
         if end is not None:
-            key_of(end, &self.watch.end)
+            key_from_bytes(end, &self.watch.end)
 
     def __dealloc__(self):
         watch_release(&self.watch)
@@ -267,7 +267,7 @@ cdef class Watcher:
     @property
     def position(self) -> tuple:
         """The cursor (version, number) after all changes that were taken or skipped."""
-        return self.watch.version, self.watch.number
+        return self.watch.version, self.watch.changes_seen
 
     def take(self, uint32_t most=1000) -> list:
         """Return the next changes as [(version, number, key, value), ...]; the value of a deleted key is None.
@@ -284,20 +284,20 @@ cdef class Watcher:
         view_check(self.view, 0)
         while <size_t>len(found) < most:
             code = watch_next(&self.watch)
-            if code == JOURNAL_END or (code == JOURNAL_GONE and found):
+            if code == JOURNAL_END or (code == JOURNAL_UNAVAILABLE and found):
                 break
             if code == JOURNAL_NO_MEMORY:
                 raise MemoryError("cannot allocate memory for the list of changes")
-            if code == JOURNAL_GONE:
+            if code == JOURNAL_UNAVAILABLE:
                 raise Forgotten
-            for i in range(self.watch.found.size):
-                self.report(found, &self.watch.found.data[i])
+            for i in range(self.watch.changes.size):
+                self.report(found, &self.watch.changes.data[i])
         return found
 
 
 def journal_version(machine) -> int:
     """Return the version up to which watchers can take changes. It may briefly lag behind the committed state's version."""
-    cdef View view = machine if isinstance(machine, View) else view_of(machine)
+    cdef View view = machine if isinstance(machine, View) else as_view(machine)
     view_check(view, 0)
-    # acquire: pairs with `journal_announce`, so the records up to this version are visible
+    # acquire: pairs with `journal_publish_version`, so the records up to this version are visible
     return view.journal.version.load(memory_order_acquire)

@@ -24,7 +24,7 @@ struct Monitors {
 inline Monitors* monitors_new() noexcept { return new (std::nothrow) Monitors; }
 inline void monitors_free(Monitors* m) noexcept { delete m; }
 
-inline void monitors_note(Monitors* m, const char* line, size_t size) noexcept {
+inline void monitors_append(Monitors* m, const char* line, size_t size) noexcept {
     const std::lock_guard<std::mutex> held(m->lock);
     try {
         m->lines.emplace_back(line, size);
@@ -55,7 +55,7 @@ inline void monitors_leave(Monitors* m) noexcept {
 }
 
 // Appends the lines from `*at` on to `out`, and advances `*at`. Returns false if lines were dropped, or if out of memory.
-inline bool monitors_tell(Monitors* m, uint64_t* at, Vec<char>* out) noexcept {
+inline bool monitors_read(Monitors* m, uint64_t* at, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(m->lock);
     if (*at < m->first) return false;
     for (; *at < m->first + m->lines.size(); ++*at) {

@@ -10,6 +10,6 @@ from tenure._store.tree.compiled cimport Key
 cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil      # False if out of memory
 cdef void stop_monitoring(ClientSide* s, Client* c) noexcept nogil
 # Records a client's request, if any monitor is attached.
-cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil
+cdef void feed_monitors(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil
 # Sends a monitor the lines since the last tick. Returns False if the monitor cannot keep up.
-cdef bint tell_monitor(ClientSide* s, Client* c) noexcept nogil
+cdef bint flush_monitor(ClientSide* s, Client* c) noexcept nogil

@@ -8,18 +8,18 @@ from tenure._core.compiled cimport clock_wall_ms
 from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport emit_raw, emit_simple
-from tenure._redis.compiled cimport FLAG_ADMIN, Command, command_of
-from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_join, monitors_leave, monitors_note, monitors_tell
+from tenure._redis.compiled cimport FLAG_ADMIN, Command, lookup_command
+from tenure._redis.connections.diagnostics.monitor_lines cimport monitors_append, monitors_join, monitors_leave, monitors_read
 from tenure._redis.connections.state.compiled cimport SESSION_AUTH, SESSION_CONFIG, SESSION_HELLO
 
 cdef enum:
-    UNTAKEN_BYTES = 1 << 20             # a client with this much unread output gets no more lines
+    MAX_MONITOR_OUTPUT_BYTES = 1 << 20  # a client with this much unread output gets no more lines
 
 
 cdef bint monitor(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     if not c.monitoring:
         c.monitoring = True
-        c.monitored_to = monitors_join(s.front.monitors)
+        c.monitor_position = monitors_join(s.front.monitors)
         s.monitors_count += 1
     return emit_simple(&c.output, b"OK")
 
@@ -56,9 +56,9 @@ cdef bint put_quoted(Vec[char]* out, Key argument) noexcept nogil:
     return enough and append_literal(out, b"\"")
 
 
-cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil:
+cdef void feed_monitors(ClientSide* s, const Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     """As in Redis, administrative commands and passwords are not shown."""
-    cdef const Command* command = command_of(arguments, count)
+    cdef const Command* command = lookup_command(arguments, count)
     cdef Vec[char] line
     cdef char head[128]
     cdef bint enough
@@ -74,9 +74,11 @@ cdef void show_request(ClientSide* s, const Client* c, const Key* arguments, uin
     for i in range(count):
         enough = enough and put_quoted(&line, arguments[i])
     if enough and append_literal(&line, b"\r\n"):
-        monitors_note(s.front.monitors, line.data, line.size)
+        monitors_append(s.front.monitors, line.data, line.size)
     line.release()
 
 
-cdef bint tell_monitor(ClientSide* s, Client* c) noexcept nogil:
-    return c.output.size - c.output_head > UNTAKEN_BYTES or monitors_tell(s.front.monitors, &c.monitored_to, &c.output)
+cdef bint flush_monitor(ClientSide* s, Client* c) noexcept nogil:
+    return (
+        c.output.size - c.output_head > MAX_MONITOR_OUTPUT_BYTES
+        or monitors_read(s.front.monitors, &c.monitor_position, &c.output))

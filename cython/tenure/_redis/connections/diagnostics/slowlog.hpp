@@ -21,7 +21,7 @@ struct SlowCommands {
 inline SlowCommands* slow_commands_new() noexcept { return new (std::nothrow) SlowCommands; }
 inline void slow_commands_free(SlowCommands* s) noexcept { delete s; }
 
-inline void slow_commands_note(SlowCommands* s, const char* entry, size_t size) noexcept {
+inline void slow_commands_add(SlowCommands* s, const char* entry, size_t size) noexcept {
     const std::lock_guard<std::mutex> held(s->lock);
     try {
         s->entries.emplace_front(s->last, std::string(entry, size));
@@ -43,7 +43,7 @@ inline void slow_commands_clear(SlowCommands* s) noexcept {
 }
 
 // Appends a reply with up to `most` entries, newest first. False if out of memory.
-inline bool slow_commands_tell(SlowCommands* s, size_t most, Vec<char>* out) noexcept {
+inline bool slow_commands_reply(SlowCommands* s, size_t most, Vec<char>* out) noexcept {
     const std::lock_guard<std::mutex> held(s->lock);
     const auto put = [&](const std::string& text) { return out->append(text.data(), text.size()); };
     try {

@@ -12,7 +12,7 @@
 namespace tenure {
 
 // Increments a single-writer counter, as cheaply as a plain addition.
-inline void count_up(std::atomic<uint64_t>* counter, uint64_t by) noexcept {
+inline void counter_add(std::atomic<uint64_t>* counter, uint64_t by) noexcept {
     // relaxed: statistics
     counter->store(counter->load(std::memory_order_relaxed) + by, std::memory_order_relaxed);
 }
@@ -40,7 +40,7 @@ inline Statistics* statistics_new(std::size_t commands) noexcept {
 inline void statistics_free(Statistics* s) noexcept { delete s; }
 
 inline void statistics_add(Statistics* s, std::size_t command, CommandCount what, uint64_t by) noexcept {
-    count_up(&s->counts[command * COMMAND_COUNTS + what], by);
+    counter_add(&s->counts[command * COMMAND_COUNTS + what], by);
 }
 
 // Adds a command's counts since the last reset to `sums`.
@@ -83,9 +83,9 @@ inline bool statistics_sum_errors(Statistics* s, Statistics* sum) noexcept {
     }
 }
 
-typedef int (*ForError)(void* context, const char* name, uint64_t count);
+typedef int (*ErrorCallback)(void* context, const char* name, uint64_t count);
 
-inline bool statistics_each_error(const Statistics* sum, ForError call, void* context) noexcept {
+inline bool statistics_each_error(const Statistics* sum, ErrorCallback call, void* context) noexcept {
     for (const auto& one : sum->errors)
         if (!call(context, one.first.c_str(), one.second)) return false;
     return true;

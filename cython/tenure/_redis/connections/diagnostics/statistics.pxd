@@ -10,8 +10,8 @@ from tenure._redis.connections.state.compiled cimport Client, ClientSide, Statis
 cdef extern from "tenure/_redis/connections/diagnostics/statistics.hpp" namespace "tenure" nogil:
     cdef enum CommandCount:
         COUNT_CALLS, COUNT_NS, COUNT_REJECTED, COUNT_FAILED, COMMAND_COUNTS
-    ctypedef bint (*ForError)(void* context, const char* name, uint64_t count) noexcept
-    void count_up(atomic[uint64_t]* counter, uint64_t by) noexcept
+    ctypedef bint (*ErrorCallback)(void* context, const char* name, uint64_t count) noexcept
+    void counter_add(atomic[uint64_t]* counter, uint64_t by) noexcept
     Statistics* statistics_new(size_t commands) noexcept
     void statistics_free(Statistics* s) noexcept
     void statistics_add(Statistics* s, size_t command, CommandCount what, uint64_t by) noexcept
@@ -19,7 +19,7 @@ cdef extern from "tenure/_redis/connections/diagnostics/statistics.hpp" namespac
     void statistics_reset(Statistics* s) noexcept
     void statistics_error(Statistics* s, const char* text) noexcept
     bint statistics_sum_errors(Statistics* s, Statistics* sum) noexcept
-    bint statistics_each_error(const Statistics* sum, ForError call, void* context) noexcept
+    bint statistics_each_error(const Statistics* sum, ErrorCallback call, void* context) noexcept
 
 
 cdef inline void count_command(ClientSide* s, const Command* command, CommandCount what, uint64_t by) noexcept nogil:
@@ -31,6 +31,6 @@ cdef inline void count_error(
         ClientSide* s, const Client* c, size_t at, const Command* command, CommandCount what) noexcept nogil:
     """Counts the reply that begins at `at` of the client's output, if there is one and it is an error."""
     if c.output.size > at and c.output.data[at] == c"-" and c.output.data[c.output.size - 1] == c"\n":
-        count_up(&s.gauges.error_replies, 1)
+        counter_add(&s.gauges.error_replies, 1)
         statistics_error(s.statistics, c.output.data + at + 1)
         count_command(s, command, what, 1)

@@ -9,13 +9,14 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcpy, memset, strlen
 
 from tenure._core.vec cimport Vec
-from tenure._net.compiled cimport emit_array, emit_bulk, emit_map, emit_nil, emit_set, emit_simple, resp_integer
-from tenure._redis.compiled cimport Command, arity_fits, command_at, command_of, commands_count, row_in
+from tenure._net.compiled cimport emit_array, emit_bulk, emit_map, emit_nil, emit_set, emit_simple, resp_parse_integer
+from tenure._redis.compiled cimport Command, command_at, commands_count, effective_command, has_valid_arity, lookup_command
 from tenure._redis.connections.requests.compiled cimport begin_atomic_write
-from tenure._redis.connections.state.compiled cimport Client, ClientSide, bulk_text, error, put_text
+from tenure._redis.connections.state.compiled cimport Client, ClientSide, put_bulk_text, put_error_reply, put_text
 from tenure._redis.users.compiled cimport (
-    ALLOWED, CATEGORIES, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, User, category_has, category_name, category_of, line_of,
-    name_in, next_line, next_word, user_may, user_read, user_release, users_in,
+    ALLOWED, CATEGORY_COUNT, REFUSED_CHANNEL, REFUSED_COMMAND, Refusal, User, category_contains, category_name,
+    check_permission, find_category, find_user_line, next_line, next_word, parse_user_name, read_user_lines, user_read,
+    user_release,
 )
 from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
@@ -23,18 +24,18 @@ cdef extern from "<sys/random.h>" nogil:
     ssize_t getrandom(void* into, size_t size, unsigned int flags) noexcept
 
 cdef enum:
-    MAX_RANDOM = 512           # bytes
+    MAX_GENPASS_BYTES = 512    # bytes
 
 
-cdef inline Key key_from(const char* text) noexcept nogil:
+cdef inline Key c_string_key(const char* text) noexcept nogil:
     cdef Key key
     key.bytes = text
     key.size = <uint32_t>strlen(text)
     return key
 
 
-cdef bint is_default_missing(Key users) noexcept nogil:
-    return line_of(users, key_from(b"default")).size == 0
+cdef bint is_default_user_missing(Key users) noexcept nogil:
+    return find_user_line(users, c_string_key(b"default")).size == 0
 
 
 cdef bint copy_users(ClientSide* s, Vec[char]* into) noexcept nogil:
@@ -48,16 +49,16 @@ cdef bint copy_users(ClientSide* s, Vec[char]* into) noexcept nogil:
     if default_needs_password(s):
         free_line = b"user default on ~* &* +@all\n"
     root = versions_pin(s.front.store.versions, &slot)
-    users = users_in(s.front.store.versions.base, root, &version)
+    users = read_user_lines(s.front.store.versions.base, root, &version)
     into.clear()
-    if is_default_missing(users):
+    if is_default_user_missing(users):
         enough = put_text(into, free_line)
     enough = enough and into.append(users.bytes, users.size)
     versions_unpin(s.front.store.versions, slot)
     return enough
 
 
-cdef inline Key text_in(const Vec[char]* lines) noexcept nogil:
+cdef inline Key buffer_as_key(const Vec[char]* lines) noexcept nogil:
     cdef Key text
     text.bytes = lines.data
     text.size = <uint32_t>lines.size
@@ -66,36 +67,36 @@ cdef inline Key text_in(const Vec[char]* lines) noexcept nogil:
 
 cdef bint acl_whoami(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
     if c.user == NULL:
-        return bulk_text(&c.output, b"default")
+        return put_bulk_text(&c.output, b"default")
     return emit_bulk(&c.output, c.user.name.bytes, c.user.name.size)
 
 
-cdef bint tell_lines(ClientSide* s, Client* c, bint names) noexcept nogil:
+cdef bint reply_user_lines(ClientSide* s, Client* c, bint names) noexcept nogil:
     cdef Vec[char] lines
     cdef Key text, line
     cdef int64_t found = 0
     cdef bint enough
     memset(&lines, 0, sizeof(lines))
     enough = copy_users(s, &lines)
-    text = text_in(&lines)
+    text = buffer_as_key(&lines)
     while next_line(&text, &line):
         found += 1
     enough = enough and emit_array(&c.output, found)
-    text = text_in(&lines)
+    text = buffer_as_key(&lines)
     while next_line(&text, &line):
         if names:
-            line = name_in(line)
+            line = parse_user_name(line)
         enough = enough and emit_bulk(&c.output, line.bytes, line.size)
     lines.release()
     return enough
 
 
 cdef bint acl_users(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    return tell_lines(s, c, True)
+    return reply_user_lines(s, c, True)
 
 
 cdef bint acl_list(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    return tell_lines(s, c, False)
+    return reply_user_lines(s, c, False)
 
 
 # ------------------------------------------------------------------------------------------------------------- one user
@@ -106,14 +107,14 @@ cdef bint read_user(ClientSide* s, Key name, User* into, bint* enough) noexcept 
     cdef Key line
     memset(&lines, 0, sizeof(lines))
     enough[0] = copy_users(s, &lines)
-    line = line_of(text_in(&lines), name)
+    line = find_user_line(buffer_as_key(&lines), name)
     if enough[0] and line.size:
         enough[0] = user_read(into, line)
     lines.release()
     return enough[0] and line.size != 0
 
 
-cdef bint tell_words(Vec[char]* out, const User* u, const char* marks) noexcept nogil:
+cdef bint reply_rules(Vec[char]* out, const User* u, const char* marks) noexcept nogil:
     """Reply with the user's rules that start with a character in `marks`, as one string."""
     cdef Vec[char] text
     cdef Key line, word
@@ -137,18 +138,18 @@ cdef bint acl_getuser(ClientSide* s, Client* c, const Key* arguments, uint32_t c
     memset(&u, 0, sizeof(u))
     if read_user(s, arguments[2], &u, &enough):
         enough = (
-            emit_map(out, 6, c.protocol) and bulk_text(out, b"flags")
-            and emit_set(out, 2 if u.without_password else 1, c.protocol) and bulk_text(out, b"on" if u.on else b"off")
-            and (not u.without_password or bulk_text(out, b"nopass"))
-            and bulk_text(out, b"passwords") and emit_array(out, u.passwords.size)
+            emit_map(out, 6, c.protocol) and put_bulk_text(out, b"flags")
+            and emit_set(out, 2 if u.without_password else 1, c.protocol) and put_bulk_text(out, b"on" if u.enabled else b"off")
+            and (not u.without_password or put_bulk_text(out, b"nopass"))
+            and put_bulk_text(out, b"passwords") and emit_array(out, u.passwords.size)
         )
         for i in range(u.passwords.size):
             enough = enough and emit_bulk(out, u.passwords.data[i].bytes, u.passwords.data[i].size)
         enough = (
-            enough and bulk_text(out, b"commands") and tell_words(out, &u, b"+-")
-            and bulk_text(out, b"keys") and tell_words(out, &u, b"~~")
-            and bulk_text(out, b"channels") and tell_words(out, &u, b"&&")
-            and bulk_text(out, b"selectors") and emit_array(out, 0)
+            enough and put_bulk_text(out, b"commands") and reply_rules(out, &u, b"+-")
+            and put_bulk_text(out, b"keys") and reply_rules(out, &u, b"~~")
+            and put_bulk_text(out, b"channels") and reply_rules(out, &u, b"&&")
+            and put_bulk_text(out, b"selectors") and emit_array(out, 0)
         )
     elif enough:
         enough = emit_nil(out, c.protocol)
@@ -161,7 +162,7 @@ cdef bint reply_dry_run(
     cdef char text[256]
     cdef uint32_t at
     cdef Command row
-    cdef Refusal why = user_may(u, row_in(s.front.store.share, command, &row), arguments, count, &at)
+    cdef Refusal why = check_permission(u, effective_command(s.front.store.slot_share, command, &row), arguments, count, &at)
     if why == ALLOWED:
         return emit_simple(&c.output, b"OK")
     if why == REFUSED_COMMAND:
@@ -170,26 +171,26 @@ cdef bint reply_dry_run(
         snprintf(
             text, sizeof(text), b"This user has no permissions to access the '%.*s' %s",
             <int>min(arguments[at].size, <uint32_t>128), arguments[at].bytes, b"channel" if why == REFUSED_CHANNEL else b"key")
-    return bulk_text(&c.output, text)
+    return put_bulk_text(&c.output, text)
 
 
-cdef bint refuse_name(Vec[char]* out, const char* form, Key name) noexcept nogil:
+cdef bint put_error_with_name(Vec[char]* out, const char* form, Key name) noexcept nogil:
     cdef char text[256]
     snprintf(text, sizeof(text), form, <int>min(name.size, <uint32_t>128), name.bytes)
-    return error(out, text)
+    return put_error_reply(out, text)
 
 
 cdef bint acl_dryrun(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef const Command* command = command_of(arguments + 3, count - 3)
+    cdef const Command* command = lookup_command(arguments + 3, count - 3)
     cdef bint enough
     cdef User u
     memset(&u, 0, sizeof(u))
     if not read_user(s, arguments[2], &u, &enough):
-        enough = enough and refuse_name(&c.output, b"ERR User '%.*s' not found", arguments[2])
+        enough = enough and put_error_with_name(&c.output, b"ERR User '%.*s' not found", arguments[2])
     elif command == NULL:
-        enough = refuse_name(&c.output, b"ERR Command '%.*s' not found", arguments[3])
-    elif not arity_fits(command, count - 3):
-        enough = refuse_name(&c.output, b"ERR wrong number of arguments for '%.*s' command", key_from(command.name))
+        enough = put_error_with_name(&c.output, b"ERR Command '%.*s' not found", arguments[3])
+    elif not has_valid_arity(command, count - 3):
+        enough = put_error_with_name(&c.output, b"ERR wrong number of arguments for '%.*s' command", c_string_key(command.name))
     else:
         enough = reply_dry_run(s, c, &u, command, arguments + 3, count - 3)
     user_release(&u)
@@ -205,7 +206,7 @@ cdef bint send_atomic_write(
     cdef bint enough
     if words == NULL:
         return False
-    words[0] = key_from(name)
+    words[0] = c_string_key(name)
     memcpy(words + 1, arguments + 2, (count - 2) * sizeof(Key))
     enough = begin_atomic_write(s, c, words, count - 1)
     free(words)
@@ -229,34 +230,36 @@ cdef bint acl_cat(ClientSide* s, Client* c, const Key* arguments, uint32_t count
     cdef Command row
     cdef bint enough
     if count == 2:
-        enough = emit_array(out, CATEGORIES)
-        for category in range(<int32_t>CATEGORIES):
-            enough = enough and bulk_text(out, category_name(category) + 1)
+        enough = emit_array(out, CATEGORY_COUNT)
+        for category in range(<int32_t>CATEGORY_COUNT):
+            enough = enough and put_bulk_text(out, category_name(category) + 1)
         return enough
-    category = category_of(arguments[2]) if arguments[2].size and arguments[2].bytes[0] != c"@" else -1
+    category = find_category(arguments[2]) if arguments[2].size and arguments[2].bytes[0] != c"@" else -1
     if category < 0:
-        return refuse_name(out, b"ERR Unknown category '%.*s'", arguments[2])
+        return put_error_with_name(out, b"ERR Unknown category '%.*s'", arguments[2])
     for i in range(commands_count()):
-        found += category_has(category, row_in(s.front.store.share, command_at(i), &row))
+        found += category_contains(category, effective_command(s.front.store.slot_share, command_at(i), &row))
     enough = emit_array(out, found)
     for i in range(commands_count()):
-        if category_has(category, row_in(s.front.store.share, command_at(i), &row)):
-            enough = enough and bulk_text(out, command_at(i).name)
+        if category_contains(category, effective_command(s.front.store.slot_share, command_at(i), &row)):
+            enough = enough and put_bulk_text(out, command_at(i).name)
     return enough
 
 
 cdef bint acl_genpass(ClientSide* s, Client* c, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef uint8_t bytes[MAX_RANDOM]
-    cdef char letters[2 * MAX_RANDOM]
+    cdef uint8_t bytes[MAX_GENPASS_BYTES]
+    cdef char letters[2 * MAX_GENPASS_BYTES]
     cdef int64_t bits = 256
     cdef uint32_t i, size
-    if count == 3 and (not resp_integer(arguments[2].bytes, arguments[2].size, &bits) or not 0 < bits <= 8 * MAX_RANDOM):
-        return error(
+    if (count == 3
+            and (not resp_parse_integer(arguments[2].bytes, arguments[2].size, &bits)
+                 or not 0 < bits <= 8 * MAX_GENPASS_BYTES)):
+        return put_error_reply(
             &c.output, b"ERR ACL GENPASS argument must be the number of bits for the output password, a positive number "
             b"up to 4096")
     size = <uint32_t>(bits + 3) // 4
     if getrandom(bytes, sizeof(bytes), 0) != sizeof(bytes):
-        return error(&c.output, b"ERR could not get random bytes from the operating system")
+        return put_error_reply(&c.output, b"ERR could not get random bytes from the operating system")
     for i in range(size):
         letters[i] = b"0123456789abcdef"[(bytes[i // 2] >> (4 * (i % 2))) & 15]
     return emit_bulk(&c.output, letters, size)

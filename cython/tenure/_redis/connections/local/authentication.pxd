@@ -7,7 +7,7 @@
 from tenure._redis.connections.state.compiled cimport Client, ClientSide
 
 # For a new or reset client: authenticates it as `default`, if that needs no password.
-cdef void greet(ClientSide* s, Client* c) noexcept nogil
+cdef void sign_in_as_default(ClientSide* s, Client* c) noexcept nogil
 # Call once per pass, before executing commands. Returns True if the users have changed.
-cdef bint notice_users(ClientSide* s) noexcept nogil
+cdef bint refresh_users(ClientSide* s) noexcept nogil
 cdef void sign_out(Client* c) noexcept nogil

@@ -2,7 +2,7 @@
 
 from libc.stdint cimport int64_t
 
-cdef struct ShownMemory:
+cdef struct MemorySettingsInfo:
     # The memory settings in effect, as Redis clients see them.
     int64_t limit               # 0 if unlimited
     const char* policy

@@ -3,7 +3,7 @@
 from libc.stdint cimport int32_t
 
 cdef struct RoutingTips:
-    const char* name            # the command's name in the command table
-    const char* request
-    const char* response        # null for the client's default policy
-    int32_t arity               # nonzero only for a subcommand that its container runs, and that has no row in the table
+    const char* name             # the command's name in the command table
+    const char* request_policy
+    const char* response_policy  # null for the client's default policy
+    int32_t arity                # nonzero only for a subcommand that its container runs, and that has no row in the table

@@ -11,12 +11,12 @@ cdef uint32_t count = 0
 cdef list texts = []            # owns the bytes that the table points to
 
 
-cdef const RoutingTips* tips_at(uint32_t number) noexcept nogil:
+cdef const RoutingTips* routing_tips_at(uint32_t number) noexcept nogil:
     """The tips at this index, counted from 0; null past the end."""
     return &table[number] if number < count else NULL
 
 
-cdef const RoutingTips* tips_of(const char* name) noexcept nogil:
+cdef const RoutingTips* find_routing_tips(const char* name) noexcept nogil:
     """Return a command's tips; null if it goes to the owner of its keys, or to any node."""
     cdef uint32_t i
     for i in range(count):
@@ -25,7 +25,7 @@ cdef const RoutingTips* tips_of(const char* name) noexcept nogil:
     return NULL
 
 
-cdef const char* kept(str text) except NULL:
+cdef const char* intern_text(str text) except NULL:
     cdef bytes encoded = text.encode()
     texts.append(encoded)
     return encoded
@@ -38,9 +38,9 @@ cdef int declare_tips(str request, str response, str names) except -1:
         if count == MAX_TIPS:
             raise OverflowError("the table of routing tips is full")
         name, _, arity = word.partition(":")
-        table[count].name = kept(name)
-        table[count].request = kept(f"request_policy:{request}")
-        table[count].response = kept(f"response_policy:{response}") if response else <const char*>NULL
+        table[count].name = intern_text(name)
+        table[count].request_policy = intern_text(f"request_policy:{request}")
+        table[count].response_policy = intern_text(f"response_policy:{response}") if response else <const char*>NULL
         table[count].arity = int(arity or 0)
         count += 1
     return 0

@@ -96,7 +96,7 @@ inline bool listeners_has(Listeners* l, uint32_t kind, const char* name, size_t 
 inline void listeners_clear(Listeners* l, uint32_t kind) noexcept { l->names[kind].clear(); }
 
 // Removes all subscribers of this name, and returns their number.
-inline size_t listeners_forget(Listeners* l, uint32_t kind, const char* name, size_t size) noexcept {
+inline size_t listeners_remove_name(Listeners* l, uint32_t kind, const char* name, size_t size) noexcept {
     try {
         const auto found = l->names[kind].find(std::string(name, size));
         if (found == l->names[kind].end()) return 0;
@@ -109,7 +109,7 @@ inline size_t listeners_forget(Listeners* l, uint32_t kind, const char* name, si
 }
 
 // Removes all of a client's subscriptions of one kind, and returns their number.
-inline size_t listeners_leave(Listeners* l, uint32_t kind, const void* client) noexcept {
+inline size_t listeners_remove_client(Listeners* l, uint32_t kind, const void* client) noexcept {
     size_t count = 0;
     for (auto one = l->names[kind].begin(); one != l->names[kind].end();) {
         auto& clients = one->second;
@@ -125,10 +125,10 @@ inline size_t listeners_leave(Listeners* l, uint32_t kind, const void* client) n
 }
 
 // `listeners_each` calls this with the subscribers of `name`, or of every name of the kind if `name` is null.
-typedef void (*ForListeners)(void* context, const char* name, size_t size, void* const* clients, size_t count);
+typedef void (*ListenersCallback)(void* context, const char* name, size_t size, void* const* clients, size_t count);
 
 inline void listeners_each(
-    const Listeners* l, uint32_t kind, const char* name, size_t size, ForListeners call, void* context) noexcept {
+    const Listeners* l, uint32_t kind, const char* name, size_t size, ListenersCallback call, void* context) noexcept {
     if (l->names[kind].empty()) return;
     if (name == nullptr) {
         for (const auto& one : l->names[kind])
@@ -149,13 +149,13 @@ struct Subscribers {
     std::map<std::string, std::map<uint64_t, uint32_t>> names[LISTENING_KINDS];     // by member
     // This member's changes that were not sent yet.
     std::set<std::pair<uint32_t, std::string>> changed;
-    std::atomic<uint32_t> news;
+    std::atomic<uint32_t> revision;
     std::atomic<uint32_t> trackers;     // local clients that track keys
 };
 
 inline Subscribers* subscribers_new() noexcept { return new (std::nothrow) Subscribers{}; }
 inline void subscribers_free(Subscribers* a) noexcept { delete a; }
-inline std::atomic<uint32_t>* subscribers_news(Subscribers* a) noexcept { return &a->news; }
+inline std::atomic<uint32_t>* subscribers_revision(Subscribers* a) noexcept { return &a->revision; }
 inline std::atomic<uint32_t>* subscribers_trackers(Subscribers* a) noexcept { return &a->trackers; }
 
 inline bool subscribers_set(
@@ -186,8 +186,8 @@ inline bool subscribers_change(
     } catch (const std::bad_alloc&) {
         return false;
     }
-    // release: a thread that sees the new `news` also sees the change
-    a->news.fetch_add(1, std::memory_order_release);
+    // release: a thread that sees the new `revision` also sees the change
+    a->revision.fetch_add(1, std::memory_order_release);
     return true;
 }
 
@@ -200,13 +200,14 @@ inline void subscribers_forget(Subscribers* a, uint64_t member) noexcept {
         }
 }
 
-typedef void (*ForSubscribers)(void* context, const char* name, size_t size, uint64_t count);
+typedef void (*SubscribersCallback)(void* context, const char* name, size_t size, uint64_t count);
 
 // Counts the subscribers on one member, or on all with EVERY_MEMBER. A null `name` selects every name that has subscribers.
 constexpr uint64_t EVERY_MEMBER = 0;
 
 inline void subscribers_each(
-    Subscribers* a, uint64_t member, uint32_t kind, const char* name, size_t size, ForSubscribers call, void* context) noexcept {
+    Subscribers* a, uint64_t member, uint32_t kind, const char* name, size_t size, SubscribersCallback call,
+    void* context) noexcept {
     const std::lock_guard<std::mutex> held(a->lock);
     const auto tell = [&](const std::string& key, const std::map<uint64_t, uint32_t>& members) {
         uint64_t count = 0;

@@ -8,8 +8,9 @@ from tenure._redis.connections.state.compiled cimport Front, Listeners, Subscrib
 
 
 cdef extern from "tenure/_redis/connections/pushes/subscribers.hpp" namespace "tenure" nogil:
-    ctypedef void (*ForListeners)(void* context, const char* name, size_t size, void* const* clients, size_t count) noexcept
-    ctypedef void (*ForSubscribers)(void* context, const char* name, size_t size, uint64_t count) noexcept
+    ctypedef void (*ListenersCallback)(
+        void* context, const char* name, size_t size, void* const* clients, size_t count) noexcept
+    ctypedef void (*SubscribersCallback)(void* context, const char* name, size_t size, uint64_t count) noexcept
     Listeners* listeners_new() noexcept
     void listeners_free(Listeners* listeners) noexcept
     bint index_add(
@@ -19,11 +20,12 @@ cdef extern from "tenure/_redis/connections/pushes/subscribers.hpp" namespace "t
     bint listeners_add(Listeners* listeners, uint32_t kind, const char* name, size_t size, void* client) noexcept
     void listeners_remove(Listeners* listeners, uint32_t kind, const char* name, size_t size, void* client) noexcept
     void listeners_each(
-        const Listeners* listeners, uint32_t kind, const char* name, size_t size, ForListeners call, void* context) noexcept
+        const Listeners* listeners, uint32_t kind, const char* name, size_t size, ListenersCallback call,
+        void* context) noexcept
     bint listeners_has(Listeners* listeners, uint32_t kind, const char* name, size_t size, const void* client) noexcept
     void listeners_clear(Listeners* listeners, uint32_t kind) noexcept
-    size_t listeners_forget(Listeners* listeners, uint32_t kind, const char* name, size_t size) noexcept
-    size_t listeners_leave(Listeners* listeners, uint32_t kind, const void* client) noexcept
+    size_t listeners_remove_name(Listeners* listeners, uint32_t kind, const char* name, size_t size) noexcept
+    size_t listeners_remove_client(Listeners* listeners, uint32_t kind, const void* client) noexcept
     Subscribers* subscribers_new() noexcept
     void subscribers_free(Subscribers* subscribers) noexcept
     bint subscribers_set(
@@ -33,13 +35,13 @@ cdef extern from "tenure/_redis/connections/pushes/subscribers.hpp" namespace "t
     void subscribers_forget(Subscribers* subscribers, uint64_t member) noexcept
     const uint64_t EVERY_MEMBER
     void subscribers_each(
-        Subscribers* subscribers, uint64_t member, uint32_t kind, const char* name, size_t size, ForSubscribers call,
+        Subscribers* subscribers, uint64_t member, uint32_t kind, const char* name, size_t size, SubscribersCallback call,
         void* context) noexcept
     bint subscribers_report(Subscribers* subscribers, uint64_t own, bint all, Vec[char]* out) noexcept
-    atomic[uint32_t]* subscribers_news(Subscribers* subscribers) noexcept
+    atomic[uint32_t]* subscribers_revision(Subscribers* subscribers) noexcept
     atomic[uint32_t]* subscribers_trackers(Subscribers* subscribers) noexcept
 
 
-cdef inline uint64_t counted_member(const Front* f) noexcept nogil:
+cdef inline uint64_t reported_member_id(const Front* f) noexcept nogil:
     """The member whose subscribers PUBSUB and INFO report. Clients of Redis Cluster add up the replies of all nodes."""
-    return f.member_id if f.store.share.count else EVERY_MEMBER
+    return f.member_id if f.store.slot_share.group_count else EVERY_MEMBER

@@ -10,7 +10,7 @@ cdef void op_begin(Front* f, Op* op) noexcept nogil
 
 # Call this on the op's own thread when the op returns. Marks its client as having output, or frees the op if the client has
 # disconnected.
-cdef void op_answered(Op* op) noexcept nogil
+cdef void op_mark_answered(Op* op) noexcept nogil
 
 # Call this after a pass has served the clients. Cancels abandoned ops, and requests a ReadIndex for the pass's reads.
 cdef void ops_submit(Front* f) noexcept nogil
@@ -19,17 +19,17 @@ cdef void ops_submit(Front* f) noexcept nogil
 cdef void ops_wake_polls(Front* f) noexcept nogil
 
 # Whether reads are waiting for the next pass to submit them.
-cdef inline bint ops_waiting(const Front* f) noexcept nogil:
-    return f.reads != NULL
+cdef inline bint has_unsubmitted_reads(const Front* f) noexcept nogil:
+    return f.read_batch != NULL
 
-# Settles the ops that have not left this member with OP_SENT_ON.
-cdef void ops_turn_away(Front* f) noexcept nogil
+# Settles the ops that have not left this member with OP_REDIRECTED.
+cdef void ops_redirect(Front* f) noexcept nogil
 cdef void ops_tick(Front* f, int64_t monotonic_ns) noexcept nogil
 # Whether a stopping member closes the connection instead of failing this command. Job queues such as Celery reconnect after a
 # closed connection, but exit after an error. tenure's own clients get the error, which tells them that nothing was executed.
 # Thread-safe.
-cdef bint hangs_up_at_stop(const Command* command) noexcept nogil
-# Call this when the member begins to stop. Cancels the blocked commands for which `hangs_up_at_stop` holds: their clients
+cdef bint disconnects_on_stop(const Command* command) noexcept nogil
+# Call this when the member begins to stop. Cancels the blocked commands for which `disconnects_on_stop` holds: their clients
 # could no longer record or acknowledge a job that they got.
 cdef void ops_stop(Front* f) noexcept nogil
 # Call this once the member has stopped and answered its callers. Settles all ops. Ops that arrive later are settled at once.

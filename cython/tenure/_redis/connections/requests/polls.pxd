@@ -10,4 +10,4 @@
 cdef enum:
     MAX_PREFIXES = 1024         # per poll
     MAX_PREFIX_BYTES = 256
-    MAX_POLL_MS = 60_000
+    MAX_POLL_TIMEOUT_MS = 60_000

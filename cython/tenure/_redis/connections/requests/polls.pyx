@@ -8,50 +8,50 @@ from libcpp.atomic cimport memory_order_relaxed
 from tenure._core.vec cimport Vec
 from tenure._raft.types cimport ERR_MEMORY
 from tenure._redis.commands.compiled cimport PAGE_BYTES, reply_change
-from tenure._redis.compiled cimport Call, reply_array_around, reply_error, reply_integer
-from tenure._redis.connections.state.compiled cimport OP_REFUSED, Front, Op, OpChain, chain_add, count_abandoned
-from tenure._store.compiled cimport journal_of
+from tenure._redis.compiled cimport Call, insert_array_header, reply_error, reply_integer
+from tenure._redis.connections.state.compiled cimport OP_REPLY_READY, Front, Op, OpChain, chain_add, count_abandoned
+from tenure._store.compiled cimport find_journal
 from tenure._store.tree.compiled cimport Key, key_compare
 from tenure._store.views.compiled cimport (
-    JOURNAL_END, JOURNAL_GONE, JOURNAL_NO_MEMORY, JOURNAL_READ, JOURNAL_WORDS, WHOLE, JournalCode, KeyChange, Watch,
-    watch_next, watch_release,
+    ALL_CHANGES, JOURNAL_END, JOURNAL_NO_MEMORY, JOURNAL_OK, JOURNAL_UNAVAILABLE, JOURNAL_WORDS, JournalCode, KeyChange,
+    Watch, watch_next, watch_release,
 )
 
 cdef enum:
-    MAX_TABLE = 1 << 17         # the limit on prefixes across all clients
-    KEPT_NS = 15_000_000_000    # how long a prefix stays after its last poll
-    SWEEP_EVERY_NS = 5_000_000_000
+    MAX_TOTAL_PREFIXES = 1 << 17          # the limit on prefixes across all clients
+    PREFIX_RETENTION_NS = 15_000_000_000  # how long a prefix stays after its last poll
+    SWEEP_INTERVAL_NS = 5_000_000_000
     # A poll ends once the journal has grown by this much. That gives its client a recent position, which is also valid for
     # other prefixes and on other members.
-    REFRESH_WORDS = JOURNAL_WORDS // 4
+    REFRESH_JOURNAL_WORDS = JOURNAL_WORDS // 4
 
-cdef struct Prefix:
+cdef struct PolledPrefix:
     Key key                     # its bytes follow the struct
-    uint64_t touched            # no key with this prefix has changed after this version
-    int64_t until_ns            # when the prefix expires; later than the deadline of every poll that uses it
+    uint64_t touched_version    # no key with this prefix has changed after this version
+    int64_t expiry_ns           # when the prefix expires; later than the deadline of every poll that uses it
 
-cdef struct Parked:
+cdef struct ParkedPoll:
     Op* op
-    Prefix** prefixes           # one per argument of the op
+    PolledPrefix** prefixes     # one per argument of the op
     uint64_t refresh_at         # the poll ends when the journal reaches this position
 
-cdef struct Polls:
-    Vec[Prefix*] table          # sorted by key
-    Vec[Parked] parked
-    Watch watch                 # follows the changes of all keys
-    bint has_news               # a prefix was touched since the parked polls were checked
-    uint64_t quiet_until        # no prefix of a parked poll was touched up to this version
-    uint64_t refresh_at         # `refresh_at` of the oldest parked poll
-    uint64_t snapshots          # `snapshot_progress` at the last step
-    int64_t sweep_ns
+cdef struct PollTable:
+    Vec[PolledPrefix*] prefixes      # sorted by key
+    Vec[ParkedPoll] parked
+    Watch watch                      # follows the changes of all keys
+    bint has_touched_prefix          # a prefix was touched since the parked polls were checked
+    uint64_t untouched_version       # no prefix of a parked poll was touched up to this version
+    uint64_t refresh_at              # `refresh_at` of the oldest parked poll
+    uint64_t last_snapshot_progress  # `snapshot_progress` at the last step
+    int64_t sweep_due_ns
 
 
 cdef inline uint64_t newest_version(const Front* f) noexcept nogil:
-    return journal_of(f.store).version.load(memory_order_relaxed)       # relaxed: this thread stores it
+    return find_journal(f.store).version.load(memory_order_relaxed)     # relaxed: this thread stores it
 
 
 cdef inline uint64_t journal_end(const Front* f) noexcept nogil:
-    return journal_of(f.store).newest.load(memory_order_relaxed)        # relaxed: as above
+    return find_journal(f.store).newest.load(memory_order_relaxed)      # relaxed: as above
 
 
 cdef inline uint64_t snapshot_progress(const Front* f) noexcept nogil:
@@ -65,93 +65,93 @@ cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
 
 # ---- the table
 
-cdef size_t count_up_to(const Polls* p, Key key) noexcept nogil:
+cdef size_t prefix_upper_bound(const PollTable* p, Key key) noexcept nogil:
     """The number of prefixes that are not greater than `key`."""
-    cdef size_t low = 0, high = p.table.size, middle
+    cdef size_t low = 0, high = p.prefixes.size, middle
     while low < high:
         middle = (low + high) // 2
-        if key_compare(p.table.data[middle].key, key) <= 0:
+        if key_compare(p.prefixes.data[middle].key, key) <= 0:
             low = middle + 1
         else:
             high = middle
     return low
 
 
-cdef Prefix* find_prefix(const Polls* p, Key key) noexcept nogil:
-    cdef size_t at = count_up_to(p, key)
-    return p.table.data[at - 1] if at and key_compare(p.table.data[at - 1].key, key) == 0 else NULL
+cdef PolledPrefix* find_prefix(const PollTable* p, Key key) noexcept nogil:
+    cdef size_t at = prefix_upper_bound(p, key)
+    return p.prefixes.data[at - 1] if at and key_compare(p.prefixes.data[at - 1].key, key) == 0 else NULL
 
 
-cdef Prefix* keep_prefix(Polls* p, Key key, int64_t until_ns) noexcept nogil:
+cdef PolledPrefix* find_or_add_prefix(PollTable* p, Key key, int64_t until_ns) noexcept nogil:
     """Find or add a prefix, and keep it at least until `until_ns`. Returns null if the table is full or memory runs out."""
-    cdef Prefix* prefix = find_prefix(p, key)
+    cdef PolledPrefix* prefix = find_prefix(p, key)
     if prefix == NULL:
-        prefix = <Prefix*>calloc(1, sizeof(Prefix) + key.size) if p.table.size < MAX_TABLE else NULL
+        prefix = <PolledPrefix*>calloc(1, sizeof(PolledPrefix) + key.size) if p.prefixes.size < MAX_TOTAL_PREFIXES else NULL
         if prefix == NULL:
             return NULL
         memcpy(prefix + 1, key.bytes, key.size)
         prefix.key.bytes = <const char*>(prefix + 1)
         prefix.key.size = key.size
-        prefix.touched = p.watch.version
-        if not p.table.insert(count_up_to(p, key), prefix):
+        prefix.touched_version = p.watch.version
+        if not p.prefixes.insert(prefix_upper_bound(p, key), prefix):
             free(prefix)
             return NULL
-    prefix.until_ns = max(prefix.until_ns, until_ns)
+    prefix.expiry_ns = max(prefix.expiry_ns, until_ns)
     return prefix
 
 
-cdef void sweep(Polls* p, int64_t now_ns) noexcept nogil:
+cdef void drop_expired_prefixes(PollTable* p, int64_t now_ns) noexcept nogil:
     cdef size_t i, kept = 0
-    for i in range(p.table.size):
-        if p.table.data[i].until_ns <= now_ns:
-            free(p.table.data[i])
+    for i in range(p.prefixes.size):
+        if p.prefixes.data[i].expiry_ns <= now_ns:
+            free(p.prefixes.data[i])
         else:
-            p.table.data[kept] = p.table.data[i]
+            p.prefixes.data[kept] = p.prefixes.data[i]
             kept += 1
-    p.table.size = kept
+    p.prefixes.size = kept
 
 
-cdef void touch_key(Polls* p, Key key, uint64_t version) noexcept nogil:
+cdef void touch_key(PollTable* p, Key key, uint64_t version) noexcept nogil:
     """Mark every prefix of `key` in the table as touched.
 
     Each step finds one prefix of the key, or shortens the key to what it shares with its predecessor in the table.
     """
-    cdef size_t at = count_up_to(p, key)
-    cdef Prefix* prefix
+    cdef size_t at = prefix_upper_bound(p, key)
+    cdef PolledPrefix* prefix
     cdef uint32_t shared
     while at:
-        prefix = p.table.data[at - 1]
+        prefix = p.prefixes.data[at - 1]
         shared = 0
         while shared < min(prefix.key.size, key.size) and prefix.key.bytes[shared] == key.bytes[shared]:
             shared += 1
         if shared == prefix.key.size:
-            prefix.touched = version
-            p.has_news = True
+            prefix.touched_version = version
+            p.has_touched_prefix = True
             if shared == 0:
                 return
             shared -= 1
         key.size = shared
-        at = count_up_to(p, key)
+        at = prefix_upper_bound(p, key)
 
 
 # ---- records that do not name their keys: summaries of large writes, flushes, and those that were overwritten
 
-cdef bint pass_over(Watch* w, Watch* before) noexcept nogil:
-    """Skip a record for which the watch returned JOURNAL_GONE, and save the earlier position in `before`.
+cdef bint skip_record(Watch* w, Watch* before) noexcept nogil:
+    """Skip a record for which the watch returned JOURNAL_UNAVAILABLE, and save the earlier position in `before`.
 
     Returns False if the record may concern every key. The caller releases `before`.
     """
     cdef JournalCode code
     before[0] = w[0]
     memset(&before.record, 0, sizeof(before.record))
-    memset(&before.found, 0, sizeof(before.found))
+    memset(&before.changes, 0, sizeof(before.changes))
     w.end.bytes = b""                   # an empty range
     code = watch_next(w)
     w.end.bytes = NULL
-    return code == JOURNAL_READ
+    return code == JOURNAL_OK
 
 
-cdef bint may_concern(Watch* before, Key prefix) noexcept nogil:
+cdef bint may_touch_prefix(Watch* before, Key prefix) noexcept nogil:
     """Whether the record that follows `before` may have changed a key with this prefix."""
     cdef char end[MAX_PREFIX_BYTES]
     cdef Watch w = before[0]
@@ -166,76 +166,79 @@ cdef bint may_concern(Watch* before, Key prefix) noexcept nogil:
         w.end.bytes = end
     code = watch_next(&w)
     before.record = w.record            # reuse these buffers for the next prefix
-    before.found = w.found
-    return code != JOURNAL_READ or w.found.size != 0
+    before.changes = w.changes
+    return code != JOURNAL_OK or w.changes.size != 0
 
 
 # ---- following the journal
 
-cdef void watch_from(Watch* w, const Front* f, uint64_t version, uint64_t number) noexcept nogil:
-    w.journal = journal_of(f.store)
+cdef void reset_watch_position(Watch* w, const Front* f, uint64_t version, uint64_t number) noexcept nogil:
+    w.journal = find_journal(f.store)
     w.first.bytes = b""
     w.version = version
-    w.number = number
-    w.placed = False
+    w.changes_seen = number
+    w.has_position = False
 
 
-cdef void touch_unnamed(Front* f, Polls* p) noexcept nogil:
+cdef void touch_for_keyless_record(Front* f, PollTable* p) noexcept nogil:
     cdef Watch before
-    cdef bint is_summary = pass_over(&p.watch, &before)
+    cdef bint is_summary = skip_record(&p.watch, &before)
     cdef size_t i
     if not is_summary:
-        watch_from(&p.watch, f, newest_version(f), WHOLE)
-    for i in range(p.table.size):
-        if not is_summary or may_concern(&before, p.table.data[i].key):
-            p.table.data[i].touched = p.watch.version
-            p.has_news = True
+        reset_watch_position(&p.watch, f, newest_version(f), ALL_CHANGES)
+    for i in range(p.prefixes.size):
+        if not is_summary or may_touch_prefix(&before, p.prefixes.data[i].key):
+            p.prefixes.data[i].touched_version = p.watch.version
+            p.has_touched_prefix = True
     watch_release(&before)
 
 
-cdef void follow(Front* f, Polls* p) noexcept nogil:
+cdef void follow_journal(Front* f, PollTable* p) noexcept nogil:
     cdef uint64_t newest = newest_version(f)
-    cdef JournalCode code = JOURNAL_READ
+    cdef JournalCode code = JOURNAL_OK
     cdef size_t i
-    if p.table.size == 0:
-        watch_from(&p.watch, f, newest, WHOLE)
+    if p.prefixes.size == 0:
+        reset_watch_position(&p.watch, f, newest, ALL_CHANGES)
     while p.watch.version < newest and code != JOURNAL_END:
-        if not p.has_news:
-            p.quiet_until = p.watch.version
+        if not p.has_touched_prefix:
+            p.untouched_version = p.watch.version
         code = watch_next(&p.watch)
-        if code == JOURNAL_READ:
-            for i in range(p.watch.found.size):
-                touch_key(p, p.watch.found.data[i].key, p.watch.found.data[i].version)
+        if code == JOURNAL_OK:
+            for i in range(p.watch.changes.size):
+                touch_key(p, p.watch.changes.data[i].key, p.watch.changes.data[i].version)
         elif code != JOURNAL_END:
-            touch_unnamed(f, p)
+            touch_for_keyless_record(f, p)
 
 
 # ---- one poll
 
-cdef inline void advance(Op* op, uint64_t version) noexcept nogil:
+cdef inline void advance_poll_position(Op* op, uint64_t version) noexcept nogil:
     if version >= op.version:
         op.version = version
-        op.change = WHOLE
+        op.change_number = ALL_CHANGES
 
 
-cdef inline bint is_untouched(const Prefix* prefix, const Op* op) noexcept nogil:
-    return prefix != NULL and (prefix.touched < op.version or (prefix.touched == op.version and op.change == WHOLE))
+cdef inline bint is_untouched(const PolledPrefix* prefix, const Op* op) noexcept nogil:
+    return (
+        prefix != NULL
+        and (prefix.touched_version < op.version
+             or (prefix.touched_version == op.version and op.change_number == ALL_CHANGES)))
 
 
-cdef bint skip_if_untouched(const Polls* p, Op* op) noexcept nogil:
+cdef bint skip_if_untouched(const PollTable* p, Op* op) noexcept nogil:
     """Move the poll's position to the newest version, if none of its prefixes was touched since. Returns whether it did."""
     cdef uint32_t i
-    for i in range(op.arguments):
+    for i in range(op.argument_count):
         if p == NULL or not is_untouched(find_prefix(p, (<const Key*>op.request)[i]), op):
             return False
-    advance(op, p.watch.version)
+    advance_poll_position(op, p.watch.version)
     return True
 
 
-cdef bint is_wanted(const Op* op, Key key) noexcept nogil:
+cdef bint has_polled_prefix(const Op* op, Key key) noexcept nogil:
     """Whether the key begins with one of the poll's prefixes. These are sorted, and none begins with another."""
     cdef const Key* prefixes = <const Key*>op.request
-    cdef uint32_t low = 0, high = op.arguments, middle
+    cdef uint32_t low = 0, high = op.argument_count, middle
     while low < high:
         middle = (low + high) // 2
         if key_compare(prefixes[middle], key) <= 0:
@@ -245,17 +248,17 @@ cdef bint is_wanted(const Op* op, Key key) noexcept nogil:
     return low != 0 and begins_with(key, prefixes[low - 1])
 
 
-cdef JournalCode pass_unnamed(const Op* op, Watch* w) noexcept nogil:
+cdef JournalCode skip_keyless_record(const Op* op, Watch* w) noexcept nogil:
     cdef Watch before
-    cdef bint passes = pass_over(w, &before)
+    cdef bint passes = skip_record(w, &before)
     cdef uint32_t i
-    for i in range(op.arguments):
-        passes = passes and not may_concern(&before, (<const Key*>op.request)[i])
+    for i in range(op.argument_count):
+        passes = passes and not may_touch_prefix(&before, (<const Key*>op.request)[i])
     watch_release(&before)
-    return JOURNAL_READ if passes else JOURNAL_GONE
+    return JOURNAL_OK if passes else JOURNAL_UNAVAILABLE
 
 
-cdef void begin_reply(Call* c, Front* f, Op* op) noexcept nogil:
+cdef void init_poll_call(Call* c, Front* f, Op* op) noexcept nogil:
     memset(c, 0, sizeof(Call))
     c.store = f.store
     c.base = f.store.versions.base
@@ -263,33 +266,33 @@ cdef void begin_reply(Call* c, Front* f, Op* op) noexcept nogil:
     c.reply = &op.reply
 
 
-cdef JournalCode gather(Front* f, Op* op) noexcept nogil:
-    """Add the next changes to the reply, and advance the position. Returns JOURNAL_READ if the page is full."""
-    cdef JournalCode code = JOURNAL_READ
+cdef JournalCode collect_changes(Front* f, Op* op) noexcept nogil:
+    """Add the next changes to the reply, and advance the position. Returns JOURNAL_OK if the page is full."""
+    cdef JournalCode code = JOURNAL_OK
     cdef const KeyChange* one
     cdef size_t i
     cdef Watch w
     cdef Call c
-    if skip_if_untouched(<const Polls*>f.polls, op):
+    if skip_if_untouched(<const PollTable*>f.polls, op):
         return JOURNAL_END
-    begin_reply(&c, f, op)
+    init_poll_call(&c, f, op)
     memset(&w, 0, sizeof(w))
-    watch_from(&w, f, op.version, op.change)
-    while code == JOURNAL_READ and op.reply.size <= PAGE_BYTES:
+    reset_watch_position(&w, f, op.version, op.change_number)
+    while code == JOURNAL_OK and op.reply.size <= PAGE_BYTES:
         code = watch_next(&w)
-        if code == JOURNAL_GONE:
-            code = pass_unnamed(op, &w)
-        if code != JOURNAL_READ:
+        if code == JOURNAL_UNAVAILABLE:
+            code = skip_keyless_record(op, &w)
+        if code != JOURNAL_OK:
             break
-        op.version, op.change = w.version, w.number
-        for i in range(w.found.size):
-            one = &w.found.data[i]
-            op.found += is_wanted(op, one.key) and reply_change(&c, one)
+        op.version, op.change_number = w.version, w.changes_seen
+        for i in range(w.changes.size):
+            one = &w.changes.data[i]
+            op.match_count += has_polled_prefix(op, one.key) and reply_change(&c, one)
             if op.reply.size > PAGE_BYTES:
-                op.version, op.change = one.version, one.number
+                op.version, op.change_number = one.version, one.number
                 break
     watch_release(&w)
-    if c.lost:
+    if c.out_of_memory:
         op.code = ERR_MEMORY
     return code
 
@@ -298,28 +301,29 @@ cdef bint poll_park(Front* f, Op* op) noexcept nogil:
     """Parks a poll. Returns False if the poll must be answered now instead."""
     cdef int64_t until_ns = f.pass_ns + op.deadline_ns
     cdef bint has_capacity
-    cdef Parked parked
+    cdef ParkedPoll parked
     cdef uint32_t i
-    cdef Polls* p
+    cdef PollTable* p
     if f.polls == NULL:
-        f.polls = calloc(1, sizeof(Polls))
-    p = <Polls*>f.polls
+        f.polls = calloc(1, sizeof(PollTable))
+    p = <PollTable*>f.polls
     if p == NULL:
         return False
     if p.parked.size == 0:
-        p.snapshots = snapshot_progress(f)
-    follow(f, p)
+        p.last_snapshot_progress = snapshot_progress(f)
+    follow_journal(f, p)
     parked.op = op
-    parked.refresh_at = journal_end(f) + REFRESH_WORDS
-    parked.prefixes = <Prefix**>malloc(op.arguments * sizeof(Prefix*))
+    parked.refresh_at = journal_end(f) + REFRESH_JOURNAL_WORDS
+    parked.prefixes = <PolledPrefix**>malloc(op.argument_count * sizeof(PolledPrefix*))
     has_capacity = parked.prefixes != NULL
-    for i in range(op.arguments):
+    for i in range(op.argument_count):
         if has_capacity:
-            parked.prefixes[i] = keep_prefix(p, (<const Key*>op.request)[i], until_ns + KEPT_NS)
+            parked.prefixes[i] = find_or_add_prefix(p, (<const Key*>op.request)[i], until_ns + PREFIX_RETENTION_NS)
             has_capacity = parked.prefixes[i] != NULL
     if not has_capacity:
         op.code = ERR_MEMORY
-    elif op.version <= p.watch.version and gather(f, op) == JOURNAL_END and op.found == 0 and until_ns > f.pass_ns:
+    elif (op.version <= p.watch.version and collect_changes(f, op) == JOURNAL_END and op.match_count == 0
+            and until_ns > f.pass_ns):
         if skip_if_untouched(p, op) and not count_abandoned(&op.abandoned) and p.parked.push(parked):
             op.deadline_ns = until_ns
             f.polls_due_ns = min(f.polls_due_ns, until_ns) if p.parked.size > 1 else until_ns
@@ -329,43 +333,43 @@ cdef bint poll_park(Front* f, Op* op) noexcept nogil:
     return False
 
 
-cdef bint has_changes(const Parked* parked) noexcept nogil:
+cdef bint has_changes(const ParkedPoll* parked) noexcept nogil:
     cdef uint32_t i
-    for i in range(parked.op.arguments):
+    for i in range(parked.op.argument_count):
         if not is_untouched(parked.prefixes[i], parked.op):
             return True
     return False
 
 
-cdef void end_some(Front* f, Polls* p, OpChain* ended) noexcept nogil:
+cdef void end_ready_polls(Front* f, PollTable* p, OpChain* ended) noexcept nogil:
     cdef size_t i, kept = 0
-    cdef Parked one
+    cdef ParkedPoll one
     cdef bint is_gone
     f.polls_due_ns = INT64_MAX
     for i in range(p.parked.size):
         one = p.parked.data[i]
-        is_gone = f.ending or count_abandoned(&one.op.abandoned)
-        if not is_gone and p.has_news and has_changes(&one):
-            advance(one.op, p.quiet_until)
-            gather(f, one.op)                   # collect now, since the journal may advance during the fence
+        is_gone = f.is_ending or count_abandoned(&one.op.abandoned)
+        if not is_gone and p.has_touched_prefix and has_changes(&one):
+            advance_poll_position(one.op, p.untouched_version)
+            collect_changes(f, one.op)          # collect now, since the journal may advance during the fence
         elif not is_gone and one.op.deadline_ns > f.pass_ns and one.refresh_at > journal_end(f):
             f.polls_due_ns = min(f.polls_due_ns, one.op.deadline_ns)
             p.parked.data[kept] = one
             kept += 1
             continue
         elif not is_gone:
-            advance(one.op, p.watch.version)
+            advance_poll_position(one.op, p.watch.version)
         free(one.prefixes)
         chain_add(ended, one.op)
     p.parked.size = kept
     p.refresh_at = p.parked.data[0].refresh_at if kept else UINT64_MAX
-    p.has_news = False
+    p.has_touched_prefix = False
 
 
-cdef void refresh_after_snapshot(Front* f, Polls* p) noexcept nogil:
+cdef void refresh_after_snapshot(Front* f, PollTable* p) noexcept nogil:
     """After a restart, the journal begins at the newest snapshot. So end all polls, which gives their clients new cursors."""
     cdef size_t i
-    p.snapshots = snapshot_progress(f)
+    p.last_snapshot_progress = snapshot_progress(f)
     for i in range(p.parked.size):
         p.parked.data[i].refresh_at = p.refresh_at = 0
 
@@ -374,47 +378,47 @@ cdef void polls_step(Front* f, bint abandoned, OpChain* ended) noexcept nogil:
     """Reads the journal's new records, and moves the polls that have finished waiting into `ended`. `abandoned` says
     that a client has cancelled an op.
     """
-    cdef Polls* p = <Polls*>f.polls
-    follow(f, p)
-    if p.snapshots != snapshot_progress(f):
+    cdef PollTable* p = <PollTable*>f.polls
+    follow_journal(f, p)
+    if p.last_snapshot_progress != snapshot_progress(f):
         refresh_after_snapshot(f, p)
-    if p.has_news or abandoned or f.ending or f.polls_due_ns <= f.pass_ns or p.refresh_at <= journal_end(f):
-        end_some(f, p, ended)
-    if p.sweep_ns <= f.pass_ns:
-        p.sweep_ns = f.pass_ns + SWEEP_EVERY_NS
-        sweep(p, f.pass_ns)
-    if p.table.size == 0:
+    if p.has_touched_prefix or abandoned or f.is_ending or f.polls_due_ns <= f.pass_ns or p.refresh_at <= journal_end(f):
+        end_ready_polls(f, p, ended)
+    if p.sweep_due_ns <= f.pass_ns:
+        p.sweep_due_ns = f.pass_ns + SWEEP_INTERVAL_NS
+        drop_expired_prefixes(p, f.pass_ns)
+    if p.prefixes.size == 0:
         polls_release(f)
 
 
 cdef int32_t poll_finish(Front* f, Op* op) noexcept nogil:
     """After the fence: completes the reply, and returns the op's code."""
-    cdef JournalCode code = JOURNAL_GONE
+    cdef JournalCode code = JOURNAL_UNAVAILABLE
     cdef Call c
     if f.polls != NULL:
-        follow(f, <Polls*>f.polls)
+        follow_journal(f, <PollTable*>f.polls)
     if op.version <= newest_version(f):         # after the fence, this member has every version that a client can have seen
-        code = gather(f, op)
+        code = collect_changes(f, op)
     if op.code == ERR_MEMORY or code == JOURNAL_NO_MEMORY:
         return ERR_MEMORY
-    begin_reply(&c, f, op)
-    if code == JOURNAL_GONE and op.found == 0:
+    init_poll_call(&c, f, op)
+    if code == JOURNAL_UNAVAILABLE and op.match_count == 0:
         reply_error(&c, b"COMPACTED the changes after this place are no longer kept")
     else:
         reply_integer(&c, <int64_t>op.version)
-        reply_integer(&c, <int64_t>op.change)
+        reply_integer(&c, <int64_t>op.change_number)
         reply_integer(&c, code != JOURNAL_END)
-        reply_array_around(&c, 0, 4 * <uint64_t>op.found + 3)
-    return <int32_t>ERR_MEMORY if c.lost else <int32_t>OP_REFUSED
+        insert_array_header(&c, 0, 4 * <uint64_t>op.match_count + 3)
+    return <int32_t>ERR_MEMORY if c.out_of_memory else <int32_t>OP_REPLY_READY
 
 
 cdef void polls_release(Front* f) noexcept nogil:
     """Free the poll table. There must be no parked polls."""
-    cdef Polls* p = <Polls*>f.polls
+    cdef PollTable* p = <PollTable*>f.polls
     if p == NULL:
         return
-    sweep(p, INT64_MAX)
-    p.table.release()
+    drop_expired_prefixes(p, INT64_MAX)
+    p.prefixes.release()
     p.parked.release()
     watch_release(&p.watch)
     free(p)

@@ -11,5 +11,5 @@ from tenure._store.tree.compiled cimport Key
 cdef bint is_forbidden(
     const Client* c, const Command* command, const Key* arguments, uint32_t count, char* refusal) noexcept nogil
 # Like `put_command_part`, but adds the client's user, so that the leader checks its current permissions, even inside scripts.
-cdef bint put_part_of(
+cdef bint put_part_with_user(
     Vec[char]* parts, const Client* c, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil

@@ -14,21 +14,23 @@ from tenure._redis.connections.state.compiled cimport (
     SESSION_AUTH, SESSION_CLIENT, SESSION_COMMAND, SESSION_CONFIG, SESSION_HELLO, SESSION_PUBSUB, SESSION_QUIT,
     SESSION_RESET,
 )
-from tenure._redis.users.compiled cimport ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, tell_refusal, user_may
+from tenure._redis.users.compiled cimport (
+    ALLOWED, REFUSAL_BYTES, REFUSED_COMMAND, Refusal, User, check_permission, format_refusal,
+)
 from tenure._store.tree.compiled cimport literal_key
 
 cdef enum:
-    WORD_BYTES = 64
+    MAX_SUBCOMMAND_BYTES = 64
 
 
-cdef inline bint has_words(const Command* command) noexcept nogil:
+cdef inline bint has_subcommands(const Command* command) noexcept nogil:
     """Whether this row of the table stands for a whole family of subcommands."""
     return command.session == SESSION_CLIENT or command.session == SESSION_CONFIG or command.session == SESSION_COMMAND or (
         command.session == SESSION_PUBSUB)
 
 
-cdef inline int lowered(Key word, char* into) noexcept nogil:
-    cdef uint32_t i, size = min(word.size, <uint32_t>WORD_BYTES)
+cdef inline int copy_lowercase(Key word, char* into) noexcept nogil:
+    cdef uint32_t i, size = min(word.size, <uint32_t>MAX_SUBCOMMAND_BYTES)
     for i in range(size):
         into[i] = word.bytes[i] + 32 if c"A" <= word.bytes[i] <= c"Z" else word.bytes[i]
     return <int>size
@@ -36,28 +38,28 @@ cdef inline int lowered(Key word, char* into) noexcept nogil:
 
 cdef bint is_forbidden(
         const Client* c, const Command* command, const Key* arguments, uint32_t count, char* refusal) noexcept nogil:
-    cdef char word[WORD_BYTES]
+    cdef char word[MAX_SUBCOMMAND_BYTES]
     cdef Refusal why
     cdef uint32_t at
-    if c.user == NULL or c.user.free or command.session == SESSION_AUTH or command.session == SESSION_HELLO or (
+    if c.user == NULL or c.user.unrestricted or command.session == SESSION_AUTH or command.session == SESSION_HELLO or (
             command.session == SESSION_QUIT or command.session == SESSION_RESET):
         return False
-    why = user_may(c.user, command, arguments, count, &at)
-    if why == REFUSED_COMMAND and count > 1 and has_words(command):
+    why = check_permission(c.user, command, arguments, count, &at)
+    if why == REFUSED_COMMAND and count > 1 and has_subcommands(command):
         snprintf(
             refusal, REFUSAL_BYTES, b"NOPERM this user has no permissions to run the '%s|%.*s' command", command.name,
-            lowered(arguments[1], word), word)
+            copy_lowercase(arguments[1], word), word)
     elif why != ALLOWED:
-        tell_refusal(why, command, refusal)
+        format_refusal(why, command, refusal)
     return why != ALLOWED
 
 
-cdef Key user_of(const Client* c) noexcept nogil:
+cdef Key script_user_name(const Client* c) noexcept nogil:
     """The user whose rules apply inside a script that runs on this member; empty if it is unrestricted."""
-    return c.user.name if c.user != NULL and not c.user.free else Key(NULL, 0)
+    return c.user.name if c.user != NULL and not c.user.unrestricted else Key(NULL, 0)
 
 
-cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* count) noexcept nogil:
+cdef const Key* prepend_user(const User* user, const Key* arguments, uint32_t* count) noexcept nogil:
     """Prefix the arguments with `tenure.as USER`, in a new array that the caller frees; null if out of memory.
 
     Without a stored user, returns `arguments` itself.
@@ -74,19 +76,19 @@ cdef const Key* with_user(const User* user, const Key* arguments, uint32_t* coun
     return words
 
 
-cdef Blob* request_of(
+cdef Blob* request_new_with_user(
         const Client* c, const Command* command, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
     """Like `request_new`, but adds the client's user, so that the leader checks its current permissions, even in scripts."""
-    cdef const Key* words = with_user(c.user, arguments, &count)
+    cdef const Key* words = prepend_user(c.user, arguments, &count)
     cdef Blob* request = request_new(c.protocol, database, words, count) if words != NULL else NULL
     if words != arguments:
         free(<void*>words)
     return request
 
 
-cdef bint put_part_of(
+cdef bint put_part_with_user(
         Vec[char]* parts, const Client* c, uint32_t database, const Key* arguments, uint32_t count) noexcept nogil:
-    cdef const Key* words = with_user(c.user, arguments, &count)
+    cdef const Key* words = prepend_user(c.user, arguments, &count)
     cdef bint enough = words != NULL and put_command_part(parts, database, words, count)
     if words != arguments:
         free(<void*>words)

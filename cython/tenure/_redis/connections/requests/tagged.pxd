@@ -17,10 +17,11 @@ from tenure._redis.compiled cimport Command
 from tenure._redis.connections.state.compiled cimport Client, ClientSide
 from tenure._store.tree.compiled cimport Key
 
-# Runs one of the three commands. This and `tagged_drain` return False if out of memory.
-cdef bint tagged_execute(ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
+# Runs one of the three commands. This and `tagged_ops_drain` return False if out of memory.
+cdef bint execute_tagged_command(
+    ClientSide* s, Client* c, const Command* command, const Key* arguments, uint32_t count) noexcept nogil
 # Appends the pushes of the waits that have ended.
-cdef bint tagged_drain(ClientSide* s, Client* c) noexcept nogil
+cdef bint tagged_ops_drain(ClientSide* s, Client* c) noexcept nogil
 # Cancels the waits of a client that has disconnected.
-cdef void tagged_forget(ClientSide* s, Client* c) noexcept nogil
-cdef void tagged_beat(ClientSide* s) noexcept nogil
+cdef void tagged_ops_detach(ClientSide* s, Client* c) noexcept nogil
+cdef void send_tagged_heartbeats(ClientSide* s) noexcept nogil

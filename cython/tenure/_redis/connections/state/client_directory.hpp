@@ -17,7 +17,7 @@ struct Directory {
         uint32_t side, slot;
     };
     struct Mailbox {
-        std::vector<std::pair<uint64_t, std::string>> letters;  // (client id, message)
+        std::vector<std::pair<uint64_t, std::string>> messages;  // (client id, message)
         std::atomic<bool> filled{false};
     };
     explicit Directory(std::size_t sides) : mailboxes(sides) {}
@@ -65,7 +65,7 @@ inline bool directory_find(Directory* d, uint64_t id, uint32_t* side, uint32_t* 
 inline bool directory_post(Directory* d, uint32_t side, uint64_t id, const char* bytes, std::size_t size) noexcept {
     try {
         const std::lock_guard<std::mutex> held(d->lock);
-        d->mailboxes[side].letters.emplace_back(id, std::string(bytes, size));
+        d->mailboxes[side].messages.emplace_back(id, std::string(bytes, size));
         d->mailboxes[side].filled.store(true, std::memory_order_relaxed);  // relaxed: the wakeup orders it
         return true;
     } catch (const std::bad_alloc&) {
@@ -77,16 +77,16 @@ inline bool directory_has_mail(const Directory* d, uint32_t side) noexcept {
     return d->mailboxes[side].filled.load(std::memory_order_relaxed);  // relaxed: the messages are read under the lock
 }
 
-typedef void (*ForLetter)(void* context, uint64_t id, const char* bytes, std::size_t size);
+typedef void (*MessageCallback)(void* context, uint64_t id, const char* bytes, std::size_t size);
 
-inline void directory_take_mail(Directory* d, uint32_t side, ForLetter call, void* context) noexcept {
-    std::vector<std::pair<uint64_t, std::string>> letters;
+inline void directory_take_mail(Directory* d, uint32_t side, MessageCallback call, void* context) noexcept {
+    std::vector<std::pair<uint64_t, std::string>> messages;
     {
         const std::lock_guard<std::mutex> held(d->lock);
-        letters.swap(d->mailboxes[side].letters);
+        messages.swap(d->mailboxes[side].messages);
         d->mailboxes[side].filled.store(false, std::memory_order_relaxed);  // relaxed: under the lock
     }
-    for (const auto& one : letters) call(context, one.first, one.second.data(), one.second.size());
+    for (const auto& one : messages) call(context, one.first, one.second.data(), one.second.size());
 }
 
 }  // namespace tenure

@@ -22,16 +22,16 @@ struct Monitors;
 struct SlowCommands;
 struct Statistics;
 
-constexpr size_t OBSTACLE_BYTES = 1024;
+constexpr size_t DIAGNOSIS_BYTES = 1024;
 
 // State that a client on any thread can set for all threads.
-struct FrontOrders {
+struct FrontShared {
     std::atomic<int64_t> paused_until_ns{0};        // CLOCK_MONOTONIC; see pauses.pxd
     std::atomic<bool> pauses_reads{false};
     std::atomic<bool> knows_leader{false};          // the loop sets it; see tagged.pxd
     std::atomic<bool> is_stopping{false};           // the loop sets it when the member begins to stop
     // With several groups; see redirection.pxd. The loop sets the first two, and the last changes with the map.
-    std::atomic<uint32_t> standing{0};              // a Standing
+    std::atomic<uint32_t> leader_contact{0};        // a Standing
     std::atomic<uint64_t> identity{0};              // the random id of this member's cluster; 0 until it has joined one
     std::atomic<bool> is_replaced{false};
     // The last sample that INFO took for `instantaneous_ops_per_sec`.
@@ -39,13 +39,13 @@ struct FrontOrders {
 
     // Why this member knows no leader, for INFO. The engine sets it; long text is truncated.
     void set_obstacle(const char* text, size_t size) noexcept {
-        const std::lock_guard<std::mutex> held(obstacle_lock);
+        const std::lock_guard<std::mutex> held(diagnosis_lock);
         size = std::min(size, sizeof(obstacle) - 1);
         std::memcpy(obstacle, text, size);
         obstacle[size] = 0;
     }
-    void copy_obstacle(char* out) noexcept {        // `out` must hold OBSTACLE_BYTES
-        const std::lock_guard<std::mutex> held(obstacle_lock);
+    void copy_diagnosis(char* out) noexcept {       // `out` must hold DIAGNOSIS_BYTES
+        const std::lock_guard<std::mutex> held(diagnosis_lock);
         std::memcpy(out, obstacle, sizeof(obstacle));
     }
 
@@ -61,17 +61,17 @@ struct FrontOrders {
         const std::lock_guard<std::mutex> held(map_lock);
         return blob_retain(map);
     }
-    ~FrontOrders() { blob_release(map); }
+    ~FrontShared() { blob_release(map); }
 
 private:
     std::mutex map_lock;
     Blob* map = nullptr;
-    std::mutex obstacle_lock;
-    char obstacle[OBSTACLE_BYTES] = {};
+    std::mutex diagnosis_lock;
+    char obstacle[DIAGNOSIS_BYTES] = {};
 };
 
-inline FrontOrders* front_orders_new() noexcept { return new (std::nothrow) FrontOrders; }
-inline void front_orders_free(FrontOrders* orders) noexcept { delete orders; }
+inline FrontShared* front_shared_new() noexcept { return new (std::nothrow) FrontShared; }
+inline void front_shared_free(FrontShared* shared) noexcept { delete shared; }
 
 // The names of a client side's counters; `types.pxd` says what they mean. CONFIG RESETSTAT resets the first list.
 #define TENURE_RESET_COUNTS(each)                                                                                          \
@@ -120,17 +120,17 @@ inline void front_counts_add(FrontCounts* to, const FrontGauges* of) noexcept {
 
 // CONFIG RESETSTAT records the current counts as a baseline. The counters themselves never decrease, because monitoring
 // systems use their differences.
-inline void front_counts_note(FrontGauges* to, const FrontCounts* of) noexcept {
+inline void front_counts_set_baseline(FrontGauges* to, const FrontCounts* of) noexcept {
 #define TENURE_NOTE(name) to->name.store(of->name, std::memory_order_relaxed);
     TENURE_RESET_COUNTS(TENURE_NOTE)
 #undef TENURE_NOTE
 }
 
-inline void front_counts_since(FrontCounts* counts, const FrontGauges* noted) noexcept {
+inline void front_counts_since(FrontCounts* counts, const FrontGauges* baseline) noexcept {
     // never below zero: another thread may have recorded a newer baseline since `counts` was summed
 #define TENURE_SINCE(name)                                                    \
     {                                                                         \
-        const uint64_t before = noted->name.load(std::memory_order_relaxed);  \
+        const uint64_t before = baseline->name.load(std::memory_order_relaxed);  \
         counts->name = counts->name > before ? counts->name - before : 0;     \
     }
     TENURE_RESET_COUNTS(TENURE_SINCE)
@@ -141,8 +141,8 @@ inline void front_counts_since(FrontCounts* counts, const FrontGauges* noted) no
 
 // The queues and flags between the loop and one I/O thread.
 struct SideThread {
-    Queue arrivals;                     // Client*: the loop pushes, the thread pops
-    Queue news;                         // Blob*, one reference: messages for its clients; the loop pushes, the thread pops
+    Queue new_clients;                  // Client*: the loop pushes, the thread pops
+    Queue messages;                     // Blob*, one reference: messages for its clients; the loop pushes, the thread pops
     Queue answers;                      // Op*, each the first of a chain: the loop pushes, the thread pops
     LoopWakeup wakeup;                  // wakes the thread
     pthread_t thread;

@@ -5,11 +5,11 @@ from libc.stdint cimport int64_t
 from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport Key
 
-cdef bint error(Vec[char]* out, const char* text) noexcept nogil       # `text` begins with the error code: "ERR ..."
-cdef bint bulk_text(Vec[char]* out, const char* text) noexcept nogil
-cdef bint wrong_arity(Vec[char]* out, const char* name, const char* subcommand, size_t subcommand_size) noexcept nogil
-cdef bint unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil
-cdef bint is_word(const Key* argument, const char* word) noexcept nogil        # ignores case; `word` is in lower case
+cdef bint put_error_reply(Vec[char]* out, const char* text) noexcept nogil  # `text` begins with the error code: "ERR ..."
+cdef bint put_bulk_text(Vec[char]* out, const char* text) noexcept nogil
+cdef bint put_arity_error(Vec[char]* out, const char* name, const char* subcommand, size_t subcommand_size) noexcept nogil
+cdef bint reply_unknown_subcommand(Vec[char]* out, const char* command, const Key* subcommand) noexcept nogil
+cdef bint is_keyword(const Key* argument, const char* word) noexcept nogil     # ignores case; `word` is in lower case
 
 # These build up the text of a single reply.
 cdef bint put_text(Vec[char]* out, const char* text) noexcept nogil
@@ -23,8 +23,8 @@ cdef const char* line_end(const char* at, const char* end) noexcept nogil       
 # Call this after appending a push message. If `whole` is False, the message is missing or incomplete, and the connection is
 # closed. The client could not otherwise notice that it missed a message. A provisional client's output is held from now on
 # (sign_ins.pxd).
-cdef void pushed(ClientSide* s, Client* c, bint whole) noexcept nogil
+cdef void finish_push(ClientSide* s, Client* c, bint whole) noexcept nogil
 
-cdef inline bint keeps_up(const Client* c) noexcept nogil:
+cdef inline bint is_keeping_up(const Client* c) noexcept nogil:
     """Whether the client reads fast enough to be sent another message."""
     return c.output.size - c.output_head <= MAX_UNREAD_BYTES
