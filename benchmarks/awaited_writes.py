@@ -27,7 +27,7 @@ import options
 from machine_read import leading_counter
 
 import tenure
-from tenure._bench.redis import program, stand_alone
+from tenure._bench.redis import program, running_stand_alone
 from tenure._bench.timing import median_round
 
 if TYPE_CHECKING:
@@ -144,7 +144,7 @@ async def compare_rates(rounds: int, seconds: float) -> None:
     async with contextlib.AsyncExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         store = stack.enter_context(tenure.open(folder / "store"))
-        server = stack.enter_context(stand_alone(folder, syncs=True))
+        server = stack.enter_context(running_stand_alone(folder, syncs=True))
         writes = {OURS: store.aio.set, **await redis_clients(stack, server.port)}
         rates: dict[str, list[float]] = {name: [] for name in writes}
         for write in writes.values():

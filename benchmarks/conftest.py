@@ -18,9 +18,9 @@ from statistics import median
 import pytest
 import pytest_benchmark.table
 
-from tenure._bench.picture import marks, spoken, write_png
+from tenure._bench.picture import format_duration, marks, write_png
 from tenure._bench.results import Shape, times
-from tenure._bench.timing import clock_cost_ns, each_call_ns
+from tenure._bench.timing import measure_clock_cost_ns, time_each_call_ns
 from tenure.errors import NotLeader, OutcomeUnknown, ProposalRefused
 
 sys.path.insert(0, str(Path(__file__).parent))  # make sibling modules importable with any --import-mode
@@ -88,7 +88,7 @@ def report_saving(benchmark, request):
         request.config.stash[SENTENCES].append(
             f"ReadIndex takes {times(ratio)} times as long as a lease read ({distributions.CONFIDENCE:.0%} confidence "
             f"interval: {times(low)} to {times(high)}).\nThat is from {len(rounds)} alternating rounds, in which a "
-            f"lease read took {spoken(median(lease for lease, _ in rounds))}.\n{WHY_RATIOS_DIFFER}"
+            f"lease read took {format_duration(median(lease for lease, _ in rounds))}.\n{WHY_RATIOS_DIFFER}"
         )
 
     return report
@@ -103,7 +103,7 @@ def plotted(benchmark, request):
         if benchmark.enabled:
             count = float(request.config.getoption("benchmark_max_time")) / benchmark.stats["median"]
             call = partial(function, *arguments) if arguments else function
-            timings = each_call_ns(call, max(10, min(MAX_SINGLE_CALLS, round(count))))
+            timings = time_each_call_ns(call, max(10, min(MAX_SINGLE_CALLS, round(count))))
             request.config.stash[SHAPES].append(Shape(label, list(timings)))
             benchmark.extra_info |= {f"{name}_ns": value for name, value in marks(timings)}
         return result
@@ -119,5 +119,7 @@ def pytest_benchmark_update_json(config: pytest.Config, output_json: dict) -> No
         import distributions
 
         picture = Path(file if isinstance(file, Path) else file.name).with_suffix(".png")
-        write_png(shapes, picture, CAPTION.format(clock=spoken(clock_cost_ns())), distributions.density)
+        write_png(
+            shapes, picture, CAPTION.format(clock=format_duration(measure_clock_cost_ns())), distributions.density
+        )
         config.pluginmanager.get_plugin("terminalreporter").write_line(f"\nDrew the distributions in: {picture}")

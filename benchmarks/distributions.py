@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from tenure._bench.picture import STEPS_A_DECADE
+from tenure._bench.picture import STEPS_PER_DECADE
 
 RESAMPLES = 10_000
 CONFIDENCE = 0.95
@@ -15,7 +15,7 @@ CONFIDENCE = 0.95
 def density(nanoseconds: Sequence[int], low: int, high: int) -> list[tuple[float, float]]:
     """Return a histogram's outline as (log10 of latency, height) points, with its peak at 1."""
     powers = np.log10(np.maximum(nanoseconds, 1)).clip(low, high)
-    counts, edges = np.histogram(powers, bins=(high - low) * STEPS_A_DECADE, range=(low, high))
+    counts, edges = np.histogram(powers, bins=(high - low) * STEPS_PER_DECADE, range=(low, high))
     return list(zip(edges.repeat(2)[1:-1].tolist(), (counts / counts.max()).repeat(2).tolist(), strict=True))
 
 

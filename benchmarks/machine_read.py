@@ -48,7 +48,7 @@ def leading_counter(directory: Path) -> Iterator[Coordinator]:
 
 
 def measure(rounds: int = 201, count: int = 4_000) -> dict[str, float]:
-    """Return each call's median time in ns, and the ratio."""
+    """Return each call's median time in ns, and the ratio of `read` to `lease_read` plus a bare call."""
     with tempfile.TemporaryDirectory() as directory, leading_counter(Path(directory)) as coordinator:
         names = {"read": coordinator.read, "lease_read": coordinator.lease_read}
         names |= {"function": count_of, "machine": Counter()}

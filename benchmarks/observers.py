@@ -14,7 +14,7 @@ from bisect import bisect_left
 from dataclasses import dataclass, field
 
 from tenure._core.clock import now_ns
-from tenure.admin.latency import at_rank
+from tenure.admin.latency import percentile
 from tenure.cli.demo.cluster import DemoCluster, Member
 from tenure.cli.demo.redis import RedisConnection, RedisError
 
@@ -279,7 +279,7 @@ def spread(values: list[float]) -> dict[str, float]:
         return {"count": 0}
     return {
         "count": len(ordered),
-        "p50": at_rank(ordered, 0.5),
-        "p99": at_rank(ordered, 0.99),
+        "p50": percentile(ordered, 0.5),
+        "p99": percentile(ordered, 0.99),
         "max": ordered[-1],
     }

@@ -253,7 +253,7 @@ def time_snapshots(machine, spent_s: list[float]) -> None:
 
 
 def measure_snapshots(entries: int, snapshots: int) -> dict[str, float]:
-    """Measure from the end of one snapshot to the end of a later one. Runs in a process of its own."""
+    """Measure CPU time and pauses between the ends of two snapshots. Runs in a process of its own."""
     with tempfile.TemporaryDirectory() as directory, Replicated(Accounts, directory) as usual:
         bank, spent_s = usual.with_timeout(600), []
         for first in range(0, entries, 10_000):

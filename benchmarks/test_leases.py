@@ -14,11 +14,11 @@ from statistics import median
 import pytest
 
 from tenure._bench.leases.clients import KEY, connected
-from tenure._bench.leases.cluster import CALLS, GET, Cluster, lacking_extra
+from tenure._bench.leases.cluster import CALLS, GET, Cluster, missing_extra_hint
 from tenure._bench.leases.comparison import DELAYS_MS
 from tenure._bench.leases.loads import nothing
 from tenure._bench.leases.results import Side
-from tenure._bench.timing import each_call_ns
+from tenure._bench.timing import time_each_call_ns
 
 READS = ("lease", "read_index")
 MAX_CALLS = 10_000
@@ -46,7 +46,7 @@ def clusters(tmp_path_factory):
 @pytest.mark.parametrize("delay_ms", DELAYS_MS, ids="{}ms".format)
 @pytest.mark.parametrize("call", CALLS)
 def test_delayed(benchmark, request, clusters, call, delay_ms, reads):
-    if lacking := lacking_extra(call):
+    if lacking := missing_extra_hint(call):
         pytest.skip(lacking)
     cluster = clusters[reads]
     member = cluster.leader.served
@@ -55,7 +55,7 @@ def test_delayed(benchmark, request, clusters, call, delay_ms, reads):
     benchmark.group = f"{call}, with a delay between the members"
     own_get = contextlib.nullcontext(partial(member.store.get, KEY))
     with own_get if call == GET else connected(cluster.exchanges[call]) as read:
-        count = float(request.config.getoption("benchmark_max_time")) * 1e9 / median(each_call_ns(read, 3))
+        count = float(request.config.getoption("benchmark_max_time")) * 1e9 / median(time_each_call_ns(read, 3))
         before = member.counts()
         benchmark.pedantic(read, rounds=max(3, min(MAX_CALLS, round(count))))
     if benchmark.enabled:

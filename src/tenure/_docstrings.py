@@ -15,7 +15,7 @@ __all__ = ["REFERENCE", "complete_docstrings"]
 REFERENCE = re.compile(r"See\s+`(\w+)\.(\w+)`\.\s*\Z")
 
 
-def completed(docstring: str, original: str) -> str:
+def expand_reference(docstring: str, original: str) -> str:
     """Return `docstring` with its closing "See ..." sentence replaced by the body of the docstring `original`."""
     own = REFERENCE.sub("", inspect.cleandoc(docstring)).rstrip()
     details = inspect.cleandoc(original).partition("\n\n")[2]
@@ -29,4 +29,4 @@ def complete_docstrings(target: type, *originals: type) -> None:
         for method in filter(inspect.isfunction, vars(owner).values()):
             docstring = method.__doc__ or ""  # `python -OO` removes docstrings
             if (reference := REFERENCE.search(docstring)) and reference[1] in classes:
-                method.__doc__ = completed(docstring, getattr(classes[reference[1]], reference[2]).__doc__ or "")
+                method.__doc__ = expand_reference(docstring, getattr(classes[reference[1]], reference[2]).__doc__ or "")

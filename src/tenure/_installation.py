@@ -8,9 +8,9 @@ from __future__ import annotations
 from importlib.util import find_spec
 from pathlib import Path
 
-__all__ = ["NO_CORE", "get_include", "has_compiled_core", "require_compiled_core"]
+__all__ = ["NO_CORE_ERROR", "get_include", "has_compiled_core", "require_compiled_core"]
 
-NO_CORE = (
+NO_CORE_ERROR = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, including in a "
     "container or in WSL; if no compiled wheel is available, run `pip install .` in the source tree. On this "
     'machine, use `tenure.open("tenure://host:port")` or `tenure.connect` with the Redis address of a member. To '
@@ -29,7 +29,7 @@ def has_compiled_core() -> bool:
 def require_compiled_core() -> None:
     """Raise `ImportError` with installation advice if the compiled core is missing."""
     if not has_compiled_core():
-        raise ImportError(NO_CORE, name="tenure._core")
+        raise ImportError(NO_CORE_ERROR, name="tenure._core")
 
 
 def get_include() -> str:

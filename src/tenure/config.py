@@ -27,7 +27,7 @@ Duration: TypeAlias = "float | timedelta"  # numbers are in seconds
 
 NS = 1_000_000_000
 # After a read needs a grant (the leader's permission to read locally), a follower keeps requesting grants this long.
-GRANTS_WANTED_S = 10
+GRANT_DEMAND_S = 10
 # The longest time for which a member promises not to vote for another, even if its leader requests a longer promise.
 MAX_PROMISE_NS = 10 * NS
 MAX_RATE_DENOMINATOR = 1000
@@ -35,11 +35,11 @@ MAX_RATE_DENOMINATOR = 1000
 MAX_SECONDS = 1e9
 MAX_TICKS = 1 << 29
 MAX_BUSY_POLL_S = 0.001
-MAX_WHOLE = 1 << 62
+MAX_INTEGER = 1 << 62
 MAX_COUNT = (1 << 31) - 1
 MAX_FRAME_BYTES = (1 << 32) - 1  # the frame header has a 32-bit length field
-STREAM_BYTES = 256 << 20
-USUAL_FRAME_BYTES = 40 << 20
+DEFAULT_STREAM_BYTES = 256 << 20
+DEFAULT_FRAME_BYTES = 40 << 20
 FORMER_FRAME_BYTES = 16 << 20  # the default `max_frame_bytes` in the first version of tenure
 LIMITS = {
     "max_inflight_messages": MAX_COUNT,
@@ -277,7 +277,7 @@ class Config:
     def __post_init__(self) -> None:
         self._check_types()
         self._check_times()
-        self._fit_frames()
+        self._cap_default_frame_bytes()
         self._check_sizes()
         self._check_eviction()
         self._check_files()
@@ -307,12 +307,12 @@ class Config:
                 is_integer = isinstance(value, int) and not isinstance(value, bool)
                 if not is_integer or value < 1:
                     raise refuse(field.name, f"{value!r} is not a positive whole number")
-                maximum = LIMITS.get(field.name, MAX_WHOLE)
+                maximum = LIMITS.get(field.name, MAX_INTEGER)
                 if value > maximum:
                     raise refuse(field.name, f"{value!r} is more than {maximum}")
         for name in ("snapshot_every", "skip_failing_up_to"):
             count = getattr(self, name)
-            if not isinstance(count, int) or isinstance(count, bool) or not 0 <= count <= MAX_WHOLE:
+            if not isinstance(count, int) or isinstance(count, bool) or not 0 <= count <= MAX_INTEGER:
                 raise refuse(name, f"{count!r} is not a whole number of commands")
         if self.reads not in ("lease", "everywhere", "read_index"):
             raise refuse("reads", f'{self.reads!r} is not "lease", "everywhere" or "read_index"')
@@ -333,8 +333,8 @@ class Config:
             raise refuse("tick_s", "must be between 1 ms and 1 s")
         if self.busy_poll_s is not None and self.busy_poll_s > MAX_BUSY_POLL_S:
             raise refuse("busy_poll_s", f"must be at most {MAX_BUSY_POLL_S:g} s")
-        self._whole_ticks("heartbeat_s", self.heartbeat_s)
-        self._whole_ticks("election_timeout_s", self.election_timeout_s)
+        self._check_whole_ticks("heartbeat_s", self.heartbeat_s)
+        self._check_whole_ticks("election_timeout_s", self.election_timeout_s)
         if self.election_ticks <= self.heartbeat_ticks:
             raise refuse("election_timeout_s", "must be longer than heartbeat_s")
         if self.promise_s is None:
@@ -345,17 +345,17 @@ class Config:
         if promise_ns > MAX_PROMISE_NS:
             raise refuse("promise_s", f"must be at most {MAX_PROMISE_NS // NS} s")
 
-    def _whole_ticks(self, field: str, seconds: float) -> None:
+    def _check_whole_ticks(self, field: str, seconds: float) -> None:
         ticks = seconds / self.tick_s
         if ticks < 1 or abs(ticks - round(ticks)) > 1e-6:
             raise refuse(field, f"{seconds} s is not a whole number of ticks (tick_s is {self.tick_s} s)")
         if ticks > MAX_TICKS:
             raise refuse(field, f"{seconds} s is more than {MAX_TICKS} ticks (tick_s is {self.tick_s} s)")
 
-    def _fit_frames(self) -> None:
+    def _cap_default_frame_bytes(self) -> None:
         """Cap the default `max_frame_bytes` at `max_queued_bytes`, so that older configurations stay valid."""
-        if self.max_frame_bytes == USUAL_FRAME_BYTES and self.max_queued_bytes >= FORMER_FRAME_BYTES:
-            object.__setattr__(self, "max_frame_bytes", min(self.max_queued_bytes, USUAL_FRAME_BYTES))
+        if self.max_frame_bytes == DEFAULT_FRAME_BYTES and self.max_queued_bytes >= FORMER_FRAME_BYTES:
+            object.__setattr__(self, "max_frame_bytes", min(self.max_queued_bytes, DEFAULT_FRAME_BYTES))
 
     def _check_sizes(self) -> None:
         if self.max_frame_bytes < 2 * self.max_message_bytes:
@@ -432,7 +432,11 @@ class Config:
         """The memory limit for DynamoDB stream records."""
         if self.max_stream_bytes is not None:
             return self.max_stream_bytes
-        return STREAM_BYTES if self.max_memory_bytes is None else min(STREAM_BYTES, self.max_memory_bytes // 4)
+        return (
+            DEFAULT_STREAM_BYTES
+            if self.max_memory_bytes is None
+            else min(DEFAULT_STREAM_BYTES, self.max_memory_bytes // 4)
+        )
 
     def options(self) -> dict[str, Any]:
         """Return the settings as a dictionary of options for the compiled core."""
@@ -440,7 +444,7 @@ class Config:
             "election_ticks": self.election_ticks,
             "heartbeat_ticks": self.heartbeat_ticks,
             "promise_ns": self.promise_ns,
-            "grants_wanted_ns": GRANTS_WANTED_S * NS if self.reads == "everywhere" else 0,
+            "grants_wanted_ns": GRANT_DEMAND_S * NS if self.reads == "everywhere" else 0,
             "rate_numerator": self.clock_rate_bound.numerator,
             "rate_denominator": self.clock_rate_bound.denominator,
             "max_message_bytes": self.max_message_bytes,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tenure.sim.founding import BEGINNINGS, RULES, SEARCHES, explore, main
+from tenure.sim.founding import INITIAL_STATES, RULES, SEARCHES, explore, main
 
 pytestmark = pytest.mark.timeout(600)  # the slowest test takes 3 s on an idle core
 
@@ -12,7 +12,7 @@ BREAKS = {"all": "two groups", "echo": "two groups", "blank": "lost entry"}
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("start", BEGINNINGS)
+@pytest.mark.parametrize("start", INITIAL_STATES)
 def test_founding_creates_one_group_and_never_gets_stuck(start: str) -> None:
     found = explore(start=start)
     assert found.broken == "", "\n".join(found.way)

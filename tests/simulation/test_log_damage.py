@@ -5,14 +5,14 @@ from __future__ import annotations
 import dataclasses
 
 from tenure.sim.profile import MS, PROFILES, S
-from tenure.sim.scenario import LACKS, cut, first_leads
+from tenure.sim.scenario import LEADER_LACKS_ENTRY, cut, hand_over_to_first
 from tenure.sim.schedule import Fault
 from tenure.sim.simulation import InvariantViolation, Simulation, StaleHistory
 
 SEEDS = range(1, 21)
 # Member 3 lags, member 2 loses the leader's last entries, and the leader is partitioned away.
 WORST_ORDER = (
-    *first_leads(3),
+    *hand_over_to_first(3),
     cut(4900 * MS, 1, 3),
     cut(5 * S, 1, 2),
     Fault(kind="damage", at_ns=5 * S, member=2, value=30, until_ns=5010 * MS),
@@ -38,7 +38,7 @@ def test_random_log_damage_loses_no_writes_and_stops_no_follower():
 def test_random_log_damage_loses_entries_without_the_damage_mark():
     reports = (Simulation(seed, PROFILES["damage"], {"no-mark"}).run(operations=4_000) for seed in SEEDS)
     found = (one for report in reports for one in report.violations)
-    assert any(isinstance(one, InvariantViolation) and one.what == LACKS for one in found)
+    assert any(isinstance(one, InvariantViolation) and one.what == LEADER_LACKS_ENTRY for one in found)
 
 
 def test_group_waits_for_the_only_member_with_an_intact_log():

@@ -14,7 +14,7 @@ from tests.conformance.datadriven import run_file
 from tests.simulation import queue_machine as queues
 
 from tenure.sim import PROFILES, SCENARIOS, MachineViolation, Read, Simulation, Workload, Write, hunt
-from tenure.sim.machines import state_of
+from tenure.sim.machines import canonical_state
 
 
 def what(report) -> list[str]:
@@ -129,12 +129,12 @@ def test_workload_errors_propagate() -> None:
 
 
 def test_state_comparison_ignores_dict_and_set_order() -> None:
-    assert state_of({1: {3, 2}, "a": deque([b"x"])}) == state_of({"a": deque([b"x"]), 1: {2, 3}})
-    assert state_of([1, 2]) != state_of([2, 1])
-    assert state_of([1]) != state_of((1,))
+    assert canonical_state({1: {3, 2}, "a": deque([b"x"])}) == canonical_state({"a": deque([b"x"]), 1: {2, 3}})
+    assert canonical_state([1, 2]) != canonical_state([2, 1])
+    assert canonical_state([1]) != canonical_state((1,))
     with pytest.raises(TypeError, match="state_hash"):
-        state_of(object())
+        canonical_state(object())
     circle: list[object] = []
     circle.append(circle)
     with pytest.raises(TypeError, match="cyclic"):
-        state_of(circle)
+        canonical_state(circle)

@@ -10,10 +10,10 @@ import dataclasses
 import pytest
 
 from tenure.sim.profile import MS, PROFILES, S, with_grants
-from tenure.sim.scenario import first_leads
+from tenure.sim.scenario import hand_over_to_first
 from tenure.sim.schedule import Fault
 from tenure.sim.simulation import Simulation
-from tenure.sim.text import fault_line, instant, read_fault
+from tenure.sim.text import format_fault, instant, parse_fault
 
 BEGIN_NS = 8 * S
 CALM = dataclasses.replace(with_grants(PROFILES["calm"]), turns=True, pre_vote=True, check_quorum=True)
@@ -26,7 +26,7 @@ def slow(direction, lasts_ns):
 
 def counted(faults, from_ns, until_ns, seed=1, profile=CALM):
     """Return the counter increases between two times, measured from the start of the fault."""
-    simulation = Simulation(seed, profile, faults=[*first_leads(3), *faults])
+    simulation = Simulation(seed, profile, faults=[*hand_over_to_first(3), *faults])
     before = simulation.run(until_ns=BEGIN_NS + from_ns).counters
     report = simulation.run(until_ns=BEGIN_NS + until_ns)
     assert report.ok, report.explain()
@@ -65,7 +65,7 @@ def test_store_invariants_hold_with_slow_links():
 def test_h63_extending_a_lease_on_partial_frames_is_detected(planted):
     """The followers elect a new leader while their earlier data still trickles to the old one."""
     unheard = Fault(kind="partition", at_ns=BEGIN_NS, member=1, direction="out", until_ns=100 * S)
-    faults = [*first_leads(3), slow("in", 8 * S), unheard]
+    faults = [*hand_over_to_first(3), slow("in", 8 * S), unheard]
     simulation = Simulation(1, CALM, {"lease-by-progress"} if planted else set(), faults=faults)
     found = [one.what for one in simulation.run(until_ns=BEGIN_NS + 12 * S).violations]
     assert found == ["an entry of a higher term is committed under a valid lease"] * planted
@@ -88,12 +88,12 @@ def test_leader_with_a_slow_uplink_is_replaced_once_and_commits_resume(leases):
 
 @pytest.mark.parametrize("planted", [None, "slow-leader-stays", "backlog-stays"])
 def test_h64_disabling_backlog_handling_violates_liveness(planted):
-    simulation = Simulation(1, CALM, {planted} - {None}, faults=[*first_leads(3), THROTTLED])
+    simulation = Simulation(1, CALM, {planted} - {None}, faults=[*hand_over_to_first(3), THROTTLED])
     report = simulation.run(until_ns=BEGIN_NS + 70 * S)
     assert [one.what for one in report.violations] == ["no operation ended well for too long"] * (planted is not None)
 
 
 def test_slow_link_fault_round_trips_through_text():
     for fault in (THROTTLED, slow("out", S)):
-        time, _, rest = fault_line(fault).partition(" ")
-        assert read_fault(instant(time), rest) == dataclasses.replace(fault, from_ns=fault.at_ns)
+        time, _, rest = format_fault(fault).partition(" ")
+        assert parse_fault(instant(time), rest) == dataclasses.replace(fault, from_ns=fault.at_ns)

@@ -9,7 +9,7 @@ from statistics import median
 import pytest
 
 from tenure.sim.profile import MS, PROFILES, S
-from tenure.sim.scenario import first_leads
+from tenure.sim.scenario import hand_over_to_first
 from tenure.sim.schedule import Fault
 from tenure.sim.simulation import Simulation
 
@@ -31,7 +31,7 @@ def failover(seed, *faults, turns=True, **settings):
     Infinite if there is no election, for example because slow links kept member 1 from becoming leader.
     """
     profile = dataclasses.replace(QUIET, turns=turns, **settings)
-    simulation = Simulation(seed, profile, faults=[*first_leads(profile.members), *faults, crash(1)])
+    simulation = Simulation(seed, profile, faults=[*hand_over_to_first(profile.members), *faults, crash(1)])
     elections = simulation.run(until_ns=DEATH_NS).counters["elections"]
     for step in range(50, 1000):
         report = simulation.run(until_ns=DEATH_NS + step * 10 * MS)
@@ -55,7 +55,7 @@ def test_h59_one_voter_cut_off_from_the_leader_causes_no_election(member):
     cut = Fault(kind="partition", at_ns=DEATH_NS, member=1, other=member, until_ns=NEVER_NS)
     for check_quorum in (True, False):  # without check_quorum, only promises block the vote
         profile = dataclasses.replace(QUIET, turns=True, check_quorum=check_quorum)
-        simulation = Simulation(1, profile, faults=[*first_leads(3), cut])
+        simulation = Simulation(1, profile, faults=[*hand_over_to_first(3), cut])
         elections = simulation.run(until_ns=DEATH_NS).counters["elections"]
         report = simulation.run(until_ns=DEATH_NS + 6 * S)
         assert report.ok, report.explain()

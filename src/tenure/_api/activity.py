@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Activity", "activity_of", "count"]
 
-MAX_TOTAL = 2**62
+MAX_COUNTER_VALUE = 2**62
 
 
 class Activity:
@@ -32,7 +32,7 @@ class Activity:
         lock_wait_us: the total duration of those attempts.
         lock_timeouts: attempts that timed out because another client held the lock.
         locks_lost: locks and roles that were lost while the protected code was running.
-        posted_limits: the rate limits whose refusals were already reported to the group, and when to clear that set.
+        reported_limits: the rate limits whose refusals were already reported to the group, and when to clear that set.
     """
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class Activity:
         self.lock_wait_us = Tally()
         self.lock_timeouts = Tally()
         self.locks_lost = Tally()
-        self.posted_limits: tuple[set[object], float] = (set(), 0.0)
+        self.reported_limits: tuple[set[object], float] = (set(), 0.0)
 
 
 activities: PerProcess[WeakKeyDictionary[Backend, Activity]] = PerProcess(WeakKeyDictionary)
@@ -59,4 +59,4 @@ def activity_of(backend: Backend) -> Activity:
 def count(tally: Tally, amount: int = 1) -> None:
     """Add `amount` to a counter of `Activity`. An amount below 1 is ignored."""
     if amount > 0:
-        tally.add(amount, MAX_TOTAL)
+        tally.add(amount, MAX_COUNTER_VALUE)

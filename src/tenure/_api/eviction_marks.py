@@ -23,13 +23,13 @@ __all__ = ["mark", "mark_async", "mark_for_older_leader"]
 
 logger = get_logger("tenure")
 
-ASK_AGAIN_S = 5.0
-CHOICES = {True: b"YES", False: b"NO", None: b"DEFAULT"}
+RETRY_S = 5.0
+EVICTABLE_ARGUMENTS = {True: b"YES", False: b"NO", None: b"DEFAULT"}
 
-due_at: WeakKeyDictionary[Backend, dict[tuple[int, bool | None], float]] = WeakKeyDictionary()
+mark_due_at: WeakKeyDictionary[Backend, dict[tuple[int, bool | None], float]] = WeakKeyDictionary()
 
 
-def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bool:
+def try_send_mark(backend: Backend, request: bytes, timeout_s: float | None) -> bool:
     try:
         commands.outcome(spans.send(backend, request, timeout_s))
     except InvalidArgument:
@@ -40,37 +40,37 @@ def is_accepted(backend: Backend, request: bytes, timeout_s: float | None) -> bo
 def mark(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
     """Record whether `database` is evictable. None makes it evictable unless it is already marked as not evictable.
 
-    Each process sends a given mark only once. A rejected mark is retried on the first call after `ASK_AGAIN_S` seconds.
+    Each process sends a given mark only once. A rejected mark is retried on the first call after `RETRY_S` seconds.
     """
     if is_due(backend, database, evictable):
-        request = commands.mark_evictable(database, CHOICES[evictable])
-        note_answer(backend, database, evictable, accepted=is_accepted(backend, request, timeout_s))
+        request = commands.mark_evictable_request(database, EVICTABLE_ARGUMENTS[evictable])
+        record_mark_result(backend, database, evictable, accepted=try_send_mark(backend, request, timeout_s))
 
 
 async def mark_async(backend: Backend, database: int, evictable: bool | None, timeout_s: float | None) -> None:
     """The asyncio version of `mark`."""
     if is_due(backend, database, evictable):
-        request = commands.mark_evictable(database, CHOICES[evictable])
+        request = commands.mark_evictable_request(database, EVICTABLE_ARGUMENTS[evictable])
         try:
             commands.outcome(await spans.send_async(backend, request, timeout_s))
         except InvalidArgument:
-            note_answer(backend, database, evictable, accepted=False)
+            record_mark_result(backend, database, evictable, accepted=False)
         else:
-            note_answer(backend, database, evictable, accepted=True)
+            record_mark_result(backend, database, evictable, accepted=True)
 
 
 def is_due(backend: Backend, database: int, evictable: bool | None) -> bool:
-    return due_at.setdefault(backend, {}).get((database, evictable), 0) <= now_s()
+    return mark_due_at.setdefault(backend, {}).get((database, evictable), 0) <= now_s()
 
 
-def note_answer(backend: Backend, database: int, evictable: bool | None, *, accepted: bool) -> None:
-    due, key = due_at[backend], (database, evictable)
+def record_mark_result(backend: Backend, database: int, evictable: bool | None, *, accepted: bool) -> None:
+    due, key = mark_due_at[backend], (database, evictable)
     if not accepted and evictable is False and key not in due:
         logger.warning(
             "the leader is running an older release that cannot protect database %d from eviction: upgrade all members",
             database,
         )
-    due[key] = math.inf if accepted else now_s() + ASK_AGAIN_S
+    due[key] = math.inf if accepted else now_s() + RETRY_S
 
 
 def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | None) -> bool:
@@ -79,9 +79,9 @@ def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | No
     Call this after a write has raised `StoreFull`. It has no effect if the leader runs any other release.
     """
     try:
-        commands.outcome(spans.send(backend, commands.mark_evictable(database, b"?"), timeout_s))
+        commands.outcome(spans.send(backend, commands.mark_evictable_request(database, b"?"), timeout_s))
     except InvalidArgument as error:
         # Only the older release rejects "?" as an extra argument. Newer ones reject it as an invalid value.
         if "wrong number of arguments" in str(error):
-            return is_accepted(backend, commands.mark_evictable(database), timeout_s)
+            return try_send_mark(backend, commands.mark_evictable_request(database), timeout_s)
     return False

@@ -18,18 +18,18 @@ from tenure._api.codec import locks
 from tenure._process.forks import PerProcess
 
 __all__ = [
-    "MAX_NOTE",
+    "MAX_NOTE_BYTES",
     "Held",
     "LockOwner",
+    "decode_owner",
     "held_from",
     "holders_command",
     "notice_request",
     "own_note",
-    "owner_from",
-    "owner_of",
+    "to_lock_owner",
 ]
 
-MAX_NOTE = 1000
+MAX_NOTE_BYTES = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,12 +91,12 @@ def held_from(element: list[Any]) -> Held:
     return Held(name, token, left_ms / 1000, age_ms / 1000, machine, process, remark.decode(errors="replace"))
 
 
-def owner_from(reply: list[Any]) -> LockOwner | None:
+def decode_owner(reply: list[Any]) -> LockOwner | None:
     """Decode the reply to `TENURE.HOLDERS` for a single lock. Returns None if the lock is free."""
-    return owner_of(held_from(reply[0])) if reply else None
+    return to_lock_owner(held_from(reply[0])) if reply else None
 
 
-def owner_of(held: Held) -> LockOwner:
+def to_lock_owner(held: Held) -> LockOwner:
     """Convert a `Held` to the public `LockOwner`."""
     since = None if held.pid is None else datetime.now(UTC) - timedelta(seconds=held.age_s)
     return LockOwner(held.token, held.host, held.pid, since)

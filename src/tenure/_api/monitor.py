@@ -52,14 +52,14 @@ class Overview(NamedTuple):
     needs_attention: bool = False
 
 
-class Readable(Protocol):
+class MonitoredBackend(Protocol):
     """The methods of `Backend` that `Monitor` uses. `Backend` documents them."""
 
     def view(self) -> View | None: ...
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any: ...
 
 
-B = TypeVar("B", bound=Readable)
+B = TypeVar("B", bound=MonitoredBackend)
 
 
 class Monitor(Generic[B]):

@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
 from tenure._api.codec import locks
-from tenure._api.holders import MAX_NOTE, Held, held_from, holders_command, notice_request, own_note
+from tenure._api.holders import MAX_NOTE_BYTES, Held, held_from, holders_command, notice_request, own_note
 from tenure._process import ending
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
 
-__all__ = ["KINDS", "PREFIX", "Kind", "Problem", "listed", "log", "problem_of", "report", "resolve"]
+__all__ = ["KINDS", "PREFIX", "Kind", "Problem", "list_problems", "log", "parse_problem", "report", "resolve"]
 
 Kind: TypeAlias = Literal[
     "setting_invalid",
@@ -44,12 +44,12 @@ Name: TypeAlias = "tuple[Backend, Kind, bytes]"
 
 KINDS: tuple[Kind, ...] = get_args(Kind)
 PREFIX = b"\0problem:"
-LASTING_S = 30.0  # the TTL of a notice that is renewed
-TRANSIENT_S = 60.0  # the TTL of a notice that is not renewed
-RENEWAL_S = 10.0
+LASTING_TTL_S = 30.0  # the TTL of a notice that is renewed
+TRANSIENT_TTL_S = 60.0  # the TTL of a notice that is not renewed
+RENEW_INTERVAL_S = 10.0
 MAX_NOTICES = 100  # per process
-MAX_SUBJECT = 900
-REMOVED = ""  # the placeholder message of a notice that is being removed
+MAX_SUBJECT_BYTES = 900
+REMOVED_PLACEHOLDER = ""  # the placeholder message of a notice that is being removed
 
 
 class Problem(NamedTuple):
@@ -72,13 +72,13 @@ class Problem(NamedTuple):
     age_s: float
 
 
-def listed(backend: Backend, timeout_s: float | None = None) -> list[Problem]:
+def list_problems(backend: Backend, timeout_s: float | None = None) -> list[Problem]:
     """Return the problems currently reported by any process that uses the group."""
     reply = backend.query(holders_command(PREFIX, PREFIX[:-1] + b";"), timeout_s)
-    return [problem for element in reply if (problem := problem_of(held_from(element))) is not None]
+    return [problem for element in reply if (problem := parse_problem(held_from(element))) is not None]
 
 
-def problem_of(held: Held) -> Problem | None:
+def parse_problem(held: Held) -> Problem | None:
     """Decode a held lock as a `Problem`. Returns None unless the lock is a notice of a known kind."""
     kind, _, subject = held.name.removeprefix(PREFIX).partition(b":")
     if not held.name.startswith(PREFIX) or (name := kind.decode(errors="replace")) not in KINDS:
@@ -91,12 +91,14 @@ def report(backend: Backend, kind: Kind, subject: bytes, message: str, *, lastin
 
     A `lasting` notice stays until `resolve` is called. Any other notice expires after a minute.
     """
-    background().post(lambda: board().show((backend, kind, subject[:MAX_SUBJECT]), message, lasting=lasting))
+    background().post(
+        lambda: notice_publisher().show((backend, kind, subject[:MAX_SUBJECT_BYTES]), message, lasting=lasting)
+    )
 
 
 def resolve(backend: Backend, kind: Kind, subject: bytes) -> None:
     """Remove a lasting notice that this process has reported. Thread-safe."""
-    background().post(lambda: board().remove((backend, kind, subject[:MAX_SUBJECT])))
+    background().post(lambda: notice_publisher().remove((backend, kind, subject[:MAX_SUBJECT_BYTES])))
 
 
 def log(logger: logging.Logger, level: int, message: str, *arguments: object, **options: Any) -> None:
@@ -110,34 +112,37 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
         record()
     elif asyncio._get_running_loop() is None:
         # Called from a finalizer while another thread is temporarily acting as the background thread.
-        background().post(board().log_aside, record)
+        background().post(notice_publisher().log_in_background, record)
     else:
-        board().log_aside(record)
+        notice_publisher().log_in_background(record)
 
 
-class Board:
+class NoticePublisher:
     """Publishes and renews the notices of one process, and queues the background thread's log records.
 
-    Only the background thread calls the methods, except for `write_records`.
+    Only the background thread calls the methods, except for `write_log_records`.
     """
 
     def __init__(self) -> None:
         self._notices: dict[Name, tuple[str, asyncio.Task[None]]] = {}
-        self._records: collections.deque[Callable[[], None]] = collections.deque()
-        self._writing: asyncio.Task[None] | None = None
+        self._log_records: collections.deque[Callable[[], None]] = collections.deque()
+        self._log_task: asyncio.Task[None] | None = None
 
     def show(self, name: Name, message: str, *, lasting: bool) -> None:
-        """Publish a notice or replace its message. A non-`lasting` notice is sent at most once every `RENEWAL_S`."""
+        """Publish a notice or replace its message.
+
+        A non-`lasting` notice is sent at most once every `RENEW_INTERVAL_S`.
+        """
         if name in self._notices:
-            if (shown := self._notices[name][0]) == message or (shown != REMOVED and not lasting):
+            if (shown := self._notices[name][0]) == message or (shown != REMOVED_PLACEHOLDER and not lasting):
                 return
         elif len(self._notices) >= MAX_NOTICES:
             return
-        self._replace(name, message, self._post(name, message, lasting=lasting))
+        self._replace(name, message, self._publish_notice(name, message, lasting=lasting))
 
     def remove(self, name: Name) -> None:
         if name in self._notices:
-            self._replace(name, REMOVED, self._send(name, locks.GIVE_BACK))
+            self._replace(name, REMOVED_PLACEHOLDER, self._send(name, locks.GIVE_BACK))
 
     def _replace(self, name: Name, message: str, work: Any) -> None:
         if name in self._notices:
@@ -145,12 +150,12 @@ class Board:
         entry = self._notices[name] = (message, background().spawn(work))
         entry[1].add_done_callback(lambda _: self._notices.get(name) is entry and self._notices.pop(name))
 
-    async def _post(self, name: Name, message: str, *, lasting: bool) -> None:
-        note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE]
+    async def _publish_notice(self, name: Name, message: str, *, lasting: bool) -> None:
+        note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE_BYTES]
         await self._send(name, locks.GIVE_BACK)  # release first, because a renewal would keep the old note
         while not name[0].is_closed():
-            await self._send(name, locks.TAKE, LASTING_S if lasting else TRANSIENT_S, note)
-            await asyncio.sleep(RENEWAL_S)
+            await self._send(name, locks.TAKE, LASTING_TTL_S if lasting else TRANSIENT_TTL_S, note)
+            await asyncio.sleep(RENEW_INTERVAL_S)
             if not lasting:
                 return
 
@@ -159,23 +164,23 @@ class Board:
         with contextlib.suppress(TenureError):  # best effort: the problem is also logged
             await name[0].send_async(notice_request(kind, lock, ttl_s, note), None)
 
-    def log_aside(self, record: Callable[[], None]) -> None:
-        self._records.append(record)
-        if self._writing is None or self._writing.done():
-            self._writing = background().spawn(self._write_aside())
+    def log_in_background(self, record: Callable[[], None]) -> None:
+        self._log_records.append(record)
+        if self._log_task is None or self._log_task.done():
+            self._log_task = background().spawn(self._write_in_background())
 
-    async def _write_aside(self) -> None:
-        while self._records:
+    async def _write_in_background(self) -> None:
+        while self._log_records:
             try:
-                await background().hosted("tenure-log", self.write_records)
+                await background().hosted("tenure-log", self.write_log_records)
             except RuntimeError:  # no thread can be started
-                self.write_records()
+                self.write_log_records()
 
-    def write_records(self) -> None:
+    def write_log_records(self) -> None:
         with contextlib.suppress(IndexError):
             while True:
-                self._records.popleft()()
+                self._log_records.popleft()()
 
 
-board = PerProcess(Board).get
-ending.giving_back.append(lambda: board().write_records())
+notice_publisher = PerProcess(NoticePublisher).get
+ending.release_steps.append(lambda: notice_publisher().write_log_records())

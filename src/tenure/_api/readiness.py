@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure._api import reads
-from tenure._api.commands import deadline_of, left_of
+from tenure._api.commands import deadline_after, seconds_until
 from tenure._process.fork_gate import get_logger
 from tenure.errors import TenureError
 
@@ -23,10 +23,10 @@ logger = get_logger("tenure.coordinator")
 
 def is_ready(groups: Groups, timeout: Duration) -> bool:
     """Return whether every group answers a linearizable read within `timeout`. A failure is logged, not raised."""
-    deadline = deadline_of(timeout)
+    deadline = deadline_after(timeout)
     try:
         for backend in groups.backends:
-            reads.read(backend, reads.TTL_MS, [b""], left_of(deadline))
+            reads.read(backend, reads.READ_TTL_MS, [b""], seconds_until(deadline))
     except TenureError as error:
         logger.warning("the store is not ready: %s", error)
         return False
@@ -35,10 +35,10 @@ def is_ready(groups: Groups, timeout: Duration) -> bool:
 
 async def is_ready_async(groups: Groups, timeout: Duration) -> bool:  # noqa: ASYNC109
     """The asyncio version of `is_ready`."""
-    deadline = deadline_of(timeout)
+    deadline = deadline_after(timeout)
     try:
         for backend in groups.backends:
-            await reads.read_async(backend, reads.TTL_MS, [b""], left_of(deadline))
+            await reads.read_async(backend, reads.READ_TTL_MS, [b""], seconds_until(deadline))
     except TenureError as error:
         logger.warning("the store is not ready: %s", error)
         return False

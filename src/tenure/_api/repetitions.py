@@ -12,17 +12,18 @@ import re
 from tenure._api.codec import locks
 from tenure._wire.varints import VARINT_PATTERN, pad_varint
 
-__all__ = ["as_repetition"]
+__all__ = ["mark_as_retry"]
 
-NUMBERED_HEAD = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)  # request type, session id, two numbers
+# Request type, session id, two numbers.
+NUMBERED_HEADER_PATTERN = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)
 
 
-def as_repetition(request: bytes) -> bytes:
+def mark_as_retry(request: bytes) -> bytes:
     """Mark `request` as a retry if its type requires that. The request must not already be marked.
 
     Two types need the mark: lock acquisitions, and writes that carry a client id and sequence number for deduplication.
     """
-    if head := NUMBERED_HEAD.match(request):
+    if head := NUMBERED_HEADER_PATTERN.match(request):
         end = head.end()
     elif locks.kind_of(request) == locks.TAKE:
         end = len(request)

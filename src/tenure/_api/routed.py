@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from tenure._api.commands import key_bytes
-from tenure._api.groups import Groups, only_owner
+from tenure._api.groups import Groups, require_single_owner
 from tenure._api.keyvalue import KeyValue
 from tenure._process.fork_gate import get_logger
 from tenure.errors import SpansGroups
@@ -30,7 +30,7 @@ logger = get_logger("tenure")
 
 T = TypeVar("T")
 
-FOREIGN_NAME = (
+FOREIGN_NAME_WARNING = (
     "%s may belong to another group, so callers that do not use the same `of(key)` may not see it: "
     "put the same {tag} in its name and in `key`"
 )
@@ -39,7 +39,7 @@ FOREIGN_NAME = (
 class RoutedKeyValue(KeyValue):
     """Sends each call to the group that owns its key or name."""
 
-    def _route_over(self, parts: Sequence[KeyValue]) -> None:
+    def _init_routing(self, parts: Sequence[KeyValue]) -> None:
         """Set up routing to `parts`. Each subclass's constructor must call this."""
         self._parts = {part._groups.backends[0]: part for part in parts}
         self._views: dict[Backend, KeyValue] = {}
@@ -76,7 +76,7 @@ class RoutedKeyValue(KeyValue):
             SpansGroups: `keys` belong to several groups, or the function used a key from another group. Nothing was
                 written.
         """
-        store = self if keys is None else only_owner(map(self.of, keys))
+        store = self if keys is None else require_single_owner(map(self.of, keys))
         return store.transactions.run(function, timeout)
 
     def _limiter_of(self, key: Key) -> Limiter | None:
@@ -124,13 +124,13 @@ class NameCheck:
     """Implements `Groups.check_name`. Rejects other groups' names if `refuses` is true, and otherwise warns once."""
 
     def __init__(self, whole: Groups, owner: Backend, *, refuses: bool) -> None:
-        self._whole, self._owner, self._refuses = whole, owner, refuses
+        self._all_groups, self._owner, self._is_strict = whole, owner, refuses
         self._has_warned = False
 
     def __call__(self, name: bytes | None, what: str) -> None:
-        if self._has_warned or (name is not None and self._whole.owner_of(name) is self._owner):
+        if self._has_warned or (name is not None and self._all_groups.owner_of(name) is self._owner):
             return
-        if self._refuses:
-            raise SpansGroups(FOREIGN_NAME % what, groups=len(self._whole.backends))
+        if self._is_strict:
+            raise SpansGroups(FOREIGN_NAME_WARNING % what, groups=len(self._all_groups.backends))
         self._has_warned = True
-        logger.warning(FOREIGN_NAME, what, extra={"event": "foreign_name"})
+        logger.warning(FOREIGN_NAME_WARNING, what, extra={"event": "foreign_name"})

@@ -26,10 +26,10 @@ __all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
 
 T = TypeVar("T")
 
-NUMBERED = b"\x03"  # the first byte of a numbered request
+NUMBERED_PREFIX = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
 REPEATED_S = 43_200.0  # how long a write may be resent; members forget their answers after a day
-IN_FLIGHT_S = 10.0  # how long an abandoned request can remain in flight to a member
+MAX_IN_FLIGHT_S = 10.0  # how long an abandoned request can remain in flight to a member
 
 
 class Session:
@@ -51,7 +51,7 @@ class Session:
 
     def last_word(self) -> bytes:
         """Build the request that drops this session's stored answers. Any client may send it once the session ends."""
-        return NUMBERED + self._id.to_bytes(8, "little")
+        return NUMBERED_PREFIX + self._id.to_bytes(8, "little")
 
     def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
         """Add a sequence number to `request` and pass it to `send`, which may then safely retry it.
@@ -72,7 +72,7 @@ class Session:
                 if is_over:
                     self._open.pop(number, None)
                 else:
-                    self._open[number] = now_s() + IN_FLIGHT_S
+                    self._open[number] = now_s() + MAX_IN_FLIGHT_S
 
     async def once_async(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
         """The asyncio version of `once`."""
@@ -90,7 +90,7 @@ class Session:
                 if is_over:
                     self._open.pop(number, None)
                 else:
-                    self._open[number] = now_s() + IN_FLIGHT_S
+                    self._open[number] = now_s() + MAX_IN_FLIGHT_S
 
     def _begin(self, request: bytes, ticket: list[int]) -> bytes:
         """Return `request` with a new sequence number.

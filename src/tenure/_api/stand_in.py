@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 __all__ = ["install", "is_installed", "store"]
 
-TOO_LATE = (
+INSTALLED_TOO_LATE_ERROR = (
     "a real store was opened before the sandbox started, so tests would change its data: set "
     "`tenure_sandbox = true` in pytest's settings to start the sandbox before the application is imported"
 )
@@ -27,7 +27,7 @@ def install(make_store: Callable[[], Any]) -> None:
     """
     global make
     if has_real_store:
-        raise InvalidArgument(TOO_LATE)
+        raise InvalidArgument(INSTALLED_TOO_LATE_ERROR)
     make = make_store
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE, SkeletonHost
-from tenure._bench.timing import each_call_ns
+from tenure._bench.timing import time_each_call_ns
 
 if TYPE_CHECKING:
     from array import array
@@ -22,7 +22,7 @@ HEADER_BYTES = 128  # roughly the overhead per command in an append message or l
 LOG_BYTES = 16 << 20
 
 
-def new_log(path: Path, size: int) -> int:
+def create_zeroed_log(path: Path, size: int) -> int:
     """Create a file filled with zeros, so that later overwrites need no metadata sync."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     zeros = bytes(1 << 20)
@@ -37,7 +37,7 @@ class BareMember:
 
     def __init__(self, directory: str, payload_bytes: int) -> None:
         self.write_bytes = HEADER_BYTES + payload_bytes
-        self.log_fd = new_log(Path(directory) / "log", LOG_BYTES)
+        self.log_fd = create_zeroed_log(Path(directory) / "log", LOG_BYTES)
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.listener.settimeout(10)
         self.sockets: list[socket.socket] = []
@@ -70,7 +70,7 @@ class BareMember:
     def measure_python(self, kind: int, count: int) -> array[int]:
         """Like `measure`, but make the calls from Python."""
         assert self.host is not None
-        return each_call_ns(partial(self.host.call, kind), count)
+        return time_each_call_ns(partial(self.host.call, kind), count)
 
     def close(self) -> None:
         """Stop the event loop, and close the sockets and the log."""

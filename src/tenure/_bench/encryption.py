@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from tenure._bench import placement
 from tenure._bench.live import LiveCluster
-from tenure._bench.results import found_in_turns, ratio_at_most
-from tenure._bench.timing import in_turns
+from tenure._bench.results import finding_from_rounds, ratio_at_most
+from tenure._bench.timing import alternating_rounds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 __all__ = ["compare"]
 
-LIMIT_S = 10.0
+TIME_LIMIT_S = 10.0
 
 
 def compare(
@@ -37,21 +37,23 @@ def compare(
         callers: the number of concurrent writers.
         seconds: the time spent writing per round.
     """
-    pinning = placement.together(placement.own_cores(), 3)
+    pinning = placement.single_core(placement.available_cores(), 3)
     secure = LiveCluster(directory, payload_bytes, secret=True)
 
     def one_turn(cluster: LiveCluster) -> tuple[float, float]:
         pinning.apply(cluster.processes)
-        latency_us = median(cluster.on_leader("compiled_reads", reads)) / 1e3
-        placement.anywhere(placement.own_cores(), 3).apply(cluster.processes)
-        outcome = cluster.on_leader("saturate", callers, seconds)
+        latency_us = median(cluster.call_leader("compiled_reads", reads)) / 1e3
+        placement.any_core(placement.available_cores(), 3).apply(cluster.processes)
+        outcome = cluster.call_leader("saturate", callers, seconds)
         time.sleep(0.01)
         return latency_us, outcome["completed"] / outcome["elapsed_ns"] * 1e9
 
     try:
-        turns = list(in_turns(rounds, LIMIT_S, partial(one_turn, secure), partial(one_turn, plain)))
+        turns = list(alternating_rounds(rounds, TIME_LIMIT_S, partial(one_turn, secure), partial(one_turn, plain)))
     finally:
         secure.close()
     latencies, rates = ([(ours[i], theirs[i]) for ours, theirs in turns] for i in range(2))
-    yield found_in_turns("ReadIndex p50, one core, encrypted", "us", latencies, "in the clear", goal=ratio_at_most(1.9))
-    yield found_in_turns(f"durable writes, {callers} callers, encrypted", "writes/s", rates, "in the clear")
+    yield finding_from_rounds(
+        "ReadIndex p50, one core, encrypted", "us", latencies, "in the clear", goal=ratio_at_most(1.9)
+    )
+    yield finding_from_rounds(f"durable writes, {callers} callers, encrypted", "writes/s", rates, "in the clear")

@@ -13,8 +13,8 @@ from statistics import median
 from typing import TYPE_CHECKING
 
 from tenure._bench import etcd_cluster, redis
-from tenure._bench.results import Finding, Goal, found_in_turns
-from tenure._bench.timing import in_turns
+from tenure._bench.results import Finding, Goal, finding_from_rounds
+from tenure._bench.timing import alternating_rounds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from tenure._bench.etcd_clients import Clients
     from tenure._bench.live import LiveCluster
 
-__all__ = ["CLIENTS", "H2LOAD", "compare", "missing", "missing_for_writes", "rate_and_cost"]
+__all__ = ["CLIENTS", "H2LOAD", "compare", "rate_and_cost_findings", "reason_to_skip", "reason_to_skip_writes"]
 
 CLIENTS = 64
 H2LOAD = "h2load (of nghttp2; Debian's package is nghttp2-client)"
 
 
-def missing() -> str | None:
+def reason_to_skip() -> str | None:
     """Return why etcd cannot be benchmarked, or None if the required tools are installed."""
     absent = [] if shutil.which("etcd") else ["etcd"]
     if not shutil.which("h2load") and not shutil.which("wrk"):
@@ -38,20 +38,20 @@ def missing() -> str | None:
     return f"etcd side by side: {' and '.join(absent)} not found" if absent else None
 
 
-def missing_for_writes() -> str | None:
+def reason_to_skip_writes() -> str | None:
     """Return why `compare` must be skipped, or None if it can run.
 
     A fair comparison needs gRPC or the v2 keys API, because etcd's JSON gateway is much slower.
     """
-    if (skip_reason := missing()) or shutil.which("h2load"):
+    if (skip_reason := reason_to_skip()) or shutil.which("h2load"):
         return skip_reason
     version = etcd_cluster.installed_version()
-    if etcd_cluster.offers_keys_api(version):
+    if etcd_cluster.supports_keys_api(version):
         return None
     return f"etcd side by side: etcd {version} has no keys API, and gRPC needs {H2LOAD}"
 
 
-def rate_and_cost(
+def rate_and_cost_findings(
     names: tuple[str, str],
     unit: str,
     turns: Sequence[tuple[redis.LoadCost, redis.LoadCost]],
@@ -62,7 +62,7 @@ def rate_and_cost(
     sides = list(zip(*turns, strict=True))
     p99, peer_p99 = (median(sample.answers.p99_ms for sample in side) for side in sides)
     client_us, peer_client_us = (median(sample.client_us for sample in side) for side in sides)
-    yield found_in_turns(
+    yield finding_from_rounds(
         names[0],
         unit,
         [(ours.answers.rate, theirs.answers.rate) for ours, theirs in turns],
@@ -70,7 +70,7 @@ def rate_and_cost(
         goal=goals[0],
         note=f"p99 {p99:.3g} ms, etcd {peer_p99:.3g} ms",
     )
-    yield found_in_turns(
+    yield finding_from_rounds(
         names[1],
         "us",
         [(ours.server_us, theirs.server_us) for ours, theirs in turns],
@@ -82,15 +82,15 @@ def rate_and_cost(
 
 def compare(live: LiveCluster, peer: Clients, load: redis.Load) -> Iterator[Finding]:
     """Compare the rate and CPU cost of tenure's SET with etcd's PUT."""
-    sets = partial(redis.ask, live.on_leader("redis_port"), "set", 2 * load.requests, 1, clients=CLIENTS)
+    sets = partial(redis.run_benchmark, live.call_leader("redis_port"), "set", 2 * load.requests, 1, clients=CLIENTS)
     if peer.members.has_keys_api and shutil.which("wrk"):
-        interface, puts = "keys API", partial(peer.keys_api, CLIENTS)
+        interface, puts = "keys API", partial(peer.measure_keys_api, CLIENTS)
     else:
         interface, puts = "gRPC", partial(peer.grpc, "Put", load.requests // 3, CLIENTS)
-    return rate_and_cost(
+    return rate_and_cost_findings(
         (f"durable SET, {CLIENTS} clients", "processor time of a durable SET"),
         "writes/s",
-        list(in_turns(load.rounds, load.limit_s, partial(redis.measure_cost, live.processes, sets), puts)),
+        list(alternating_rounds(load.rounds, load.limit_s, partial(redis.measure_cost, live.processes, sets), puts)),
         f"etcd {peer.members.version}, {interface}",
         (Goal("ratio", ">=", 5.0), Goal("ratio", "<=", 0.2)),
     )

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Literal
 
-from tenure._bench.etcd_cluster import metric
+from tenure._bench.etcd_cluster import sum_metrics
 from tenure._bench.live import KEY_SPACE
-from tenure._bench.redis import LOAD_LIMIT_S, Answers, measure_cost
+from tenure._bench.redis import LOAD_TIMEOUT_S, Answers, measure_cost
 from tenure._bench.timing import percentile
 from tenure._wire.varints import encode_varint
 
@@ -76,19 +76,21 @@ end
 }
 
 
-def field(number: int, content: bytes) -> bytes:
+def encode_protobuf_field(number: int, content: bytes) -> bytes:
     """Encode a length-delimited protobuf field."""
     return encode_varint(number << 3 | 2) + encode_varint(len(content)) + content
 
 
-def grpc_body(method: Method, value: bytes) -> bytes:
+def encode_grpc_body(method: Method, value: bytes) -> bytes:
     """Encode a request to `etcdserverpb.KV`. The transaction writes whether or not its comparison succeeds."""
-    put = field(1, GRPC_KEY) + field(2, value)
-    exists = b"\x08\x01" + field(3, GRPC_KEY) + b"\x20\x00"  # result: GREATER, key, version: 0
+    put = encode_protobuf_field(1, GRPC_KEY) + encode_protobuf_field(2, value)
+    exists = b"\x08\x01" + encode_protobuf_field(3, GRPC_KEY) + b"\x20\x00"  # result: GREATER, key, version: 0
     message = {
         "Put": put,
-        "Range": field(1, GRPC_KEY),
-        "Txn": field(1, exists) + field(2, field(2, put)) + field(3, field(2, put)),
+        "Range": encode_protobuf_field(1, GRPC_KEY),
+        "Txn": encode_protobuf_field(1, exists)
+        + encode_protobuf_field(2, encode_protobuf_field(2, put))
+        + encode_protobuf_field(3, encode_protobuf_field(2, put)),
     }[method]
     return b"\x00" + len(message).to_bytes(4, "big") + message  # not compressed
 
@@ -105,10 +107,12 @@ class Clients:
         """Call `method` through gRPC, with `pipeline` calls at a time on each connection."""
         # Even failed gRPC calls return HTTP 200, so get the number of successes from the member's metrics.
         succeeded = partial(
-            metric, self.members.port, f'grpc_server_handled_total{{grpc_code="OK",grpc_method="{method}",'
+            sum_metrics, self.members.port, f'grpc_server_handled_total{{grpc_code="OK",grpc_method="{method}",'
         )
         before = succeeded()
-        measured = measure_cost(self.members.processes, partial(self._h2load, method, requests, connections, pipeline))
+        measured = measure_cost(
+            self.members.processes, partial(self._run_h2load, method, requests, connections, pipeline)
+        )
         if (count := succeeded() - before) < measured.answers.count:
             raise RuntimeError(f"only {count:.0f} of {measured.answers.count} {method} calls to etcd succeeded")
         return measured
@@ -116,35 +120,35 @@ class Clients:
     def gateway(self, method: Method, connections: int) -> LoadCost:
         """Call `method` through the JSON gateway."""
         script = GATEWAY_PRELUDE % (self.payload_bytes, KEY_SPACE - 1) + GATEWAY_REQUESTS[method]
-        return measure_cost(self.members.processes, partial(self._wrk, script, connections))
+        return measure_cost(self.members.processes, partial(self._run_wrk, script, connections))
 
-    def keys_api(self, connections: int) -> LoadCost:
+    def measure_keys_api(self, connections: int) -> LoadCost:
         """Write through the v2 keys API."""
         script = KEYS_API_PUT % (self.payload_bytes, KEY_SPACE - 1)
-        return measure_cost(self.members.processes, partial(self._wrk, script, connections))
+        return measure_cost(self.members.processes, partial(self._run_wrk, script, connections))
 
-    def _h2load(self, method: Method, requests: int, connections: int, pipeline: int) -> Answers:
+    def _run_h2load(self, method: Method, requests: int, connections: int, pipeline: int) -> Answers:
         body, log = self.directory / "request.grpc", self.directory / "requests.tsv"
-        body.write_bytes(grpc_body(method, b"v" * self.payload_bytes))
+        body.write_bytes(encode_grpc_body(method, b"v" * self.payload_bytes))
         log.unlink(missing_ok=True)  # h2load would append to an existing log
         line = [
             "h2load", f"-c{connections}", f"-m{pipeline}", f"-n{max(requests, connections)}", "-d", str(body),
             "-H", "content-type: application/grpc", "-H", "te: trailers", f"--log-file={log}",
             f"http://127.0.0.1:{self.members.port}/etcdserverpb.KV/{method}",
         ]  # fmt: skip
-        done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+        done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_TIMEOUT_S, check=False)
         report = H2LOAD_REPORT.search(done.stdout)
         if done.returncode or report is None:
             raise RuntimeError(f"h2load failed against etcd: {done.stderr.strip() or done.stdout.strip()}")
         latencies_us = sorted(int(row.split()[2]) for row in log.read_text().splitlines())
         return Answers(float(report[1]), percentile(latencies_us, 0.99) / 1e3, int(report[2]))
 
-    def _wrk(self, script: str, connections: int) -> Answers:
+    def _run_wrk(self, script: str, connections: int) -> Answers:
         path = self.directory / "load.lua"
         path.write_text(script)
         line = ["wrk", "-t1", f"-c{connections}", "-d1s", "--latency", "-s", str(path)]
         line.append(f"http://127.0.0.1:{self.members.port}")
-        done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+        done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_TIMEOUT_S, check=False)
         report = WRK_REPORT.search(done.stdout)
         if done.returncode or report is None or "Non-2xx" in done.stdout or "Socket errors" in done.stdout:
             raise RuntimeError(f"wrk failed against etcd: {done.stderr.strip() or done.stdout.strip()}")

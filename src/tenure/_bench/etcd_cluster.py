@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-__all__ = ["Members", "installed_version", "leads", "metric", "offers_keys_api", "three_members"]
+__all__ = ["Members", "installed_version", "is_leader", "running_cluster", "sum_metrics", "supports_keys_api"]
 
-START_LIMIT_S = 30.0
-ANSWER_S = 10.0
+START_TIMEOUT_S = 30.0
+REPLY_TIMEOUT_S = 10.0
 # With etcd's default of 1000 ms, a slow disk sync can trigger an election, which makes pending calls fail.
 ELECTION_TIMEOUT_MS = 3000
 KEYS_API_REMOVED_IN = (3, 6)
@@ -37,43 +37,43 @@ class Members:
 
 def installed_version() -> str:
     """Return the version of the first `etcd` on the PATH, such as "3.4.23"."""
-    done = subprocess.run(["etcd", "--version"], capture_output=True, text=True, timeout=START_LIMIT_S, check=False)
+    done = subprocess.run(["etcd", "--version"], capture_output=True, text=True, timeout=START_TIMEOUT_S, check=False)
     match = re.search(r"etcd Version: (\d+\.\d+\S*)", done.stdout)
     if match is None:
         raise RuntimeError(f"`etcd --version` did not print a version: {done.stderr.strip() or done.stdout.strip()}")
     return match[1]
 
 
-def offers_keys_api(version: str) -> bool:
+def supports_keys_api(version: str) -> bool:
     """Whether this version still has the v2 keys API. Later versions reject `--enable-v2`."""
     return tuple(map(int, re.findall(r"\d+", version)[:2])) < KEYS_API_REMOVED_IN
 
 
-def metric(port: int, prefix: str) -> float:
+def sum_metrics(port: int, prefix: str) -> float:
     """Sum the metrics that start with `prefix` on the member at `port`."""
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=REPLY_TIMEOUT_S)) as connection:
         connection.request("GET", "/metrics")
         lines = connection.getresponse().read().decode().splitlines()
     return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith(prefix))
 
 
-def leads(port: int) -> bool:
+def is_leader(port: int) -> bool:
     """Whether a member answers at `port` and is the leader."""
     try:
-        return metric(port, "etcd_server_is_leader ") == 1
+        return sum_metrics(port, "etcd_server_is_leader ") == 1
     except (OSError, http.client.HTTPException):
         return False
 
 
 @contextmanager
-def three_members(directory: Path) -> Iterator[Members]:
+def running_cluster(directory: Path) -> Iterator[Members]:
     """Run an etcd cluster that keeps its data in `directory`.
 
     Raises:
         RuntimeError: a member exited, or no leader was elected.
     """
     version = installed_version()
-    has_keys_api = offers_keys_api(version)
+    has_keys_api = supports_keys_api(version)
     logs: dict[subprocess.Popen[bytes], Path] = {}
     with reserved_ports(6) as ports, ExitStack() as stack:
         clients, peers = ports[:3], ports[3:]
@@ -92,26 +92,26 @@ def three_members(directory: Path) -> Iterator[Members]:
             log = directory / f"etcd-{i}.log"
             with log.open("wb") as output:
                 process = subprocess.Popen(command, stdout=output, stderr=output)
-            stack.callback(end, process)
+            stack.callback(kill_member, process)
             logs[process] = log
         yield Members(await_leader(clients, logs), tuple(process.pid for process in logs), version, has_keys_api)
 
 
 def await_leader(ports: list[int], logs: dict[subprocess.Popen[bytes], Path]) -> int:
     """Wait for a leader, and return its client port."""
-    deadline = time.monotonic() + START_LIMIT_S
-    while (leader := next(filter(leads, ports), None)) is None:
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while (leader := next(filter(is_leader, ports), None)) is None:
         for process, log in logs.items():
             if process.poll() is not None:
                 log_tail = log.read_text(errors="replace").strip()[-300:]
                 raise RuntimeError(f"an etcd member exited with status {process.returncode}: {log_tail}")
         if time.monotonic() > deadline:
-            raise RuntimeError(f"etcd did not elect a leader within {START_LIMIT_S:g} s")
+            raise RuntimeError(f"etcd did not elect a leader within {START_TIMEOUT_S:g} s")
         time.sleep(0.05)
     return leader
 
 
-def end(process: subprocess.Popen[bytes]) -> None:
+def kill_member(process: subprocess.Popen[bytes]) -> None:
     """Kill a member. It needs no clean shutdown, since its data is discarded."""
     process.kill()
     process.wait()

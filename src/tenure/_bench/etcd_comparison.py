@@ -21,11 +21,11 @@ from typing import TYPE_CHECKING
 
 from tenure._bench import etcd, redis
 from tenure._bench.etcd_clients import Clients
-from tenure._bench.etcd_cluster import three_members
+from tenure._bench.etcd_cluster import running_cluster
 from tenure._bench.live import LiveCluster
 from tenure._bench.results import Finding
 from tenure._bench.suite import PAYLOAD_BYTES, Report
-from tenure._bench.timing import in_turns, summarize
+from tenure._bench.timing import alternating_rounds, summarize
 from tenure._remote.connection import Connection
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Effort", "measure", "run"]
 
-ANSWER_S = 10.0
+REPLY_TIMEOUT_S = 10.0
 KEY = "bench:watched"
 PIPELINE = 16
 
@@ -63,9 +63,9 @@ def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> 
     If gRPC is available, extra rows measure both systems at the same concurrency but with fewer connections. This
     mimics etcd's own clients, which reduce the server's load by multiplexing calls over one connection.
     """
-    port: int = live.on_leader("redis_port")
-    client = Connection(("127.0.0.1", port), None, None, ANSWER_S)
-    digest: bytes = client.ask([b"SCRIPT", b"LOAD", SCRIPT], ANSWER_S)
+    port: int = live.call_leader("redis_port")
+    client = Connection(("127.0.0.1", port), None, None, REPLY_TIMEOUT_S)
+    digest: bytes = client.ask([b"SCRIPT", b"LOAD", SCRIPT], REPLY_TIMEOUT_S)
     client.close()
     transaction = ["evalsha", digest.decode(), "1", "key:__rand_int__", "v" * PAYLOAD_BYTES]
     many, few = etcd.CLIENTS, etcd.CLIENTS // PIPELINE
@@ -81,25 +81,29 @@ def compare(live: LiveCluster, peer: Clients, effort: Effort, *, grpc: bool) -> 
         if pipeline > 1 and not grpc:
             continue
         requests, calls = (round(count * effort.scale) for count in counts)
-        load = partial(redis.ask, port, command, requests, pipeline, clients)
+        load = partial(redis.run_benchmark, port, command, requests, pipeline, clients)
         if grpc:
             theirs = partial(peer.grpc, method, calls, clients, pipeline)
         else:
             theirs = partial(peer.gateway, method, clients)
         name = f"{kind}, {clients} client{'s' if clients > 1 else ''}"
         name += f", {pipeline} at a time" if pipeline > 1 else ""
-        yield from etcd.rate_and_cost(
+        yield from etcd.rate_and_cost_findings(
             (name, f"processor time of {name}"),
             "requests/s",
-            list(in_turns(effort.rounds, effort.limit_s, partial(redis.measure_cost, live.processes, load), theirs)),
+            list(
+                alternating_rounds(
+                    effort.rounds, effort.limit_s, partial(redis.measure_cost, live.processes, load), theirs
+                )
+            ),
             f"etcd {peer.members.version}, {'gRPC' if grpc else 'JSON gateway'}",
         )
 
 
-def etcd_watched_ns(port: int, count: int) -> array[int]:
+def measure_etcd_watch_ns(port: int, count: int) -> array[int]:
     """Measure the time from sending each write until a watcher on another connection receives it."""
     key = base64.b64encode(KEY.encode()).decode()
-    watcher, writer = (http.client.HTTPConnection("127.0.0.1", port, timeout=ANSWER_S) for _ in range(2))
+    watcher, writer = (http.client.HTTPConnection("127.0.0.1", port, timeout=REPLY_TIMEOUT_S) for _ in range(2))
     timings = array("q")
     try:
         watcher.request("POST", "/v3/watch", json.dumps({"create_request": {"key": key}}))
@@ -126,8 +130,8 @@ def measure(live: LiveCluster, peer: Clients, effort: Effort, progress: Callable
     progress("writes, transactions, reads", 0.1)
     report.findings.extend(compare(live, peer, effort, grpc=grpc))
     progress("watchers", 0.9)
-    ours = summarize(live.on_leader("services", effort.watched)["watched"])
-    theirs = summarize(etcd_watched_ns(peer.members.port, effort.watched))
+    ours = summarize(live.call_leader("services", effort.watched)["watched"])
+    theirs = summarize(measure_etcd_watch_ns(peer.members.port, effort.watched))
     report.findings.append(
         Finding(
             "a write until its watcher has it",
@@ -149,13 +153,13 @@ def run(directory: Path | None, progress: Callable[[str, float], None]) -> Repor
         RuntimeError: there is no etcd to compare with, or it did not start.
     """
     began = time.monotonic()
-    if skip_reason := etcd.missing():
+    if skip_reason := etcd.reason_to_skip():
         raise RuntimeError(skip_reason)
     with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
         progress("starting three members of each", 0.0)
         live = LiveCluster(Path(folder), PAYLOAD_BYTES)
         try:
-            with three_members(Path(folder)) as members:
+            with running_cluster(Path(folder)) as members:
                 report = measure(live, Clients(members, Path(folder), PAYLOAD_BYTES), Effort(), progress)
         finally:
             live.close()

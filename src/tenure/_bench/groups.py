@@ -17,18 +17,18 @@ if TYPE_CHECKING:
 
 __all__ = ["run"]
 
-COUNTS = (1, 16, 256)
+GROUP_COUNTS = (1, 16, 256)
 SETTLE_S = 1.0
-IDLE_S = 5.0
-BUSY_S = 2.0
+IDLE_DURATION_S = 5.0
+BUSY_DURATION_S = 2.0
 
 
-def idle_share(live: LiveCluster) -> float:
+def measure_idle_cpu_percent(live: LiveCluster) -> float:
     """Measure the three idle members' CPU use, in percent of a core."""
     time.sleep(SETTLE_S)
-    began, before = time.monotonic_ns(), sum(live.on_all("cpu_ns"))
-    time.sleep(IDLE_S)
-    return 100 * (sum(live.on_all("cpu_ns")) - before) / (time.monotonic_ns() - began)
+    began, before = time.monotonic_ns(), sum(live.call_all("cpu_ns"))
+    time.sleep(IDLE_DURATION_S)
+    return 100 * (sum(live.call_all("cpu_ns")) - before) / (time.monotonic_ns() - began)
 
 
 def run(directory: Path | None, progress: Callable[[str, float], None]) -> Report:
@@ -36,15 +36,15 @@ def run(directory: Path | None, progress: Callable[[str, float], None]) -> Repor
     began = time.monotonic()
     report = Report()
     idle, rates, memory = {}, {}, {}
-    for turn, count in enumerate(COUNTS):
+    for turn, count in enumerate(GROUP_COUNTS):
         with TemporaryDirectory(prefix="tenure-bench-", dir=directory) as folder:
-            progress(f"{count} groups", turn / len(COUNTS))
+            progress(f"{count} groups", turn / len(GROUP_COUNTS))
             live = LiveCluster(Path(folder), PAYLOAD_BYTES, groups=count)
             try:
-                idle[count] = idle_share(live)
-                memory[count] = live.on_leader("resident_bytes")
-                live.on_leader("saturate", CALLERS, 0.2)
-                rates[count] = live.on_leader("saturate", CALLERS, BUSY_S)
+                idle[count] = measure_idle_cpu_percent(live)
+                memory[count] = live.call_leader("resident_bytes")
+                live.call_leader("saturate", CALLERS, 0.2)
+                rates[count] = live.call_leader("saturate", CALLERS, BUSY_DURATION_S)
             finally:
                 live.close()
     for count, outcome in rates.items():
@@ -69,7 +69,7 @@ def run(directory: Path | None, progress: Callable[[str, float], None]) -> Repor
                 goal=Goal("value", "<=", 5.0) if count > 1 else None,
             )
         )
-    for count in COUNTS[1:]:
+    for count in GROUP_COUNTS[1:]:
         cost = (memory[count] - memory[1]) / (count - 1) / 1024
         report.findings.append(Finding(f"memory of a further group, of {count}", cost, "KiB"))
     report.seconds = time.monotonic() - began

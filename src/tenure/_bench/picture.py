@@ -14,8 +14,8 @@ import math
 import platform
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench.results import explanations, number, ratio_text
-from tenure._bench.timing import percentile, supports
+from tenure._bench.results import format_ratio, glossary_for, number
+from tenure._bench.timing import has_enough_samples, percentile
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -32,38 +32,38 @@ __all__ = [
     "LEASE",
     "MUTED",
     "READ_INDEX",
-    "STEPS_A_DECADE",
+    "STEPS_PER_DECADE",
     "WRITE",
     "MissingMatplotlib",
+    "format_duration",
     "label_decades",
     "marks",
     "new_figure",
-    "spoken",
-    "tidy",
+    "style_axes",
     "write_html",
     "write_png",
 ]
 
 LEASE, READ_INDEX, WRITE = "#0f766e", "#c2410c", "#4f46e5"  # all plots use the same colours
-COLOUR_OF = {"lease read": LEASE, "get, leader": LEASE, "ReadIndex": READ_INDEX, "durable write": WRITE}
+COLOUR_BY_NAME = {"lease read": LEASE, "get, leader": LEASE, "ReadIndex": READ_INDEX, "durable write": WRITE}
 OTHER_COLOURS = ("#a21caf", "#0369a1", "#4d7c0f")
 BARE_COLOUR = "#94a3b8"
 INK, MUTED, GRID = "#0f172a", "#64748b", "#e2e8f0"
-MARKS = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
-STEPS_A_DECADE = 100  # narrow bins, because most lease reads are within a few percent of each other
-DENSITIES = (
+LABELLED_PERCENTILES = (("p50", 0.5), ("p99", 0.99), ("p99.9", 0.999))
+STEPS_PER_DECADE = 100  # narrow bins, because most lease reads are within a few percent of each other
+DENSITY_CAPTION = (
     "Further left is faster, ten times with each grid line. A curve is high where most calls lie; p50 is the median.\n"
     "A lease read uses memory alone, ReadIndex asks a majority, and a durable write waits for its disks.\n"
     "Grey: the same messages and disk syncs without tenure."
 )
-TAILS = "The slow calls: at 99 %, a line shows the time within which 99 of 100 calls returned."
+TAIL_CAPTION = "The slow calls: at 99 %, a line shows the time within which 99 of 100 calls returned."
 
 
 class MissingMatplotlib(RuntimeError):
     """matplotlib is not installed."""
 
 
-def spoken(nanoseconds: float) -> str:
+def format_duration(nanoseconds: float) -> str:
     """Format a duration with up to three digits: 84 ns, 1.26 µs, 310 µs."""
     for unit, size in (("ns", 1), ("µs", 1e3), ("ms", 1e6), ("s", 1e9)):
         value = nanoseconds / size
@@ -72,7 +72,7 @@ def spoken(nanoseconds: float) -> str:
     raise AssertionError
 
 
-def decades(shapes: Sequence[Shape]) -> tuple[int, int]:
+def decade_range(shapes: Sequence[Shape]) -> tuple[int, int]:
     """Return the exponents of the powers of ten that enclose all timings."""
     least = min(min(shape.nanoseconds) for shape in shapes) / 1.25  # leaves a margin on the left
     most = max(max([*shape.nanoseconds, *shape.bare]) for shape in shapes)
@@ -84,37 +84,45 @@ def density(nanoseconds: Iterable[int], low: int, high: int) -> list[tuple[float
 
     No smoothing is applied, since it would spread a narrow distribution far beyond its real p99.
     """
-    bins = (high - low) * STEPS_A_DECADE
+    bins = (high - low) * STEPS_PER_DECADE
     counts = [0.0] * bins
     for value in nanoseconds:
-        at = int((math.log10(max(1, value)) - low) * STEPS_A_DECADE)
+        at = int((math.log10(max(1, value)) - low) * STEPS_PER_DECADE)
         counts[min(bins - 1, max(0, at))] += 1
     peak = max(counts) or 1.0
-    return [(low + edge / STEPS_A_DECADE, count / peak) for i, count in enumerate(counts) for edge in (i, i + 1)]
+    return [(low + edge / STEPS_PER_DECADE, count / peak) for i, count in enumerate(counts) for edge in (i, i + 1)]
 
 
-def tail(nanoseconds: Iterable[int]) -> list[tuple[float, float]]:
+def tail_points(nanoseconds: Iterable[int]) -> list[tuple[float, float]]:
     """Return (fraction of calls, latency) points, as far into the tail as the sample size allows."""
     ordered = sorted(nanoseconds)
     fractions = [1 - 10 ** (-step / 20) for step in range(int(20 * math.log10(len(ordered))) + 1)]
-    return [(fraction, percentile(ordered, fraction)) for fraction in fractions if is_shown(len(ordered), fraction)]
+    return [
+        (fraction, percentile(ordered, fraction))
+        for fraction in fractions
+        if can_plot_percentile(len(ordered), fraction)
+    ]
 
 
 def marks(nanoseconds: Iterable[int]) -> list[tuple[str, float]]:
     """Return the percentiles that the plot labels."""
     ordered = sorted(nanoseconds)
-    return [(name, percentile(ordered, fraction)) for name, fraction in MARKS if is_shown(len(ordered), fraction)]
+    return [
+        (name, percentile(ordered, fraction))
+        for name, fraction in LABELLED_PERCENTILES
+        if can_plot_percentile(len(ordered), fraction)
+    ]
 
 
-def is_shown(count: int, fraction: float) -> bool:
+def can_plot_percentile(count: int, fraction: float) -> bool:
     """Whether `count` calls are enough to plot this percentile."""
-    return fraction <= 0.5 or supports(count, fraction)
+    return fraction <= 0.5 or has_enough_samples(count, fraction)
 
 
-def coloured(shapes: Sequence[Shape]) -> list[tuple[Shape, str]]:
-    """Assign a colour to each distribution. Those named in `COLOUR_OF` always get the same colour."""
+def assign_colours(shapes: Sequence[Shape]) -> list[tuple[Shape, str]]:
+    """Assign a colour to each distribution. Those named in `COLOUR_BY_NAME` always get the same colour."""
     others = itertools.cycle(OTHER_COLOURS)
-    return [(shape, COLOUR_OF.get(shape.name) or next(others)) for shape in shapes]
+    return [(shape, COLOUR_BY_NAME.get(shape.name) or next(others)) for shape in shapes]
 
 
 def subtitle() -> str:
@@ -141,9 +149,11 @@ def new_figure(height: float) -> Any:
     return figure
 
 
-def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES, density_of: Density = density) -> None:
+def write_png(
+    shapes: Sequence[Shape], path: Path, caption: str = DENSITY_CAPTION, density_of: Density = density
+) -> None:
     """Draw the distributions. Raises the same errors as `new_figure`."""
-    low, high = decades(shapes)
+    low, high = decade_range(shapes)
     rows = max(3, len(shapes)) / 3  # every row needs the same height for its labels
     taller = (1.25 * rows + 1) / 2.25
     figure = new_figure(8.2 * taller)
@@ -158,10 +168,10 @@ def write_png(shapes: Sequence[Shape], path: Path, caption: str = DENSITIES, den
 
 def label_decades(axis: Any, low: int, high: int) -> None:
     axis.set_ticks([10.0**power for power in range(low, high + 1)])
-    axis.set_ticklabels([spoken(10.0**power) for power in range(low, high + 1)])
+    axis.set_ticklabels([format_duration(10.0**power) for power in range(low, high + 1)])
 
 
-def tidy(axes: Any) -> None:
+def style_axes(axes: Any) -> None:
     for side in ("top", "right", "left"):
         axes.spines[side].set_visible(False)
     axes.spines["bottom"].set_color(MUTED)
@@ -172,7 +182,7 @@ def tidy(axes: Any) -> None:
 
 def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, caption: str, density_of: Density) -> None:
     axes.set_xscale("log")
-    for row, (shape, colour) in enumerate(reversed(coloured(shapes))):
+    for row, (shape, colour) in enumerate(reversed(assign_colours(shapes))):
         points = density_of(shape.nanoseconds, low, high)
         x = [10**at for at, _ in points]
         top = [row + 0.66 * height for _, height in points]
@@ -187,15 +197,15 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
                 fontsize=8, color=MUTED,
             )  # fmt: skip
         named = marks(shape.nanoseconds)
-        crowded = len(named) == len(MARKS) and named[2][1] < named[1][1] * 10 ** ((high - low) * 0.1)
+        crowded = len(named) == len(LABELLED_PERCENTILES) and named[2][1] < named[1][1] * 10 ** ((high - low) * 0.1)
         for name, value in named:
             # Labels go below the line: p50 to the left, the others to the right. p99 moves down if p99.9 is close.
             side, shift = ("right", -4) if name == "p50" else ("left", 4)
             level = 0.19 if crowded and name == "p99" else 0.05
             axes.plot([value, value], [row - level - 0.09, row + 0.06], color=colour, linewidth=1.6)
             axes.annotate(
-                f"{name}  {spoken(value)}", (value, row - level), xytext=(shift, 0), textcoords="offset points",
-                fontsize=8.5, color=INK, ha=side, va="top",
+                f"{name}  {format_duration(value)}", (value, row - level), xytext=(shift, 0),
+                textcoords="offset points", fontsize=8.5, color=INK, ha=side, va="top",
             )  # fmt: skip
         axes.text(
             -0.012, row + 0.04, shape.name, transform=axes.get_yaxis_transform(), ha="right", fontsize=10.5,
@@ -208,20 +218,20 @@ def draw_densities(axes: Any, shapes: Sequence[Shape], low: int, high: int, capt
     axes.grid(axis="x", color=GRID, linewidth=0.8)
     label_decades(axes.xaxis, low, high)
     axes.set_title(caption, fontsize=9.5, color=MUTED, loc="left")
-    tidy(axes)
+    style_axes(axes)
 
 
 def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
     most = 0.3  # the x axis extends at least to the median, which is at -log10(0.5)
     labels: list[tuple[float, float]] = []  # logarithmic coordinates of the labels placed so far
-    for shape, colour in coloured(shapes):
+    for shape, colour in assign_colours(shapes):
         for values, style, width, ink, name in (
             (shape.bare, (0, (4, 2)), 1.2, BARE_COLOUR, None),
             (shape.nanoseconds, "-", 2.0, colour, shape.name),
         ):
             if not values:
                 continue
-            points = tail(values)
+            points = tail_points(values)
             x = [-math.log10(1 - fraction) for fraction, _ in points]
             axes.plot(x, [value for _, value in points], color=ink, linewidth=width, linestyle=style)
             if name:
@@ -243,8 +253,8 @@ def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
     axes.set_xticklabels(["", *(f"{100 * tick:g} %" for tick in shown[1:])])
     axes.grid(color=GRID, linewidth=0.8)
     label_decades(axes.yaxis, low, high)
-    axes.set_title(TAILS, fontsize=9.5, color=MUTED, loc="left")
-    tidy(axes)
+    axes.set_title(TAIL_CAPTION, fontsize=9.5, color=MUTED, loc="left")
+    style_axes(axes)
 
 
 # --------------------------------------------------------------------------------------------------------------- HTML
@@ -252,7 +262,7 @@ def draw_tails(axes: Any, shapes: Sequence[Shape], low: int, high: int) -> None:
 
 def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path, *, goals: bool = False) -> None:
     """Write a page with both plots, including tooltips, and the table of findings."""
-    low, high = decades(shapes)
+    low, high = decade_range(shapes)
     data = {
         "low": low,
         "high": high,
@@ -264,10 +274,10 @@ def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path,
                 "bare": is_bare,
                 "n": len(values),
                 "density": [[round(x, 4), round(y, 4)] for x, y in density(values, low, high)],
-                "tail": [[round(-math.log10(1 - f), 4), v] for f, v in tail(values)],
+                "tail": [[round(-math.log10(1 - f), 4), v] for f, v in tail_points(values)],
                 "marks": marks(values),
             }
-            for row, (shape, own) in enumerate(coloured(shapes))
+            for row, (shape, own) in enumerate(assign_colours(shapes))
             for name, colour, is_bare, values in (
                 (f"{shape.name}: skeleton", BARE_COLOUR, True, shape.bare),
                 (shape.name, own, False, shape.nanoseconds),
@@ -275,17 +285,21 @@ def write_html(shapes: Sequence[Shape], findings: Sequence[Finding], path: Path,
             if values
         ],
     }
-    text = PAGE.replace("@SUBTITLE@", html.escape(subtitle()))
-    text = text.replace("@ROWS@", "\n".join(table_row(finding, goals) for finding in findings))
+    text = HTML_TEMPLATE.replace("@SUBTITLE@", html.escape(subtitle()))
+    text = text.replace("@ROWS@", "\n".join(format_table_row(finding, goals) for finding in findings))
     text = text.replace("@GOALS@", "<th>goal</th><th></th>" if goals else "")
-    terms = (f"<b>{term}</b>: {html.escape(meaning)}" for term, meaning in explanations(findings).items())
-    text = text.replace("@TERMS@", "<br>".join(terms)).replace("@DENSITIES@", DENSITIES).replace("@TAILS@", TAILS)
+    terms = (f"<b>{term}</b>: {html.escape(meaning)}" for term, meaning in glossary_for(findings).items())
+    text = (
+        text.replace("@TERMS@", "<br>".join(terms))
+        .replace("@DENSITIES@", DENSITY_CAPTION)
+        .replace("@TAILS@", TAIL_CAPTION)
+    )
     # Escape "</", which could otherwise end the script element early.
     text = text.replace("@DATA@", json.dumps(data).replace("</", "<\\/"))
     path.write_text(text, encoding="utf-8")
 
 
-def table_row(finding: Finding, goals: bool) -> str:
+def format_table_row(finding: Finding, goals: bool) -> str:
     goal_text = {None: "", True: '<span class="yes">met</span>', False: '<span class="no">missed</span>'}[finding.met]
     against = number(finding.reference) + (
         f" <small>{finding.reference_name}</small>" if finding.reference_name else ""
@@ -295,13 +309,13 @@ def table_row(finding: Finding, goals: bool) -> str:
         number(finding.value),
         html.escape(finding.unit),
         against,
-        ratio_text(finding.ratio),
+        format_ratio(finding.ratio),
         *((html.escape(str(finding.goal or "")), goal_text) if goals else ()),
     )
     return "<tr>" + "".join(f"<td>{cell}</td>" for cell in cells) + "</tr>"
 
 
-PAGE = """<!doctype html>
+HTML_TEMPLATE = """<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <title>tenure bench</title>
 <style>

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-__all__ = ["Placement", "anywhere", "apart", "own_cores", "together"]
+__all__ = ["Placement", "any_core", "available_cores", "separate_cores", "single_core"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,23 +35,23 @@ class Placement:
                     os.sched_setaffinity(int(thread.name), cores)
 
 
-def own_cores() -> list[int]:
+def available_cores() -> list[int]:
     """Return the cores that this process may use."""
     return sorted(os.sched_getaffinity(0))
 
 
-def apart(cores: Sequence[int], members: int) -> Placement:
+def separate_cores(cores: Sequence[int], members: int) -> Placement:
     """Give the leader its own core and the followers the rest, to approximate separate machines."""
     others = cores[1:] or cores
     chosen_cores = [cores[0], *(others[i % len(others)] for i in range(members - 1))]
     return Placement("apart", tuple(frozenset({core}) for core in chosen_cores))
 
 
-def together(cores: Sequence[int], members: int) -> Placement:
+def single_core(cores: Sequence[int], members: int) -> Placement:
     """Put all members on one core, so that the timings exclude the cost of waking idle cores."""
     return Placement("one core", (frozenset(cores[:1]),) * members)
 
 
-def anywhere(cores: Sequence[int], members: int) -> Placement:
+def any_core(cores: Sequence[int], members: int) -> Placement:
     """Let the kernel choose the cores."""
     return Placement("unpinned", (frozenset(cores),) * members)

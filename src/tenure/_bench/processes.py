@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Remote", "RemoteFailure", "close_all"]
 
-CALL_LIMIT_S = 30.0
-END_LIMIT_S = 5.0
+CALL_TIMEOUT_S = 30.0
+EXIT_TIMEOUT_S = 5.0
 
 
 class RemoteFailure(RuntimeError):
@@ -72,7 +72,7 @@ class Remote:
         assert self._process.pid is not None
         return self._process.pid
 
-    def call(self, method: str, *arguments: Any, limit_s: float = CALL_LIMIT_S) -> Any:
+    def call(self, method: str, *arguments: Any, limit_s: float = CALL_TIMEOUT_S) -> Any:
         """Call `method(*arguments)` in the child, and return the result.
 
         Raises:
@@ -82,7 +82,7 @@ class Remote:
         self.send(method, *arguments, limit_s=limit_s)
         return self.result(limit_s)
 
-    def send(self, method: str, *arguments: Any, limit_s: float = CALL_LIMIT_S) -> None:
+    def send(self, method: str, *arguments: Any, limit_s: float = CALL_TIMEOUT_S) -> None:
         """Start a call without waiting for its `result`."""
         if not self._ready:
             self.result(limit_s)
@@ -95,7 +95,7 @@ class Remote:
         except OSError as error:
             raise RemoteFailure(f"{self.name}: the process has exited: {error}") from None
 
-    def result(self, limit_s: float = CALL_LIMIT_S) -> Any:
+    def result(self, limit_s: float = CALL_TIMEOUT_S) -> Any:
         """Wait for the latest call, and return its result."""
         try:
             outcome = self._connection.recv() if self._connection.poll(limit_s) else None
@@ -117,7 +117,7 @@ class Remote:
     def close(self) -> None:
         """Stop the process, and kill it if it does not exit in time."""
         self.hang_up()
-        self._process.join(END_LIMIT_S)
+        self._process.join(EXIT_TIMEOUT_S)
         if self._process.is_alive():
             self._process.kill()
             self._process.join()

@@ -18,8 +18,8 @@ from functools import partial
 from statistics import median
 from typing import TYPE_CHECKING
 
-from tenure._bench.results import Finding, Goal, found_in_turns
-from tenure._bench.timing import in_turns, processor_seconds
+from tenure._bench.results import Finding, Goal, finding_from_rounds
+from tenure._bench.timing import alternating_rounds, processor_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -31,20 +31,20 @@ __all__ = [
     "Load",
     "LoadCost",
     "Server",
-    "ask",
     "benchmark_command",
     "compare",
-    "compare_among_writes",
+    "compare_under_writes",
     "measure_cost",
     "missing",
     "program",
-    "stand_alone",
+    "run_benchmark",
+    "running_stand_alone",
 ]
 
-START_LIMIT_S = 5.0
-LOAD_LIMIT_S = 30.0
+START_TIMEOUT_S = 5.0
+LOAD_TIMEOUT_S = 30.0
 CLIENTS = 50
-WRITERS_BEGIN_S = 0.1
+WRITER_WARMUP_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,13 +86,13 @@ class Server:
 
 def measure_cost(processes: Sequence[int], load: Callable[[], Answers]) -> LoadCost:
     """Run `load`, and measure the CPU time of the server `processes` and of the client that `load` spawns."""
-    servers_s, client_s = processor_seconds(processes), ended_children_seconds()
+    servers_s, client_s = processor_seconds(processes), children_cpu_seconds()
     answers = load()
-    servers_s, client_s = processor_seconds(processes) - servers_s, ended_children_seconds() - client_s
+    servers_s, client_s = processor_seconds(processes) - servers_s, children_cpu_seconds() - client_s
     return LoadCost(answers, servers_s / answers.count * 1e6, client_s / answers.count * 1e6)
 
 
-def ended_children_seconds() -> float:
+def children_cpu_seconds() -> float:
     """Return the CPU time of the child processes that have exited."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
@@ -109,15 +109,15 @@ def missing() -> str | None:
     return f"Redis side by side: {' and '.join(absent)} not found" if absent else None
 
 
-def name_of(server: str) -> str:
+def server_label(server: str) -> str:
     """Return the server's label for the table, such as "stand-alone Redis 8.8.0"."""
-    done = subprocess.run([server, "--version"], capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+    done = subprocess.run([server, "--version"], capture_output=True, text=True, timeout=LOAD_TIMEOUT_S, check=False)
     match = re.search(r"(\w+ )?[Ss]erver v=(\S+)", done.stdout)
     return "stand-alone server" if match is None else f"stand-alone {match[1] or 'server '}{match[2]}"
 
 
 @contextmanager
-def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
+def running_stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
     """Run a server on loopback. With `syncs`, it syncs each write before replying; otherwise it saves nothing."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = int(free.getsockname()[1])
@@ -127,7 +127,7 @@ def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
     command += ["--appendonly", "yes", "--appendfsync", "always"] if syncs else ["--appendonly", "no"]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        deadline = time.monotonic() + START_LIMIT_S
+        deadline = time.monotonic() + START_TIMEOUT_S
         while True:
             try:
                 socket.create_connection(("127.0.0.1", port), timeout=1).close()
@@ -136,7 +136,7 @@ def stand_alone(directory: Path, *, syncs: bool = False) -> Iterator[Server]:
                 if time.monotonic() > deadline or process.poll() is not None:
                     raise RuntimeError(f"{server} did not start") from None
                 time.sleep(0.02)
-        yield Server(port, process.pid, name_of(server))
+        yield Server(port, process.pid, server_label(server))
     finally:
         process.terminate()
         try:
@@ -157,11 +157,13 @@ def benchmark_command(port: int, command: str | Sequence[str], requests: int, pi
     ]  # fmt: skip
 
 
-def ask(port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int = CLIENTS) -> Answers:
+def run_benchmark(
+    port: int, command: str | Sequence[str], requests: int, pipeline: int, clients: int = CLIENTS
+) -> Answers:
     """Run `redis-benchmark` against the server at `port`."""
     line = benchmark_command(port, command, requests, pipeline, clients)
     client = line[0]
-    done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_LIMIT_S, check=False)
+    done = subprocess.run(line, capture_output=True, text=True, timeout=LOAD_TIMEOUT_S, check=False)
     rows = list(csv.reader(done.stdout.splitlines()))
     if done.returncode != 0 or len(rows) < 2 or "error" in done.stderr.lower():
         raise RuntimeError(f"{client} failed against port {port}: {done.stderr.strip() or done.stdout.strip()[:200]}")
@@ -169,29 +171,29 @@ def ask(port: int, command: str | Sequence[str], requests: int, pipeline: int, c
     return Answers(float(columns["rps"]), float(columns["p99_latency_ms"]), requests)
 
 
-def ask_among_writes(port: int, requests: int) -> float:
+def measure_under_writes(port: int, requests: int) -> float:
     """Measure GET's p99 in milliseconds while half of the clients write continuously."""
     half = CLIENTS // 2
     writers = subprocess.Popen(
         benchmark_command(port, "set", 1_000 * requests, 1, half), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
     try:
-        time.sleep(WRITERS_BEGIN_S)
+        time.sleep(WRITER_WARMUP_S)
         if writers.poll() is not None:
             raise RuntimeError(f"the redis-benchmark process writing to port {port} exited early")
-        return ask(port, "get", requests, 1, half).p99_ms
+        return run_benchmark(port, "get", requests, 1, half).p99_ms
     finally:
         writers.kill()
         writers.wait()
 
 
-def compare_among_writes(port: int, peer: Server, load: Load) -> Finding:
+def compare_under_writes(port: int, peer: Server, load: Load) -> Finding:
     """Compare GET's p99 while half of the clients write."""
-    sides = [partial(ask_among_writes, server_port, load.requests) for server_port in (port, peer.port)]
-    return found_in_turns(
+    sides = [partial(measure_under_writes, server_port, load.requests) for server_port in (port, peer.port)]
+    return finding_from_rounds(
         f"Redis GET p99, half of {CLIENTS} clients write",
         "ms",
-        list(in_turns(load.rounds, load.limit_s / 2, *sides)),
+        list(alternating_rounds(load.rounds, load.limit_s / 2, *sides)),
         peer.name,
         note="rounded by the client; tenure syncs writes to two disks, the stand-alone server to none",
     )
@@ -208,12 +210,12 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
         if (command, pipeline) == ("get", 1):
             requests *= 3  # lengthen the run, since GETs are fast and the client's timer has 1 ms resolution
         sides = [
-            partial(measure_cost, its_processes, partial(ask, its_port, command, requests, pipeline))
+            partial(measure_cost, its_processes, partial(run_benchmark, its_port, command, requests, pipeline))
             for its_port, its_processes in ((port, processes), (peer.port, [peer.process]))
         ]
-        turns = list(in_turns(load.rounds, load.limit_s / 4, *sides))
+        turns = list(alternating_rounds(load.rounds, load.limit_s / 4, *sides))
         p99, peer_p99 = (median(sample.answers.p99_ms for sample in side) for side in zip(*turns, strict=True))
-        yield found_in_turns(
+        yield finding_from_rounds(
             f"Redis {command.upper()}, {CLIENTS} clients" + (f", {pipeline} at a time" if pipeline > 1 else ""),
             "requests/s",
             [(ours.answers.rate, theirs.answers.rate) for ours, theirs in turns],
@@ -227,7 +229,7 @@ def compare(port: int, processes: Sequence[int], peer: Server, load: Load) -> It
             client_us, peer_client_us = (
                 median(sample.client_us for sample in side) for side in zip(*turns, strict=True)
             )
-            yield found_in_turns(
+            yield finding_from_rounds(
                 "processor time of a Redis GET",
                 "us",
                 [(ours.server_us, theirs.server_us) for ours, theirs in turns],

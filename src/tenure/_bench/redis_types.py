@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING
 
 from tenure._bench import redis
 from tenure._bench.live import LiveCluster
-from tenure._bench.results import Finding, Goal, found_in_turns
+from tenure._bench.results import Finding, Goal, finding_from_rounds
 from tenure._bench.suite import PAYLOAD_BYTES, Report
-from tenure._bench.timing import in_turns
+from tenure._bench.timing import alternating_rounds
 from tenure._remote.connection import Connection
 
 if TYPE_CHECKING:
@@ -27,20 +27,20 @@ __all__ = ["run"]
 
 # A single round is too noisy: for the same read command, throughput ratios ranged from 0.76 to 1.30.
 ROUNDS = 9
-TURNS_LIMIT_S = 7.0  # per kind of command
-READS = 30_000  # per round
-WRITES = 8_000
+ROUNDS_LIMIT_S = 7.0  # per kind of command
+READS_PER_ROUND = 30_000  # per round
+WRITES_PER_ROUND = 8_000
 ELEMENTS = 100_000
-AT_ONCE = 1_000
-ANSWER_S = 30.0
+BATCH_SIZE = 1_000
+REPLY_TIMEOUT_S = 30.0
 VALUE = "x" * PAYLOAD_BYTES
 SCRIPT = b"return redis.call('GET', KEYS[1]) .. redis.call('HGET', KEYS[2], 'f7')"
-READ = {
+READ_COMMANDS = {
     "HGET": ["hget", "hash", "f7"],
     "ZRANGE of 10": ["zrange", "sorted", "0", "9"],
     "LRANGE of 10": ["lrange", "list", "0", "9"],
 }
-WRITTEN = {
+WRITE_COMMANDS = {
     "HSET": ["hset", "h:__rand_int__", "f", VALUE],
     "SADD": ["sadd", "s:__rand_int__", VALUE],
     "ZADD": ["zadd", "z:__rand_int__", "1", VALUE],
@@ -53,40 +53,42 @@ COLLECTIONS: dict[str, Callable[[int], list[bytes]]] = {
     "sorted set": lambda i: [b"%d" % i, b"m%d" % i],
     "list": lambda i: [b"v%d" % i],
 }
-ADDS = {"hash": b"HSET", "set": b"SADD", "sorted set": b"ZADD", "list": b"RPUSH"}
+ADD_COMMANDS = {"hash": b"HSET", "set": b"SADD", "sorted set": b"ZADD", "list": b"RPUSH"}
 
 
-def connected(port: int) -> Connection:
-    return Connection(("127.0.0.1", port), None, None, ANSWER_S)
+def connect(port: int) -> Connection:
+    return Connection(("127.0.0.1", port), None, None, REPLY_TIMEOUT_S)
 
 
 def prepare(port: int) -> str:
     """Create the keys to read, load the script, and return its digest."""
-    client = connected(port)
-    client.ask([b"SET", b"string", b"x"], ANSWER_S)
-    client.ask([b"HSET", b"hash", *(word for i in range(20) for word in (b"f%d" % i, b"value%d" % i))], ANSWER_S)
-    client.ask([b"ZADD", b"sorted", *(word for i in range(20) for word in (b"%d" % i, b"member%d" % i))], ANSWER_S)
-    client.ask([b"RPUSH", b"list", *(b"value%d" % i for i in range(20))], ANSWER_S)
-    digest: bytes = client.ask([b"SCRIPT", b"LOAD", SCRIPT], ANSWER_S)
+    client = connect(port)
+    client.ask([b"SET", b"string", b"x"], REPLY_TIMEOUT_S)
+    client.ask([b"HSET", b"hash", *(word for i in range(20) for word in (b"f%d" % i, b"value%d" % i))], REPLY_TIMEOUT_S)
+    client.ask(
+        [b"ZADD", b"sorted", *(word for i in range(20) for word in (b"%d" % i, b"member%d" % i))], REPLY_TIMEOUT_S
+    )
+    client.ask([b"RPUSH", b"list", *(b"value%d" % i for i in range(20))], REPLY_TIMEOUT_S)
+    digest: bytes = client.ask([b"SCRIPT", b"LOAD", SCRIPT], REPLY_TIMEOUT_S)
     client.close()
     return digest.decode()
 
 
-def rate(port: int, arguments: Sequence[str], requests: int) -> float:
-    return redis.ask(port, arguments, requests, 1).rate
+def measure_rate(port: int, arguments: Sequence[str], requests: int) -> float:
+    return redis.run_benchmark(port, arguments, requests, 1).rate
 
 
 def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
     """Compare the throughput of each read command on tenure and on the stand-alone server."""
     digest = prepare(port)
     prepare(peer.port)
-    commands = READ | {"a script with two reads": ["evalsha", digest, "2", "string", "hash"]}
+    commands = READ_COMMANDS | {"a script with two reads": ["evalsha", digest, "2", "string", "hash"]}
     for name, arguments in commands.items():
-        sides = [partial(rate, server_port, arguments, READS) for server_port in (port, peer.port)]
-        yield found_in_turns(
+        sides = [partial(measure_rate, server_port, arguments, READS_PER_ROUND) for server_port in (port, peer.port)]
+        yield finding_from_rounds(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
-            list(in_turns(ROUNDS, TURNS_LIMIT_S, *sides)),
+            list(alternating_rounds(ROUNDS, ROUNDS_LIMIT_S, *sides)),
             peer.name,
             goal=Goal("ratio", ">=", 1.0),
             floor=Goal("ratio", ">=", 0.8),
@@ -95,60 +97,63 @@ def compare_reads(port: int, peer: redis.Server) -> Iterator[Finding]:
 
 def compare_writes(port: int) -> Iterator[Finding]:
     """Compare each write command with SET."""
-    for name, arguments in WRITTEN.items():
-        sides = [partial(rate, port, command, WRITES) for command in (arguments, ["set", "k:__rand_int__", VALUE])]
-        yield found_in_turns(
+    for name, arguments in WRITE_COMMANDS.items():
+        sides = [
+            partial(measure_rate, port, command, WRITES_PER_ROUND)
+            for command in (arguments, ["set", "k:__rand_int__", VALUE])
+        ]
+        yield finding_from_rounds(
             f"{name}, {redis.CLIENTS} clients",
             "requests/s",
-            list(in_turns(ROUNDS, TURNS_LIMIT_S, *sides)),
+            list(alternating_rounds(ROUNDS, ROUNDS_LIMIT_S, *sides)),
             "SET",
             goal=Goal("ratio", ">=", 0.77),
             floor=Goal("ratio", ">=", 0.5),
         )
 
 
-def hot_queue(port: int) -> Finding:
+def measure_hot_queue(port: int) -> Finding:
     """Measure the throughput of one queue, with half of the clients pushing and the rest doing blocking pops."""
     half = redis.CLIENTS // 2
-    sets = rate(port, ["set", "k:__rand_int__", VALUE], WRITES)
+    sets = measure_rate(port, ["set", "k:__rand_int__", VALUE], WRITES_PER_ROUND)
     poppers = subprocess.Popen(
-        redis.benchmark_command(port, ["brpop", "queue", "0"], WRITES, 1, half),
+        redis.benchmark_command(port, ["brpop", "queue", "0"], WRITES_PER_ROUND, 1, half),
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
     )
     try:
         began = time.monotonic()
         # Push a few extra elements, because redis-benchmark may send more pops than requested.
-        redis.ask(port, ["lpush", "queue", VALUE], WRITES + half, 1, half)
-        poppers.wait(ANSWER_S)
+        redis.run_benchmark(port, ["lpush", "queue", VALUE], WRITES_PER_ROUND + half, 1, half)
+        poppers.wait(REPLY_TIMEOUT_S)
         took_s = time.monotonic() - began
     finally:
         poppers.kill()
         poppers.wait()
     return Finding(
         f"one queue, {half} clients push and {half} wait",
-        2 * WRITES / took_s,
+        2 * WRITES_PER_ROUND / took_s,
         "requests/s",
         reference=sets,
         reference_name="SET",
     )
 
 
-def memory_field(port: int, field: str) -> int:
+def read_memory_field(port: int, field: str) -> int:
     client = redis.program("cli")
     assert client is not None, "redis-cli is not installed"
     done = subprocess.run([client, "-p", str(port), "info", "memory"], capture_output=True, text=True, check=True)
     return int(next(line for line in done.stdout.splitlines() if line.startswith(f"{field}:")).partition(":")[2])
 
 
-def element_bytes(port: int, field: str, kind: str) -> float:
-    client = connected(port)
-    before = memory_field(port, field)
-    for first in range(0, ELEMENTS, AT_ONCE):
-        arguments = (word for i in range(first, first + AT_ONCE) for word in COLLECTIONS[kind](i))
-        client.ask([ADDS[kind], b"large " + kind.encode(), *arguments], ANSWER_S)
+def measure_element_bytes(port: int, field: str, kind: str) -> float:
+    client = connect(port)
+    before = read_memory_field(port, field)
+    for first in range(0, ELEMENTS, BATCH_SIZE):
+        arguments = (word for i in range(first, first + BATCH_SIZE) for word in COLLECTIONS[kind](i))
+        client.ask([ADD_COMMANDS[kind], b"large " + kind.encode(), *arguments], REPLY_TIMEOUT_S)
     client.close()
-    return (memory_field(port, field) - before) / ELEMENTS
+    return (read_memory_field(port, field) - before) / ELEMENTS
 
 
 def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
@@ -156,9 +161,9 @@ def compare_memory(port: int, peer: redis.Server) -> Iterator[Finding]:
     for kind in COLLECTIONS:
         yield Finding(
             f"memory of an element of a {kind}",
-            element_bytes(port, "used_memory_dataset", kind),
+            measure_element_bytes(port, "used_memory_dataset", kind),
             "bytes",
-            reference=element_bytes(peer.port, "used_memory", kind),
+            reference=measure_element_bytes(peer.port, "used_memory", kind),
             reference_name=peer.name,
         )
 
@@ -177,14 +182,14 @@ def run(directory: Path | None, progress: Callable[[str, float], None]) -> Repor
         progress("starting three members", 0.0)
         live = LiveCluster(Path(folder), PAYLOAD_BYTES)
         try:
-            port: int = live.on_leader("redis_port")
-            with redis.stand_alone(Path(folder)) as peer:
+            port: int = live.call_leader("redis_port")
+            with redis.running_stand_alone(Path(folder)) as peer:
                 progress("reads and scripts", 0.1)
                 report.findings.extend(compare_reads(port, peer))
                 progress("writes", 0.4)
                 report.findings.extend(compare_writes(port))
                 progress("a queue", 0.8)
-                report.findings.append(hot_queue(port))
+                report.findings.append(measure_hot_queue(port))
                 progress("memory", 0.9)
                 report.findings.extend(compare_memory(port, peer))
         finally:

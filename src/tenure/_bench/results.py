@@ -18,18 +18,18 @@ __all__ = [
     "Finding",
     "Goal",
     "Shape",
-    "explanations",
-    "found_in_turns",
+    "finding_from_rounds",
+    "format_ratio",
+    "glossary_for",
     "number",
     "ratio_at_most",
-    "ratio_text",
     "times",
 ]
 
 HEADLINE = "lease_read() against ReadIndex"  # the name of the first finding
 GET_HEADLINE = "kv.get() against ReadIndex"  # the name of the second finding, shown first in the README's table
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}
-TERMS = {
+GLOSSARY = {
     "fence": "the check of the leader's lease that makes a read from memory safe",
     "lease_read": "the lease check on a running leader; it sends no message",
     "kv.get": "a lease check plus a key lookup: the usual cost of a read on the leader",
@@ -55,7 +55,7 @@ class Goal:
     def __str__(self) -> str:
         return f"{self.of} {self.sign} {self.bound:g}"
 
-    def met_by(self, finding: Finding) -> bool:
+    def is_met_by(self, finding: Finding) -> bool:
         """Whether the finding is within the bound."""
         measured = finding.ratio if self.of == "ratio" else finding.value
         if measured is None:
@@ -92,12 +92,12 @@ class Finding:
     @property
     def met(self) -> bool | None:
         """Whether the goal is met, or None if there is no goal."""
-        return None if self.goal is None else self.goal.met_by(self)
+        return None if self.goal is None else self.goal.is_met_by(self)
 
     @property
     def floor_met(self) -> bool | None:
         """Whether the minimum requirement is met, or None if there is none."""
-        return None if self.floor is None else self.floor.met_by(self)
+        return None if self.floor is None else self.floor.is_met_by(self)
 
     def as_dict(self) -> dict[str, Any]:
         """Convert to a dict for JSON."""
@@ -120,7 +120,7 @@ class Finding:
         }
 
 
-def found_in_turns(
+def finding_from_rounds(
     name: str,
     unit: str,
     turns: Sequence[tuple[float, float]],
@@ -158,10 +158,10 @@ class Shape:
     bare: list[int] = field(default_factory=list)
 
 
-def explanations(findings: Sequence[Finding]) -> dict[str, str]:
+def glossary_for(findings: Sequence[Finding]) -> dict[str, str]:
     """Return the definitions of the terms that these findings use."""
     text = " ".join(f"{finding.name} {finding.reference_name}" for finding in findings)
-    used = {term: meaning for term, meaning in TERMS.items() if term in text}
+    used = {term: meaning for term, meaning in GLOSSARY.items() if term in text}
     return {"ratio": "the value divided by its reference; the round with the median ratio is shown", **used}
 
 
@@ -177,7 +177,7 @@ def times(ratio: float) -> str:
     return f"{ratio:,.0f}" if ratio >= 99.5 else f"{ratio:.3g}"
 
 
-def ratio_text(ratio: float | None) -> str:
+def format_ratio(ratio: float | None) -> str:
     """Format a ratio for a table, such as 1.25 or 0.50. Very small ratios are shown as fractions, such as 1/650."""
     if ratio is None:
         return ""

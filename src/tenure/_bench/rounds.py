@@ -4,8 +4,8 @@ The two clusters are measured alternately on the same cores, each with a single 
 either both Python or both compiled. Python takes a few microseconds between calls, during which the event loops go back
 to sleep, so each call costs an extra wake-up.
 
-The performance goals apply when the leader has its own core (`placement.apart`). The goals for reads also apply when
-all members share one core. Results without pinning are reported, but have no goal.
+The performance goals apply when the leader has its own core (`placement.separate_cores`). The goals for reads also
+apply when all members share one core. Results without pinning are reported, but have no goal.
 """
 
 from __future__ import annotations
@@ -55,7 +55,9 @@ class Compared:
 
 def all_series(cores: Sequence[int]) -> list[Series]:
     """Return the series to measure, in the order of the report."""
-    apart, one_core, anywhere = (make(cores, 3) for make in (placement.apart, placement.together, placement.anywhere))
+    apart, one_core, anywhere = (
+        make(cores, 3) for make in (placement.separate_cores, placement.single_core, placement.any_core)
+    )
     series = [
         Series("ReadIndex", "reads", apart, "", (P50, P99)),
         Series("ReadIndex", "compiled_reads", apart, ", compiled caller", (P50, P99)),
@@ -82,7 +84,7 @@ def measure_rounds(
     step: Callable[[], None],
 ) -> Compared:
     """Measure up to `rounds` rounds, stopping early after `limit_s`. Calls `step` after each round."""
-    cores = placement.own_cores()
+    cores = placement.available_cores()
     series = all_series(cores)
     ours, theirs = [Rounds() for _ in series], [Rounds() for _ in series]
 
@@ -92,7 +94,7 @@ def measure_rounds(
             count = reads if "read" in case.method else writes
             candidates: list[tuple[Sequence[int], Callable[[], array[int]], Rounds]] = [
                 (bare.processes, partial(getattr(bare, case.method), count), theirs[i]),
-                (live.processes, partial(live.on_leader, case.method, count), ours[i]),
+                (live.processes, partial(live.call_leader, case.method, count), ours[i]),
             ]
             for processes, call, into in reversed(candidates) if ours_first else candidates:
                 case.where.apply(processes)
@@ -111,9 +113,9 @@ def measure_rounds(
         one_turn([*indexes[first:], *indexes[:first]], keep=True, ours_first=turn % 2 == 1)
         step()
     for processes in (live.processes, bare.processes):
-        placement.anywhere(cores, 3).apply(processes)
+        placement.any_core(cores, 3).apply(processes)
     together = zip(series, ours, theirs, strict=True)
-    findings = [finding for case, own, other in together for finding in findings_of(case, own, other)]
+    findings = [finding for case, own, other in together for finding in percentile_findings(case, own, other)]
     shapes = [
         Shape(case.name, list(own.all()), list(other.all()))
         for case, own, other in zip(series, ours, theirs, strict=True)
@@ -122,7 +124,7 @@ def measure_rounds(
     return Compared(findings, shapes)
 
 
-def findings_of(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
+def percentile_findings(series: Series, ours: Rounds, theirs: Rounds) -> Iterator[Finding]:
     """Yield a finding for each percentile of the series."""
     caller = "in compiled code" if series.method.startswith("compiled") else "in Python"
     for label, fraction, goal, floor in series.points:

@@ -18,12 +18,12 @@ from typing import TYPE_CHECKING, Any
 from tenure._bench import encryption, etcd, lmdb_comparison, load, redis
 from tenure._bench.bare import BareCluster
 from tenure._bench.etcd_clients import Clients
-from tenure._bench.etcd_cluster import three_members
+from tenure._bench.etcd_cluster import running_cluster
 from tenure._bench.live import LiveCluster
 from tenure._bench.processes import Remote
-from tenure._bench.results import GET_HEADLINE, HEADLINE, Finding, Goal, Shape, found_in_turns, ratio_at_most
+from tenure._bench.results import GET_HEADLINE, HEADLINE, Finding, Goal, Shape, finding_from_rounds, ratio_at_most
 from tenure._bench.rounds import measure_rounds
-from tenure._bench.timing import call_ns, in_turns, summarize
+from tenure._bench.timing import alternating_rounds, call_ns, summarize
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
@@ -34,12 +34,12 @@ if TYPE_CHECKING:
     from array import array
     from collections.abc import Callable, Iterator
 
-__all__ = ["FULL", "SHORT", "Effort", "Report", "run"]
+__all__ = ["FULL_EFFORT", "SHORT_EFFORT", "Effort", "Report", "run"]
 
 PAYLOAD_BYTES = 64
 CALLERS = 64
 # Comparisons with Redis and etcd are skipped once this much time has passed, so that a run finishes within 90 s.
-COMPARED_UNTIL_S = 55.0
+COMPARISON_CUTOFF_S = 55.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class Effort:
     rounds_limit_s: float  # the time limit for starting new rounds
 
 
-FULL = Effort(
+FULL_EFFORT = Effort(
     rounds=21,
     reads=300,
     writes=110,
@@ -74,7 +74,7 @@ FULL = Effort(
     redis=redis.Load(requests=12_000, pipelined_requests=60_000, rounds=9, limit_s=14.0),
     rounds_limit_s=11.0,
 )
-SHORT = Effort(
+SHORT_EFFORT = Effort(
     rounds=2,
     reads=60,
     writes=20,
@@ -129,7 +129,7 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
         ("fence from Python", "python", "monotonic", "time.monotonic_ns()", 0.9),
         ("fence in compiled code", "compiled", "clock", "one clock reading", 1.15),
     ):
-        yield found_in_turns(
+        yield finding_from_rounds(
             name,
             "ns",
             list(zip(samples[value], samples[reference], strict=True)),
@@ -148,14 +148,14 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 def measure_headlines(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """Compare lease reads with ReadIndex reads on the same leader, first without and then with a key lookup."""
     for name, method in ((HEADLINE, "lease_against_read_index"), (GET_HEADLINE, "get_against_read_index")):
-        turns = live.on_leader(method, effort.fence_rounds, 1.5)
-        yield found_in_turns(name, "ns", turns, "ReadIndex", note="the kernel chooses the cores")
+        turns = live.call_leader(method, effort.fence_rounds, 1.5)
+        yield finding_from_rounds(name, "ns", turns, "ReadIndex", note="the kernel chooses the cores")
 
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     """Time lease reads and `get` on the leader of a live cluster."""
-    fence, whole, get, compiled, monotonic = live.on_leader("lease_rounds", effort.fence_rounds, 1_000)
-    each: array[int] = live.on_leader("lease_reads", effort.lease_reads)
+    fence, whole, get, compiled, monotonic = live.call_leader("lease_rounds", effort.fence_rounds, 1_000)
+    each: array[int] = live.call_leader("lease_reads", effort.lease_reads)
     for name, values, samples, note in (
         (
             "lease_read(), live leader",
@@ -167,7 +167,7 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
     ):
         turns, bound = list(zip(values, monotonic, strict=True)), ratio_at_most(0.9)
         report.findings.append(
-            found_in_turns(
+            finding_from_rounds(
                 name, "ns", turns, "time.monotonic_ns()", goal=bound, floor=bound, samples=samples, note=note
             )
         )
@@ -176,45 +176,45 @@ def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
         ("read through the C interface", compiled, get, "kv.get()", ratio_at_most(0.6)),
     ):
         turns = list(zip(values, references, strict=True))
-        report.findings.append(found_in_turns(name, "ns", turns, reference_name, goal=goal))
+        report.findings.append(finding_from_rounds(name, "ns", turns, reference_name, goal=goal))
     report.shapes.append(Shape("lease read", list(each)))
 
 
 def measure_follower(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """Time `get` on a follower, with and without `max_age`."""
-    each, recent = live.on_follower("follower_gets", 10 * effort.reads)
+    each, recent = live.call_follower("follower_gets", 10 * effort.reads)
     samples = summarize(each)
     yield Finding("kv.get(), follower, p50", samples.p50 / 1e3, "us", samples=samples)
     yield Finding("kv.get(max_age=0.5), follower", recent, "ns")
 
 
-def measure_holder(directory: Path, effort: Effort) -> Finding:
+def measure_grant_holder(directory: Path, effort: Effort) -> Finding:
     """Compare `get` on a follower that holds a grant with `get` on its leader."""
     live = LiveCluster(directory, PAYLOAD_BYTES, reads="everywhere")
     try:
-        live.on_leader("set_flag")
-        live.on_follower("await_grant")
-        sides = (partial(side, "get_ns", 1_000) for side in (live.on_follower, live.on_leader))
-        turns = list(in_turns(effort.fence_rounds, 1.0, *sides))
+        live.call_leader("set_flag")
+        live.call_follower("await_grant")
+        sides = (partial(side, "get_ns", 1_000) for side in (live.call_follower, live.call_leader))
+        turns = list(alternating_rounds(effort.fence_rounds, 1.0, *sides))
     finally:
         live.close()
-    return found_in_turns("kv.get(), follower with a grant", "ns", turns, "on its leader", goal=ratio_at_most(1.3))
+    return finding_from_rounds("kv.get(), follower with a grant", "ns", turns, "on its leader", goal=ratio_at_most(1.3))
 
 
 def measure_lmdb(live: LiveCluster, directory: Path, effort: Effort, report: Report) -> None:
     """Compare `get` on the leader with an LMDB read, if LMDB is installed."""
-    skip_reason = lmdb_comparison.missing()
+    skip_reason = lmdb_comparison.reason_to_skip()
     if skip_reason is not None:
         report.skipped.append(skip_reason)
         return
-    turns = live.on_leader("gets_beside_lmdb", str(directory), effort.fence_rounds, 1_000)
-    report.findings.append(found_in_turns("kv.get(), beside LMDB", "ns", turns, "py-lmdb"))
+    turns = live.call_leader("gets_beside_lmdb", str(directory), effort.fence_rounds, 1_000)
+    report.findings.append(finding_from_rounds("kv.get(), beside LMDB", "ns", turns, "py-lmdb"))
 
 
 def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """Measure the write throughput of 64 compiled callers."""
-    live.on_leader("saturate", CALLERS, 0.1)
-    outcome: dict[str, Any] = live.on_leader("saturate", CALLERS, effort.saturated_s)
+    live.call_leader("saturate", CALLERS, 0.1)
+    outcome: dict[str, Any] = live.call_leader("saturate", CALLERS, effort.saturated_s)
     if outcome["failed"] or not outcome["batches"]:
         raise RuntimeError(f"{outcome['failed']} writes failed under load")
     samples = summarize(outcome["latencies_ns"])
@@ -236,7 +236,7 @@ def measure_saturation(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
 
 def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
     """Compare transaction and watch latency with a plain write, and time a key listing, from one Python caller."""
-    timings: dict[str, array[int]] = live.on_leader("services", effort.writes)
+    timings: dict[str, array[int]] = live.call_leader("services", effort.writes)
     write = summarize(timings["write"])
     for name, kind, goal in (
         ("transaction over one key", "transaction", None),
@@ -253,15 +253,15 @@ def measure_services(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
             samples=samples,
             reference_samples=write,
         )
-    yield Finding("listing, each key", live.on_leader("listing_ns"), "ns")
+    yield Finding("listing, each key", live.call_leader("listing_ns"), "ns")
 
 
 def measure_idle(live: LiveCluster, effort: Effort) -> Finding:
     """Measure the processor time of three idle members."""
     time.sleep(min(0.5, effort.idle_s))
-    begin, before = time.monotonic_ns(), live.on_all("cpu_ns")
+    begin, before = time.monotonic_ns(), live.call_all("cpu_ns")
     time.sleep(effort.idle_s)
-    after, end = live.on_all("cpu_ns"), time.monotonic_ns()
+    after, end = live.call_all("cpu_ns"), time.monotonic_ns()
     used = sum(after) - sum(before)
     bound = Goal("value", "<=", 2.0)
     return Finding(
@@ -280,26 +280,26 @@ def measure_redis(live: LiveCluster, directory: Path, effort: Effort, report: Re
     if skip_reason is not None:
         report.skipped.append(skip_reason)
         return
-    port: int = live.on_leader("redis_port")
-    with redis.stand_alone(directory) as peer:
+    port: int = live.call_leader("redis_port")
+    with redis.running_stand_alone(directory) as peer:
         for finding in redis.compare(port, live.processes, peer, effort.redis):
             report.findings.append(finding)
-            if time.monotonic() - began > COMPARED_UNTIL_S:
+            if time.monotonic() - began > COMPARISON_CUTOFF_S:
                 report.skipped.append(f"Redis side by side after {finding.name!r}: this machine is too busy now")
                 return
-        report.findings.append(redis.compare_among_writes(port, peer, effort.redis))
+        report.findings.append(redis.compare_under_writes(port, peer, effort.redis))
 
 
 def measure_etcd(live: LiveCluster, directory: Path, effort: Effort, report: Report, began: float) -> None:
     """Compare the leader's durable writes with etcd's, if etcd is installed."""
-    skip_reason = etcd.missing_for_writes()
+    skip_reason = etcd.reason_to_skip_writes()
     if skip_reason is not None:
         report.skipped.append(skip_reason)
         return
-    if time.monotonic() - began > COMPARED_UNTIL_S:
+    if time.monotonic() - began > COMPARISON_CUTOFF_S:
         report.skipped.append("etcd side by side: this machine is too busy now")
         return
-    with three_members(directory) as peer:
+    with running_cluster(directory) as peer:
         report.findings.extend(etcd.compare(live, Clients(peer, directory, PAYLOAD_BYTES), effort.redis))
 
 
@@ -340,7 +340,7 @@ def resident_bytes() -> int:
     return int(Path("/proc/self/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE")
 
 
-def on_new_applier(method: str, *arguments: object) -> Any:
+def call_new_applier(method: str, *arguments: object) -> Any:
     """Call a method of `Applier` in a new process, so that no run reuses the heap of an earlier one."""
     applier = Remote("applier", Applier)
     try:
@@ -356,12 +356,12 @@ def measure_apply(effort: Effort) -> Iterator[Finding]:
     undisturbed: list[float] = []
     overheads: list[float] = []
     for turn in range(3):
-        rate, by_processor_time, overhead = on_new_applier("apply", effort.apply_entries, turn + 1, False)
-        rates.append((rate / 1e6, on_new_applier("fill_map", effort.apply_entries, turn + 1) / 1e6))
-        single_rates.append(on_new_applier("apply", effort.apply_entries, turn + 1, True)[0] / 1e6)
+        rate, by_processor_time, overhead = call_new_applier("apply", effort.apply_entries, turn + 1, False)
+        rates.append((rate / 1e6, call_new_applier("fill_map", effort.apply_entries, turn + 1) / 1e6))
+        single_rates.append(call_new_applier("apply", effort.apply_entries, turn + 1, True)[0] / 1e6)
         undisturbed.append(by_processor_time / 1e6)
         overheads.append(overhead)
-    yield found_in_turns(
+    yield finding_from_rounds(
         "apply loop, native machine",
         "million/s",
         rates,
@@ -399,7 +399,7 @@ def run(
     """Run all benchmarks, and return a report.
 
     Args:
-        effort: how long to run each benchmark, such as `FULL` or `SHORT`.
+        effort: how long to run each benchmark, such as `FULL_EFFORT` or `SHORT_EFFORT`.
         directory: the parent of the members' temporary directories, on the disk to be measured.
         progress: called with the name of the current step and the fraction completed.
         busy_poll_s: the value of `Config.busy_poll_s` for the members.
@@ -420,7 +420,7 @@ def run(
             measure_lease(live, effort, report)
             measure_lmdb(live, Path(folder) / "lmdb", effort, report)
             report.findings.extend(measure_follower(live, effort))
-            report.findings.append(measure_holder(Path(folder) / "grants", effort))
+            report.findings.append(measure_grant_holder(Path(folder) / "grants", effort))
             bare = BareCluster(Path(folder), PAYLOAD_BYTES)
             try:
                 done = iter(0.32 + 0.38 * (turn + 1) / effort.rounds for turn in range(effort.rounds))

@@ -14,20 +14,20 @@ if TYPE_CHECKING:
 __all__ = [
     "Rounds",
     "Summary",
+    "alternating_rounds",
     "call_ns",
-    "clock_cost_ns",
-    "each_call_ns",
-    "in_turns",
+    "has_enough_samples",
+    "measure_clock_cost_ns",
     "median_round",
     "percentile",
     "processor_seconds",
     "summarize",
-    "supports",
+    "time_each_call_ns",
 ]
 
 T = TypeVar("T")
 
-MIN_ABOVE = 10  # a percentile is only meaningful if at least this many samples lie above it
+MIN_TAIL_SAMPLES = 10  # a percentile is only meaningful if at least this many samples lie above it
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,12 +63,12 @@ def percentile(ordered: Sequence[float], fraction: float) -> float:
     return ordered[min(len(ordered), max(1, int(rank))) - 1]
 
 
-def supports(count: int, fraction: float) -> bool:
+def has_enough_samples(count: int, fraction: float) -> bool:
     """Whether at least ten of `count` timings lie above this percentile.
 
     With fewer, the percentile is close to the maximum, so it only shows whether a stall happened to occur.
     """
-    return round(count * (1 - fraction), 6) >= MIN_ABOVE
+    return round(count * (1 - fraction), 6) >= MIN_TAIL_SAMPLES
 
 
 def summarize(values: Iterable[float]) -> Summary:
@@ -107,7 +107,7 @@ class Rounds:
 
     def percentiles(self, fraction: float) -> list[float]:
         """Return the given percentile for each round, or an empty list if any round has too few samples."""
-        if not supports(min(map(len, self._rounds)), fraction):
+        if not has_enough_samples(min(map(len, self._rounds)), fraction):
             return []
         return [percentile(sorted(values), fraction) for values in self._rounds]
 
@@ -123,7 +123,9 @@ class Rounds:
         return together
 
 
-def in_turns(rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callable[[], T]) -> Iterator[tuple[T, T]]:
+def alternating_rounds(
+    rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callable[[], T]
+) -> Iterator[tuple[T, T]]:
     """Yield (ours, theirs) for at least one and at most `rounds` rounds, alternating which side runs first."""
     end = time.monotonic() + limit_s
     for turn in range(rounds):
@@ -159,13 +161,13 @@ def call_ns(call: Callable[[], object], count: int) -> float:
     return (time.perf_counter_ns() - begin) / (len(turns) * 8)
 
 
-def clock_cost_ns() -> float:
+def measure_clock_cost_ns() -> float:
     """Return the nanoseconds that reading the clock adds to a single call's timing."""
     clock = time.perf_counter_ns
     return median(ended - began for began, ended in [(clock(), clock()) for _ in range(1001)])
 
 
-def each_call_ns(call: Callable[[], object], count: int) -> array[int]:
+def time_each_call_ns(call: Callable[[], object], count: int) -> array[int]:
     """Time each call in nanoseconds. Each timing includes the cost of one clock read."""
     clock = time.perf_counter_ns
     timings = array("q")

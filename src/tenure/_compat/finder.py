@@ -7,9 +7,9 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
-from tenure._compat.paths import MOVED, PATCHABLE, RENAMED
+from tenure._compat.paths import MOVED, PATCHABLE_MODULES, RENAMED
 
-__all__ = ["MovedModules", "moved_module"]
+__all__ = ["MovedModules", "resolve_moved_module"]
 
 
 class SplitModule(ModuleType):
@@ -20,15 +20,15 @@ class SplitModule(ModuleType):
 
     def __setattr__(self, name: str, value: object) -> None:
         super().__setattr__(name, value)
-        for successor in self._successors(name):
+        for successor in self._successor_modules(name):
             setattr(successor, name, value)
 
     def __delattr__(self, name: str) -> None:
         super().__delattr__(name)
-        for successor in self._successors(name):
+        for successor in self._successor_modules(name):
             vars(successor).pop(name, None)
 
-    def _successors(self, name: str) -> list[ModuleType]:
+    def _successor_modules(self, name: str) -> list[ModuleType]:
         return [] if name.startswith("__") else [import_module(path) for path in MOVED[self.__name__]]
 
 
@@ -57,11 +57,11 @@ class MovedModules:
             exported += successor.__all__
         renamed = RENAMED.get(module.__name__, {})
         vars(module).update({old: vars(module)[new] for old, new in renamed.items()}, __all__=[*exported, *renamed])
-        if module.__name__ in PATCHABLE:
+        if module.__name__ in PATCHABLE_MODULES:
             module.__class__ = SplitModule
 
 
-def moved_module(package: str, name: str) -> ModuleType:
+def resolve_moved_module(package: str, name: str) -> ModuleType:
     """Resolve a moved submodule for a package's `__getattr__`, since old code may access it as an attribute."""
     if f"{package}.{name}" not in MOVED:
         raise AttributeError(f"module {package!r} has no attribute {name!r}")

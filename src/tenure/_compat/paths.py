@@ -150,7 +150,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
 }
 
 # Split modules that must keep supporting `mock.patch`, which worked in an earlier release where they were aliases.
-PATCHABLE = {"tenure.coordinator.keyvalue"}
+PATCHABLE_MODULES = {"tenure.coordinator.keyvalue"}
 
 # Maps each old module's exported names to their current names.
 RENAMED: dict[str, dict[str, str]] = {

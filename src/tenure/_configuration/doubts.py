@@ -18,7 +18,7 @@ from tenure._process.fork_gate import get_logger
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-__all__ = ["check_text", "collected", "report"]
+__all__ = ["check_text", "collect_warnings", "report"]
 
 logger = get_logger("tenure.engine")
 
@@ -33,7 +33,7 @@ collector: ContextVar[list[str] | None] = ContextVar("collector", default=None)
 
 
 def report(message: str, level: int = logging.WARNING) -> None:
-    """Log a message. Inside a `collected()` block, append it to that block's list instead."""
+    """Log a message. Inside a `collect_warnings()` block, append it to that block's list instead."""
     if (messages := collector.get()) is None:
         logger.log(level, "%s", message)
     elif message not in messages:
@@ -41,7 +41,7 @@ def report(message: str, level: int = logging.WARNING) -> None:
 
 
 @contextlib.contextmanager
-def collected() -> Iterator[list[str]]:
+def collect_warnings() -> Iterator[list[str]]:
     """Collect the warnings from this block in a list instead of logging them."""
     messages: list[str] = []
     token = collector.set(messages)

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from tenure._configuration import doubts
-from tenure._configuration.values import Directory, SettingsFile, holds_data, location_of
+from tenure._configuration.values import Directory, SettingsFile, has_member_data, location_of
 from tenure._installation import require_compiled_core
 from tenure._process.clock import monotonic_s
 from tenure.config import refuse
-from tenure.engine._arguments import MemberArguments, fields_of
+from tenure.engine._arguments import MemberArguments, known_fields
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 if TYPE_CHECKING:
@@ -32,17 +32,25 @@ if TYPE_CHECKING:
     from tenure.engine._probe import Probe
     from tenure.store import Store
 
-__all__ = ["START_HELP", "EmptyMember", "Guard", "empty_member", "group_member", "guards", "start_guarded"]
+__all__ = [
+    "START_EMPTY_HELP",
+    "EmptyMember",
+    "EmptyMemberGuard",
+    "empty_member",
+    "guards",
+    "resolve_group_member",
+    "start_guarded",
+]
 
 S = TypeVar("S", bound="Store")
 
-START_HELP = (
+START_EMPTY_HELP = (
     "Start this machine's member from an empty directory even if its group exists, such as after losing a disk."
 )
 SERVER_S = 60.0  # how long to wait for a concurrently starting server to open the directory
-POLL_S = 0.05
-TENTATIVE = "tentative"
-TOO_LATE = {"lost_disk", "copied", "outside", "removed"}  # these notices mean the group already exists
+POLL_INTERVAL_S = 0.05
+TENTATIVE_FILE = "tentative"
+GROUP_EXISTS_NOTICES = {"lost_disk", "copied", "outside", "removed"}  # these notices mean the group already exists
 
 
 class EmptyMember(NamedTuple):
@@ -53,14 +61,14 @@ class EmptyMember(NamedTuple):
 
     def has_data(self) -> bool:
         """Whether the directory now holds the member's data. A tentative start does not count."""
-        return holds_data(self.directory) and not Path(self.directory, TENTATIVE).exists()
+        return has_member_data(self.directory) and not Path(self.directory, TENTATIVE_FILE).exists()
 
     def await_server(self, echo: Callable[[str], object]) -> bool:
         """Wait for a server to start the member. Returns False on timeout."""
         echo(f"Waiting up to {SERVER_S:.0f} s for the server to start its member in {self.directory}.")
         deadline = monotonic_s() + SERVER_S
         while not self.has_data() and monotonic_s() < deadline:
-            time.sleep(POLL_S)
+            time.sleep(POLL_INTERVAL_S)
         return self.has_data()
 
     def refusal(self, remedy: str) -> InvalidArgument:
@@ -74,15 +82,15 @@ class EmptyMember(NamedTuple):
         )
 
 
-def group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
+def resolve_group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
     """Return the directory and arguments that `tenure.open` would use, or None unless it opens a member with peers."""
-    with doubts.collected():  # discard the warnings, which `tenure.open` will log
+    with doubts.collect_warnings():  # discard the warnings, which `tenure.open` will log
         if not isinstance(location := location_of(value), Directory | SettingsFile):
             return None
         require_compiled_core()
-        from tenure._configuration.members import member_of
+        from tenure._configuration.members import resolve_member
 
-        directory, arguments = member_of(location, MemberArguments(**fields_of(MemberArguments, options)))
+        directory, arguments = resolve_member(location, MemberArguments(**known_fields(MemberArguments, options)))
     return (directory, arguments) if len(arguments.members or ()) > 1 else None
 
 
@@ -92,7 +100,7 @@ def empty_member(directory: str, arguments: MemberArguments) -> EmptyMember | No
     return member if len(arguments.members or ()) > 1 and not member.has_data() else None
 
 
-class Guard:
+class EmptyMemberGuard:
     """Decides whether a module imported by `tenure run-schedules` may start an empty member.
 
     Attributes:
@@ -118,13 +126,13 @@ class Guard:
             if member.has_data():
                 return start()
             store = start()
-            Path(member.directory, TENTATIVE).touch(0o664)
+            Path(member.directory, TENTATIVE_FILE).touch(0o664)
             threading.Thread(target=self._watch, args=(member, store, probe), name="tenure-guard", daemon=True).start()
             stack.pop_all()
         return store
 
     def _watch(self, member: EmptyMember, store: Store, probe: Probe) -> None:
-        mark = Path(member.directory, TENTATIVE)
+        mark = Path(member.directory, TENTATIVE_FILE)
         with probe, contextlib.suppress(Closed):
             while mark.exists():
                 # Probe before reading the status, or a founding member could seem to be at term 0 in an existing group.
@@ -134,24 +142,27 @@ class Guard:
                     # Check the id too, because the member can be replaced before this loop sees a notice.
                     is_replacing = status.member_id != member.id
                     is_late = is_replacing or (sees_group and not status.term)
-                    if is_late or TOO_LATE.intersection(notice.code for notice in status.notices):
+                    if is_late or GROUP_EXISTS_NOTICES.intersection(notice.code for notice in status.notices):
                         self.refusal = member.refusal(self.remedy)
                         store.close(graceful=False)
                         return
                     if status.commit_index > 0 and status.leader:
                         mark.unlink(missing_ok=True)
-                time.sleep(POLL_S)
+                time.sleep(POLL_INTERVAL_S)
 
 
-guards: list[Guard] = []  # empty unless a CLI command has installed a guard
+guards: list[EmptyMemberGuard] = []  # empty unless a CLI command has installed a guard
 
 
 def start_guarded(directory: str, arguments: MemberArguments, start: Callable[[], S]) -> S:
-    """Open a store by calling `start`. If the member has peers but no data, an installed `Guard` may refuse."""
+    """Open a store by calling `start`.
+
+    If the member has peers but no data, an installed `EmptyMemberGuard` may refuse.
+    """
     if (member := empty_member(directory, arguments)) is None:
         return start()
     if guards:
         return guards[0].start(member, arguments, start)
     with contextlib.suppress(OSError):
-        Path(directory, TENTATIVE).unlink()
+        Path(directory, TENTATIVE_FILE).unlink()
     return start()

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     Members = dict[int, MemberAddresses]
 
-__all__ = ["Layout", "by_group", "layout_of", "refuse_groups"]
+__all__ = ["Layout", "build_layout", "refuse_groups", "split_by_group"]
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Layout:
         return self.cluster != self.share.cluster_in(self.store)
 
 
-def by_group(members: Members) -> tuple[Members, ...]:
+def split_by_group(members: Members) -> tuple[Members, ...]:
     """Split the members by group, or return () if none sets `group`. Raises `InvalidArgument` for a bad layout."""
     if all(member.group is None for member in members.values()):
         return ()
@@ -72,12 +72,12 @@ def by_group(members: Members) -> tuple[Members, ...]:
     return groups
 
 
-def layout_of(members: Members, member_id: int, in_file: object, in_flag: str | None) -> Layout | None:
+def build_layout(members: Members, member_id: int, in_file: object, in_flag: str | None) -> Layout | None:
     """Return the layout, or None for a single-group store.
 
     `in_file` and `in_flag` are the values of `cluster` from the settings file and the command line.
     """
-    if not (groups := by_group(members)):
+    if not (groups := split_by_group(members)):
         return None
     share = Share(members[member_id].group or 0, len(groups))
     recovered = in_flag if in_flag is not None and is_uuid(in_flag) else None

@@ -18,24 +18,24 @@ if TYPE_CHECKING:
     from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
 
 __all__ = [
-    "OF_A_MEMBER",
-    "not_used",
-    "note_use",
+    "MEMBER_VARIABLES",
+    "record_use",
     "report_for_member",
     "report_for_other_store",
     "report_for_url",
     "report_ignored",
+    "unused_variables",
 ]
 
-OF_A_MEMBER = (*variables.MEMBER, *variables.SETTINGS)
-PASSWORDS = ("redis_password", "redis_password_file")
-TOKENS = ("admin_token", "admin_token_file")
+MEMBER_VARIABLES = (*variables.MEMBER, *variables.CONFIG_VARIABLES)
+PASSWORD_VARIABLES = ("redis_password", "redis_password_file")
+TOKEN_VARIABLES = ("admin_token", "admin_token_file")
 
 # Variables and values that a store has already used, so that opening another store does not warn about them.
 used: set[tuple[str, str | None]] = set()
 
 
-def note_use(names: Iterable[str]) -> None:
+def record_use(names: Iterable[str]) -> None:
     """Record that a store in this process has used these variables."""
     used.update((name, variable(name)) for name in names)
 
@@ -46,7 +46,7 @@ def report_ignored(names: Iterable[str], why: str) -> None:
         report(f"{', '.join(ignored)} {'is' if len(ignored) == 1 else 'are'} ignored, since {why}")
 
 
-def not_used(names: Iterable[str]) -> list[str]:
+def unused_variables(names: Iterable[str]) -> list[str]:
     """Return the variables among `names` that no store in this process has used."""
     return [name for name in names if (name, variable(name)) not in used]
 
@@ -55,7 +55,7 @@ def report_for_other_store(directory: str) -> None:
     """Warn about ignored variables when opening a directory other than the one in `TENURE_URL`."""
     path = os.path.abspath(without_password(directory))  # noqa: PTH100
     report_ignored(
-        not_used(("url", *OF_A_MEMBER)),
+        unused_variables(("url", *MEMBER_VARIABLES)),
         f"the program opens the directory {path}, which is not the one in TENURE_URL: "
         "set TENURE_URL to that directory, or have the program open the value of TENURE_URL",
     )
@@ -63,18 +63,18 @@ def report_for_other_store(directory: str) -> None:
 
 def report_for_url(url: MembersUrl | MemoryUrl | PostgresqlUrl, given: MemberArguments) -> None:
     """Warn about ignored variables when opening a store that has no local member."""
-    report_ignored(not_used(["url"]), "the program opens another URL")
+    report_ignored(unused_variables(["url"]), "the program opens another URL")
     taken: tuple[str, ...] = ()
     if isinstance(url, MembersUrl):
-        taken = PASSWORDS
+        taken = PASSWORD_VARIABLES
         if given.redis_password or url.password:
-            report_ignored(not_used(PASSWORDS), "the URL or an argument already supplies a password")
+            report_ignored(unused_variables(PASSWORD_VARIABLES), "the URL or an argument already supplies a password")
         else:
-            report_second_source(PASSWORDS[0], PASSWORDS[1])
+            report_overridden(PASSWORD_VARIABLES[0], PASSWORD_VARIABLES[1])
     if not isinstance(url, MembersUrl) or not url.uses_tls or url.ca_file:
         report_ignored(["ca"], "only a tenures:// URL without a ca_file needs it")
     report_ignored(
-        not_used(name for name in OF_A_MEMBER if name not in taken),
+        unused_variables(name for name in MEMBER_VARIABLES if name not in taken),
         "the store is opened from a URL, so no member runs in this process. Configure the members where they run",
     )
 
@@ -97,15 +97,17 @@ def report_for_member(found: MemberArguments, given: MemberArguments, overridden
     differing += [f"{name}_file" for name in ("redis_password", "admin_token") if name in differing]
     report_ignored([*differing, *overridden], "the program passes a different value as an argument")
     if found.redis is None and given.redis is None:
-        report_ignored((*PASSWORDS, "redis"), "the member has no address for Redis clients: set TENURE_REDIS_LISTEN")
+        report_ignored(
+            (*PASSWORD_VARIABLES, "redis"), "the member has no address for Redis clients: set TENURE_REDIS_LISTEN"
+        )
     else:
-        report_second_source(PASSWORDS[0], PASSWORDS[1])
+        report_overridden(PASSWORD_VARIABLES[0], PASSWORD_VARIABLES[1])
     if found.admin is None and given.admin is None:
-        report_ignored((*TOKENS, "admin"), "the member has no admin address: set TENURE_ADMIN_LISTEN")
+        report_ignored((*TOKEN_VARIABLES, "admin"), "the member has no admin address: set TENURE_ADMIN_LISTEN")
     else:
-        report_second_source(TOKENS[1], TOKENS[0])
+        report_overridden(TOKEN_VARIABLES[1], TOKEN_VARIABLES[0])
 
 
-def report_second_source(loser: str, winner: str) -> None:
+def report_overridden(loser: str, winner: str) -> None:
     if variable(winner):
         report_ignored([loser], f"{full_name(winner)} is set too: remove one")

@@ -11,15 +11,15 @@ __all__ = ["MemoryStore"]
 
 logger = get_logger("tenure")
 
-KEEPS_NOTHING = (
+NOT_PERSISTENT_WARNING = (
     "the store is memory://, so its data is lost when this process exits, and no keys, locks or limits are shared with "
     "other processes. In production, set TENURE_URL to a directory, a tenure:// URL or a PostgreSQL URL"
 )
-NO_MEMBER = "a store at memory:// has no `{}`, since it has no members"
+NO_MEMBER_ERROR = "a store at memory:// has no `{}`, since it has no members"
 
 
 def new_group() -> PlainGroup:
-    logger.warning(KEEPS_NOTHING)
+    logger.warning(NOT_PERSISTENT_WARNING)
     return PlainGroup()
 
 
@@ -32,7 +32,7 @@ class MemoryStore(WithoutMember):
     A forked child starts with an empty store, and logs its own warning that the data is not persisted.
     """
 
-    _no_member = NO_MEMBER
+    _no_member = NO_MEMBER_ERROR
 
     def __init__(self) -> None:
         own_group()

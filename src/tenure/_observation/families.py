@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-__all__ = ["Family", "Sample", "labelled", "single", "text_of"]
+__all__ = ["Family", "Sample", "format_metrics", "labelled_metric", "scalar_metric"]
 
 PREFIX = "tenure_"
 
@@ -29,31 +29,33 @@ class Family(NamedTuple):
     samples: Sequence[Sample]
 
 
-def single(name: str, kind: str, meaning: str, value: float) -> Family:
+def scalar_metric(name: str, kind: str, meaning: str, value: float) -> Family:
     """Build a metric without labels."""
     return Family(name, kind, meaning, [Sample({}, value)])
 
 
-def labelled(name: str, kind: str, meaning: str, label: str, values: Iterable[tuple[object, float | None]]) -> Family:
+def labelled_metric(
+    name: str, kind: str, meaning: str, label: str, values: Iterable[tuple[object, float | None]]
+) -> Family:
     """Build a metric with one label, skipping values that are None."""
     samples = [Sample({label: str(key)}, value) for key, value in values if value is not None]
     return Family(name, kind, meaning, samples)
 
 
-def text_of(families: Iterable[Family]) -> str:
+def format_metrics(families: Iterable[Family]) -> str:
     """Format metrics in Prometheus' text format."""
     lines = []
     for name, kind, meaning, samples in families:
-        lines += [f"# HELP {PREFIX}{name} {escaped(meaning)}", f"# TYPE {PREFIX}{name} {kind}"]
+        lines += [f"# HELP {PREFIX}{name} {escape_text(meaning)}", f"# TYPE {PREFIX}{name} {kind}"]
         for labels, value, suffix in samples:
-            pairs = ",".join(f'{label}="{quoted(text)}"' for label, text in labels.items())
+            pairs = ",".join(f'{label}="{escape_label_value(text)}"' for label, text in labels.items())
             lines.append(f"{PREFIX}{name}{suffix}{pairs and f'{{{pairs}}}'} {value:.15g}")
     return "\n".join(lines) + "\n"
 
 
-def escaped(text: str) -> str:
+def escape_text(text: str) -> str:
     return text.replace("\\", r"\\").replace("\n", r"\n")
 
 
-def quoted(text: str) -> str:
-    return escaped(text.encode(errors="replace").decode()).replace('"', r"\"")
+def escape_label_value(text: str) -> str:
+    return escape_text(text.encode(errors="replace").decode()).replace('"', r"\"")

@@ -27,15 +27,15 @@ except ImportError as error:
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-__all__ = ["FILES", "Address", "schema_of"]
+__all__ = ["FILE_PARAMETERS", "Address", "schema_of"]
 
-NAME = re.compile(r"[A-Za-z0-9_-]{1,56}")
-CONNECT_S = 3
-OLDEST_SERVER = 120000
-FILES = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
-HOST_LISTS = ("host", "hostaddr", "port")
+STORE_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,56}")
+CONNECT_TIMEOUT_S = 3
+MIN_SERVER_VERSION = 120000
+FILE_PARAMETERS = ("passfile", "sslcert", "sslcrl", "sslcrldir", "sslkey", "sslrootcert")
+HOST_LIST_PARAMETERS = ("host", "hostaddr", "port")
 TARGET, TARGET_VARIABLE = "target_session_attrs", "PGTARGETSESSIONATTRS"
-NOT_A_URL = (
+INVALID_URL_ERROR = (
     "libpq cannot parse this URL. Use postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with percent-encoding for "
     "the characters @ : / ? # % and spaces in the password, and check the names of its parameters"
 )
@@ -43,7 +43,7 @@ NOT_A_URL = (
 
 def schema_of(name: str) -> str:
     """Validate a store's name and return its SQL schema name. The result needs no escaping inside quotes."""
-    if type(name) is not str or not NAME.fullmatch(name):
+    if type(name) is not str or not STORE_NAME_PATTERN.fullmatch(name):
         raise refuse("name", f"{name!r} must consist of 1 to 56 letters, digits, underscores or hyphens")
     return f"tenure_{name}"
 
@@ -75,7 +75,7 @@ class Address:
         self.schema = schema_of(name)
         self._function = source if callable(source) else None
         self.parameters = (
-            None if callable(source) else parameters_of(source) if isinstance(source, str) else dict(source)
+            None if callable(source) else parse_url_parameters(source) if isinstance(source, str) else dict(source)
         )
         if password_file is not None and self.parameters is not None:
             self.parameters.pop("password", None)
@@ -90,25 +90,25 @@ class Address:
 
     def connect_timeout_s(self, factor: int) -> int:
         """Return the connect timeout per host: the user's setting, or else the default multiplied by `factor`."""
-        configured = self._own_timeout() or ""
-        return int(configured) if configured.isdecimal() and int(configured) else CONNECT_S * factor
+        configured = self._configured_timeout() or ""
+        return int(configured) if configured.isdecimal() and int(configured) else CONNECT_TIMEOUT_S * factor
 
-    def _own_timeout(self) -> str | None:
+    def _configured_timeout(self) -> str | None:
         return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
 
     @property
     def has_several_hosts(self) -> bool:
         """Whether the address lists more than one host."""
-        return any("," in (self.parameters or {}).get(name, "") for name in HOST_LISTS)
+        return any("," in (self.parameters or {}).get(name, "") for name in HOST_LIST_PARAMETERS)
 
     @property
     def may_choose_host(self) -> bool:
         """Whether there are several hosts and the user has not set `target_session_attrs`."""
         return self.has_several_hosts and TARGET not in (self.parameters or {}) and TARGET_VARIABLE not in os.environ
 
-    def begin_at(self, reached: tuple[str, str, str], *, skip: int = 0) -> None:
+    def rotate_hosts(self, reached: tuple[str, str, str], *, skip: int = 0) -> None:
         """Rotate the host list to start `skip` entries after `reached`, a (hostname, IP address, port) tuple."""
-        lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LISTS]
+        lists = [(self.parameters or {}).get(name, "").split(",") for name in HOST_LIST_PARAMETERS]
         for index in range(max(map(len, lists))):
             if all(
                 len(configured) <= max(index, 1) or configured[index] in {"", actual}
@@ -120,7 +120,7 @@ class Address:
     def writable_hosts(self) -> Iterator[Address]:
         """Yield one address per host, in connection order. Each connects only if its host is writable."""
         parameters = self.parameters or {}
-        lists = {name: parameters[name].split(",") for name in HOST_LISTS if name in parameters}
+        lists = {name: parameters[name].split(",") for name in HOST_LIST_PARAMETERS if name in parameters}
         for index in range(self._first_host, self._first_host + max(map(len, lists.values()))):
             address = copy.copy(self)
             address.parameters = parameters | {name: values[index % len(values)] for name, values in lists.items()}
@@ -133,25 +133,27 @@ class Address:
         `factor` multiplies the default connect timeout. With `is_brief`, the user's own timeout is ignored.
         """
         if self.parameters is None:
-            return self._checked(None)
-        parameters = self._completed(self.parameters, factor) | ({"connect_timeout": CONNECT_S} if is_brief else {})
+            return self._connect_and_check(None)
+        parameters = self._with_defaults(self.parameters, factor) | (
+            {"connect_timeout": CONNECT_TIMEOUT_S} if is_brief else {}
+        )
         if not self.other_passwords or self.password_file is not None:
-            return self._checked(parameters)
+            return self._connect_and_check(parameters)
         configured = parameters.get("password")
         *earlier, last = dict.fromkeys([self._accepted_password or configured, *self.other_passwords, configured])
         for password in earlier:
             try:
-                return self._checked(parameters | {"password": password})
+                return self._connect_and_check(parameters | {"password": password})
             except errors.ServerError as error:
                 if error.error is not Unauthorized:
                     raise
-        return self._checked(parameters | {"password": last})
+        return self._connect_and_check(parameters | {"password": last})
 
-    def _checked(self, parameters: dict[str, Any] | None) -> psycopg.Connection[Any]:
+    def _connect_and_check(self, parameters: dict[str, Any] | None) -> psycopg.Connection[Any]:
         try:
             connection = self._connect(parameters)
         except psycopg.Error as error:
-            raise self._error_of(error, parameters) from None  # psycopg's error contains the password
+            raise self._translate_error(error, parameters) from None  # psycopg's error contains the password
         except Exception as error:  # noqa: BLE001 - for example, a secrets service is unreachable
             raise errors.ServerError(f"the connection function raised {error!r}") from None
         if not isinstance(connection, psycopg.Connection):
@@ -159,16 +161,16 @@ class Address:
                 f"the connection function returned a {type(connection).__name__}: it must return `psycopg.connect(...)`"
             )
             raise errors.ServerError(text, InvalidArgument)
-        if 0 < (version := connection.info.server_version) < OLDEST_SERVER:
+        if 0 < (version := connection.info.server_version) < MIN_SERVER_VERSION:
             connection.close()
-            raise errors.unsupported(f"version {version // 10000} lacks the setting plan_cache_mode")
+            raise errors.unsupported_server_error(f"version {version // 10000} lacks the setting plan_cache_mode")
         self._has_connected, self._accepted_password = True, (parameters or {}).get("password")
         return connection
 
-    def _completed(self, given: Mapping[str, str], factor: int) -> dict[str, Any]:
+    def _with_defaults(self, given: Mapping[str, str], factor: int) -> dict[str, Any]:
         parameters: dict[str, Any] = {"fallback_application_name": "tenure"}
-        if self._own_timeout() is None:
-            parameters["connect_timeout"] = CONNECT_S * factor
+        if self._configured_timeout() is None:
+            parameters["connect_timeout"] = CONNECT_TIMEOUT_S * factor
         if "," in given.get("host", "") and psycopg.pq.version() >= 140000 and TARGET_VARIABLE not in os.environ:
             parameters[TARGET] = "primary"
         if self.password_file is not None:
@@ -177,7 +179,7 @@ class Address:
             except CredentialsError as error:
                 raise errors.ServerError(str(error)) from None
         parameters |= {**given, **self._files}
-        for name in HOST_LISTS:
+        for name in HOST_LIST_PARAMETERS:
             if len(values := given.get(name, "").split(",")) > 1:
                 first = self._first_host % len(values)
                 parameters[name] = ",".join(values[first:] + values[:first])
@@ -192,27 +194,31 @@ class Address:
             connection.commit()  # keep any settings that the function changed
         return connection
 
-    def _error_of(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> errors.ServerError:
-        failure = errors.of_connecting(text := str(error))
+    def _translate_error(self, error: psycopg.Error, parameters: dict[str, Any] | None) -> errors.ServerError:
+        failure = errors.connection_error(text := str(error))
         if isinstance(error, psycopg.errors.ConnectionTimeout):
             return errors.Silence(str(failure))
         # Diagnosing costs a second login, so skip it after the first connection: only `tenure.open` needs the result.
         if failure.error is not None or parameters is None or error.pgconn is None or self._has_connected:
             return failure
         if self._diagnosis is None or self._diagnosis[0] != text:
-            self._diagnosis = (text, diagnose(text, parameters, CONNECT_S))
+            self._diagnosis = (text, diagnose(text, parameters, CONNECT_TIMEOUT_S))
         return copy.copy(self._diagnosis[1])
 
 
 def absolute_files(parameters: Mapping[str, str]) -> dict[str, str]:
     """Return the parameters that name files, as absolute paths. libpq reads these files for every connection."""
-    files = {name: str(Path(path).absolute()) for name in FILES if (path := parameters.get(name)) and path != "system"}
+    files = {
+        name: str(Path(path).absolute())
+        for name in FILE_PARAMETERS
+        if (path := parameters.get(name)) and path != "system"
+    }
     if ":" in files.get("sslkey", ""):  # libpq reads such a value as ENGINE:KEY
         del files["sslkey"]
     return files
 
 
-def parameters_of(url: str) -> dict[str, str]:
+def parse_url_parameters(url: str) -> dict[str, str]:
     """Parse a URL into libpq's parameters. Errors omit libpq's message, which would quote the password."""
     try:
         parameters = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
@@ -226,7 +232,7 @@ def parameters_of(url: str) -> dict[str, str]:
         or "@" in parameters.get("host", "").lstrip("@") + parameters.get("dbname", "")
         or not re.fullmatch(r"[\d,]*", parameters.get("port", ""))
     ):
-        raise refuse("url", NOT_A_URL)
+        raise refuse("url", INVALID_URL_ERROR)
     return parameters
 
 

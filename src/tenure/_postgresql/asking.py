@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from tenure._postgresql.calls import Call, late_error
+from tenure._postgresql.calls import Call, timeout_error
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.waiting import Notifier
@@ -17,15 +17,15 @@ from tenure.errors import TenureError, Timeout
 if TYPE_CHECKING:
     from tenure._postgresql.instance import Instance
 
-__all__ = ["CLOSING_S", "ask", "ask_async", "await_first_copy", "end"]
+__all__ = ["CLOSE_TIMEOUT_S", "await_first_copy", "close_instance", "submit_and_wait", "submit_and_wait_async"]
 
 # How long a timed-out call waits for its request to be cancelled. Calls must return within 0.2 s of their timeout.
 GRACE_S = 0.15
-OPENING_S = 3.0  # `open` stops waiting after this long without progress
-CLOSING_S = 30.0  # how long `close` waits for pending writes and a snapshot
+OPEN_TIMEOUT_S = 3.0  # `open` stops waiting after this long without progress
+CLOSE_TIMEOUT_S = 30.0  # how long `close` waits for pending writes and a snapshot
 
 
-def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
+def submit_and_wait(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
     """Submit an encoded request to the instance, and wait up to about `limit_s` seconds for the answer.
 
     An empty request only waits until the local copy of the store is up to date.
@@ -44,8 +44,10 @@ def ask(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) ->
             helper.post(instance.forsake, call)
 
 
-async def ask_async(instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0) -> bytes:
-    """The asyncio form of `ask`.
+async def submit_and_wait_async(
+    instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0
+) -> bytes:
+    """The asyncio form of `submit_and_wait`.
 
     `leases` is a bit mask that selects the `read_mostly` key prefixes to request read leases for. While a lease is
     valid, keys with that prefix can be read from memory without querying PostgreSQL.
@@ -68,8 +70,12 @@ def result_of(call: Call, instance: Instance) -> bytes:
     if isinstance(outcome := call.outcome, bytes):
         return outcome
     if outcome is None:  # if a signal handler forked mid-call, the child must assume that the parent sent the request
-        raise late_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
-    raise late_error(instance.diagnosis(), is_sent=False) if type(outcome) is Timeout and call.is_forsaken else outcome
+        raise timeout_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
+    raise (
+        timeout_error(instance.diagnosis(), is_sent=False)
+        if type(outcome) is Timeout and call.is_abandoned
+        else outcome
+    )
 
 
 def await_first_copy(instance: Instance) -> None:
@@ -84,7 +90,7 @@ def await_first_copy(instance: Instance) -> None:
         helper.post(instance.add, call)
         while not helper.wait_for(notifier, call.is_over, 0.01) and instance.last_error is None:
             if progress != (progress := instance.tables.statements):
-                deadline = now_s() + OPENING_S
+                deadline = now_s() + OPEN_TIMEOUT_S
             elif now_s() > deadline:
                 break
     finally:
@@ -95,7 +101,7 @@ def await_first_copy(instance: Instance) -> None:
         raise failure.error(f"{instance.terms.address}: {failure}")
 
 
-def end(instance: Instance, limit_s: float) -> None:
+def close_instance(instance: Instance, limit_s: float) -> None:
     """Wait up to `limit_s` seconds for pending writes and snapshots, then close the instance."""
     helper = background()
     try:

@@ -14,14 +14,14 @@ from weakref import WeakSet
 
 from tenure._api.backend import Backend, Traits
 from tenure._api.codec import encode
-from tenure._api.commands import left_of, outcome
+from tenure._api.commands import outcome, seconds_until
 from tenure._api.monitor import Monitor
-from tenure._api.reads import as_a_read
+from tenure._api.reads import unknown_outcome_as_timeout
 from tenure._api.views import count_keys
 from tenure._postgresql import report
-from tenure._postgresql.asking import CLOSING_S, ask, ask_async, end
+from tenure._postgresql.asking import CLOSE_TIMEOUT_S, close_instance, submit_and_wait, submit_and_wait_async
 from tenure._postgresql.author import is_upgraded
-from tenure._postgresql.calls import MAX_REQUEST_BYTES, late_error, too_large
+from tenure._postgresql.calls import MAX_REQUEST_BYTES, timeout_error, too_large_error
 from tenure._postgresql.instance import Instance
 from tenure._postgresql.refresher import Refresher, watched_age_s
 from tenure._process import ending
@@ -77,7 +77,7 @@ class InstanceBackend(Backend):
         self._is_closed = False
         self._cell = self.prefix_leases = CopyCell(terms.prefixes)
         self.lease_source = (None, self._cell)
-        self._locals = PerProcess(self._begin)
+        self._process_state = PerProcess(self._begin)
 
     @property
     def monitor(self) -> InstanceMonitor:
@@ -90,7 +90,7 @@ class InstanceBackend(Backend):
         return ("postgresql", self._terms.address.name)
 
     def _begin(self) -> Local:
-        ending.prepare()
+        ending.install_exit_hooks()
         fill_standard_streams()
         machine = KeyValueMachine()
         instance = Instance(self._terms, machine)
@@ -99,7 +99,7 @@ class InstanceBackend(Backend):
 
     def _local(self) -> Local:
         self.check()
-        local = self._locals.get()
+        local = self._process_state.get()
         if self._cell.reader is not local.view:
             self._cell.freshness_offset = local.instance.copy.shown.freshness_offset
             self._cell.reader = local.view
@@ -125,9 +125,9 @@ class InstanceBackend(Backend):
         """Close this process's instance. If `graceful`, first wait up to `timeout` for writes and a snapshot."""
         self._is_closed = True
         self._cell.reader = None
-        if (local := self._locals.if_made()) is not None and local.instance in instances():
+        if (local := self._process_state.get_if_created()) is not None and local.instance in instances():
             local.refresher.stop()
-            end(local.instance, (CLOSING_S if timeout is None else timeout) if graceful else 0)
+            close_instance(local.instance, (CLOSE_TIMEOUT_S if timeout is None else timeout) if graceful else 0)
             instances().discard(local.instance)
 
     # ----------------------------------------------------------------------------------------------------------- calls
@@ -136,21 +136,21 @@ class InstanceBackend(Backend):
         local = self._local()
         local.refresher.notice()
         if len(request) > MAX_REQUEST_BYTES:
-            raise too_large(len(request))
+            raise too_large_error(len(request))
         return local.instance
 
     def _limit_s(self, timeout_s: float | None) -> float:
         if timeout_s is not None:
             check_seconds("timeout", timeout_s)
         if (limit_s := self._timeout_s if timeout_s is None else timeout_s) <= 0:
-            raise late_error("", is_sent=False)
+            raise timeout_error("", is_sent=False)
         return limit_s
 
     def _ask(self, request: bytes, timeout_s: float | None, *, is_read: bool) -> bytes:
-        return ask(self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read)
+        return submit_and_wait(self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read)
 
     async def _ask_async(self, request: bytes, timeout_s: float | None, *, is_read: bool, leases: int = 0) -> bytes:
-        return await ask_async(
+        return await submit_and_wait_async(
             self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read, leases=leases
         )
 
@@ -164,25 +164,25 @@ class InstanceBackend(Backend):
 
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """Run a read-only Redis command on the up-to-date copy, and return the decoded reply."""
-        with as_a_read():
+        with unknown_outcome_as_timeout():
             return outcome(self._ask(encode(command), timeout_s, is_read=True))
 
     async def query_async(self, command: Sequence[bytes], timeout_s: float | None) -> Any:
         """The asyncio form of `query`."""
-        with as_a_read():
+        with unknown_outcome_as_timeout():
             return outcome(await self._ask_async(encode(command), timeout_s, is_read=True))
 
     # ----------------------------------------------------------------------------------------------------- the replica
 
     def fence(self, deadline: float | None) -> View:
         """Wait until the local copy reflects every acknowledged write, and return a view of it."""
-        self._ask(b"", left_of(deadline), is_read=True)
-        return self._locals.get().view
+        self._ask(b"", seconds_until(deadline), is_read=True)
+        return self._process_state.get().view
 
     async def fence_async(self, deadline: float | None) -> View:
         """The asyncio form of `fence`."""
-        await self._ask_async(b"", left_of(deadline), is_read=True)
-        return self._locals.get().view
+        await self._ask_async(b"", seconds_until(deadline), is_read=True)
+        return self._process_state.get().view
 
     async def _refresh(self, leases: int, timeout_s: float) -> None:
         await self._ask_async(b"", timeout_s, is_read=True, leases=leases)
@@ -214,7 +214,7 @@ class InstanceBackend(Backend):
         instance, deadline, states = self.instance, now_s() + self._timeout_s, list[tuple[int, bool, bool]]()
         while not states or not states[-1][2]:
             self.fence(deadline)
-            instance.author.raises_kinds = True
+            instance.author.should_upgrade_format = True
             if (ledger := instance.copy.ledger) is not None:
                 states.append((ledger.kinds, ledger.allows_seamless, is_upgraded(ledger)))
         return states[0][0], states[-1][0], not states[0][1]
@@ -225,15 +225,15 @@ class InstanceMonitor(Monitor[InstanceBackend]):
 
     def diagnosis(self) -> str:
         """Return an explanation to append to timeout errors. It is empty if this process has no instance yet."""
-        return "" if (local := self.backend._locals.if_made()) is None else local.instance.diagnosis()
+        return "" if (local := self.backend._process_state.get_if_created()) is None else local.instance.diagnosis()
 
     def overview(self) -> Overview:
         """Return the instance's status for the admin page. May block briefly to query the table sizes."""
-        return report.overview_of(self.backend._locals.get().instance)
+        return report.build_overview(self.backend._process_state.get().instance)
 
     def metrics(self) -> Sequence[Metric]:
         """Return the instance's metrics without blocking, or an empty sequence if the store is closed."""
-        return () if self.backend._is_closed else report.metrics_of(self.backend.instance)
+        return () if self.backend._is_closed else report.collect_metrics(self.backend.instance)
 
     def count(self) -> int:
         """Return the number of keys, after updating the local copy (which goes stale while idle)."""
@@ -249,8 +249,8 @@ def finish_all() -> None:
     for instance in list(instances()):
         if instance.maintenance.is_busy:
             with contextlib.suppress(Overdue, RuntimeError):
-                background().run(instance.finish, CLOSING_S)
+                background().run(instance.finish, CLOSE_TIMEOUT_S)
 
 
 instances = PerProcess(WeakSet[Instance]).get
-ending.giving_back.append(finish_all)
+ending.release_steps.append(finish_all)

@@ -1,4 +1,4 @@
-"""Pending requests to a PostgreSQL store (`Call`), and the queue that holds them (`Calls`).
+"""Pending requests to a PostgreSQL store (`Call`), and the queue that holds them (`PendingCalls`).
 
 The process's `Instance` serves calls on the background thread, one SQL statement at a time. Writes append a row to the
 log table, and reads use the local copy of the store. A *fence* is a call that only waits until that copy is up to date.
@@ -11,8 +11,8 @@ import math
 import os
 from typing import TYPE_CHECKING
 
-from tenure._api.backend import ANY_OUTCOME
-from tenure._postgresql.requests import lock_request
+from tenure._api.backend import UNKNOWN_OUTCOME_HINT
+from tenure._postgresql.requests import parse_lock_request
 from tenure._postgresql.rows import Status
 from tenure._process.clock import now_s
 from tenure._store import locks
@@ -24,14 +24,16 @@ if TYPE_CHECKING:
     from tenure._postgresql.rows import Answer
     from tenure.errors import TenureError
 
-__all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "Calls", "late_error", "new_id", "too_large"]
+__all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "PendingCalls", "new_id", "timeout_error", "too_large_error"]
 
 MAX_VALUE_BYTES = 32 << 20  # the same limit as in a Raft store
 MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
-FORSAKEN_S = 5.0  # how long an instance keeps trying to cancel an abandoned request
+CANCEL_TIMEOUT_S = 5.0  # how long an instance keeps trying to cancel an abandoned request
 SENT, WITHDRAWN = "sent", "withdrawn"
-PAUSED = "no locks are granted for failover_pause_s after the PostgreSQL primary changes: use a longer timeout"
+FAILOVER_PAUSE_ERROR = (
+    "no locks are granted for failover_pause_s after the PostgreSQL primary changes: use a longer timeout"
+)
 
 
 def new_id() -> int:
@@ -39,16 +41,16 @@ def new_id() -> int:
     return int.from_bytes(os.urandom(8)) >> 1
 
 
-def too_large(size: int) -> TooLarge:
+def too_large_error(size: int) -> TooLarge:
     """Return the error for a request of `size` bytes, which exceeds the limit."""
     message = f"the request ({size} bytes) or the data it would write exceeds the limit of {MAX_VALUE_BYTES} bytes"
     return TooLarge(message, size_bytes=size, limit_bytes=MAX_VALUE_BYTES)
 
 
-def late_error(diagnosis: str, *, is_sent: bool) -> TenureError:
+def timeout_error(diagnosis: str, *, is_sent: bool) -> TenureError:
     """Return the error for a call that timed out: `OutcomeUnknown` if it was sent, else `Timeout`."""
     if is_sent:
-        return OutcomeUnknown(f"the request timed out after it was sent: {ANY_OUTCOME}{diagnosis}")
+        return OutcomeUnknown(f"the request timed out after it was sent: {UNKNOWN_OUTCOME_HINT}{diagnosis}")
     return Timeout(f"the deadline passed, and the call had no effect{diagnosis}")
 
 
@@ -66,28 +68,44 @@ class Call:
         is_fenced: whether a statement sent after the call began has read the log to the end.
         is_in_doubt: whether the request's outcome may be in log rows that are no longer available.
         due_at: when the next statement should be sent for this call.
-        forsaken_at: when the caller stopped waiting.
+        abandoned_at: when the caller stopped waiting.
     """
 
     __slots__ = (
-        "_decision", "_wake", "arrived_ms", "began", "due_at", "forsaken_at", "has_lost", "id", "is_fenced",
-        "is_in_doubt", "is_read", "leases", "lock", "lock_deadline", "outcome", "posted_at", "request", "waits_since",
+        "_send_state",
+        "_wake",
+        "abandoned_at",
+        "arrived_ms",
+        "began",
+        "due_at",
+        "has_lost",
+        "id",
+        "is_fenced",
+        "is_in_doubt",
+        "is_read",
+        "leases",
+        "lock",
+        "lock_deadline",
+        "outcome",
+        "posted_at",
+        "request",
+        "waits_since",
     )  # fmt: skip
 
     def __init__(self, request: bytes, wake: Callable[[], object], *, is_read: bool, leases: int = 0) -> None:
         self.request, self._wake, self.is_read, self.leases = request, wake, is_read, leases
         self.id = new_id() if request else 0
         self.began = now_s()
-        self.lock = lock = lock_request(request)
+        self.lock = lock = parse_lock_request(request)
         is_taking = lock is not None and lock.kind == locks.TAKE
         self.lock_deadline = self.began + lock.timeout_ms / 1000 if lock is not None and is_taking else 0.0
         self.outcome: bytes | TenureError | None = None
         self.is_fenced = self.is_in_doubt = self.has_lost = False
         self.due_at = 0.0
-        self.forsaken_at = self.waits_since = math.inf
+        self.abandoned_at = self.waits_since = math.inf
         self.posted_at = -math.inf
         self.arrived_ms = 1 << 62
-        self._decision: dict[None, str] = {}  # SENT or WITHDRAWN; one atomic `setdefault` decides the race
+        self._send_state: dict[None, str] = {}  # SENT or WITHDRAWN; one atomic `setdefault` decides the race
 
     def is_over(self) -> bool:
         """Whether the call has an outcome."""
@@ -95,25 +113,25 @@ class Call:
 
     def withdraw(self) -> bool:
         """Prevent the request from being sent. Returns False if it may already have reached the database."""
-        return self._decision.setdefault(None, WITHDRAWN) is WITHDRAWN
+        return self._send_state.setdefault(None, WITHDRAWN) is WITHDRAWN
 
     def mark_sent(self) -> bool:
         """Record that the request is about to be sent. Returns False if the caller has withdrawn it."""
-        return self._decision.setdefault(None, SENT) is SENT
+        return self._send_state.setdefault(None, SENT) is SENT
 
     def mark_unsent(self) -> None:
         """Undo `mark_sent`. Only valid if the request has left no trace in the database."""
-        self._decision.clear()
+        self._send_state.clear()
 
     @property
     def is_sent(self) -> bool:
         """Whether the request may have reached the database. If so, its outcome must come from the log (rule 6)."""
-        return self._decision.get(None) is SENT
+        return self._send_state.get(None) is SENT
 
     @property
-    def is_forsaken(self) -> bool:
+    def is_abandoned(self) -> bool:
         """Whether the caller has abandoned the request. The cancellation may still be in progress."""
-        return self.forsaken_at != math.inf
+        return self.abandoned_at != math.inf
 
     def end(self, outcome: bytes | TenureError) -> None:
         """Set the outcome and wake the caller."""
@@ -122,24 +140,25 @@ class Call:
 
     def late(self, diagnosis: str) -> TenureError:
         """Return the timeout error for this call, with `diagnosis` appended to the message."""
-        return late_error(diagnosis, is_sent=self.is_sent and not self.is_over())
+        return timeout_error(diagnosis, is_sent=self.is_sent and not self.is_over())
 
     def error_for(self, status: int) -> TenureError:
         """Return the error for an answer whose `Status` is not DONE."""
         if self.is_in_doubt:
             return OutcomeUnknown(
-                f"the request's result is unknown because part of the log is no longer available: {ANY_OUTCOME}"
+                "the request's result is unknown because part of the log is no longer available: "
+                f"{UNKNOWN_OUTCOME_HINT}"
             )
         if status == Status.TOO_LARGE:
-            return too_large(len(self.request))
+            return too_large_error(len(self.request))
         if status == Status.MALFORMED:
             return InvalidArgument("the request is malformed or not supported")
         if status == Status.NO_MEMORY:
             return Refused("an instance ran out of memory while executing the request: add memory, or delete keys")
-        return Timeout(PAUSED) if status == Status.PAUSED else late_error("", is_sent=False)
+        return Timeout(FAILOVER_PAUSE_ERROR) if status == Status.PAUSED else timeout_error("", is_sent=False)
 
 
-class Calls:
+class PendingCalls:
     """The pending calls of one instance. Background thread only.
 
     Attributes:
@@ -173,7 +192,7 @@ class Calls:
 
         If the request has not been sent, the call ends immediately. Otherwise the next row cancels it.
         """
-        call.forsaken_at, call.due_at = min(call.forsaken_at, now_s()), 0.0
+        call.abandoned_at, call.due_at = min(call.abandoned_at, now_s()), 0.0
         if not call.is_sent and not call.is_over():
             self.end(call, call.late(""))
 
@@ -181,14 +200,14 @@ class Calls:
         """Return the batch of writes for the next row, and the time at which the next statement is due.
 
         The batch includes only the first waiter for each lock. As a side effect, this drops abandoned calls that were
-        never sent, or that could not be cancelled within `FORSAKEN_S`.
+        never sent, or that could not be cancelled within `CANCEL_TIMEOUT_S`.
         """
         now, due_at = now_s(), 0.0 if self.reads else math.inf
         chosen: list[Call] = []
         size, waited_for = 0, set()
         for call in list(self.writes.values()):
-            if call.is_forsaken:
-                if not call.is_sent or now > call.forsaken_at + FORSAKEN_S:
+            if call.is_abandoned:
+                if not call.is_sent or now > call.abandoned_at + CANCEL_TIMEOUT_S:
                     self.end(call, call.late(""))
                     continue
             elif call.lock is not None and now < call.lock_deadline:

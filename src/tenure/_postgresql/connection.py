@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 
-from tenure._postgresql.errors import UNREACHABLE, ServerError, Silence, of_statement, one_line
-from tenure._postgresql.naps import Nap
+from tenure._postgresql.errors import UNREACHABLE_HINT, ServerError, Silence, one_line, statement_error
+from tenure._postgresql.naps import InterruptibleSleep
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Connection"]
 
-CONNECTING_S = 30.0  # added to libpq's timeout, to allow for several hosts, DNS, or the user's connect function
+CONNECT_TIMEOUT_S = 30.0  # added to libpq's timeout, to allow for several hosts, DNS, or the user's connect function
 TUPLES, FAILED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR)
 
 
@@ -34,13 +34,13 @@ class Connection:
     """A non-blocking libpq connection, bound to the event loop that created it. Failures raise `ServerError`.
 
     Attributes:
-        made_at: the `now_s` time at which the connection was opened.
+        connected_at: the `now_s` time at which the connection was opened.
         reached: the server's name, numeric address and port.
         is_open: False once either side has closed the connection, even between statements.
     """
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:
-        self.made_at = now_s()
+        self.connected_at = now_s()
         self.is_open = True
         self._connection = connection
         self.reached = (connection.info.host, connection.info.hostaddr, str(connection.info.port))
@@ -48,15 +48,15 @@ class Connection:
         self._pq.nonblocking = 1
         self._socket = self._pq.socket
         self._loop = asyncio.get_running_loop()
-        self._nap = Nap()
+        self._sleep = InterruptibleSleep()
         self._is_busy = False
-        self._loop.add_reader(self._socket, self._notice)
-        this_process().let_go_in_children(self, self._socket, close_copy)
+        self._loop.add_reader(self._socket, self._on_socket_ready)
+        this_process().let_go_in_children(self, self._socket, close_inherited_socket)
 
     @classmethod
     async def to(cls, address: Address, factor: int, *, is_brief: bool = False) -> Connection:
         """Connect in another thread, since name resolution blocks. See `Address.connect` for the arguments."""
-        limit_s, is_awaited = CONNECTING_S + 2 * address.connect_timeout_s(factor), True
+        limit_s, is_awaited = CONNECT_TIMEOUT_S + 2 * address.connect_timeout_s(factor), True
 
         def connect() -> psycopg.Connection[Any]:
             connection = address.connect(factor, is_brief=is_brief)
@@ -68,7 +68,7 @@ class Connection:
             async with asyncio.timeout(limit_s):
                 return cls(await background().aside(connect))
         except TimeoutError:
-            raise Silence(f"could not connect within {limit_s:g} s: {UNREACHABLE}") from None
+            raise Silence(f"could not connect within {limit_s:g} s: {UNREACHABLE_HINT}") from None
         except RuntimeError as error:
             raise ServerError(
                 f"could not start a thread to connect ({error}): raise the process's thread or memory limit"
@@ -80,7 +80,7 @@ class Connection:
         """Close the connection. Calling this again is harmless."""
         if self.is_open:
             self.is_open = False
-            self._nap.close()
+            self._sleep.close()
             self._loop.remove_reader(self._socket)
             self._connection.close()
 
@@ -91,31 +91,31 @@ class Connection:
 
     def refuse(self, address: Address) -> None:
         """Close the connection, and make the next attempt start with a different host."""
-        address.begin_at(self.reached, skip=1)
+        address.rotate_hosts(self.reached, skip=1)
         self.close()
 
     async def run(self, text: bytes, silence_s: float) -> PGresult | None:
         """Run SQL and return the last result set, if any. Raises `Silence` if nothing arrives for `silence_s`."""
         self._is_busy = True
         try:
-            rows, failure = await self._results(text, silence_s)
+            rows, failure = await self._run_query(text, silence_s)
         except BaseException as error:
             self.close()
             if isinstance(error, psycopg.Error):
-                raise ServerError(f"the connection was lost ({one_line(str(error))}): {UNREACHABLE}") from None
+                raise ServerError(f"the connection was lost ({one_line(str(error))}): {UNREACHABLE_HINT}") from None
             raise
         self._is_busy = False
         if self._pq.status != ConnStatus.OK:
             self.close()
         if failure is not None:
-            raise server_error_of(failure, is_open=self.is_open)
+            raise parse_server_error(failure, is_open=self.is_open)
         return rows
 
-    async def _results(self, text: bytes, silence_s: float) -> tuple[PGresult | None, PGresult | None]:
+    async def _run_query(self, text: bytes, silence_s: float) -> tuple[PGresult | None, PGresult | None]:
         pq, rows, failure = self._pq, None, None
         pq.send_query(text)
         while pq.flush():
-            self._loop.add_writer(self._socket, self._notice)
+            self._loop.add_writer(self._socket, self._on_socket_ready)
             try:
                 await self._wait(silence_s)
             finally:
@@ -131,29 +131,29 @@ class Connection:
                 failure = failure or result
 
     async def _wait(self, silence_s: float) -> None:
-        if not await self._nap.take(silence_s):
-            raise Silence(f"the server has not responded for {silence_s:.0f} s: {UNREACHABLE}")
+        if not await self._sleep.take(silence_s):
+            raise Silence(f"the server has not responded for {silence_s:.0f} s: {UNREACHABLE_HINT}")
         self._pq.consume_input()
 
-    def _notice(self) -> None:
-        if not self._nap.end() and not self._is_busy:
+    def _on_socket_ready(self) -> None:
+        if not self._sleep.end() and not self._is_busy:
             try:
                 self._pq.consume_input()
             except psycopg.Error:
                 self.close()
 
 
-def server_error_of(failure: PGresult, *, is_open: bool) -> ServerError:
+def parse_server_error(failure: PGresult, *, is_open: bool) -> ServerError:
     state, severity, text = (
         (failure.error_field(field) or b"").decode(errors="replace")
         for field in (DiagnosticField.SQLSTATE, DiagnosticField.SEVERITY_NONLOCALIZED, DiagnosticField.MESSAGE_PRIMARY)
     )
     if not state:
         return ServerError(f"the connection was lost ({one_line(failure.error_message.decode(errors='replace'))})")
-    return of_statement(state, text, is_rolled_back=is_open and severity == "ERROR")
+    return statement_error(state, text, is_rolled_back=is_open and severity == "ERROR")
 
 
-def close_copy(connection: Connection, is_intact: bool) -> None:
+def close_inherited_socket(connection: Connection, is_intact: bool) -> None:
     """Close a forked child's copy of the socket, without ending the parent's session."""
     if connection.is_open and is_intact:
         os.close(connection._socket)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from tenure._postgresql.calls import MAX_VALUE_BYTES
 from tenure._postgresql.leases import Leases
 from tenure._postgresql.ledger import Ledger
-from tenure._postgresql.rows import Row, Unknown, chained
+from tenure._postgresql.rows import Row, Unknown, chain_hash
 from tenure._store.driver import Driver
 from tenure._store.machine import KeyValueMachine
 
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Copy"]
 
-REMEMBERED = 20_000  # how many ids of answered requests are kept
-ROW_BYTES = 100  # the storage overhead of a row
+MAX_ANSWERED_IDS = 20_000  # how many ids of answered requests are kept
+ROW_OVERHEAD_BYTES = 100  # the storage overhead of a row
 
 
 class Copy:
@@ -48,14 +48,14 @@ class Copy:
         self.ledger: Ledger | None = None
         self.left: Ledger | None = None
         self.leases = Leases(prefixes)
-        self._was_cut = False  # whether the last `drop` was caused by log trimming rather than data loss
+        self._was_trimmed = False  # whether the last `drop` was caused by log trimming rather than data loss
         self._answered: collections.OrderedDict[int, int] = collections.OrderedDict()  # request id -> row number
-        self._seen_after = 0  # `_answered` is complete for all rows after this row number
+        self._answered_complete_after = 0  # `_answered` is complete for all rows after this row number
 
     async def load(self, number: int, row_hash: bytes, summary: bytes, pieces: AsyncIterable[bytes] | None) -> None:
         """Load the snapshot taken at row `number`. `summary` is the encoded ledger, which is empty for a new store."""
         ledger = Ledger(number, row_hash, Row.decode(summary) if summary else Row(0, 0, 0))
-        left = self.left if self._was_cut else None
+        left = self.left if self._was_trimmed else None
         is_later = left is not None and left.epoch.is_continued_by(ledger.epoch) and left.number < number
         is_direct = is_later or self.shown.version == 0
         self.driver = driver = self.shown if is_direct else Driver(KeyValueMachine(), MAX_VALUE_BYTES)
@@ -71,7 +71,7 @@ class Copy:
         self._begin(ledger)
 
     def _begin(self, ledger: Ledger) -> None:
-        self.ledger, self._seen_after = ledger, ledger.number
+        self.ledger, self._answered_complete_after = ledger, ledger.number
         self._answered.clear()
         self.leases.begin(ledger)
 
@@ -80,7 +80,7 @@ class Copy:
 
         `is_lost` is true if the database lost that row, and false if the row was trimmed from the start of the log.
         """
-        self._was_cut = self.driver is self.shown and not is_lost
+        self._was_trimmed = self.driver is self.shown and not is_lost
         self.left = self.left or self.ledger
         self.ledger, self.driver = None, self.shown
         self.doubt()
@@ -107,21 +107,21 @@ class Copy:
                 self.driver.apply(row.effects)
         except ValueError as error:
             raise Unknown(str(error)) from None
-        ledger.add(row, chained(ledger.hash, body), len(body) + ROW_BYTES)
+        ledger.add(row, chain_hash(ledger.hash, body), len(body) + ROW_OVERHEAD_BYTES)
         self.leases.note(row)
         for request in row.answers:
             self._answered[request] = ledger.number
-        while len(self._answered) > REMEMBERED:
-            self._seen_after = self._answered.popitem(last=False)[1]
+        while len(self._answered) > MAX_ANSWERED_IDS:
+            self._answered_complete_after = self._answered.popitem(last=False)[1]
         return row
 
     @property
-    def has_gone_back(self) -> bool:
+    def has_lost_rows(self) -> bool:
         """Whether the database lost rows, and no new epoch has yet raised the version above what readers saw."""
         return (
             self.driver is not self.shown
             and self.ledger is not None
-            and self.ledger.epoch.unbroken_from <= self.shown.version
+            and self.ledger.epoch.continuous_from <= self.shown.version
         )
 
     async def show(self) -> None:
@@ -145,6 +145,6 @@ class Copy:
         The request must be from the current epoch, unexpired, and known to be unanswered.
         """
         assert self.ledger is not None
-        is_open = post.id not in self._answered and post.after >= self._seen_after
+        is_open = post.id not in self._answered and post.after >= self._answered_complete_after
         epoch = self.ledger.epoch
-        return is_open and epoch.unbroken_from <= post.epoch <= epoch.version and now_ms <= post.ends_ms
+        return is_open and epoch.continuous_from <= post.epoch <= epoch.version and now_ms <= post.ends_ms

@@ -14,52 +14,52 @@ if TYPE_CHECKING:
     from tenure.errors import TenureError
 
 __all__ = [
-    "BUSY",
-    "CANCELLED",
-    "MISSING",
-    "NO_FUNCTION",
-    "NO_KEY",
+    "LOCK_NOT_AVAILABLE",
+    "MISSING_OBJECT_STATES",
+    "NO_PRIMARY_KEY_ERROR",
+    "QUERY_CANCELED",
     "READ_ONLY",
-    "STANDBY",
+    "STANDBY_ERROR",
+    "UNDEFINED_FUNCTION",
     "ServerError",
     "Silence",
-    "lacking_features",
-    "of_connecting",
-    "of_statement",
-    "unsupported",
+    "connection_error",
+    "statement_error",
+    "translate_unsupported",
+    "unsupported_server_error",
 ]
 
-BUSY = "55P03"  # lock_not_available
-CANCELLED = "57014"  # query_canceled, for example by statement_timeout
+LOCK_NOT_AVAILABLE = "55P03"  # lock_not_available
+QUERY_CANCELED = "57014"  # query_canceled, for example by statement_timeout
 READ_ONLY = "25006"
-NO_KEY = "the store's tables have no primary key: if a restore is in progress, wait for it to finish"
-NO_FUNCTION = "42883"
-MISSING = {"3F000", "42P01", NO_FUNCTION}  # no such schema, table or function
-UNSUPPORTED = {"0A000", "42703", "42704"}  # no such feature, column, type or setting
-STANDBY = (
+NO_PRIMARY_KEY_ERROR = "the store's tables have no primary key: if a restore is in progress, wait for it to finish"
+UNDEFINED_FUNCTION = "42883"
+MISSING_OBJECT_STATES = {"3F000", "42P01", UNDEFINED_FUNCTION}  # no such schema, table or function
+UNSUPPORTED_STATES = {"0A000", "42703", "42704"}  # no such feature, column, type or setting
+STANDBY_ERROR = (
     "the server is a standby: use the address of the primary. A logical subscriber counts as a standby until its "
     "subscription is dropped"
 )
-UNREACHABLE = "check that the server is running and reachable from this machine"
-GRANT = (
+UNREACHABLE_HINT = "check that the server is running and reachable from this machine"
+GRANT_HINT = (
     "have the schema's owner run the SQL printed by `tenure postgresql schema --role ROLE`; "
     "every database user that opens the store must be a member of ROLE"
 )
 
-REFUSED_LOGIN = re.compile(
+LOGIN_REFUSED_PATTERN = re.compile(
     r"authentication failed|no password supplied|role .* (does not exist|is not permitted)|no such user"
 )
-REFUSED_ACCESS = re.compile(r"no pg_hba\.conf entry|pg_hba\.conf rejects|permission denied for database")
-NO_DATABASE = re.compile(r"database .* does not exist|no such database")
-WRONG_OPTION = re.compile(
+ACCESS_DENIED_PATTERN = re.compile(r"no pg_hba\.conf entry|pg_hba\.conf rejects|permission denied for database")
+NO_DATABASE_PATTERN = re.compile(r"database .* does not exist|no such database")
+INVALID_OPTION_PATTERN = re.compile(
     r"invalid [\w ]*value|bad value for|could not match \d+|unrecognized configuration parameter|definition of service"
     r"|invalid command-line argument|unsupported startup parameter"
 )
-WRONG_TLS = re.compile(
+TLS_ERROR_PATTERN = re.compile(
     r"server does not support SSL|certificate file .* does not exist|could not (read|load) .*(certificate|key) file"
     r"|certificate verify failed|does not match host name|private key file .* has group or world access"
 )
-WRONG_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # SQLSTATEs for an invalid setting in `options`
+INVALID_OPTION_STATES = {"42704", "42601", "22023", "55P02"}  # SQLSTATEs for an invalid setting in `options`
 
 
 class ServerError(Exception):
@@ -101,34 +101,34 @@ def one_line(text: str) -> str:
     return " ".join(text.strip().partition("\n")[0].split()).removesuffix(".")
 
 
-def of_connecting(text: str, state: str = "") -> ServerError:
+def connection_error(text: str, state: str = "") -> ServerError:
     """Convert libpq's message about a failed connection attempt to a `ServerError`.
 
     The server's part of the message may be in any language, so also pass the SQLSTATE (`state`) when available.
     """
     detail = one_line(text).removeprefix("connection failed: ")
-    if REFUSED_ACCESS.search(text) or state == "42501":
+    if ACCESS_DENIED_PATTERN.search(text) or state == "42501":
         return ServerError(
             f"the login was refused ({detail}): allow this role to connect from this machine", Unauthorized
         )
-    if REFUSED_LOGIN.search(text) or state.startswith("28"):
+    if LOGIN_REFUSED_PATTERN.search(text) or state.startswith("28"):
         return ServerError(f"the login was refused ({detail}): correct the user or the password", Unauthorized)
-    if NO_DATABASE.search(text) or state == "3D000":
+    if NO_DATABASE_PATTERN.search(text) or state == "3D000":
         return ServerError(f"the database is missing ({detail}): create it, or correct its name", InvalidArgument)
-    if WRONG_OPTION.search(text) or state in WRONG_OPTION_STATES:
-        return wrong_option(detail)
-    if WRONG_TLS.search(text):
+    if INVALID_OPTION_PATTERN.search(text) or state in INVALID_OPTION_STATES:
+        return invalid_option_error(detail)
+    if TLS_ERROR_PATTERN.search(text):
         return ServerError(
             f"TLS cannot be used as configured ({detail}): correct sslmode or the certificates", InvalidArgument
         )
     if "too many" in text or "connection slots" in text or "no more connections" in text or state == "53300":
         return ServerError(f"the server has no free connections ({detail}): use shared=True or a connection pooler")
     if "hot standby mode" in text:
-        return ServerError(STANDBY, is_standby=True)
-    return ServerError(f"the server cannot be reached ({detail}): {UNREACHABLE}")
+        return ServerError(STANDBY_ERROR, is_standby=True)
+    return ServerError(f"the server cannot be reached ({detail}): {UNREACHABLE_HINT}")
 
 
-def wrong_option(detail: str) -> ServerError:
+def invalid_option_error(detail: str) -> ServerError:
     """Return the error for an invalid connection parameter. `detail` is libpq's or the server's message."""
     return ServerError(
         f"a connection parameter is invalid ({detail}): correct the URL or the PG* environment variables",
@@ -136,13 +136,13 @@ def wrong_option(detail: str) -> ServerError:
     )
 
 
-def unsupported(lack: str, state: str | None = None) -> ServerError:
+def unsupported_server_error(lack: str, state: str | None = None) -> ServerError:
     """Return the error for a server that lacks a feature the store needs."""
     return ServerError(f"the server is not supported ({lack}): use PostgreSQL 12 or later", InvalidArgument, state)
 
 
 @contextlib.contextmanager
-def lacking_features(states: Container[str | None]) -> Iterator[None]:
+def translate_unsupported(states: Container[str | None]) -> Iterator[None]:
     """Convert errors whose SQLSTATE is in `states` to an "unsupported server" error.
 
     Use this only around statements that do not depend on the store's schema.
@@ -152,10 +152,10 @@ def lacking_features(states: Container[str | None]) -> Iterator[None]:
     except ServerError as error:
         if error.state not in states:
             raise
-        raise unsupported(str(error).partition("(")[2].rpartition(")")[0], error.state) from None
+        raise unsupported_server_error(str(error).partition("(")[2].rpartition(")")[0], error.state) from None
 
 
-def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
+def statement_error(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     """Return the error for a statement that failed with the SQLSTATE `state` and the message `text`.
 
     Connection poolers report errors with SQLSTATE class 08. After such an error, the statement's outcome is unknown.
@@ -164,23 +164,23 @@ def of_statement(state: str, text: str, *, is_rolled_back: bool) -> ServerError:
     if state == "53100":
         return ServerError(f"the server's disk is full ({detail}): free up disk space", DiskFull, known_state)
     if state == "42501":
-        return ServerError(f"a required permission is missing ({detail}): {GRANT}", Unauthorized, known_state)
+        return ServerError(f"a required permission is missing ({detail}): {GRANT_HINT}", Unauthorized, known_state)
     if state == READ_ONLY:
         remedy = "after a switchover, point the address at the new primary; otherwise make the database writable"
         return ServerError(f"the database is read-only ({detail}): {remedy}", Refused, known_state)
-    if state == BUSY:
+    if state == LOCK_NOT_AVAILABLE:
         text = "another instance's write is slow to commit, or the tables are locked"
         return ServerError(f"{text}: check the server's disk, its standbys and pg_locks", None, known_state)
-    if state == CANCELLED:
+    if state == QUERY_CANCELED:
         return Silence(f"a statement took too long ({detail}): check the server's load and pg_locks", None, known_state)
-    if state in UNSUPPORTED:
-        return unsupported(detail, known_state)
+    if state in UNSUPPORTED_STATES:
+        return unsupported_server_error(detail, known_state)
     if state == "42P10":  # no unique index fits an ON CONFLICT clause
-        return ServerError(NO_KEY, None, known_state)
-    if state in MISSING:
+        return ServerError(NO_PRIMARY_KEY_ERROR, None, known_state)
+    if state in MISSING_OBJECT_STATES:
         remedy = "restore it, or restart this process to create an empty store"
         return ServerError(f"the store's schema has disappeared ({detail}): {remedy}", None, known_state)
     # A pooler only logs in to the server at the first statement, so login errors can surface here.
-    if NO_DATABASE.search(text) or REFUSED_LOGIN.search(text) or state.startswith(("28", "3D")):
-        return of_connecting(text, state)
+    if NO_DATABASE_PATTERN.search(text) or LOGIN_REFUSED_PATTERN.search(text) or state.startswith(("28", "3D")):
+        return connection_error(text, state)
     return ServerError(f"a statement failed on the server ({detail}): check the PostgreSQL log", None, known_state)

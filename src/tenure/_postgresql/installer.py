@@ -9,7 +9,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from tenure._api import problems
-from tenure._postgresql.errors import NO_KEY, STANDBY, ServerError
+from tenure._postgresql.errors import NO_PRIMARY_KEY_ERROR, STANDBY_ERROR, ServerError
 from tenure._process.fork_gate import get_logger
 from tenure.errors import InvalidArgument
 
@@ -17,19 +17,23 @@ if TYPE_CHECKING:
     from tenure._postgresql.address import Address
     from tenure._postgresql.tables import Findings, Tables
 
-__all__ = ["CREATED", "Installer"]
+__all__ = ["CREATED_WARNING", "Installer"]
 
 logger = get_logger("tenure.postgresql")
 
-CREATED = "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
-FORBIDDEN = "the store does not exist and create=False is set: restore it, or run the SQL printed by `{}`"
-GONE = "the store's schema has disappeared: restore it, or restart this process to create an empty store"
-EMPTY = (
+CREATED_WARNING = (
+    "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
+)
+CREATE_DISABLED_ERROR = "the store does not exist and create=False is set: restore it, or run the SQL printed by `{}`"
+SCHEMA_GONE_ERROR = "the store's schema has disappeared: restore it, or restart this process to create an empty store"
+EMPTY_TABLES_ERROR = (
     "the store's tables are empty: if a restore is in progress, wait for it to finish; "
     "otherwise run the SQL printed by `{}`"
 )
-RENAMED = "its schema was renamed, but its functions still use the old name: have its owner run the SQL printed by `{}`"
-OUTDATED = (
+SCHEMA_RENAMED_ERROR = (
+    "its schema was renamed, but its functions still use the old name: have its owner run the SQL printed by `{}`"
+)
+OUTDATED_WARNING = (
     "%s uses SQL functions from an earlier release, which can issue a lock token twice after a restore. "
     "Have its owner run the SQL printed by `%s`; you do not need to stop the application%s"
 )
@@ -48,29 +52,29 @@ class Installer:
         self.is_writable = self.is_read_only = False
         self._tables, self._address = tables, address
         self._command = f"tenure postgresql schema --name {address.name}"
-        self._checked = 0  # the number of the last connection that passed the check
+        self._checked_connection = 0  # the number of the last connection that passed the check
         self._has_seen_store = self._has_warned = False
 
     @property
     def is_due(self) -> bool:
         """Whether the current connection still needs to be checked."""
-        return self._checked != self._tables.session.connections
+        return self._checked_connection != self._tables.session.connections
 
     def doubt(self) -> None:
         """Mark the current connection as unchecked, so that `is_due` is true."""
-        self._checked = 0
+        self._checked_connection = 0
 
-    async def vet(self, tables: Tables) -> Findings:
+    async def check_server(self, tables: Tables) -> Findings:
         """Check that `tables` is connected to a primary on which the store exists or can be created. Read-only."""
         findings = await tables.inspect()
         if findings.is_standby:
-            raise ServerError(STANDBY, is_standby=True)
+            raise ServerError(STANDBY_ERROR, is_standby=True)
         if findings.exists and not findings.has_key:
-            raise ServerError(NO_KEY)
+            raise ServerError(NO_PRIMARY_KEY_ERROR)
         if not findings.exists and self._has_seen_store:
-            raise ServerError(GONE)
+            raise ServerError(SCHEMA_GONE_ERROR)
         if findings.is_renamed and not (findings.is_owner and findings.is_writable):
-            raise ServerError(RENAMED.format(self._command), InvalidArgument)
+            raise ServerError(SCHEMA_RENAMED_ERROR.format(self._command), InvalidArgument)
         return findings
 
     async def check(self, *, is_new_server: bool) -> None:
@@ -81,7 +85,7 @@ class Installer:
         self.doubt()
         number = self._tables.session.connections
         try:
-            findings = await self.vet(self._tables)
+            findings = await self.check_server(self._tables)
         except ServerError as error:
             if error.is_standby:
                 self._tables.session.refuse()
@@ -98,7 +102,7 @@ class Installer:
             await self._add_marker()
         if findings.is_outdated:
             await self._upgrade(findings)
-        self._checked, self._has_seen_store, self.is_writable = number, True, findings.is_writable
+        self._checked_connection, self._has_seen_store, self.is_writable = number, True, findings.is_writable
         self.is_read_only = findings.is_read_only
 
     def note_append(self) -> None:
@@ -107,15 +111,15 @@ class Installer:
 
     async def _create(self, *, exists: bool) -> Findings:
         if self._has_seen_store:
-            raise ServerError(EMPTY.format(self._command))
+            raise ServerError(EMPTY_TABLES_ERROR.format(self._command))
         if not self._may_create:
-            raise ServerError(FORBIDDEN.format(self._command), InvalidArgument)
+            raise ServerError(CREATE_DISABLED_ERROR.format(self._command), InvalidArgument)
         if exists and not await self._tables.is_unused():  # new rows would make a data-only restore fail
-            raise ServerError(EMPTY.format(self._command))
+            raise ServerError(EMPTY_TABLES_ERROR.format(self._command))
         await self._tables.install()
         if not (await self._tables.contents())[0]:  # the log has rows, but there is no snapshot
-            raise ServerError(EMPTY.format(self._command))
-        problems.log(logger, logging.WARNING, CREATED, self._address, self._address.schema)
+            raise ServerError(EMPTY_TABLES_ERROR.format(self._command))
+        problems.log(logger, logging.WARNING, CREATED_WARNING, self._address, self._address.schema)
         return await self._tables.inspect()
 
     async def _add_marker(self) -> None:
@@ -147,4 +151,4 @@ class Installer:
                 return
         if not self._has_warned:
             self._has_warned = True
-            problems.log(logger, logging.WARNING, OUTDATED, self._address, self._command, cause)
+            problems.log(logger, logging.WARNING, OUTDATED_WARNING, self._address, self._command, cause)

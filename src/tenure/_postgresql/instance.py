@@ -18,17 +18,17 @@ import math
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api import problems
-from tenure._api.backend import ANY_OUTCOME
+from tenure._api.backend import UNKNOWN_OUTCOME_HINT
 from tenure._postgresql import clock
-from tenure._postgresql.author import Author, chance
-from tenure._postgresql.calls import Calls, new_id
+from tenure._postgresql.author import Author, system_random
+from tenure._postgresql.calls import PendingCalls, new_id
 from tenure._postgresql.copy import Copy
-from tenure._postgresql.errors import MISSING, READ_ONLY, STANDBY, ServerError
+from tenure._postgresql.errors import MISSING_OBJECT_STATES, READ_ONLY, STANDBY_ERROR, ServerError
 from tenure._postgresql.installer import Installer
 from tenure._postgresql.maintenance import Maintenance
-from tenure._postgresql.naps import Nap
-from tenure._postgresql.rows import FORMAT, Unknown
-from tenure._postgresql.servers import Servers
+from tenure._postgresql.naps import InterruptibleSleep
+from tenure._postgresql.rows import ROW_FORMAT_VERSION, Unknown
+from tenure._postgresql.servers import ServerTracker
 from tenure._postgresql.switchover import Switchover, check_continuation
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
@@ -53,17 +53,17 @@ logger = get_logger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0
 BACK_OFF_S = 0.2  # delay after the server rejects an append
-DUTY_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; longer than `LAST_RETRY_S` to give reads a turn
-ABSENCE_S = 30.0  # after this long without a reply, we may have missed a switchover and a switch back (rule 28)
-NO_EPOCH = (
+MAINTENANCE_BACK_OFF_S = 2.0  # delay after a rejected maintenance row; longer than `LAST_RETRY_S` to give reads a turn
+MAX_SILENCE_S = 30.0  # after this long without a reply, we may have missed a switchover and a switch back (rule 28)
+NO_EPOCH_ERROR = (
     "the server is rejecting writes, and its log lacks rows that this instance has already seen: "
     "point the address at the primary, make the server writable, or restart this process"
 )
-LEASE_WAIT = (
+LEASE_WAIT_MESSAGE = (
     "a write waits 1.1 s if its key has a read_mostly prefix, or if the database server has just changed: "
     "use a timeout of 2 s or more"
 )
-REMEMBERED_S = 1.0  # timeout messages mention an error for this long, even if the server has recovered
+RECENT_ERROR_S = 1.0  # timeout messages mention an error for this long, even if the server has recovered
 
 
 class Terms(NamedTuple):
@@ -92,10 +92,10 @@ class Instance:
         self.here = this_process().here
         self.terms = terms
         self.copy = Copy(machine, terms.prefixes)
-        self.tables = Tables(terms.address, self._vet)
+        self.tables = Tables(terms.address, self._check_new_connection)
         self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
         self.maintenance = Maintenance(self.tables)
-        self.calls = Calls()
+        self.calls = PendingCalls()
         self.last_error: ServerError | None = None
         self.counts = collections.Counter[str]()
         self.on_change: Callable[[], object] | None = None
@@ -103,17 +103,17 @@ class Instance:
         self.index = self.copy_bytes = 0
         self._time = clock.GroupTime()
         self.author = Author(self.copy, self.calls, self._time, self.maintenance)
-        self.servers = Servers()
-        self._switchover = Switchover(lambda: self.tables.move_to_writable(self._vet_successor))
+        self.servers = ServerTracker()
+        self._switchover = Switchover(lambda: self.tables.move_to_writable(self._check_successor))
         self._lost_row: int | None = None  # the number of a row that the database lost, to report after reloading
         self._id = new_id()
         self._has_reached_end = False  # whether this connection has read to the end of the log
         self._end: Callable[[], TenureError] | None = None  # set on stop; creates the error for later calls
-        self._noted_error: tuple[float, str] = (-math.inf, "")
+        self._recent_error: tuple[float, str] = (-math.inf, "")
         self._failures = 0  # consecutive failures
-        self._retry_at = self._append_at = self._duty_at = 0.0
+        self._retry_at = self._append_at = self._housekeeping_at = 0.0
         self._task: asyncio.Task[None] | None = None
-        self._nap = Nap()
+        self._sleep = InterruptibleSleep()
 
     def add(self, call: Call) -> None:
         """Queue a call, and wake the task that serves it."""
@@ -143,11 +143,11 @@ class Instance:
 
     def diagnosis(self) -> str:
         """Return an error message suffix that explains why calls are timing out."""
-        noted_at, text = self._noted_error
-        if self.last_error is None and now_s() > noted_at + REMEMBERED_S:
+        noted_at, text = self._recent_error
+        if self.last_error is None and now_s() > noted_at + RECENT_ERROR_S:
             ledger = self.copy.ledger
             if ledger is not None and not all(record.is_leased for record in dict(ledger.prefixes).values()):
-                text = LEASE_WAIT
+                text = LEASE_WAIT_MESSAGE
             else:
                 text = (
                     "the server is slow or not responding"
@@ -176,7 +176,7 @@ class Instance:
         self.copy.doubt()
         self.maintenance.give_up()
         for call in [*self.calls.reads, *self.calls.writes.values()]:
-            self.calls.end(call, OutcomeUnknown(f"{error()}: {ANY_OUTCOME}") if call.is_sent else error())
+            self.calls.end(call, OutcomeUnknown(f"{error()}: {UNKNOWN_OUTCOME_HINT}") if call.is_sent else error())
 
     # -------------------------------------------------------------------------------------------------------- the task
 
@@ -184,7 +184,7 @@ class Instance:
         if self._task is None and self._end is None:
             self._task = background().spawn(self._serve())
         else:
-            self._nap.end()
+            self._sleep.end()
 
     async def _serve(self) -> None:
         try:
@@ -196,10 +196,10 @@ class Instance:
                     return
                 if self.copy.shown.tidy():
                     pause_s = 0
-                await self._nap.take(pause_s)
+                await self._sleep.take(pause_s)
         finally:
             self._task = None
-            self._nap.close()
+            self._sleep.close()
             self._switchover.cancel()
             self.tables.session.disconnect()
 
@@ -216,23 +216,25 @@ class Instance:
             address = str(self.terms.address)
             message = f"{address} contains {unknown}, which this release of tenure cannot read: upgrade this instance"
             problems.log(logger, logging.ERROR, "%s", message)
-            self._stop(lambda: NewerFormat(message, path=address, found=FORMAT + 1, supported=FORMAT))
+            self._stop(
+                lambda: NewerFormat(message, path=address, found=ROW_FORMAT_VERSION + 1, supported=ROW_FORMAT_VERSION)
+            )
         return 0.0
 
     def _note(self, error: ServerError) -> None:
         self.counts["failures"] += 1
-        if str(error) != self._noted_error[1] or (self.last_error is None and now_s() > self._noted_error[0] + 60):
+        if str(error) != self._recent_error[1] or (self.last_error is None and now_s() > self._recent_error[0] + 60):
             problems.log(logger, logging.WARNING, "%s: %s", self.terms.address, error)
-        self.last_error, self._noted_error = error.with_traceback(None), (now_s(), str(error))
+        self.last_error, self._recent_error = error.with_traceback(None), (now_s(), str(error))
         self._has_reached_end = False
-        if error.state in MISSING:
+        if error.state in MISSING_OBJECT_STATES:
             self.installer.doubt()
         elif error.state == READ_ONLY:  # for example, after a switchover
-            self.tables.session.renew_soon()
+            self.tables.session.reconnect_soon()
             self.author.arrived_ms = 0
         self._retry_at = now_s() + min(
             FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S
-        ) * chance.uniform(0.5, 1)
+        ) * system_random.uniform(0.5, 1)
         self._failures += 1
 
     async def _step(self) -> float:
@@ -247,7 +249,7 @@ class Instance:
             return 0.0
         offer = None
         if self._has_reached_end and self._time.is_known:
-            offer = self._offer(writes)
+            offer = self._build_offer(writes)
             if writes and offer is None:
                 due_at = self.calls.front()[1]
         if is_due := offer is not None or due_at <= now_s():
@@ -257,8 +259,8 @@ class Instance:
             return 0.0
         return 0.0 if is_due else due_at
 
-    def _offer(self, own: list[Call]) -> Offer | None:
-        if not own and not self._may_write_unasked():
+    def _build_offer(self, own: list[Call]) -> Offer | None:
+        if not own and not self._may_write_housekeeping():
             return None
         if now_s() < self._append_at:
             for call in own:
@@ -272,13 +274,13 @@ class Instance:
             )
         return self.author.offer(own)
 
-    def _may_write_unasked(self) -> bool:
+    def _may_write_housekeeping(self) -> bool:
         """Whether the instance may append a housekeeping row (for an epoch, lease or expiry) without a request."""
-        return self.installer.is_writable and now_s() >= self._duty_at
+        return self.installer.is_writable and now_s() >= self._housekeeping_at
 
     def _needs_epoch(self) -> bool:
         assert self.copy.ledger is not None
-        return self.copy.ledger.epoch.server[:2] != self.servers.present[:2] or self.copy.has_gone_back
+        return self.copy.ledger.epoch.server[:2] != self.servers.present[:2] or self.copy.has_lost_rows
 
     # --------------------------------------------------------------------------------------------------------- loading
 
@@ -287,7 +289,7 @@ class Instance:
         self._has_reached_end = False
         if not self.tables.session.usable_for_s():
             await self.tables.session.connect()
-            if now_s() > self.confirmed_at + ABSENCE_S:
+            if now_s() > self.confirmed_at + MAX_SILENCE_S:
                 self.author.arrived_ms = 0
         if self.copy.ledger is not None and self.installer.is_due:
             await self.installer.check(is_new_server=False)
@@ -296,28 +298,30 @@ class Instance:
         if self.copy.ledger is not None:
             return
         snapshot = await self.tables.newest_snapshot()
-        await self.copy.load(*snapshot[:2], snapshot.summary, self._pieces(snapshot) if snapshot.pieces else None)
+        await self.copy.load(
+            *snapshot[:2], snapshot.summary, self._snapshot_chunks(snapshot) if snapshot.pieces else None
+        )
         self._time.forget()
         self.counts["loads"] += 1
 
-    async def _pieces(self, snapshot: Snapshot) -> AsyncIterator[bytes]:
+    async def _snapshot_chunks(self, snapshot: Snapshot) -> AsyncIterator[bytes]:
         for number in range(snapshot.pieces):
             yield await self.tables.piece(snapshot, number)
             self.counts["pieces"] += 1
 
-    async def _vet(self, tables: Tables) -> None:
+    async def _check_new_connection(self, tables: Tables) -> None:
         """Raise `ServerError` unless a new connection can safely replace the current one. Read-only (rule 26)."""
-        if (findings := await self.installer.vet(tables)).exists and not findings.is_renamed:
+        if (findings := await self.installer.check_server(tables)).exists and not findings.is_renamed:
             with contextlib.suppress(Unknown):  # reported later, once the connection is in use
                 await self.servers.check(tables, await tables.server(), self.copy.left or self.copy.ledger)
 
-    async def _vet_successor(self, tables: Tables) -> None:
+    async def _check_successor(self, tables: Tables) -> None:
         """Raise `ServerError` unless a writable host can safely replace the current read-only one (rule 29)."""
-        if (await self.installer.vet(tables)).is_renamed:
+        if (await self.installer.check_server(tables)).is_renamed:
             raise ServerError("its schema was renamed, so it is a different store")
         await check_continuation(tables, self.servers.present, self.copy.ledger)
 
-    async def _leaves_read_only_server(self) -> bool:
+    async def _switch_to_writable_host(self) -> bool:
         """Switch to a writable host if needed, and return whether the session reconnected. The copy must be current."""
         session = self.tables.session
         before, is_read_only = session.connections, self.installer.is_read_only or session.has_become_read_only
@@ -328,7 +332,7 @@ class Instance:
         await self.installer.check(is_new_server=True)
         sent, before = clock.now(), self.servers.present
         server = await self.tables.server()
-        self._time.note_round_trip(sent, clock.now())
+        self._time.record_round_trip(sent, clock.now())
         try:
             await self.servers.check(self.tables, server, self.copy.left or self.copy.ledger)
         except ServerError as error:
@@ -384,43 +388,43 @@ class Instance:
             if offer is not None and error.state is not None:
                 if offer.row is not None and offer.row.epoch is not None:  # no write can proceed without the new epoch
                     unsent = [call for call in writes.values() if not call.is_sent]
-                self._note_refusal(error, unsent)
+                self._back_off_after_refusal(error, unsent)
             raise
         arrived = clock.now()
         took_s = (arrived.lease_ns - sent.lease_ns) / 1e9
         if offer is not None:
-            self._note_outcome(offer, reply, unsent, took_s)
+            self._record_outcome(offer, reply, unsent, took_s)
         self.author.hear(offer, reply, took_s)
-        if not await self._follow(offer, reply):
+        if not await self._apply_reply(offer, reply):
             return
         self._report_lost_rows()
         self._time.learn(reply.clock_ms, sent, arrived, ledger.last)
         self._has_reached_end, self.author.arrived_ms = True, self.author.arrived_ms or reply.clock_ms
-        if await self._leaves_read_only_server():
+        if await self._switch_to_writable_host():
             return
         if not self._needs_epoch():
-            await self._confirm(sent, fenced, has_epoch=True)
-        elif not self._may_write_unasked():  # rule 17
-            if not self.copy.has_gone_back:
-                await self._confirm(sent, fenced, has_epoch=False)
+            await self._confirm_current(sent, fenced, has_epoch=True)
+        elif not self._may_write_housekeeping():  # rule 17
+            if not self.copy.has_lost_rows:
+                await self._confirm_current(sent, fenced, has_epoch=False)
             elif not writes:
-                self.tables.session.renew_soon()
-                raise ServerError(NO_EPOCH)
+                self.tables.session.reconnect_soon()
+                raise ServerError(NO_EPOCH_ERROR)
 
-    def _note_refusal(self, failure: ServerError, first: list[Call]) -> None:
+    def _back_off_after_refusal(self, failure: ServerError, first: list[Call]) -> None:
         """Back off from appending after the server rolled back a statement. Reads are not affected.
 
         The calls in `first` had never been sent before, so they are marked as unsent. They stay queued if `failure` is
         an outage, and fail otherwise.
         """
-        self._append_at = now_s() + BACK_OFF_S * chance.uniform(0.25, 1)
-        self._duty_at = now_s() + DUTY_BACK_OFF_S
+        self._append_at = now_s() + BACK_OFF_S * system_random.uniform(0.25, 1)
+        self._housekeeping_at = now_s() + MAINTENANCE_BACK_OFF_S
         for call in first:
             call.mark_unsent()
             if failure.error is not None:
                 self.calls.end(call, failure.error(f"{self.terms.address}: {failure}"))
 
-    def _note_outcome(self, offer: Offer, reply: Reply, first: list[Call], took_s: float) -> None:
+    def _record_outcome(self, offer: Offer, reply: Reply, first: list[Call], took_s: float) -> None:
         has_lost, is_heard = reply.has_lost, reply.outcome in {b"end", b"more"}
         posted = {post.id for topic, post in offer.posts if is_heard and (topic or has_lost)}
         for request in offer.requests():
@@ -438,14 +442,14 @@ class Instance:
                 self._time.note_append(took_s, was_in_time=reply.has_won)
             if reply.has_won:
                 self.installer.note_append()
-                self._duty_at = 0.0
+                self._housekeeping_at = 0.0
 
-    async def _follow(self, offer: Offer | None, reply: Reply) -> bool:
+    async def _apply_reply(self, offer: Offer | None, reply: Reply) -> bool:
         """Apply the rows of a reply. Returns whether the copy has reached the end of the log."""
         self._has_reached_end = False
         if reply.outcome == b"standby":
             self.tables.session.refuse()
-            raise ServerError(STANDBY, is_standby=True)
+            raise ServerError(STANDBY_ERROR, is_standby=True)
         if reply.identity != self.servers.present.identity:
             await self._identify_server()
             return False
@@ -477,7 +481,7 @@ class Instance:
         if self.on_change is not None:
             self.on_change()
 
-    async def _confirm(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
+    async def _confirm_current(self, sent: clock.Instant, fenced: list[Call], *, has_epoch: bool) -> None:
         """Record that the copy has all rows committed before `sent`, and answer the reads among `fenced`.
 
         `fenced` lists the calls that began before the statement was sent. If `has_epoch` is false, no epoch has started
@@ -520,7 +524,8 @@ class Instance:
                 self.calls.end(
                     call,
                     OutcomeUnknown(
-                        f"the request's result is unknown because part of the log is no longer available: {ANY_OUTCOME}"
+                        "the request's result is unknown because part of the log is no longer available: "
+                        f"{UNKNOWN_OUTCOME_HINT}"
                     ),
                 )
         if is_lost:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
 
-from tenure._postgresql.errors import of_connecting, one_line, wrong_option
+from tenure._postgresql.errors import connection_error, invalid_option_error, one_line
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
 
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 __all__ = ["diagnose"]
 
 VERBOSE = 2  # PQERRORS_VERBOSE
-STATE = re.compile(rb": +([0-9][0-9A-Z]{4}): ")
-EVENTS = {int(pq.PollingStatus.READING): select.POLLIN, int(pq.PollingStatus.WRITING): select.POLLOUT}
+SQLSTATE_PATTERN = re.compile(rb": +([0-9][0-9A-Z]{4}): ")
+POLL_EVENTS = {int(pq.PollingStatus.READING): select.POLLIN, int(pq.PollingStatus.WRITING): select.POLLOUT}
 new_poll = unpatched("select", "poll")
 
 
@@ -44,9 +44,13 @@ def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Server
     try:
         if connection.status == pq.ConnStatus.BAD:
             is_wrong = pq.PGconn.ping(conninfo) == pq.Ping.NO_ATTEMPT
-            return wrong_option(one_line(text)) if is_wrong else of_connecting(text)
-        match = STATE.search(refusal_of(connection, now_s() + limit_s)) if make_verbose(connection) else None
-        return of_connecting(text, match[1].decode() if match else "")
+            return invalid_option_error(one_line(text)) if is_wrong else connection_error(text)
+        match = (
+            SQLSTATE_PATTERN.search(read_login_error(connection, now_s() + limit_s))
+            if make_verbose(connection)
+            else None
+        )
+        return connection_error(text, match[1].decode() if match else "")
     finally:
         connection.finish()
 
@@ -62,11 +66,11 @@ def make_verbose(connection: PGconn) -> bool:
     return True
 
 
-def refusal_of(connection: PGconn, deadline: float) -> bytes:
+def read_login_error(connection: PGconn, deadline: float) -> bytes:
     status = int(pq.PollingStatus.WRITING)
-    while status in EVENTS:
+    while status in POLL_EVENTS:
         poller = new_poll()
-        poller.register(connection.socket, EVENTS[status])
+        poller.register(connection.socket, POLL_EVENTS[status])
         if not poller.poll(max(0, deadline - now_s()) * 1000):
             return b""
         status = connection.connect_poll()

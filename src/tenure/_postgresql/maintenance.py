@@ -34,8 +34,8 @@ logger = get_logger("tenure.postgresql")
 
 SNAPSHOT_BYTES = 2 << 20  # snapshot after the log grows by this much or by the store's size, whichever is larger
 SWEEP_POSTS, SWEEP_S = 1000, 30.0  # the interval between sweeps of expired posts, in new posts or in seconds
-MEASURE_S = 10.0
-ENDED_MS = 1000  # recently expired posts are left alone for this long, since an append may be deleting them
+MEASURE_INTERVAL_S = 10.0
+EXPIRED_GRACE_MS = 1000  # recently expired posts are left alone for this long, since an append may be deleting them
 
 
 class Maintenance:
@@ -52,10 +52,10 @@ class Maintenance:
         self.snapshots = 0
         self.size: tuple[int, int] | None = None
         self._tables = tables
-        self._measured_at = -MEASURE_S
+        self._measured_at = -MEASURE_INTERVAL_S
         self._tasks: collections.deque[AsyncIterator[None]] = collections.deque()
-        self._saving: AsyncIterator[None] | None = None
-        self._posts = 0  # since the last sweep
+        self._snapshot_task: AsyncIterator[None] | None = None
+        self._posts_since_sweep = 0  # since the last sweep
         self._swept_at = -SWEEP_S
         # Each sweep starts where the last one ended. This avoids rescanning deleted rows that cannot be vacuumed yet.
         self._swept_ms = 0
@@ -67,7 +67,7 @@ class Maintenance:
 
     def attempt_for(self, ledger: Ledger, driver: Driver, now_ms: int) -> bool | None:
         """Return the next row's `attempt`: True to write a snapshot, False to verify the last one, None for neither."""
-        if self._saving in self._tasks:
+        if self._snapshot_task in self._tasks:
             return None
         if self.is_snapshot_missing or ledger.unsaved_bytes > max(SNAPSHOT_BYTES, driver.bytes_in_use):
             return True
@@ -77,26 +77,26 @@ class Maintenance:
         """Queue tasks to write a snapshot as of the last applied row, and then trim the log."""
         self.is_snapshot_missing = False
         snapshot = Snapshot(ledger.number, ledger.hash, new_id(), 0, ledger.summary().encode())
-        self._saving = self._save(snapshot, driver.dump())
-        self._tasks += (self._saving, self._cut())
+        self._snapshot_task = self._save_snapshot(snapshot, driver.dump())
+        self._tasks += (self._snapshot_task, self._trim())
 
     def check(self, attempted: int) -> None:
         """Queue tasks to check that the snapshot announced in row `attempted` exists, and then trim the log."""
-        self._tasks += (self._check(attempted), self._cut())
+        self._tasks += (self._check(attempted), self._trim())
 
     def note_posts(self, count: int, clock_ms: int) -> None:
         """Count the posts that this process has stored, and queue a deletion of expired posts when one is due."""
-        self._posts += count
-        if self._posts >= SWEEP_POSTS or now_s() > self._swept_at + SWEEP_S:
-            to_ms = clock_ms - ENDED_MS
-            self._tasks.append(self._sweep(self._swept_ms if self._swept_ms <= to_ms else 0, to_ms))
-            self._posts, self._swept_at, self._swept_ms = 0, now_s(), to_ms
+        self._posts_since_sweep += count
+        if self._posts_since_sweep >= SWEEP_POSTS or now_s() > self._swept_at + SWEEP_S:
+            to_ms = clock_ms - EXPIRED_GRACE_MS
+            self._tasks.append(self._sweep_posts(self._swept_ms if self._swept_ms <= to_ms else 0, to_ms))
+            self._posts_since_sweep, self._swept_at, self._swept_ms = 0, now_s(), to_ms
 
     def measure(self) -> None:
         """Queue a measurement of `size`, unless the last one is recent."""
-        if now_s() > self._measured_at + MEASURE_S:
+        if now_s() > self._measured_at + MEASURE_INTERVAL_S:
             self._measured_at = now_s()
-            self._tasks.append(self._measure())
+            self._tasks.append(self._measure_tables())
 
     async def measured(self) -> None:
         """Wait until `size` is known or the task queue is empty."""
@@ -122,9 +122,9 @@ class Maintenance:
     def give_up(self) -> None:
         """Drop all queued tasks."""
         self._tasks.clear()
-        self._saving = None
+        self._snapshot_task = None
 
-    async def _save(self, snapshot: Snapshot, pieces: Iterable[bytes]) -> AsyncIterator[None]:
+    async def _save_snapshot(self, snapshot: Snapshot, pieces: Iterable[bytes]) -> AsyncIterator[None]:
         for chunk in pieces:
             snapshot = await self._tables.add_piece(snapshot, chunk)
             yield
@@ -133,19 +133,19 @@ class Maintenance:
 
     async def _check(self, attempted: int) -> AsyncIterator[None]:
         newest = await self._tables.newest_snapshot()
-        self.is_snapshot_missing = newest.number < attempted and self._saving not in self._tasks
+        self.is_snapshot_missing = newest.number < attempted and self._snapshot_task not in self._tasks
         yield
 
-    async def _cut(self) -> AsyncIterator[None]:
+    async def _trim(self) -> AsyncIterator[None]:
         await self._tables.drop_old_snapshots()
         yield
-        while await self._tables.cut_log():
+        while await self._tables.trim_log():
             yield
 
-    async def _measure(self) -> AsyncIterator[None]:
+    async def _measure_tables(self) -> AsyncIterator[None]:
         self.size = await self._tables.size()
         yield
 
-    async def _sweep(self, from_ms: int, to_ms: int) -> AsyncIterator[None]:
+    async def _sweep_posts(self, from_ms: int, to_ms: int) -> AsyncIterator[None]:
         await self._tables.drop_posts(from_ms, to_ms)
         yield

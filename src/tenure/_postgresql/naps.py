@@ -1,13 +1,13 @@
-"""`Nap`: a cheap interruptible sleep, for one task that waits thousands of times a second."""
+"""`InterruptibleSleep`: a cheap interruptible sleep, for one task that waits thousands of times a second."""
 
 from __future__ import annotations
 
 import asyncio
 
-__all__ = ["Nap"]
+__all__ = ["InterruptibleSleep"]
 
 
-class Nap:
+class InterruptibleSleep:
     """An interruptible sleep. The timer is reused, because creating one costs as much as sending an SQL statement."""
 
     def __init__(self) -> None:
@@ -21,7 +21,7 @@ class Nap:
         self._future, self._ends_at = loop.create_future(), loop.time() + limit_s
         if self._timer is None or self._timer.when() > self._ends_at:
             self.close()
-            self._timer = loop.call_at(self._ends_at, self._look)
+            self._timer = loop.call_at(self._ends_at, self._on_timer)
         return self._future
 
     def end(self) -> bool:
@@ -37,10 +37,10 @@ class Nap:
             self._timer.cancel()
             self._timer = None
 
-    def _look(self) -> None:
+    def _on_timer(self) -> None:
         timer, self._timer = self._timer, None
         if self._future is not None and not self._future.done():
             if timer is not None and timer.when() < self._ends_at:
-                self._timer = asyncio.get_running_loop().call_at(self._ends_at, self._look)
+                self._timer = asyncio.get_running_loop().call_at(self._ends_at, self._on_timer)
             else:
                 self._future.set_result(False)

@@ -21,26 +21,26 @@ if TYPE_CHECKING:
 
 __all__ = ["Refresher", "watched_age_s"]
 
-LEASED_AGE_S = 1.0  # the length of a prefix's read lease
-WATCHED_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
+LEASE_DURATION_S = 1.0  # the length of a prefix's read lease
+WATCH_MAX_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
 SHORTEST_S, LONGEST_S = 0.01, 86_400.0  # bounds of the poll period
 LINGER_POLLS, LINGER_S = 10, 10.0  # polling stops this many polls or seconds after the last read, whichever is first
-ATTEMPT_S = 5.0
+REFRESH_TIMEOUT_S = 5.0
 RETRY_S = 1.0  # the longest delay after a failed poll
-CLOCK = 7 / 8  # safety factor for `max_age`, in case this machine's clock runs slow
+MIN_CLOCK_RATE = 7 / 8  # safety factor for `max_age`, in case this machine's clock runs slow
 
 
 def watched_age_s(poll_interval_s: float) -> float:
     """Return the `max_age` that results in this poll interval. An interval of 0 selects the default."""
-    return 2 * poll_interval_s / CLOCK or WATCHED_AGE_S
+    return 2 * poll_interval_s / MIN_CLOCK_RATE or WATCH_MAX_AGE_S
 
 
-def period_of(max_age_s: float, prefixes: int) -> float:
+def poll_period_s(max_age_s: float, prefixes: int) -> float:
     """Return the poll period: about half of `max_age_s`, capped at half a lease if `prefixes` is nonzero.
 
     The result is `math.inf` if no polling is needed.
     """
-    period_s = min(max_age_s, LEASED_AGE_S if prefixes else math.inf) * CLOCK / 2
+    period_s = min(max_age_s, LEASE_DURATION_S if prefixes else math.inf) * MIN_CLOCK_RATE / 2
     return max(period_s, SHORTEST_S) if period_s <= LONGEST_S + 1 else math.inf
 
 
@@ -54,13 +54,13 @@ class Refresher:
         self._prefixes: dict[int, float] = {}  # prefix index -> time until which its lease is wanted
         self._period_s, self._bits = math.inf, 0  # the task's current period and prefix mask
         self._task: asyncio.Task[None] | None = None
-        self._rest: asyncio.Future[None] | None = None
+        self._wakeup: asyncio.Future[None] | None = None
         self._is_stopped = False
 
     def notice(self) -> None:
         """Wake the polling task if reads now need a fresher copy or more leases."""
         max_age_s, bits = self._cell.use.look()
-        if bits & ~self._bits or period_of(max_age_s, bits) < self._period_s:
+        if bits & ~self._bits or poll_period_s(max_age_s, bits) < self._period_s:
             background().post(self._wake)
 
     def stop(self) -> None:
@@ -72,16 +72,16 @@ class Refresher:
     def _wake(self) -> None:
         if self._task is None and not self._is_stopped:
             self._task = background().spawn(self._run())
-        elif self._rest is not None and not self._rest.done():
-            self._rest.set_result(None)
+        elif self._wakeup is not None and not self._wakeup.done():
+            self._wakeup.set_result(None)
 
     def _collect_demand(self) -> None:
         now, (max_age_s, bits) = now_s(), self._cell.use.take()
-        for period_s in {period_of(max_age_s, 0), period_of(math.inf, bits)} - {math.inf}:
+        for period_s in {poll_period_s(max_age_s, 0), poll_period_s(math.inf, bits)} - {math.inf}:
             self._periods[period_s] = now + max(min(LINGER_POLLS * period_s, LINGER_S), 2 * period_s)
         for number in range(bits.bit_length()):
             if bits >> number & 1:
-                self._prefixes[number] = self._periods[period_of(math.inf, bits)]
+                self._prefixes[number] = self._periods[poll_period_s(math.inf, bits)]
         self._periods = {period_s: until for period_s, until in self._periods.items() if until > now}
         self._prefixes = {number: until for number, until in self._prefixes.items() if until > now}
         self._period_s, self._bits = min(self._periods, default=math.inf), sum(1 << index for index in self._prefixes)
@@ -97,14 +97,14 @@ class Refresher:
                 since_s = now_s() - asked_at
                 if self._has_leases():
                     has_failed &= self._cell.age_s > since_s
-                    since_s = min(since_s, self._cell.age_s * CLOCK)
+                    since_s = min(since_s, self._cell.age_s * MIN_CLOCK_RATE)
                 period_s = min(self._period_s, RETRY_S) if has_failed else self._period_s
                 if since_s >= period_s:
                     asked_at = now_s()
                     has_failed = not await self._poll()
                 else:
-                    self._rest = asyncio.get_running_loop().create_future()
-                    await asyncio.wait([self._rest], timeout=period_s - since_s)
+                    self._wakeup = asyncio.get_running_loop().create_future()
+                    await asyncio.wait([self._wakeup], timeout=period_s - since_s)
         finally:
             self._task, self._period_s, self._bits = None, math.inf, 0
 
@@ -114,7 +114,7 @@ class Refresher:
     async def _poll(self) -> bool:
         """Refresh the copy, and return whether that succeeded. Polling stops if the store is closed."""
         try:
-            await self._refresh(self._bits, ATTEMPT_S)
+            await self._refresh(self._bits, REFRESH_TIMEOUT_S)
         except TenureError as error:
             self._is_stopped |= isinstance(error, Closed)
             return False

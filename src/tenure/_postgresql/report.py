@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from tenure._postgresql.instance import Instance
     from tenure._postgresql.ledger import Ledger
 
-__all__ = ["COUNTERS", "GAUGES", "metrics_of", "overview_of"]
+__all__ = ["COUNTERS", "GAUGES", "build_overview", "collect_metrics"]
 
-MEASURING_S = 1.0
+MEASURE_TIMEOUT_S = 1.0
 # Each metric is exported with the prefix `tenure_postgresql_`.
 COUNTERS = {
     "statements": "statements that this instance has sent",
@@ -40,7 +40,7 @@ GAUGES = {
 }
 
 
-def values_of(instance: Instance) -> dict[str, float]:
+def metric_values(instance: Instance) -> dict[str, float]:
     ledger, maintenance = instance.copy.ledger, instance.maintenance
     prefixes = [] if ledger is None else list(dict(ledger.prefixes).values())
     return {
@@ -54,10 +54,10 @@ def values_of(instance: Instance) -> dict[str, float]:
     }
 
 
-def metrics_of(instance: Instance) -> list[Metric]:
+def collect_metrics(instance: Instance) -> list[Metric]:
     """Return the instance's metrics without waiting. The tables' sizes come from an earlier measurement."""
     background().post(instance.measure)
-    values = values_of(instance)
+    values = metric_values(instance)
     counters = [
         Metric(f"postgresql_{name}_total", "counter", text, values.get(name, 0)) for name, text in COUNTERS.items()
     ]
@@ -65,18 +65,18 @@ def metrics_of(instance: Instance) -> list[Metric]:
     return counters + [Metric(f"postgresql_{name}", "gauge", GAUGES[name], values[name]) for name in known]
 
 
-def overview_of(instance: Instance) -> Overview:
-    """Return the instance's status for operators. Waits up to `MEASURING_S` for a first measurement of the tables."""
+def build_overview(instance: Instance) -> Overview:
+    """Return the instance's status for operators. Waits up to `MEASURE_TIMEOUT_S` for the first table measurement."""
     background().post(instance.measure)
     with contextlib.suppress(Overdue, RuntimeError):
-        background().run(instance.maintenance.measured, MEASURING_S)
-    values, ledger, error = values_of(instance), instance.copy.ledger, instance.last_error
+        background().run(instance.maintenance.measured, MEASURE_TIMEOUT_S)
+    values, ledger, error = metric_values(instance), instance.copy.ledger, instance.last_error
     facts = [("Store", str(instance.terms.address).removeprefix("the store "))]
     if ledger is not None and math.isfinite(values["copy_age_seconds"]):
         facts += [
             ("Copy", "{copy_bytes:,} bytes, complete as of {copy_age_seconds:.1f} s ago".format_map(values)),
-            ("Server", server_text(instance)),
-            ("Prefixes", prefixes_text(ledger)),
+            ("Server", format_server(instance)),
+            ("Prefixes", format_leased_prefixes(ledger)),
         ]
     if "log_rows" in values:
         facts.append(("Tables", "{tables_bytes:,} bytes, with {log_rows:,} rows in the log".format_map(values)))
@@ -93,7 +93,7 @@ def overview_of(instance: Instance) -> Overview:
     return Overview("The store is working", facts)
 
 
-def server_text(instance: Instance) -> str:
+def format_server(instance: Instance) -> str:
     server = instance.servers.present
     started = datetime.datetime.fromtimestamp(server.started_us // 10**6, datetime.UTC)
     timeline = f", timeline {server.timeline}" if server.timeline else ""
@@ -101,7 +101,7 @@ def server_text(instance: Instance) -> str:
     return f"running since {started:%Y-%m-%d %H:%M:%S} UTC{timeline}{access}"
 
 
-def prefixes_text(ledger: Ledger) -> str:
+def format_leased_prefixes(ledger: Ledger) -> str:
     """Describe how many key prefixes are leased, and how many are waiting for their leases to expire.
 
     The prefixes themselves are omitted, since any visitor to the admin page can see this text.

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 __all__ = [
-    "RAISE",
-    "RELEASE",
+    "RAISE_VERSION_PREFIX",
+    "REQUEST_FORMAT_VERSION",
     "Answer",
     "Epoch",
     "Post",
@@ -29,23 +29,24 @@ __all__ = [
     "State",
     "Status",
     "Unknown",
-    "chained",
+    "chain_hash",
 ]
 
-FORMAT = 1
-RELEASE = 3  # request format version; bump it when adding a request that older code would reject or misread
+ROW_FORMAT_VERSION = 1
+# Request format version; bump it when adding a request that older code would reject or misread.
+REQUEST_FORMAT_VERSION = 3
 OPTIONAL = 128
-REVOCATION = b"\4\4"  # the first bytes of a request that revokes a lock
-FORCED_REVOCATION = b"\4\5"
+REVOKE_PREFIX = b"\4\4"  # the first bytes of a request that revokes a lock
+FORCED_REVOKE_PREFIX = b"\4\5"
 # Marks a post that asks for the store's version to be advanced past a timestamp, which follows as a u64 in ms.
-RAISE = b"\xffraise"
+RAISE_VERSION_PREFIX = b"\xffraise"
 
-HEAD = struct.Struct("!Bqqq")
-RECORD = struct.Struct("!BI")
+ROW_HEADER = struct.Struct("!Bqqq")
+RECORD_HEADER = struct.Struct("!BI")
 ANSWER = struct.Struct("!qB")
 EPOCH = struct.Struct("!QqqIqI")
 PREFIX = struct.Struct("!BI")
-INSTANT = struct.Struct("!q")
+INT64 = struct.Struct("!q")
 POST = struct.Struct("!HqQqqq")
 
 
@@ -130,13 +131,13 @@ class Epoch(NamedTuple):
     continues: int = 0
 
     @property
-    def unbroken_from(self) -> int:
+    def continuous_from(self) -> int:
         """The version from which the log is known to be continuous, with no lost rows."""
         return self.continues or self.version
 
     def is_continued_by(self, later: Epoch) -> bool:
         """Whether `later` is this epoch, or was reached from it through seamless epochs only."""
-        return later.unbroken_from in {self.unbroken_from, self.version} and self[1:3] == later[1:3]
+        return later.continuous_from in {self.continuous_from, self.version} and self[1:3] == later[1:3]
 
     @property
     def first_version(self) -> int:
@@ -200,11 +201,11 @@ class Row:
         if self.epoch is not None:
             records.append((Record.EPOCH, EPOCH.pack(*self.epoch[:2], *self.epoch.server)))
             if self.epoch.arrival:
-                records.append((Record.ARRIVAL, INSTANT.pack(self.epoch.arrival)))
+                records.append((Record.ARRIVAL, INT64.pack(self.epoch.arrival)))
             if self.epoch.continues:
-                records.append((Record.CONTINUES, INSTANT.pack(self.epoch.continues)))
+                records.append((Record.CONTINUES, INT64.pack(self.epoch.continues)))
         if self.seen_ms:
-            records += [(Record.SEEN, INSTANT.pack(at_ms) + prefix) for prefix, at_ms in self.seen_ms.items()]
+            records += [(Record.SEEN, INT64.pack(at_ms) + prefix) for prefix, at_ms in self.seen_ms.items()]
         if self.kinds is not None:
             records.append((Record.KINDS, bytes([self.kinds])))
         if self.allows_seamless:
@@ -213,9 +214,9 @@ class Row:
             records.append((Record.ATTEMPT, bytes([self.attempt])))
         if self.effects:
             records.append((Record.EFFECTS, self.effects))
-        parts = [HEAD.pack(FORMAT, self.time_ms, self.skew_ms, self.ahead_ms)]
+        parts = [ROW_HEADER.pack(ROW_FORMAT_VERSION, self.time_ms, self.skew_ms, self.ahead_ms)]
         for kind, content in records:
-            parts += (RECORD.pack(kind, len(content)), content)
+            parts += (RECORD_HEADER.pack(kind, len(content)), content)
         return b"".join(parts)
 
     @classmethod
@@ -224,10 +225,10 @@ class Row:
         if body[:1] != b"\1":
             raise Unknown(f"a row in format {int.from_bytes(body[:1])}")
         try:
-            row, offset = cls(*HEAD.unpack_from(body)[1:]), HEAD.size
+            row, offset = cls(*ROW_HEADER.unpack_from(body)[1:]), ROW_HEADER.size
             while offset < len(body):
-                kind, size = RECORD.unpack_from(body, offset)
-                offset += RECORD.size + size
+                kind, size = RECORD_HEADER.unpack_from(body, offset)
+                offset += RECORD_HEADER.size + size
                 if offset > len(body):
                     raise Unknown("a damaged record")
                 row._take(kind, body[offset - size : offset])
@@ -252,29 +253,32 @@ class Row:
         elif kind == Record.ATTEMPT:
             self.attempt = bool(content[0])
         elif kind == Record.ARRIVAL and self.epoch is not None:
-            self.epoch = self.epoch._replace(arrival=INSTANT.unpack_from(content)[0])
+            self.epoch = self.epoch._replace(arrival=INT64.unpack_from(content)[0])
         elif kind == Record.CONTINUES and self.epoch is not None:
-            self.epoch = self.epoch._replace(continues=INSTANT.unpack_from(content)[0])
+            self.epoch = self.epoch._replace(continues=INT64.unpack_from(content)[0])
         elif kind == Record.SEAMLESS:
             self.allows_seamless = True
         elif kind == Record.SEEN:
-            self.seen_ms[content[INSTANT.size :]] = INSTANT.unpack_from(content)[0]
+            self.seen_ms[content[INT64.size :]] = INT64.unpack_from(content)[0]
         elif kind < OPTIONAL:
             raise Unknown(f"a record of kind {kind}")
 
 
-def chained(previous: bytes, body: bytes) -> bytes:
+def chain_hash(previous: bytes, body: bytes) -> bytes:
     """Hash a row's body together with the previous row's hash, so that the result covers the whole log so far."""
     digest = hashlib.sha256(previous)
     digest.update(body)
     return digest.digest()[:16]
 
 
-def release_of(request: bytes) -> int:
-    """Return the minimum format version (`RELEASE`) needed to execute a request. Older processes ignore the request."""
-    if request.startswith((RAISE, FORCED_REVOCATION)):
+def required_release(request: bytes) -> int:
+    """Return the minimum format version (`REQUEST_FORMAT_VERSION`) needed to execute a request.
+
+    Older processes ignore the request.
+    """
+    if request.startswith((RAISE_VERSION_PREFIX, FORCED_REVOKE_PREFIX)):
         return 3
-    return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOCATION) else 1
+    return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOKE_PREFIX) else 1
 
 
 class Post(NamedTuple):
@@ -294,11 +298,11 @@ class Post(NamedTuple):
 
     def encode(self) -> bytes:
         """Serialize the post."""
-        return POST.pack(release_of(self.request), *self[:-1]) + self.request
+        return POST.pack(required_release(self.request), *self[:-1]) + self.request
 
     @classmethod
     def decode(cls, body: bytes) -> Post | None:
         """Parse a stored post. Returns None if it is truncated or its format is too new (rule 4)."""
-        if len(body) <= POST.size or int.from_bytes(body[:2]) > RELEASE:
+        if len(body) <= POST.size or int.from_bytes(body[:2]) > REQUEST_FORMAT_VERSION:
             return None
         return cls._make((*POST.unpack_from(body)[1:], body[POST.size :]))

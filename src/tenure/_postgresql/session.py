@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api import problems
 from tenure._postgresql.connection import Connection
-from tenure._postgresql.errors import ServerError, Silence, of_statement
+from tenure._postgresql.errors import ServerError, Silence, statement_error
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
@@ -37,22 +37,22 @@ logger = get_logger("tenure.postgresql")
 
 # Connections are replaced at this age to pick up DNS changes (rule 21). This is also the idle timeout.
 RENEWAL_S = 60.0
-NEXT_ATTEMPT_S = 2.0  # the initial delay after a failed replacement
-BRIEF_EVERY_S = 3.25  # interval between brief connection attempts; slightly above the default timeout
+RECONNECT_DELAY_S = 2.0  # the initial delay after a failed replacement
+BRIEF_ATTEMPT_INTERVAL_S = 3.25  # interval between brief connection attempts; slightly above the default timeout
 SILENCE_S = 3.0  # the initial timeout of a statement
 BYTES_PER_S = 2 << 20  # a large statement gets more time
-SERVERS_SHARE = 0.8  # `statement_timeout`, as a fraction of the client's timeout
-MAX_FACTOR = 32
-MEMORY_S = 30.0
+SERVER_TIMEOUT_FRACTION = 0.8  # `statement_timeout`, as a fraction of the client's timeout
+MAX_TIMEOUT_FACTOR = 32
+TIMEOUT_RESET_AFTER_S = 30.0
 # Marks an error that our SQL returns as a value. Raising it would make the server log the statement (rule 27).
-FAILED = b"failed "
+FAILURE_PREFIX = b"failed "
 
 
 class GrowingTimeout:
     """A timeout multiplier. It doubles whenever an attempt times out, and resets after `memory_s` with no timeouts."""
 
     def __init__(self, memory_s: float = math.inf) -> None:
-        self._memory_s = memory_s
+        self._reset_after_s = memory_s
         self._factor, self._until = 1, 0.0
 
     @property
@@ -62,11 +62,11 @@ class GrowingTimeout:
 
     def grow(self) -> None:
         """Double the multiplier after an attempt times out."""
-        self._factor, self._until = min(2 * self.factor, MAX_FACTOR), now_s() + self._memory_s
+        self._factor, self._until = min(2 * self.factor, MAX_TIMEOUT_FACTOR), now_s() + self._reset_after_s
 
     def keep(self) -> None:
         """Keep the multiplier at 2 or more. Called when an attempt takes over half of the base timeout."""
-        self._factor, self._until = max(self.factor, 2), now_s() + self._memory_s
+        self._factor, self._until = max(self.factor, 2), now_s() + self._reset_after_s
 
 
 class Session:
@@ -77,21 +77,24 @@ class Session:
         connections: the number of connections used so far.
     """
 
-    def __init__(self, address: Address, vet: Callable[[Run], Awaitable[None]] | None = None) -> None:
-        """Create a session. `vet` checks a new connection, and raises `ServerError` to reject it.
+    def __init__(self, address: Address, check_connection: Callable[[Run], Awaitable[None]] | None = None) -> None:
+        """Create a session. `check_connection` checks a new connection, and raises `ServerError` to reject it.
 
-        `vet` is only called if there is an alternative: a working connection, or another host.
+        `check_connection` is only called if there is an alternative: a working connection, or another host.
         """
         self.statements = self.connections = 0
-        self._address, self._vet = address, vet
+        self._address, self._check_connection = address, check_connection
         self._connection: Connection | None = None
-        self._successor: Connection | None = None  # replaces `_connection` after the current statement
-        self._connecting: asyncio.Task[ServerError | None] | None = None
+        self._brief_attempt: Connection | None = None  # replaces `_connection` after the current statement
+        self._connect_task: asyncio.Task[ServerError | None] | None = None
         self._brief: asyncio.Task[ServerError | None] | None = None  # a concurrent attempt with a short timeout
         self._is_busy = False
-        self._failed_renewals = 0
-        self._used_at = self._renew_at = self._attempted_at = 0.0
-        self._statement_timeout, self._connect_timeout = GrowingTimeout(MEMORY_S), GrowingTimeout(MEMORY_S)
+        self._failed_reconnects = 0
+        self._used_at = self._reconnect_at = self._attempted_at = 0.0
+        self._statement_timeout, self._connect_timeout = (
+            GrowingTimeout(TIMEOUT_RESET_AFTER_S),
+            GrowingTimeout(TIMEOUT_RESET_AFTER_S),
+        )
 
     def usable_for_s(self) -> float:
         """Return the seconds until the connection's idle timeout, or 0 if there is no open connection."""
@@ -105,10 +108,10 @@ class Session:
         before, patient = self.connections, self._start_connecting()
         while self.connections == before and not patient.done():
             # The long attempt may be stuck on an address that the host name no longer resolves to.
-            if (self._brief is None or self._brief.done()) and now_s() >= self._attempted_at + BRIEF_EVERY_S:
+            if (self._brief is None or self._brief.done()) and now_s() >= self._attempted_at + BRIEF_ATTEMPT_INTERVAL_S:
                 self._brief, self._attempted_at = background().spawn(self._connect(is_brief=True)), now_s()
             if self._brief is None or self._brief.done():
-                await asyncio.wait([patient], timeout=self._attempted_at + BRIEF_EVERY_S - now_s())
+                await asyncio.wait([patient], timeout=self._attempted_at + BRIEF_ATTEMPT_INTERVAL_S - now_s())
             else:
                 await asyncio.wait([patient, self._brief], return_when=asyncio.FIRST_COMPLETED)
         if self.connections == before and (error := patient.result()) is not None:
@@ -119,50 +122,50 @@ class Session:
         if self._connection is not None:
             self._connection.refuse(self._address)
 
-    def renew_soon(self) -> None:
+    def reconnect_soon(self) -> None:
         """Replace the connection early, since the address may now point to a new primary."""
-        if self._connection is not None and not self._failed_renewals:
-            self._renew_at = min(self._renew_at, self._connection.made_at + NEXT_ATTEMPT_S)
+        if self._connection is not None and not self._failed_reconnects:
+            self._reconnect_at = min(self._reconnect_at, self._connection.connected_at + RECONNECT_DELAY_S)
 
     @property
     def has_become_read_only(self) -> bool:
         """Whether the server has reported the current session as read-only."""
         return self._connection is not None and self._connection.has_become_read_only
 
-    async def move_to_writable(self, vet: Callable[[Run], Awaitable[None]]) -> None:
-        """Reconnect to the first writable host that `vet` accepts, if there is one (rule 29).
+    async def move_to_writable(self, check_connection: Callable[[Run], Awaitable[None]]) -> None:
+        """Reconnect to the first writable host that `check_connection` accepts, if there is one (rule 29).
 
         The current host is tried first, since it may be writable again for new sessions.
         """
         if (present := self._connection) is None:
             return
         before = self.connections
-        self._address.begin_at(present.reached)
+        self._address.rotate_hosts(present.reached)
         for host in self._address.writable_hosts():
             with contextlib.suppress(ServerError), contextlib.ExitStack() as unused:
                 connection = await Connection.to(host, self._connect_timeout.factor)
                 unused.callback(connection.close)
-                await vet(functools.partial(self._row_on, connection))
-                if self.connections == before and self._successor is None:
+                await check_connection(functools.partial(self._fetch_row, connection))
+                if self.connections == before and self._brief_attempt is None:
                     unused.pop_all()
-                    self._address.begin_at(connection.reached)
+                    self._address.rotate_hosts(connection.reached)
                     self._take(connection)
                 return
 
     def disconnect(self) -> None:
         """Close all connections."""
-        for attempt in (self._connecting, self._brief):
+        for attempt in (self._connect_task, self._brief):
             if attempt is not None:
                 attempt.cancel()
-        for connection in (self._connection, self._successor):
+        for connection in (self._connection, self._brief_attempt):
             if connection is not None:
                 connection.close()
-        self._connecting = self._brief = self._successor = None
+        self._connect_task = self._brief = self._brief_attempt = None
 
     def _start_connecting(self) -> asyncio.Task[ServerError | None]:
-        if self._connecting is None or self._connecting.done():
-            self._connecting, self._attempted_at = background().spawn(self._connect()), now_s()
-        return self._connecting
+        if self._connect_task is None or self._connect_task.done():
+            self._connect_task, self._attempted_at = background().spawn(self._connect()), now_s()
+        return self._connect_task
 
     async def _connect(self, *, is_brief: bool = False) -> ServerError | None:
         """Open a new connection. On failure, return the error and keep using the current connection."""
@@ -175,37 +178,37 @@ class Session:
                 return error
             if isinstance(error, Silence):
                 self._connect_timeout.grow()
-            if self.usable_for_s() and not self._failed_renewals:
+            if self.usable_for_s() and not self._failed_reconnects:
                 text = "%s: keeping the current connection, because a new one could not be opened: %s"
                 problems.log(logger, logging.WARNING, text, self._address, error)
-            self._renew_at = now_s() + min(NEXT_ATTEMPT_S * 2 ** min(self._failed_renewals, 10), RENEWAL_S)
-            self._failed_renewals += 1
+            self._reconnect_at = now_s() + min(RECONNECT_DELAY_S * 2 ** min(self._failed_reconnects, 10), RENEWAL_S)
+            self._failed_reconnects += 1
             return error
-        if self._successor is not None or (self.connections != before and self.usable_for_s()):
+        if self._brief_attempt is not None or (self.connections != before and self.usable_for_s()):
             connection.close()  # another attempt was faster
         else:
             self._take(connection)
         return None
 
     def _take(self, connection: Connection) -> None:
-        self._successor = connection
+        self._brief_attempt = connection
         if not self._is_busy:
-            self._switch()
+            self._switch_connection()
 
     async def _check(self, connection: Connection) -> None:
-        if self._vet is not None and (self.usable_for_s() or self._address.has_several_hosts):
+        if self._check_connection is not None and (self.usable_for_s() or self._address.has_several_hosts):
             try:
-                await self._vet(functools.partial(self._row_on, connection))
+                await self._check_connection(functools.partial(self._fetch_row, connection))
             except BaseException:
                 connection.refuse(self._address)
                 raise
 
-    def _switch(self) -> None:
+    def _switch_connection(self) -> None:
         if self._connection is not None:
             self._connection.close()
-        self._connection, self._successor = self._successor, None
-        self._used_at, self._renew_at = now_s(), now_s() + RENEWAL_S
-        self._failed_renewals = 0
+        self._connection, self._brief_attempt = self._brief_attempt, None
+        self._used_at, self._reconnect_at = now_s(), now_s() + RENEWAL_S
+        self._failed_reconnects = 0
         self.connections += 1
 
     async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
@@ -215,24 +218,28 @@ class Session:
         """
         if self._connection is None or not self._connection.is_open:
             raise ServerError("the server has closed the connection")
-        if now_s() >= self._renew_at and self._successor is None and (self._brief is None or self._brief.done()):
+        if (
+            now_s() >= self._reconnect_at
+            and self._brief_attempt is None
+            and (self._brief is None or self._brief.done())
+        ):
             self._start_connecting()
         self._is_busy = True
         try:
-            return await self._row_on(self._connection, text, growth)
+            return await self._fetch_row(self._connection, text, growth)
         finally:
             self._is_busy, self._used_at = False, now_s()
-            if self._successor is not None:
-                self._switch()
+            if self._brief_attempt is not None:
+                self._switch_connection()
 
-    async def _row_on(self, connection: Connection, text: bytes, growth: GrowingTimeout | None) -> list[bytes]:
+    async def _fetch_row(self, connection: Connection, text: bytes, growth: GrowingTimeout | None) -> list[bytes]:
         began, growth = now_s(), growth or self._statement_timeout
         # Rounded, because `pg_stat_statements` keeps an entry for each distinct timeout.
         shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)
         limit_s = shortest_s * growth.factor
         self.statements += 1
         try:
-            text = b"SET LOCAL statement_timeout=%d;%b" % (limit_s * SERVERS_SHARE * 1000, text)
+            text = b"SET LOCAL statement_timeout=%d;%b" % (limit_s * SERVER_TIMEOUT_FRACTION * 1000, text)
             result = await connection.run(text, limit_s)
         except Silence:
             growth.grow()
@@ -242,9 +249,9 @@ class Session:
         if result is None or not result.ntuples:
             return []
         fields = [result.get_value(0, column) or b"" for column in range(result.nfields)]
-        if fields[0].startswith(FAILED):
+        if fields[0].startswith(FAILURE_PREFIX):
             _, state, message = fields[0].decode(errors="replace").split(" ", 2)
-            if isinstance(error := of_statement(state, message, is_rolled_back=True), Silence):
+            if isinstance(error := statement_error(state, message, is_rolled_back=True), Silence):
                 growth.grow()
             raise error
         return fields

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 __all__ = ["Switchover", "check_continuation"]
 
 FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0  # backoff between searches
-WAIT_S = 0.5  # calls wait this long for the first search, so a new process avoids stale reads and refused writes
+# Calls wait this long for the first search, so a new process avoids stale reads and refused writes.
+FIRST_SEARCH_WAIT_S = 0.5
 
 
 class Switchover:
@@ -44,7 +45,7 @@ class Switchover:
             is_first = now_s() > self._due_at + LAST_PAUSE_S and not self._is_slow  # also true after an idle period
             self._task = background().spawn(self._search_once())
             if is_first:
-                await asyncio.wait([self._task], timeout=WAIT_S)
+                await asyncio.wait([self._task], timeout=FIRST_SEARCH_WAIT_S)
 
     def cancel(self) -> None:
         """Cancel any search in progress."""
@@ -54,7 +55,7 @@ class Switchover:
     async def _search_once(self) -> None:
         began, self._is_slow = now_s(), True
         await self._search()
-        self._is_slow = now_s() > began + WAIT_S
+        self._is_slow = now_s() > began + FIRST_SEARCH_WAIT_S
         self._pause_s = min(2 * self._pause_s or FIRST_PAUSE_S, LAST_PAUSE_S)
         self._due_at = now_s() + self._pause_s
 

@@ -16,7 +16,14 @@ from importlib import resources
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._postgresql.address import schema_of
-from tenure._postgresql.errors import BUSY, CANCELLED, MISSING, NO_FUNCTION, ServerError, lacking_features
+from tenure._postgresql.errors import (
+    LOCK_NOT_AVAILABLE,
+    MISSING_OBJECT_STATES,
+    QUERY_CANCELED,
+    UNDEFINED_FUNCTION,
+    ServerError,
+    translate_unsupported,
+)
 from tenure._postgresql.rows import Post, Server
 from tenure._postgresql.session import GrowingTimeout, Session
 from tenure._process.clock import now_s
@@ -31,19 +38,20 @@ if TYPE_CHECKING:
 __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
 REVISION = 2  # revision of the functions in `schema.sql`
-RECENT_S = 1.0  # for this long after a successful statement, the schema is assumed to exist
+SCHEMA_CHECK_TTL_S = 1.0  # for this long after a successful statement, the schema is assumed to exist
 KEPT_MS = 60_000  # log rows are kept at least this long, so that a lagging instance need not reload the whole store
-CUT_ROWS = 5000  # maximum number of rows deleted per statement
-WRITING = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
+TRIM_BATCH_ROWS = 5000  # maximum number of rows deleted per statement
+WRITE_PREAMBLE = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
 # Our multi-table statements use a short lock timeout, so a deadlock aborts our statement and not an administrator's.
-YIELDING = b"SET LOCAL lock_timeout = 500;"
-MAINTENANCE = WRITING + YIELDING + b"SET LOCAL synchronous_commit = local;"  # waiting for a standby could hang
-EXCHANGE = (
+SET_LOCK_TIMEOUT = b"SET LOCAL lock_timeout = 500;"
+# Waiting for a standby could hang.
+MAINTENANCE_PREAMBLE = WRITE_PREAMBLE + SET_LOCK_TIMEOUT + b"SET LOCAL synchronous_commit = local;"
+EXCHANGE_SQL = (
     b"reply := @.exchange_1(a[1]::bigint, a[2], a[3], a[4]::bigint, a[5]::bigint, a[6], a[7], a[8]::bigint,"
     b" a[9]::bigint[], a[10]::bigint[], a[11]::bigint[], a[12], a[13]::int)"
 )
-ADD_PIECE = b"INSERT INTO @.pieces VALUES (a[1]::bigint, a[2]::int, a[3]::bigint, decode(a[4], 'base64'))"
-INSPECTION = (
+ADD_PIECE_SQL = b"INSERT INTO @.pieces VALUES (a[1]::bigint, a[2]::int, a[3]::bigint, decode(a[4], 'base64'))"
+INSPECTION_SQL = (
     b"SELECT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = log), log IS NOT NULL,"
     b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
     b" has_table_privilege(log, 'INSERT') AND current_setting('transaction_read_only') = 'off',"
@@ -53,13 +61,13 @@ INSPECTION = (
     b" FROM to_regclass('@.log') AS log LEFT JOIN pg_proc ON pg_proc.oid = to_regproc('@.exchange_1')" % REVISION
 )
 # Located up front, because the lookup imports modules, which is unsafe on the background thread (see `fork_gate`).
-SCHEMA = resources.files(__package__).joinpath("schema.sql")
+SCHEMA_FILE = resources.files(__package__).joinpath("schema.sql")
 
 
 def script(name: str, role: str | None = None) -> str:
     """Return the SQL that creates or upgrades a store, and grants `role` (if given) the privileges to use it."""
     plain = schema_of(name)
-    text = SCHEMA.read_text()
+    text = SCHEMA_FILE.read_text()
     text = text.replace("{schema}", f'"{plain}"').replace("{name}", plain).replace("{revision}", str(REVISION))
     if role is not None:
         quoted = '"' + role.replace('"', '""') + '"'
@@ -69,11 +77,11 @@ def script(name: str, role: str | None = None) -> str:
     return text
 
 
-def text_of(data: bytes) -> bytes:
+def encode_base64(data: bytes) -> bytes:
     return b2a_base64(data, newline=False)
 
 
-def concealed(statement: bytes, arguments: bytes) -> bytes:
+def hide_from_server_log(statement: bytes, arguments: bytes) -> bytes:
     """Wrap a PL/pgSQL statement in a DO block that keeps its arguments out of server logs and statistics (rule 27).
 
     The server logs failed statements, so the block returns errors instead of raising them. `pg_stat_statements` keeps
@@ -88,7 +96,7 @@ def concealed(statement: bytes, arguments: bytes) -> bytes:
     ) % (arguments, statement)
 
 
-def list_of(numbers: Iterable[int]) -> bytes:
+def join_numbers(numbers: Iterable[int]) -> bytes:
     return b",".join([b"%d" % number for number in numbers])
 
 
@@ -204,19 +212,22 @@ class Findings(NamedTuple):
 class Tables:
     """Runs the statements of one store, for one task at a time. Failures raise `ServerError`."""
 
-    def __init__(self, address: Address, vet: Callable[[Tables], Awaitable[None]] | None = None) -> None:
-        """`vet` checks a new connection, passed as a `Tables`, and raises `ServerError` to reject it."""
-        self.session = Session(address, vet and (lambda run: vet(self._over(run))))
+    def __init__(self, address: Address, check_connection: Callable[[Tables], Awaitable[None]] | None = None) -> None:
+        """`check_connection` checks a new connection, passed as a `Tables`, and raises `ServerError` to reject it."""
+        self.session = Session(address, check_connection and (lambda run: check_connection(self._over(run))))
         self._run: Run = self.session.row
         self._address = address
         self._schema = b'"%b"' % address.schema.encode()
-        self._bulk = GrowingTimeout()  # for statements that transfer or delete a lot of data
+        self._bulk_timeout = GrowingTimeout()  # for statements that transfer or delete a lot of data
         self._is_outdated = True
         self._answered_at = 0.0
 
-    async def move_to_writable(self, vet: Callable[[Tables], Awaitable[None]]) -> None:
-        """Reconnect to a writable host that `vet` accepts. Safe to call while another task runs statements."""
-        await self.session.move_to_writable(lambda run: vet(self._over(run)))
+    async def move_to_writable(self, check_connection: Callable[[Tables], Awaitable[None]]) -> None:
+        """Reconnect to a writable host that `check_connection` accepts.
+
+        Safe to call while another task runs statements.
+        """
+        await self.session.move_to_writable(lambda run: check_connection(self._over(run)))
 
     def _over(self, run: Run) -> Tables:
         tables = copy.copy(self)
@@ -228,7 +239,7 @@ class Tables:
         """The number of statements sent."""
         return self.session.statements
 
-    async def _row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
+    async def _fetch_row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
         """Run a statement in which `@` stands for the schema, and return the fields of its first row."""
         fields = await self._run(text.replace(b"@", self._schema), growth)
         self._answered_at = now_s()
@@ -238,27 +249,27 @@ class Tables:
 
     async def tail(self, after: int, row_hash: bytes) -> Reply:
         """Fetch the log's rows after row number `after`, which must have the hash `row_hash`."""
-        (text,) = await self._row(b"SELECT @.tail_1(%d,'%b')" % (after, text_of(row_hash)))
+        (text,) = await self._fetch_row(b"SELECT @.tail_1(%d,'%b')" % (after, encode_base64(row_hash)))
         outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(b"none", b"", outcome, int(clock_ms), identity, tail)
 
     async def exchange(self, after: int, row_hash: bytes, server: Server, author: int, offer: Offer) -> Reply:
         """Append the offered row if `after` is still the last row, store the posts, and fetch any newer rows."""
         posts = b",".join([
-            b"%d %d %d %b" % (topic, post.arrived_ms, post.id, text_of(post.encode()))
+            b"%d %d %d %b" % (topic, post.arrived_ms, post.id, encode_base64(post.encode()))
             for topic, post in sorted(offer.posts, reverse=True)  # `exchange_1` expects the highest topic first
         ])  # fmt: skip
         arguments = (
-            after, text_of(row_hash), server.identity, offer.from_ms, offer.to_ms, text_of(offer.hash),
-            text_of(offer.body), ~author, list_of(offer.answered), list_of(offer.topics), list_of(offer.heeded),
-            posts, offer.rivals,
+            after, encode_base64(row_hash), server.identity, offer.from_ms, offer.to_ms, encode_base64(offer.hash),
+            encode_base64(offer.body), ~author, join_numbers(offer.answered), join_numbers(offer.topics),
+            join_numbers(offer.heeded), posts, offer.rivals,
         )  # fmt: skip
         # A direct call is faster, but if the function is missing or outdated, errors would reach the server's log.
-        if not self._is_outdated and now_s() < self._answered_at + RECENT_S:
+        if not self._is_outdated and now_s() < self._answered_at + SCHEMA_CHECK_TTL_S:
             call = b"SELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)" % arguments
         else:
-            call = concealed(EXCHANGE, b"%d|%b|%b|%d|%d|%b|%b|%d|{%b}|{%b}|{%b}|%b|%d" % arguments)
-        (text,) = await self._row(WRITING + call)
+            call = hide_from_server_log(EXCHANGE_SQL, b"%d|%b|%b|%d|%d|%b|%b|%d|{%b}|{%b}|{%b}|%b|%d" % arguments)
+        (text,) = await self._fetch_row(WRITE_PREAMBLE + call)
         offer_outcome, posted, outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(offer_outcome, posted, outcome, int(clock_ms), identity, tail)
 
@@ -266,8 +277,8 @@ class Tables:
 
     async def inspect(self) -> Findings:
         """Look up the store in the system catalog. This needs no table privileges and never waits for a lock."""
-        with lacking_features(MISSING):
-            findings = Findings(*(field == b"t" for field in await self._row(INSPECTION)))
+        with translate_unsupported(MISSING_OBJECT_STATES):
+            findings = Findings(*(field == b"t" for field in await self._fetch_row(INSPECTION_SQL)))
         self._is_outdated = findings.is_outdated
         return findings
 
@@ -278,7 +289,7 @@ class Tables:
         `snapshots` table last. Dumps from older versions of tenure have no marker.
         """
         text = b"SELECT EXISTS (SELECT FROM @.snapshots), EXISTS (SELECT FROM @.pieces WHERE id = -1)"
-        has_snapshot, has_marker = await self._row(YIELDING + text)
+        has_snapshot, has_marker = await self._fetch_row(SET_LOCK_TIMEOUT + text)
         return has_snapshot == b"t", has_marker == b"t"
 
     async def is_unused(self) -> bool:
@@ -286,43 +297,43 @@ class Tables:
 
         An emptied table counts as used: TRUNCATE gives it a new file, and DELETE leaves pages in its index.
         """
-        (is_unused,) = await self._row(
-            YIELDING + b"SELECT pg_relation_filenode(log) = log::oid"
+        (is_unused,) = await self._fetch_row(
+            SET_LOCK_TIMEOUT + b"SELECT pg_relation_filenode(log) = log::oid"
             b" AND pg_indexes_size(log) <= current_setting('block_size')::int FROM to_regclass('@.log') AS log"
         )
         return is_unused == b"t"
 
     async def install(self) -> None:
         """Create or upgrade the store, unless another instance does so first (rule 23)."""
-        with lacking_features({NO_FUNCTION}):
-            await self.session.row(WRITING + script(self._address.name).encode(), self._bulk)
+        with translate_unsupported({UNDEFINED_FUNCTION}):
+            await self.session.row(WRITE_PREAMBLE + script(self._address.name).encode(), self._bulk_timeout)
 
     async def drop(self) -> None:
         """Delete the store with all its data."""
-        await self._row(b"DROP SCHEMA @ CASCADE", self._bulk)
+        await self._fetch_row(b"DROP SCHEMA @ CASCADE", self._bulk_timeout)
 
     async def server(self) -> Server:
         """Return the server's identity. `system` and `timeline` are 0 if a managed service hides them."""
         try:
-            identity, system, timeline = await self._row(
+            identity, system, timeline = await self._fetch_row(
                 b"SELECT @.identity(), system_identifier, left(pg_walfile_name(pg_current_wal_lsn()), 8)"
                 b" FROM pg_control_system()"
             )
         except ServerError as error:
-            if error.state in {None, BUSY, CANCELLED}:
+            if error.state in {None, LOCK_NOT_AVAILABLE, QUERY_CANCELED}:
                 raise
-            (identity,), system, timeline = await self._row(b"SELECT @.identity()"), b"0", b"0"
+            (identity,), system, timeline = await self._fetch_row(b"SELECT @.identity()"), b"0", b"0"
         started_us, table = identity.split(b"/")
         return Server(int(started_us), int(table), int(system), int(timeline, 16))
 
     async def clock_ms(self) -> int:
         """Read the database's clock."""
-        return int((await self._row(b"SELECT @.clock_ms()"))[0])
+        return int((await self._fetch_row(b"SELECT @.clock_ms()"))[0])
 
     async def size(self) -> tuple[int, int]:
         """Return the number of rows in the log, and the store's size in bytes on the server's disk."""
-        rows, size = await self._row(
-            YIELDING + b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log),"
+        rows, size = await self._fetch_row(
+            SET_LOCK_TIMEOUT + b"SELECT (SELECT coalesce(max(n) - min(n) + 1, 0) FROM @.log),"
             b" sum(pg_total_relation_size('@.' || name))"
             b" FROM unnest('{log,pieces,snapshots,posts}'::text[]) AS name"
         )
@@ -332,8 +343,8 @@ class Tables:
 
     async def newest_snapshot(self) -> Snapshot:
         """Return the latest snapshot's metadata. Raises `ServerError` if there is none, as during a restore."""
-        fields = await self._row(
-            YIELDING + b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
+        fields = await self._fetch_row(
+            SET_LOCK_TIMEOUT + b"SELECT n, encode(hash, 'base64'), id, pieces, encode(summary, 'base64')"
             b" FROM @.snapshots JOIN @.log USING (n) ORDER BY n DESC LIMIT 1"
         )
         if not fields:
@@ -347,7 +358,7 @@ class Tables:
     async def piece(self, snapshot: Snapshot, number: int) -> bytes:
         """Read one chunk of a snapshot's dump."""
         text = b"SELECT encode(body, 'base64') FROM @.pieces WHERE id = %d AND piece = %d" % (snapshot.id, number)
-        if not (fields := await self._row(text, self._bulk)):
+        if not (fields := await self._fetch_row(text, self._bulk_timeout)):
             raise ServerError(
                 "a chunk of the newest snapshot is missing: if this persists, restore all of the store's tables"
             )
@@ -355,22 +366,23 @@ class Tables:
 
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
         """Write the next chunk, and return `snapshot` with its chunk count incremented."""
-        arguments = b"%d|%d|%d|%b" % (snapshot.id, snapshot.pieces, snapshot.number, text_of(piece))
-        await self._row(MAINTENANCE + concealed(ADD_PIECE, arguments), self._bulk)
+        arguments = b"%d|%d|%d|%b" % (snapshot.id, snapshot.pieces, snapshot.number, encode_base64(piece))
+        await self._fetch_row(MAINTENANCE_PREAMBLE + hide_from_server_log(ADD_PIECE_SQL, arguments), self._bulk_timeout)
         return snapshot._replace(pieces=snapshot.pieces + 1)
 
     async def add_snapshot(self, snapshot: Snapshot) -> None:
         """Register a finished snapshot, provided that its log row and all its chunks still exist."""
-        await self._row(MAINTENANCE + listing(snapshot), self._bulk)
+        await self._fetch_row(MAINTENANCE_PREAMBLE + insert_snapshot_sql(snapshot), self._bulk_timeout)
 
-    async def begin_with(self, snapshot: Snapshot) -> None:
+    async def install_initial_snapshot(self, snapshot: Snapshot) -> None:
         """Replace an unused store's empty initial state with `snapshot`, as row 1 of the log."""
-        values = b"1, decode('%b', 'base64'), ''" % text_of(snapshot.hash)
-        await self._row(
-            WRITING + b"SET LOCAL synchronous_commit = on; INSERT INTO @.log VALUES (%b);" % values + listing(snapshot)
+        values = b"1, decode('%b', 'base64'), ''" % encode_base64(snapshot.hash)
+        await self._fetch_row(
+            WRITE_PREAMBLE + b"SET LOCAL synchronous_commit = on; INSERT INTO @.log VALUES (%b);" % values
+            + insert_snapshot_sql(snapshot)
             + b"; SELECT 1 / count(*) FROM @.snapshots WHERE id = %d;" % snapshot.id  # roll back if it is missing
             + b"DELETE FROM @.snapshots WHERE n = 0; DELETE FROM @.log WHERE n = 0",
-            self._bulk,
+            self._bulk_timeout,
         )  # fmt: skip
 
     # ----------------------------------------------------------------------------------------------------- maintenance
@@ -380,35 +392,36 @@ class Tables:
 
         Each deletion computes its own bounds, since the server may change between two statements.
         """
-        await self._row(
-            MAINTENANCE
+        await self._fetch_row(
+            MAINTENANCE_PREAMBLE
             + b"DELETE FROM @.snapshots WHERE n < (SELECT n FROM @.snapshots ORDER BY n DESC OFFSET 1 LIMIT 1)"
             b" AND n < (SELECT max(n) FROM @.snapshots WHERE abs(@.clock_ms() - made_ms) >= %d);"
             b"DELETE FROM @.pieces WHERE n < (SELECT max(n) FROM @.snapshots)"
             b" AND id NOT IN (SELECT id FROM @.snapshots)" % KEPT_MS,
-            self._bulk,
+            self._bulk_timeout,
         )
 
-    async def cut_log(self) -> bool:
+    async def trim_log(self) -> bool:
         """Delete a batch of log rows that precede the oldest snapshot. Returns whether more may remain."""
-        (count,) = await self._row(
-            MAINTENANCE + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
-            b" AND n < (SELECT min(n) + %d FROM @.log) RETURNING 1) SELECT count(*) FROM gone" % CUT_ROWS,
-            self._bulk,
+        (count,) = await self._fetch_row(
+            MAINTENANCE_PREAMBLE + b"WITH gone AS (DELETE FROM @.log WHERE n < (SELECT min(n) FROM @.snapshots)"
+            b" AND n < (SELECT min(n) + %d FROM @.log) RETURNING 1) SELECT count(*) FROM gone" % TRIM_BATCH_ROWS,
+            self._bulk_timeout,
         )
-        return int(count) == CUT_ROWS
+        return int(count) == TRIM_BATCH_ROWS
 
     async def drop_posts(self, from_ms: int, to_ms: int) -> None:
         """Delete the posts that expired between `from_ms` and `to_ms` (database time)."""
-        await self._row(
-            WRITING + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms), self._bulk
+        await self._fetch_row(
+            WRITE_PREAMBLE + b"DELETE FROM @.posts WHERE until_ms BETWEEN %d AND %d" % (from_ms, to_ms),
+            self._bulk_timeout,
         )
 
 
-def listing(snapshot: Snapshot) -> bytes:
+def insert_snapshot_sql(snapshot: Snapshot) -> bytes:
     return (
         b"INSERT INTO @.snapshots SELECT n, %d, %d, @.clock_ms(), decode('%b', 'base64') FROM @.log"
         b" WHERE n = %d AND hash = decode('%b', 'base64') AND (SELECT count(*) FROM @.pieces WHERE id = %d) = %d"
         b" ON CONFLICT (n) DO NOTHING"
-    ) % (snapshot.id, snapshot.pieces, text_of(snapshot.summary), snapshot.number, text_of(snapshot.hash),
+    ) % (snapshot.id, snapshot.pieces, encode_base64(snapshot.summary), snapshot.number, encode_base64(snapshot.hash),
          snapshot.id, snapshot.pieces)  # fmt: skip

@@ -2,14 +2,14 @@
 
 It is a real OS thread even under gevent, so CPU-bound application code cannot starve it. Tasks must not block, and
 application code never runs on this thread. State that only tasks use needs no lock. While the thread sleeps, a helper
-thread may briefly access that state too; see `stand_in`.
+thread may briefly access that state too; see `call_exclusively`.
 
 Other threads submit work with `post`, which appends to a queue and writes a byte to a socket. That takes no lock, so it
 is safe in signal handlers and finalisers, and safe to interrupt. `post` starts the thread if needed, and the thread
 exits after a while without tasks.
 
 Some processes, such as the uWSGI master, must not leave threads running. There, the thread runs only between calls to
-`need` and `need_no_more`, and its tasks are paused the rest of the time.
+`need` and `release_need`, and its tasks are paused the rest of the time.
 """
 
 from __future__ import annotations
@@ -49,9 +49,11 @@ logger = get_logger("tenure.background")
 T = TypeVar("T")
 
 IDLE_S = 3.0  # a thread exits after this long without work
-STAND_IN_S = 0.01  # how long a helper waits for the background thread to go to sleep
-NO_DESCRIPTOR_S = 0.02  # the delay between attempts to create the event loop
-ON_ITS_OWN_THREAD = "a finaliser cannot wait for a store operation while it is running on tenure's background thread"
+EXCLUSIVE_CALL_TIMEOUT_S = 0.01  # how long a helper waits for the background thread to go to sleep
+LOOP_RETRY_DELAY_S = 0.02  # the delay between attempts to create the event loop
+BACKGROUND_WAIT_ERROR = (
+    "a finaliser cannot wait for a store operation while it is running on tenure's background thread"
+)
 
 start_new_thread = unpatched("_thread", "start_new_thread")
 sleep = unpatched("time", "sleep")
@@ -140,25 +142,27 @@ class Background:
         process = this_process()
         self.here = process.here
         fill_standard_streams()
-        self._heard, self._rung = (UnpatchedSocket(fileno=end.detach()) for end in socket.socketpair())
-        for end in (self._heard, self._rung):
+        self._wakeup_reader, self._wakeup_writer = (UnpatchedSocket(fileno=end.detach()) for end in socket.socketpair())
+        for end in (self._wakeup_reader, self._wakeup_writer):
             end.setblocking(False)
             process.close_in_children(end)
         self._notes: collections.deque[tuple[Callable[..., object], tuple[Any, ...]]] = collections.deque()
-        self._driving = new_lock()  # held by the background thread for as long as it runs
+        self._running_lock = new_lock()  # held by the background thread for as long as it runs
         self._thread: int | None = None
-        self._turn = new_lock()  # guards the tasks' state; released while the thread sleeps, so `stand_in` can take it
-        self._turn.acquire()
-        self._awake = new_lock()  # gives the thread priority for `_turn`, so that a busy helper cannot starve it
-        self._stand_in: int | None = None
+        # Guards the tasks' state; released while the thread sleeps, so `call_exclusively` can take it.
+        self._state_lock = new_lock()
+        self._state_lock.acquire()
+        # Gives the thread priority for `_state_lock`, so that a busy helper cannot starve it.
+        self._priority_lock = new_lock()
+        self._exclusive_thread: int | None = None
         self._starting: set[object] = set()  # one token per thread that has been started but is not running yet
         self._needs: set[object] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._was_used = False
         self._blocked: set[int] = set()  # the signals that the thread has blocked
-        self._idle_helpers: list[Helper] = []
-        everyone.append(self)
+        self._idle_helpers: list[HelperThread] = []
+        all_backgrounds.append(self)
 
     # ------------------------------------------------------------------------------------------- called from any thread
 
@@ -206,13 +210,13 @@ class Background:
     def wait_for(self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
         """Wait until a background task makes `condition()` true. If a signal handler forks, the child stops waiting."""
         if self.is_current_thread():
-            raise RuntimeError(ON_ITS_OWN_THREAD)
+            raise RuntimeError(BACKGROUND_WAIT_ERROR)
         reason = object()
         try:
             self.need(reason)
             return notifier.wait_for(lambda: condition() or not self.here[0], limit_s)
         finally:
-            self.need_no_more(reason)
+            self.release_need(reason)
 
     async def wait_for_async(
         self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf
@@ -223,16 +227,16 @@ class Background:
             self.need(reason)
             return await notifier.wait_for_async(condition, limit_s)
         finally:
-            self.need_no_more(reason)
+            self.release_need(reason)
 
     def need(self, reason: object) -> None:
         """Make sure that the thread is running, even if `may_keep_threads()` is false. May raise `RuntimeError`."""
         if not may_keep_threads():
             self._needs.add(reason)
-        if self.here[0] and (self._notes or not self._driving.locked()):
+        if self.here[0] and (self._notes or not self._running_lock.locked()):
             self._wake()
 
-    def need_no_more(self, reason: object) -> None:
+    def release_need(self, reason: object) -> None:
         """Undo `need`. If `may_keep_threads()` is false, the last caller waits for the thread to exit."""
         if reason not in self._needs or not self.here[0]:
             return
@@ -243,23 +247,23 @@ class Background:
             sleep(0.0002)
 
     def is_current_thread(self) -> bool:
-        """Whether the caller is on the background thread (where finalisers may run), or inside `stand_in`."""
-        return thread_id() in (self._thread, self._stand_in)
+        """Whether the caller is on the background thread (where finalisers may run), or inside `call_exclusively`."""
+        return thread_id() in (self._thread, self._exclusive_thread)
 
-    def stand_in(self, function: Callable[..., T], *arguments: object) -> T | None:
+    def call_exclusively(self, function: Callable[..., T], *arguments: object) -> T | None:
         """Call `function` on a helper thread (see `aside`), with exclusive access to the background tasks' state.
 
         This avoids waking the background thread. `function` must not block or use the event loop. Returns None without
         calling `function` if the background thread stays busy or is about to resume.
         """
-        if self._awake.locked() or not self._turn.acquire(timeout=STAND_IN_S):
+        if self._priority_lock.locked() or not self._state_lock.acquire(timeout=EXCLUSIVE_CALL_TIMEOUT_S):
             return None
         try:
-            self._stand_in = thread_id()
+            self._exclusive_thread = thread_id()
             return function(*arguments)
         finally:
-            self._stand_in = None
-            self._turn.release()
+            self._exclusive_thread = None
+            self._state_lock.release()
 
     def _is_wanted(self) -> bool:
         return bool(self._needs) or may_keep_threads()
@@ -271,19 +275,21 @@ class Background:
         """
         if self._starting:
             return True
-        return any(stack_of(top)[-1].f_code is Background._drive.__code__ for top in sys._current_frames().values())
+        return any(
+            stack_of(top)[-1].f_code is Background._run_thread.__code__ for top in sys._current_frames().values()
+        )
 
     def _wake(self) -> None:
         try:
-            self._rung.send(b"\0")
+            self._wakeup_writer.send(b"\0")
         except OSError as error:  # the socket is full, so a wake-up is already pending
             if is_from_signal_handler(error):
                 raise
-        if not self._driving.locked() and self._is_wanted() and not sys.is_finalizing():
+        if not self._running_lock.locked() and self._is_wanted() and not sys.is_finalizing():
             entry = object()
             try:
                 self._starting.add(entry)
-                start_new_thread(self._drive, (entry,))  # a redundant thread exits immediately
+                start_new_thread(self._run_thread, (entry,))  # a redundant thread exits immediately
             except BaseException:
                 self._starting.discard(entry)
                 raise
@@ -311,8 +317,8 @@ class Background:
         try:
             helper = self._idle_helpers.pop()
         except IndexError:
-            helper = Helper(self._idle_helpers)
-        helper.give(lambda: self._outcome(future, function, arguments))
+            helper = HelperThread(self._idle_helpers)
+        helper.give(lambda: self._call_for_future(future, function, arguments))
         return await future
 
     async def hosted(self, name: str, function: Callable[[], T]) -> T:
@@ -323,12 +329,12 @@ class Background:
 
         def work() -> None:
             unblock_signals(self._blocked)  # otherwise, subprocesses would inherit the blocked signals
-            self._outcome(future, function, ())()
+            self._call_for_future(future, function, ())()
 
         start_like_the_host(name, work)
         return await future
 
-    def _outcome(
+    def _call_for_future(
         self, future: asyncio.Future[T], function: Callable[..., T], arguments: tuple[object, ...]
     ) -> Callable[[], None]:
         """Call `function`, and return a callback that delivers its outcome to `future`."""
@@ -338,13 +344,13 @@ class Background:
             if not self.here[0]:
                 raise  # the function forked; let the exception end the child
             failure = error if isinstance(error, Exception) else RuntimeError(repr(error))
-            return partial(self.post, settle, future, future.set_exception, failure)
-        return partial(self.post, settle, future, future.set_result, result)
+            return partial(self.post, resolve_future, future, future.set_exception, failure)
+        return partial(self.post, resolve_future, future, future.set_result, result)
 
-    def _drive(self, entry: object) -> None:
+    def _run_thread(self, entry: object) -> None:
         self._starting.discard(entry)
         self._blocked |= block_uwsgi_signals()
-        while self._driving.acquire(False):
+        while self._running_lock.acquire(False):
             try:
                 self._thread = thread_id()
                 self._serve()
@@ -353,8 +359,8 @@ class Background:
                 return
             finally:
                 self._thread = None
-                self._driving.release()
-            # Check for work again: anyone who posted while we held `_driving` did not start a new thread.
+                self._running_lock.release()
+            # Check for work again: anyone who posted while we held `_running_lock` did not start a new thread.
             if not (self._needs or (self._notes and may_keep_threads())):
                 return
 
@@ -363,10 +369,10 @@ class Background:
             if (loop := self._wait_for_loop()) is None:
                 return
             loop.set_debug(False)
-            loop.add_reader(self._heard.fileno(), self._take_notes)
+            loop.add_reader(self._wakeup_reader.fileno(), self._drain_wakeups)
             loop.call_later(IDLE_S, self._end_if_idle)
             self._loop = loop
-        self._loop.call_soon(self._take_notes)
+        self._loop.call_soon(self._drain_wakeups)
         self._loop.run_forever()
         if not self._tasks:
             loop, self._loop = self._loop, None
@@ -379,7 +385,7 @@ class Background:
             try:
                 with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
                     pass  # check for free descriptors first: a half-built loop prints an error when collected
-                return new_loop(self._turn, self._awake)
+                return new_loop(self._state_lock, self._priority_lock)
             except OSError as error:
                 if error.errno not in (errno.EMFILE, errno.ENFILE):
                     raise
@@ -388,12 +394,12 @@ class Background:
                     logger.warning(
                         "tenure's background thread is waiting for a free file descriptor: raise `ulimit -n`"
                     )
-                sleep(NO_DESCRIPTOR_S)
+                sleep(LOOP_RETRY_DELAY_S)
         return None
 
-    def _take_notes(self) -> None:
+    def _drain_wakeups(self) -> None:
         with contextlib.suppress(OSError):
-            self._heard.recv(4096)
+            self._wakeup_reader.recv(4096)
         for _ in range(len(self._notes)):
             function, arguments = self._notes.popleft()
             self._was_used = True
@@ -406,31 +412,31 @@ class Background:
 
     def _end_if_idle(self) -> None:
         loop = asyncio.get_running_loop()
-        self._take_notes()  # a caller may have been interrupted before it could wake the thread
+        self._drain_wakeups()  # a caller may have been interrupted before it could wake the thread
         if not self._tasks and not self._was_used and not self._needs:
             loop.stop()
         self._was_used = False
         loop.call_later(IDLE_S, self._end_if_idle)
 
 
-class Helper:
+class HelperThread:
     """A worker thread for `Background.aside`. It waits in the `idle` list between jobs, and exits after `IDLE_S`."""
 
-    def __init__(self, idle: list[Helper]) -> None:
+    def __init__(self, idle: list[HelperThread]) -> None:
         self._idle = idle
         self._work: list[Callable[[], Callable[[], None]]] = []
-        self._given = new_lock()
-        self._given.acquire()
+        self._work_ready = new_lock()
+        self._work_ready.acquire()
         start_new_thread(self._serve, ())
 
     def give(self, work: Callable[[], Callable[[], None]]) -> None:
         """Run `work` on the helper thread. `work` must return a callback that reports the outcome."""
         self._work.append(work)
-        self._given.release()
+        self._work_ready.release()
 
     def _serve(self) -> None:
         while True:
-            if self._given.acquire(timeout=IDLE_S):
+            if self._work_ready.acquire(timeout=IDLE_S):
                 report = self._work.pop()()
                 self._idle.append(self)  # before reporting, so that the next call can reuse this thread
                 report()
@@ -441,7 +447,7 @@ class Helper:
                     return
 
 
-def settle(future: asyncio.Future[Any], how: Callable[[Any], None], outcome: object) -> None:
+def resolve_future(future: asyncio.Future[Any], how: Callable[[Any], None], outcome: object) -> None:
     if not future.done():
         how(outcome)
 
@@ -451,5 +457,5 @@ def log_failure(task: asyncio.Task[Any]) -> None:
         logger.error("a task on tenure's background thread has failed", exc_info=error)
 
 
-everyone: list[Background] = []  # keeps the parent's tasks from being finalised in a forked child
+all_backgrounds: list[Background] = []  # keeps the parent's tasks from being finalised in a forked child
 background = PerProcess(Background).get

@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
 
-__all__ = ["FORKING", "has_started", "is_child", "leaves_runs_to_children", "prepare_child"]
+__all__ = ["FORK_CALL_SITE", "has_started", "is_child", "may_be_prefork_parent", "prepare_child"]
 
-FORKING = ("billiard.popen_fork", "_launch")  # the module and the function that fork a child
-WORKER = "celery.worker.worker"
-COMMAND = "celery.bin.celery"
-PREFORK = "celery.concurrency.prefork"
+FORK_CALL_SITE = ("billiard.popen_fork", "_launch")  # the module and the function that fork a child
+WORKER_MODULE = "celery.worker.worker"
+COMMAND_MODULE = "celery.bin.celery"
+PREFORK_MODULE = "celery.concurrency.prefork"
 
 is_child = False
 
@@ -37,7 +37,7 @@ def prepare_child(start: Callable[[], object]) -> None:
         start()
 
     def end(**_: object) -> None:
-        ending.take(ending.finishing_work)  # the child skips Python's exit hooks
+        ending.run_steps(ending.finish_steps)  # the child skips Python's exit hooks
 
     signals.worker_process_init.connect(begin, weak=False)
     signals.worker_process_shutdown.connect(end, weak=False)
@@ -45,24 +45,24 @@ def prepare_child(start: Callable[[], object]) -> None:
 
 def started_worker(frames: list[FrameType]) -> Any:
     """Return Celery's `WorkController` if it has started, otherwise None."""
-    starts = (frame for frame in frames if module_of(frame) == WORKER and frame.f_code.co_name == "start")
+    starts = (frame for frame in frames if module_of(frame) == WORKER_MODULE and frame.f_code.co_name == "start")
     return next((frame.f_locals.get("self") for frame in starts), None)
 
 
 def has_started() -> bool:
     """Whether the pool may already have forked. If so, its children would miss schedules declared now."""
-    return WORKER in sys.modules and started_worker(running_frames()) is not None
+    return WORKER_MODULE in sys.modules and started_worker(running_frames()) is not None
 
 
-def leaves_runs_to_children() -> bool:
+def may_be_prefork_parent() -> bool:
     """Whether this is, or may become, the main process of a pool that always has at least one forked child."""
-    if WORKER not in sys.modules and COMMAND not in sys.modules:
+    if WORKER_MODULE not in sys.modules and COMMAND_MODULE not in sys.modules:
         return False
     frames = running_frames()
     if is_called_by(frames, "billiard.process._bootstrap"):
         return False
     if (worker := started_worker(frames)) is None:
-        return is_called_by(frames, WORKER) or (is_called_by(frames, COMMAND) and "worker" in sys.argv)
-    is_prefork = any(kind.__module__ == PREFORK for kind in getattr(worker.pool_cls, "__mro__", ()))
+        return is_called_by(frames, WORKER_MODULE) or (is_called_by(frames, COMMAND_MODULE) and "worker" in sys.argv)
+    is_prefork = any(kind.__module__ == PREFORK_MODULE for kind in getattr(worker.pool_cls, "__mro__", ()))
     forks = is_prefork and getattr(worker, "pool_start_method", "fork") == "fork"
     return forks and getattr(worker, "min_concurrency", 1) != 0  # with `--autoscale=N,0`, an idle pool has no children

@@ -43,7 +43,16 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from types import FrameType
 
-__all__ = ["closing", "finish", "finishing_work", "giving_back", "pausing_work", "prepare", "take", "watch_sigterm"]
+__all__ = [
+    "closing",
+    "finish",
+    "finish_steps",
+    "install_exit_hooks",
+    "pause_steps",
+    "release_steps",
+    "run_steps",
+    "watch_sigterm",
+]
 
 with contextlib.suppress(RuntimeError):  # the main thread has already exited
     import concurrent.futures.thread  # noqa: F401 - registers the pools' exit hook now, so that ours runs before it
@@ -51,8 +60,8 @@ with contextlib.suppress(RuntimeError):  # the main thread has already exited
 logger = get_logger("tenure.background")
 
 IS_FREE_THREADED = "t" in getattr(sys, "abiflags", "")
-IDLE_POOLS_S = 0.5  # the time allowed for Python to join idle pool threads
-POSTPONEMENT_S = 0.05
+POOL_JOIN_TIMEOUT_S = 0.5  # the time allowed for Python to join idle pool threads
+SIGTERM_DELAY_S = 0.05
 MAX_POSTPONEMENTS = 20  # SIGTERM must take effect even if the main thread never blocks
 
 start_new_thread = unpatched("_thread", "start_new_thread")  # needs none of `threading`'s locks
@@ -61,13 +70,13 @@ thread_id = unpatched("_thread", "get_ident")  # importing it from `waiting` wou
 
 # Other modules add cleanup steps to these lists at import time. Each step must be idempotent, and safe to run in a
 # forked child that never used the step's module.
-pausing_work: list[Callable[[], object]] = []
-finishing_work: list[Callable[[], object]] = []
-giving_back: list[Callable[[], object]] = []
+pause_steps: list[Callable[[], object]] = []
+finish_steps: list[Callable[[], object]] = []
+release_steps: list[Callable[[], object]] = []
 closing: list[Callable[[], object]] = []  # hooks that close members; run in reverse order, as in `atexit`
 
 
-class Ending:
+class ExitHooks:
     """The exit hooks of one process.
 
     Attributes:
@@ -111,12 +120,12 @@ class Ending:
         if has_live_threads():
             return
         if not has_pool():
-            take(finishing_work)
+            run_steps(finish_steps)
             return
         self._paused_until = math.inf
-        atexit.register(take, finishing_work)  # the hook registered last runs first
-        take(pausing_work)
-        self._paused_until = now_s() + IDLE_POOLS_S
+        atexit.register(run_steps, finish_steps)  # the hook registered last runs first
+        run_steps(pause_steps)
+        self._paused_until = now_s() + POOL_JOIN_TIMEOUT_S
 
     def _after_target(self) -> None:
         self.has_begun = True
@@ -144,13 +153,13 @@ def has_live_threads() -> bool:
     return any(not thread.daemon and thread not in ours and thread not in pooled for thread in threading.enumerate())
 
 
-def take(steps: list[Callable[[], object]]) -> None:
+def run_steps(steps: list[Callable[[], object]]) -> None:
     """Run each step, logging any exception."""
     for step in steps:
         try:
             step()
         except KeyboardInterrupt:
-            endings.get().outlasts_sigterm = False
+            exit_hooks.get().outlasts_sigterm = False
             raise
         except Exception:
             logger.exception("one of tenure's exit hooks has failed")
@@ -158,19 +167,19 @@ def take(steps: list[Callable[[], object]]) -> None:
 
 def finish() -> None:
     """Run both cleanup steps. Hooks that close a member call this first, since the order of exit hooks is unknown."""
-    take(finishing_work)
-    take(giving_back)
+    run_steps(finish_steps)
+    run_steps(release_steps)
 
 
-endings = PerProcess(Ending)
+exit_hooks = PerProcess(ExitHooks)
 watched_handlers = PerProcess(set[int])  # the ids of the live SIGTERM handlers being watched
 has_warned = PerProcess(list[bool])  # non-empty once we have warned about a wrapped handler, or it is too late to warn
 
 
-def prepare() -> Ending:
+def install_exit_hooks() -> ExitHooks:
     """Install the exit hooks. Must be called before the process accepts work or acquires a lock."""
     watch_sigterm()
-    return endings.get()
+    return exit_hooks.get()
 
 
 def watch_sigterm() -> None:
@@ -184,8 +193,8 @@ def watch_sigterm() -> None:
         watched.add(id(handler))
         warned = has_warned.get()
         with contextlib.suppress(TypeError):  # the handler does not support weak references
-            weakref.finalize(handler, after_handler, id(handler), watched, warned).atexit = False
-        if not warned and replaces_uvicorns(handler):
+            weakref.finalize(handler, on_handler_released, id(handler), watched, warned).atexit = False
+        if not warned and replaces_uvicorn_handler(handler):
             warned.append(True)
             logger.warning(
                 "the application has replaced uvicorn's SIGTERM handler, so stopping the server may interrupt "
@@ -193,18 +202,18 @@ def watch_sigterm() -> None:
             )
 
 
-def replaces_uvicorns(handler: object) -> bool:
+def replaces_uvicorn_handler(handler: object) -> bool:
     server = getattr(sys.modules.get("uvicorn.server"), "Server", object)
     if not hasattr(server, "capture_signals") or isinstance(getattr(handler, "__self__", None), server):
         return False  # before 0.29, uvicorn does not re-raise the signal
     return os.getpid() != 1 and is_called_by(main_stack(), "uvicorn.server")
 
 
-def after_handler(key: int, watched: set[int], warned: list[bool]) -> None:
+def on_handler_released(key: int, watched: set[int], warned: list[bool]) -> None:
     watched.discard(key)
     if is_called_by(frames := stack_of(sys._getframe(1)), *KNOWN.raising):
         warned.append(True)
-        if (ending := endings.if_made()) is not None and is_called_by(frames, *KNOWN.working):
+        if (ending := exit_hooks.get_if_created()) is not None and is_called_by(frames, *KNOWN.working):
             servers = (frame.f_locals.get("self") for frame in frames if is_called_by([frame], *KNOWN.raising))
             if any(getattr(server, "force_exit", False) for server in servers):
                 return  # the user pressed Ctrl-C twice
@@ -214,14 +223,14 @@ def after_handler(key: int, watched: set[int], warned: list[bool]) -> None:
 
 
 def send_sigterm_later(thread: int) -> None:
-    sleep(POSTPONEMENT_S)
+    sleep(SIGTERM_DELAY_S)
     signal.pthread_kill(thread, signal.SIGTERM)
 
 
 def end_by_sigterm(number: int, frame: FrameType | None) -> None:
-    is_exiting = (ending := endings.if_made()) is not None and ending.outlasts_sigterm
+    is_exiting = (ending := exit_hooks.get_if_created()) is not None and ending.outlasts_sigterm
     is_from_server = is_called_by(stack_of(frame), *KNOWN.raising)
-    if is_exiting and not is_from_server and frame is not None and endings.get().postpone_sigterm(frame):
+    if is_exiting and not is_from_server and frame is not None and exit_hooks.get().postpone_sigterm(frame):
         return
     try:
         signal.signal(number, lambda *_: None)  # ignore repeats: systemd and the parent may each send a SIGTERM
@@ -229,7 +238,7 @@ def end_by_sigterm(number: int, frame: FrameType | None) -> None:
             signal.signal(signal.SIGINT, signal.default_int_handler)  # asyncio's handler would only cancel a task
         if is_exiting or is_from_server:  # skip cleanup if the program may have outlived its uvicorn server
             finish()
-            take(closing[::-1])
+            run_steps(closing[::-1])
     finally:
         signal.signal(number, signal.SIG_DFL)
         signal.raise_signal(number)

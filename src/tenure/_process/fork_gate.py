@@ -24,8 +24,8 @@ __all__ = ["delaying_forks", "get_logger"]
 
 # The maximum time for which a critical section can delay a fork. Kept short because Python drops exceptions from signal
 # handlers during a fork hook, and because a section may need a lock that another hook has taken.
-SECTION_S = 0.1
-POLL_S = 0.0005
+MAX_FORK_DELAY_S = 0.1
+POLL_INTERVAL_S = 0.0005
 
 sleep = unpatched("time", "sleep")
 thread_id = unpatched("_thread", "get_ident")
@@ -38,19 +38,19 @@ forks: dict[int, float] = {}
 
 @contextlib.contextmanager
 def delaying_forks() -> Iterator[None]:
-    """Make `os.fork` in other threads wait until this block exits, for at most `SECTION_S`."""
+    """Make `os.fork` in other threads wait until this block exits, for at most `MAX_FORK_DELAY_S`."""
     thread = thread_id()
     if sections.get(thread, 0) > now_s():  # nested: do not wait for a fork, which may be waiting for the outer section
-        sections[thread] = now_s() + SECTION_S
+        sections[thread] = now_s() + MAX_FORK_DELAY_S
         yield
         return
     try:
-        sections[thread] = latest = now_s() + SECTION_S
+        sections[thread] = latest = now_s() + MAX_FORK_DELAY_S
         # Limit the total wait, since a steady stream of forks could otherwise block this thread forever.
-        while has_others(forks) and now_s() < latest + SECTION_S:
+        while has_other_threads(forks) and now_s() < latest + MAX_FORK_DELAY_S:
             sections.pop(thread, None)
-            sleep(POLL_S)
-            sections[thread] = now_s() + SECTION_S
+            sleep(POLL_INTERVAL_S)
+            sections[thread] = now_s() + MAX_FORK_DELAY_S
         yield
     finally:
         sections.pop(thread, None)
@@ -68,15 +68,15 @@ def get_logger(name: str) -> logging.Logger:
     return logger
 
 
-def has_others(entries: dict[int, float]) -> bool:
+def has_other_threads(entries: dict[int, float]) -> bool:
     return any(thread != thread_id() and until > now_s() for thread, until in entries.copy().items())
 
 
 def before_fork() -> None:
-    deadline = now_s() + SECTION_S
-    forks[thread_id()] = deadline + SECTION_S  # the other hooks and the fork itself take time, too
-    while has_others(sections) and now_s() < deadline:
-        sleep(POLL_S)
+    deadline = now_s() + MAX_FORK_DELAY_S
+    forks[thread_id()] = deadline + MAX_FORK_DELAY_S  # the other hooks and the fork itself take time, too
+    while has_other_threads(sections) and now_s() < deadline:
+        sleep(POLL_INTERVAL_S)
 
 
 def after_fork_in_parent() -> None:

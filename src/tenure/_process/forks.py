@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 __all__ = [
-    "NOWHERE",
+    "UNSET_MARK",
     "Mark",
     "OwnsDescriptor",
     "PerProcess",
     "Process",
-    "in_uwsgi_workers",
+    "call_in_uwsgi_workers",
+    "is_dedicated_uwsgi_master",
     "is_uwsgi_master",
-    "stays_uwsgi_master",
     "this_process",
 ]
 
@@ -54,7 +54,7 @@ class OwnsDescriptor(Protocol):
     def detach(self) -> int: ...
 
 
-NOWHERE: Mark = b"\0"
+UNSET_MARK: Mark = b"\0"
 
 
 class PidMark:
@@ -90,7 +90,7 @@ def file_identity(number: int) -> tuple[int, int] | None:
     return status.st_dev, status.st_ino
 
 
-def close_copy(owner: OwnsDescriptor, is_intact: bool) -> None:
+def close_inherited(owner: OwnsDescriptor, is_intact: bool) -> None:
     descriptor = owner.detach()  # `detach` takes no lock, and sends nothing
     if descriptor >= 0 and is_intact:
         os.close(descriptor)
@@ -101,18 +101,18 @@ class Process:
 
     Attributes:
         here: `here[0]` is true only when read in this process.
-        making: held while a `PerProcess` creates its value.
+        creation_lock: held while a `PerProcess` creates its value.
     """
 
     def __init__(self) -> None:
         self.here = new_mark()
-        self.making = new_mutex()
+        self.creation_lock = new_mutex()
         self._owners: WeakKeyDictionary[Any, tuple[int, object, Callable[[Any, bool], None]]] = WeakKeyDictionary()
         self._next: dict[None, Process] = {}
 
     def close_in_children(self, owner: OwnsDescriptor) -> None:
         """Have each child close its copy of a descriptor as soon as it notices the fork."""
-        self.let_go_in_children(owner, owner.fileno(), close_copy)
+        self.let_go_in_children(owner, owner.fileno(), close_inherited)
 
     def let_go_in_children(self, owner: T, number: int, let_go: Callable[[T, bool], None]) -> None:
         """Have each forked child call `let_go(owner, is_intact)`, if `owner` still exists.
@@ -139,7 +139,7 @@ latest = Process()  # this process, or an ancestor if the fork has not been noti
 postponed: list[Callable[[], object]] = []  # calls that uWSGI's master has deferred to its workers
 
 
-def notice_fork() -> Process:
+def detect_fork() -> Process:
     global latest
     process = latest
     while not process.here[0]:
@@ -149,14 +149,14 @@ def notice_fork() -> Process:
 
 def this_process() -> Process:
     """Return the `Process` for the current process."""
-    process = notice_fork()
+    process = detect_fork()
     if postponed and sys.modules["uwsgi"].worker_id():
         start_postponed()
     return process
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=this_process, after_in_child=notice_fork)
+    os.register_at_fork(before=this_process, after_in_child=detect_fork)
 
 
 class PerProcess(Generic[T]):
@@ -170,19 +170,19 @@ class PerProcess(Generic[T]):
         """Return this process's value."""
         entry = self._made
         if entry is None or not entry[0][0] or postponed:
-            entry = under_lock(this_process().making, self._make_once)
+            entry = under_lock(this_process().creation_lock, self._make_once)
         return entry[1]
 
     def _make_once(self) -> tuple[Mark, T]:
         entry = self._made
         if entry is None or not entry[0][0]:
-            fresh = (notice_fork().here, self._make())
+            fresh = (detect_fork().here, self._make())
             entry = self._made  # a signal handler may have created and used a value in the meantime
             if entry is None or not entry[0][0]:
                 self._made = entry = fresh
         return entry
 
-    def if_made(self) -> T | None:
+    def get_if_created(self) -> T | None:
         """Return this process's value, or None if it has not been created yet."""
         entry = self._made
         return entry[1] if entry is not None and entry[0][0] else None
@@ -199,12 +199,12 @@ def is_uwsgi_master() -> bool:
     return uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())  # uWSGI's mules and spoolers also have id 0
 
 
-def stays_uwsgi_master() -> bool:
+def is_dedicated_uwsgi_master() -> bool:
     """Whether this process is uWSGI's master and will never become a worker."""
     return is_uwsgi_master() and sys.modules["uwsgi"].masterpid() != 0
 
 
-def in_uwsgi_workers(start: Callable[[], object]) -> None:
+def call_in_uwsgi_workers(start: Callable[[], object]) -> None:
     """Have each uWSGI worker call `start` at startup. Must be called in the master.
 
     If the program later replaces the post-fork hook, as importing `uwsgidecorators` does, `start` runs when the worker
@@ -228,13 +228,13 @@ class UwsgiHook:
     """A post-fork hook that detects the fork before the worker serves requests, then calls the program's own hook."""
 
     def __init__(self, former: Callable[[], object] | None) -> None:
-        self._former = former
+        self._previous_hook = former
 
     def __call__(self) -> None:
-        notice_fork()
+        detect_fork()
         try:
-            if self._former is not None:
-                self._former()
+            if self._previous_hook is not None:
+                self._previous_hook()
         finally:
             this_process()  # last, so that scheduled functions start after the program has set up the worker
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["application_hub", "gevent_monkey", "note_hub", "start_like_the_host", "starter", "unpatched"]
+__all__ = ["application_hub", "gevent_monkey", "note_hub", "start_like_the_host", "thread_starter", "unpatched"]
 
 hubs: dict[None, Any] = {}  # the hub that runs the application's greenlets
 
@@ -28,7 +28,7 @@ def unpatched(module: str, name: str) -> Any:
     return getattr(import_module(module), name) if monkey is None else monkey.get_original(module, name)
 
 
-def starter() -> Callable[[str, Callable[[], None]], None]:
+def thread_starter() -> Callable[[str, Callable[[], None]], None]:
     """Return a thread-safe function that starts a thread, or under gevent a greenlet on the caller's hub."""
     if gevent_monkey() is None:
         return lambda name, body: threading.Thread(target=body, name=name, daemon=True).start()

@@ -14,7 +14,7 @@ from tenure._process.greenlets import gevent_monkey
 
 __all__ = ["new_mutex"]
 
-POLL_S = 0.001
+POLL_INTERVAL_S = 0.001
 
 
 class GreenletMutex:
@@ -29,7 +29,7 @@ class GreenletMutex:
         gevent = sys.modules["gevent"]
         caller = gevent.getcurrent()
         while (owner := self._owner.setdefault(None, [caller, 0]))[0] is not caller:
-            gevent.sleep(POLL_S)
+            gevent.sleep(POLL_INTERVAL_S)
         owner[1] += 1
         return True
 

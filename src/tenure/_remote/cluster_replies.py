@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from tenure.engine._directory.replaced_file import Replaced
 
-__all__ = ["Address", "Listing", "Viewer", "encoded_map"]
+__all__ = ["Address", "Listing", "Viewer", "encode_map"]
 
 Address: TypeAlias = tuple[str, int]
 
@@ -56,7 +56,7 @@ class Viewer(NamedTuple):
     refusal: str
 
 
-def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer: Viewer) -> bytes:
+def encode_map(store: str, addresses: str, listings: Sequence[Listing], viewer: Viewer) -> bytes:
     """Encode the map in the format described in `_redis/connections/routing/cluster.pxd`.
 
     Args:
@@ -90,34 +90,34 @@ def encoded_map(store: str, addresses: str, listings: Sequence[Listing], viewer:
     parts = [
         store.encode(),
         addresses.encode(),
-        encoded_reply(slots, 2),
+        encode_map_reply(slots, 2),
         b"".join(nodes),
         "".join(f"cluster_{name}:{value}\r\n" for name, value in info.items()).encode(),
         node_id(own, viewer.group),
-        encoded_reply(shards, 2),
-        encoded_reply(shards, 3),
+        encode_map_reply(shards, 2),
+        encode_map_reply(shards, 3),
         encode_replaced(viewer.replaced),
         viewer.refusal.encode(),
-        text_of(ours.members[0]) if ours.master_leads and ours.members[0] != own else b"",
-        *(text_of(entry.members[0]) if entry.members else b"" for entry in listings),
+        format_node_address(ours.members[0]) if ours.master_leads and ours.members[0] != own else b"",
+        *(format_node_address(entry.members[0]) if entry.members else b"" for entry in listings),
     ]
     return b"".join(encode_varint(len(part)) + part for part in parts)
 
 
-def text_of(address: Address) -> bytes:
+def format_node_address(address: Address) -> bytes:
     """Format an address as Redis does, without brackets around IPv6 hosts."""
     return b"%b:%d" % (address[0].encode(), address[1])
 
 
 def node_id(address: Address, group: int) -> bytes:
     """Return a node's id as 40 hex digits. Every member computes the same id for a given node."""
-    return hashlib.blake2b(b"%d %b" % (group, text_of(address)), digest_size=20).hexdigest().encode()
+    return hashlib.blake2b(b"%d %b" % (group, format_node_address(address)), digest_size=20).hexdigest().encode()
 
 
 def node_line(address: Address, own: Address, group: int, role: bytes) -> bytes:
     """Return a CLUSTER NODES line without its slots. The cluster bus port is 0, since there is no bus."""
     flags = b"myself," + role if address == own else role
-    return b"%b %b@0 %b 0 0 %d connected" % (node_id(address, group), text_of(address), flags, group + 1)
+    return b"%b %b@0 %b 0 0 %d connected" % (node_id(address, group), format_node_address(address), flags, group + 1)
 
 
 def shard_node(address: Address, group: int, listing: Listing, viewer: Viewer, *, is_master: bool) -> dict[bytes, Any]:
@@ -135,10 +135,10 @@ def shard_node(address: Address, group: int, listing: Listing, viewer: Viewer, *
     }
 
 
-def encoded_reply(value: Any, protocol: int) -> bytes:
+def encode_map_reply(value: Any, protocol: int) -> bytes:
     if isinstance(value, dict):
         head = b"%%%d\r\n" % len(value) if protocol == 3 else b"*%d\r\n" % (2 * len(value))
-        return head + b"".join(encoded_reply(element, protocol) for pair in value.items() for element in pair)
+        return head + b"".join(encode_map_reply(element, protocol) for pair in value.items() for element in pair)
     if isinstance(value, list):
-        return b"*%d\r\n%b" % (len(value), b"".join(encoded_reply(element, protocol) for element in value))
+        return b"*%d\r\n%b" % (len(value), b"".join(encode_map_reply(element, protocol) for element in value))
     return b":%d\r\n" % value if isinstance(value, int) else b"$%d\r\n%b\r\n" % (len(value), value)

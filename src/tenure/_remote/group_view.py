@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, NamedTuple
 
-from tenure._remote.identities import is_shunned
+from tenure._remote.identities import may_be_replaced
 from tenure._remote.sightings import Seen, Sighting
 
 if TYPE_CHECKING:
@@ -58,19 +58,20 @@ class GroupView:
         self.sightings = dict.fromkeys(ids, UNSEEN)
         self.choice = Choice()
         self._group, self._own_id, self._election_s = group, own_id, election_s
-        self._in_use: int | None = None  # the identity of the cluster that was last seen with a leader
+        self._active_cluster: int | None = None  # the identity of the cluster that was last seen with a leader
         self._led_at = -math.inf
-        self._is_led = False
-        self._astray: set[int] = set()  # members that reported "no leader" although the group had one
+        self._has_leader = False
+        self._unaware_of_leader: set[int] = set()  # members that reported "no leader" although the group had one
 
     def note(self, id: int, sighting: Sighting) -> None:
         """Record a member's latest sighting. Call `choose` afterwards to act on it."""
         self.sightings[id] = sighting
-        # Update `_astray` only when a report arrives. An older "no leader" report may predate the end of an election.
+        # Update `_unaware_of_leader` only when a report arrives. An older "no leader" report may predate the
+        # end of an election.
         if sighting.seen >= Seen.FOLLOWING:
-            self._astray.discard(id)
-        elif sighting.seen is Seen.LEADERLESS and self._is_led and self.choice.named[:1] != (id,):
-            self._astray.add(id)
+            self._unaware_of_leader.discard(id)
+        elif sighting.seen is Seen.LEADERLESS and self._has_leader and self.choice.named[:1] != (id,):
+            self._unaware_of_leader.add(id)
 
     def choose(self, replaced: Replaced, own_identity: int | None, now_s: float) -> None:
         """Recompute `choice`. `own_identity` is None until the local member is running."""
@@ -82,16 +83,18 @@ class GroupView:
             own = max(self.sightings[self._own_id].seen, Seen.LEADERLESS)
             seen[self._own_id] = Seen.SILENT if own_identity is None else own
         answering = [id for id in sorted(seen) if seen[id] > Seen.SILENT]
-        trusted = {id: identities[id] for id in sorted(seen) if not is_shunned(self._group, identities[id], replaced)}
+        trusted = {
+            id: identities[id] for id in sorted(seen) if not may_be_replaced(self._group, identities[id], replaced)
+        }
         cluster = self._cluster({id: identity for id, identity in trusted.items() if identity}, seen)
         usable = tuple(id for id, identity in trusted.items() if not identity or identity == cluster)
         best = max((seen[id] for id in usable), default=Seen.SILENT)
-        self._is_led = best >= Seen.FOLLOWING
-        if self._is_led:
-            self._in_use = cluster
-        if self._is_led or best is Seen.REFUSING:
+        self._has_leader = best >= Seen.FOLLOWING
+        if self._has_leader:
+            self._active_cluster = cluster
+        if self._has_leader or best is Seen.REFUSING:
             self._led_at = now_s
-        named = self._named({id: seen[id] for id in usable})
+        named = self._advertised_ids({id: seen[id] for id in usable})
         self.choice = Choice(
             named,
             usable,
@@ -109,14 +112,14 @@ class GroupView:
             return identities[self._own_id]
 
         def rank(id: int) -> tuple[bool, bool, Seen]:
-            return seen[id] > Seen.SILENT, identities[id] == self._in_use, seen[id]
+            return seen[id] > Seen.SILENT, identities[id] == self._active_cluster, seen[id]
 
         return identities[max(identities, key=rank)] if identities else None
 
-    def _named(self, seen: dict[int, Seen]) -> tuple[int, ...]:
+    def _advertised_ids(self, seen: dict[int, Seen]) -> tuple[int, ...]:
         """Return the ids to advertise, master first. The current master wins ties, to spare clients a reconnect."""
         if not seen:
             return ()
-        master = max(seen, key=lambda id: (seen[id], id not in self._astray, id in self.choice.named[:1]))
-        unlisted = self._astray if self._is_led else ()
+        master = max(seen, key=lambda id: (seen[id], id not in self._unaware_of_leader, id in self.choice.named[:1]))
+        unlisted = self._unaware_of_leader if self._has_leader else ()
         return (master, *(id for id in seen if id != master and seen[id] > Seen.SILENT and id not in unlisted))

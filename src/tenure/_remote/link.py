@@ -23,8 +23,8 @@ from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 from tenure._process.loops import keep_open_in_children
 from tenure._process.signals import is_from_signal_handler
-from tenure._remote.member import QUIET_S, SILENT, STEP_S, NotSentError
-from tenure._remote.protocol import NO_MEMBER_THERE, Push, Replies, greeting
+from tenure._remote.member import MAX_WAIT_STEP_S, NOT_RESPONDING_ERROR, SILENCE_TIMEOUT_S, NotSentError
+from tenure._remote.protocol import NOT_A_MEMBER_ERROR, Push, ReplyParser, hello_command
 from tenure._remote.stream import Stream
 from tenure._wire.resp import encode_command
 
@@ -36,10 +36,10 @@ if TYPE_CHECKING:
 
 __all__ = ["Link", "Mode"]
 
-IDLE_S = 30.0  # a link closes after this long without a command
-FRESH_S = 0.02  # skip the liveness check if a link was used this recently
-SHORTEST_STEP_S = 0.01
-BEAT_S = 0.75  # members send a heartbeat every 0.5 s, so one is overdue after this long
+IDLE_TIMEOUT_S = 30.0  # a link closes after this long without a command
+LIVENESS_CHECK_AFTER_S = 0.02  # skip the liveness check if a link was used this recently
+MIN_TICK_INTERVAL_S = 0.01
+HEARTBEAT_S = 0.75  # members send a heartbeat every 0.5 s, so one is overdue after this long
 BATCH_BYTES = 1 << 18
 
 # A pending command: (future, deadline, seconds of silence before probing the member, tag or 0 if untagged).
@@ -52,16 +52,21 @@ class Mode:
 
     Attributes:
         capacity: the maximum number of commands in flight on one link, or None for no limit.
-        gathers: whether commands are always held until the next loop iteration and sent as a batch.
+        always_batches: whether commands are always held until the next loop iteration and sent as a batch.
         blocks: whether a command may block the connection indefinitely, without heartbeats.
         is_tagged: whether the commands are tagged.
     """
 
     def __init__(
-        self, capacity: int | None = None, *, gathers: bool = False, blocks: bool = False, is_tagged: bool = False
+        self,
+        capacity: int | None = None,
+        *,
+        always_batches: bool = False,
+        blocks: bool = False,
+        is_tagged: bool = False,
     ) -> None:
         self.capacity = capacity
-        self.gathers = gathers
+        self.always_batches = always_batches
         self.blocks = blocks
         self.is_tagged = is_tagged
 
@@ -74,7 +79,7 @@ class Link:
     withdraws one that is blocked on the server.
     """
 
-    def __init__(self, member: Member, targets: list[Target], mode: Mode, *, doubts: bool = True) -> None:
+    def __init__(self, member: Member, targets: list[Target], mode: Mode, *, checks_silence: bool = True) -> None:
         self.loop = asyncio.get_running_loop()
         keep_open_in_children(self.loop)
         self.is_closed = False
@@ -82,41 +87,50 @@ class Link:
         self._generation = member.generation
         self._targets = list(targets)
         self._mode = mode
-        self._doubts = doubts
+        self._checks_silence = checks_silence
         self._here = this_process().here
         self._stream: Stream | None = None
-        self._replies = Replies()
+        self._replies = ReplyParser()
         self._unsent: deque[tuple[Entry, bytes]] = deque()
-        self._asked: deque[Entry] = deque()
+        self._in_flight: deque[Entry] = deque()
         self._tagged: dict[int, Entry] = {}
-        self._undoing: dict[int, Undo] = {}
+        self._undo_by_tag: dict[int, Undo] = {}
         self._last_tag = 0
-        self._is_connected = self._has_greeted = self._is_ready = False
-        self._is_flushing = self._is_writing = self._is_retired = False
-        self._is_in_step = False  # stays True if an exception from a signal handler interrupts `_step`
+        self._is_connected = self._has_sent_hello = self._is_ready = False
+        self._is_flush_scheduled = self._is_writing = self._is_retired = False
+        self._is_in_guarded_call = False  # stays True if an exception from a signal handler interrupts `_run_guarded`
         self._request_bytes = 0
-        self._heard_at = now_s()
-        self._missed_at = math.inf  # when we first noticed that probes succeed but heartbeats are missing
-        self._due = math.inf
+        self._last_received_at = now_s()
+        self._heartbeat_missed_at = math.inf  # when we first noticed that probes succeed but heartbeats are missing
+        self._next_tick_at = math.inf
 
     def load(self) -> int:
         """Return an upper bound on the number of commands that are queued or awaiting a reply."""
-        return len(self._unsent) + max(len(self._asked), len(self._tagged))
+        return len(self._unsent) + max(len(self._in_flight), len(self._tagged))
 
     def is_usable(self) -> bool:
         """Whether the link can take a command. An idle link first checks whether the member has closed the socket."""
         if self._generation != self._member.generation:
-            self._step(self.close)
-        if self._is_ready and now_s() - self._heard_at > FRESH_S and not self._asked and not self._tagged:
-            self._step(self.close if self._member.left_at > self._heard_at else self._receive)
+            self._run_guarded(self.close)
+        if (
+            self._is_ready
+            and now_s() - self._last_received_at > LIVENESS_CHECK_AFTER_S
+            and not self._in_flight
+            and not self._tagged
+        ):
+            self._run_guarded(self.close if self._member.unresponsive_at > self._last_received_at else self._receive)
         return not self.is_closed and not (self._is_retired and not self.load())
 
     def ask(
-        self, arguments: Sequence[bytes], deadline: float, quiet_s: float = QUIET_S, undo: Undo | None = None
+        self,
+        arguments: Sequence[bytes],
+        deadline: float,
+        silence_s: float = SILENCE_TIMEOUT_S,
+        undo: Undo | None = None,
     ) -> asyncio.Future[Any]:
         """Send a command, and return a future for its reply.
 
-        After `quiet_s` seconds of silence, the member is probed on a new connection. If the reply to a tagged command
+        After `silence_s` seconds of silence, the member is probed on a new connection. If the reply to a tagged command
         arrives after the caller has given up, the link calls `undo(reply)` and sends the resulting command, if any.
         """
         future, now, tag = self.loop.create_future(), now_s(), 0
@@ -125,16 +139,20 @@ class Link:
             arguments = [arguments[0], b"%d" % tag, *arguments[1:]]
             future.add_done_callback(partial(self._cancel, tag))
             if undo is not None:
-                self._undoing[tag] = undo
+                self._undo_by_tag[tag] = undo
         elif self._mode.blocks:
-            future.add_done_callback(self._close_if_left)
-        if is_idle := not (self._asked or self._unsent or self._tagged):
-            self._heard_at, self._request_bytes = now, 0
-        if (due := min(deadline, now + quiet_s / 2)) < self._due:
+            future.add_done_callback(self._close_if_abandoned)
+        if is_idle := not (self._in_flight or self._unsent or self._tagged):
+            self._last_received_at, self._request_bytes = now, 0
+        if (due := min(deadline, now + silence_s / 2)) < self._next_tick_at:
             self._wake_at(due, now)
-        entry, request = (future, deadline, quiet_s, tag), encode_command(arguments)
-        if is_idle and self._is_ready and not (tag or self._mode.gathers or self._is_in_step or self.is_closed):
-            self._step(self._send_alone, entry, request)
+        entry, request = (future, deadline, silence_s, tag), encode_command(arguments)
+        if (
+            is_idle
+            and self._is_ready
+            and not (tag or self._mode.always_batches or self._is_in_guarded_call or self.is_closed)
+        ):
+            self._run_guarded(self._send_unbatched, entry, request)
         else:
             self._unsent.append((entry, request))
             self._flush_soon()
@@ -149,7 +167,7 @@ class Link:
             self.close()
         elif self._here[0]:
             with suppress(RuntimeError):  # the loop has just been closed
-                self.loop.call_soon_threadsafe(self._step, self._close_if_retired)
+                self.loop.call_soon_threadsafe(self._run_guarded, self._close_if_retired)
 
     def close(self, error: BaseException | None = None) -> None:
         """Close the socket, and fail all pending commands. Calling this again is harmless."""
@@ -157,34 +175,34 @@ class Link:
         self._drop_stream()
         error = error or ConnectionError("the connection was closed")
         if not self.loop.is_closed():
-            for entry in (*self._tagged.values(), *self._asked):
+            for entry in (*self._tagged.values(), *self._in_flight):
                 fail(entry, ConnectionError(str(error)))
             for entry, _ in self._unsent:
-                fail(entry, not_sent(error))
+                fail(entry, not_sent_error(error))
         self._tagged.clear()
-        self._asked.clear()
+        self._in_flight.clear()
         self._unsent.clear()
 
     # ----------------------------------------------------------------------------------------------------------- steps
 
-    def _step(self, step: Callable[..., None], *arguments: object) -> None:
+    def _run_guarded(self, step: Callable[..., None], *arguments: object) -> None:
         """Call `step(*arguments)`, and close the link on an I/O error. Does nothing in a forked child."""
         if not self._here[0]:  # this is a forked child running its parent's loop
             return
-        if self.is_closed or self._is_in_step:
+        if self.is_closed or self._is_in_guarded_call:
             self.close()
             return
-        self._is_in_step = True
+        self._is_in_guarded_call = True
         try:
             step(*arguments)
         except (OSError, ValueError, ReplyError) as error:  # ValueError: a reply in another protocol
             is_from_signal = is_from_signal_handler(error)
             is_broken = isinstance(error, ConnectionError) or type(error) is ValueError
             is_wrong_server = is_broken and self._is_connected and not self._is_ready
-            self.close(None if is_from_signal else ConnectionError(NO_MEMBER_THERE) if is_wrong_server else error)
+            self.close(None if is_from_signal else ConnectionError(NOT_A_MEMBER_ERROR) if is_wrong_server else error)
             if is_from_signal:
                 raise
-        self._is_in_step = False
+        self._is_in_guarded_call = False
 
     def _dial(self, error: OSError | None = None) -> None:
         """Start connecting to the next resolved address. If none is left, raise `error`, the previous failure."""
@@ -195,7 +213,7 @@ class Link:
             except OSError as failure:
                 error = failure
                 continue
-            self._heard_at = now_s()
+            self._last_received_at = now_s()
             fd = self._stream.socket.fileno()
             self.loop.remove_reader(fd)  # after a fork, the parent's registration for this fd may remain
             self._watch_writable(self._stream)
@@ -215,14 +233,14 @@ class Link:
     def _watch_writable(self, stream: Stream) -> None:
         wanted = bool(stream.backlog) or not self._is_connected
         if wanted and not self._is_writing:
-            self.loop.add_writer(stream.socket.fileno(), self._step, self._on_writable)
+            self.loop.add_writer(stream.socket.fileno(), self._run_guarded, self._on_writable)
         elif self._is_writing and not wanted:
             self.loop.remove_writer(stream.socket.fileno())
         self._is_writing = wanted
 
     def _on_writable(self) -> None:
         assert self._stream is not None
-        self._heard_at = now_s()
+        self._last_received_at = now_s()
         if self._is_connected:
             self._stream.drain()
         else:
@@ -232,28 +250,28 @@ class Link:
                 self._dial(error)
                 return
             self._is_connected = True
-            self.loop.add_reader(self._stream.socket.fileno(), self._step, self._receive)
+            self.loop.add_reader(self._stream.socket.fileno(), self._run_guarded, self._receive)
         self._flush()
 
-    def _send_alone(self, entry: Entry, request: bytes) -> None:
+    def _send_unbatched(self, entry: Entry, request: bytes) -> None:
         assert self._stream is not None
-        self._asked.append(entry)
+        self._in_flight.append(entry)
         self._request_bytes = len(request)
         self._stream.write(request)
         if self._stream.backlog:
             self._watch_writable(self._stream)
 
     def _flush_soon(self) -> None:
-        if not self._is_flushing:
-            self.loop.call_soon(self._step, self._flush)
-            self._is_flushing = True
+        if not self._is_flush_scheduled:
+            self.loop.call_soon(self._run_guarded, self._flush)
+            self._is_flush_scheduled = True
 
     def _flush(self) -> None:
         """Connect, send HELLO, or write the queued commands, whichever is due.
 
         Commands stay in `_unsent` while the socket is full, so that they can still be cancelled.
         """
-        self._is_flushing = False
+        self._is_flush_scheduled = False
         if (stream := self._stream) is None:
             self._dial()
             return
@@ -261,9 +279,9 @@ class Link:
             while self._unsent and not stream.backlog:
                 if batch := self._next_batch():
                     stream.write(batch)
-        elif self._is_connected and stream.is_secure and not self._has_greeted:
-            self._has_greeted = True
-            stream.write(encode_command(greeting(self._member.password, self._member.share)))
+        elif self._is_connected and stream.is_secure and not self._has_sent_hello:
+            self._has_sent_hello = True
+            stream.write(encode_command(hello_command(self._member.password, self._member.share)))
         if stream.backlog or self._is_writing:
             self._watch_writable(stream)
 
@@ -272,9 +290,9 @@ class Link:
         while unsent and size < BATCH_BYTES:
             entry, request = unsent[0]
             if entry[0].done():
-                self._undoing.pop(entry[3], None)
+                self._undo_by_tag.pop(entry[3], None)
             else:
-                self._asked.append(entry)
+                self._in_flight.append(entry)
                 if entry[3]:
                     self._tagged[entry[3]] = entry
                 requests.append(request)
@@ -287,23 +305,23 @@ class Link:
         assert self._stream is not None
         if (data := self._stream.read()) is None:
             return
-        self._heard_at, was_ready, asked = now_s(), self._is_ready, self._asked
+        self._last_received_at, was_ready, asked = now_s(), self._is_ready, self._in_flight
         for reply in self._replies.feed(data):
             if type(reply) is Push:
-                self._end_wait(*reply)
+                self._resolve_tagged(*reply)
             elif asked:
                 future, _, _, tag = asked[0]
                 if not tag:
-                    settle(future, reply)
+                    resolve_future(future, reply)
                 elif type(reply) is ReplyError:
-                    self._end_wait(tag, reply)
+                    self._resolve_tagged(tag, reply)
                 asked.popleft()
             elif self._is_ready:
                 raise ConnectionError("unexpected reply: no command is pending")
             elif type(reply) is ReplyError:
                 raise reply
             else:
-                self._member.note_greeting(reply)
+                self._member.check_hello_reply(reply)
                 self._is_ready = True
         if not was_ready or self._stream.backlog:
             self._flush()
@@ -312,13 +330,13 @@ class Link:
 
     # ----------------------------------------------------------------------------------------------------------- waits
 
-    def _end_wait(self, tag: int, reply: Any) -> None:
+    def _resolve_tagged(self, tag: int, reply: Any) -> None:
         if (entry := self._tagged.get(tag)) is None:  # a heartbeat
             return
-        undo = self._undoing.pop(tag, None)
+        undo = self._undo_by_tag.pop(tag, None)
         if entry[0].done() and undo is not None and (command := undo(reply)) is not None:
             self._send_without_reply(command)
-        settle(entry[0], reply)
+        resolve_future(entry[0], reply)
         del self._tagged[tag]
 
     def _cancel(self, tag: int, _: object) -> None:
@@ -329,12 +347,12 @@ class Link:
         """Send a command and ignore its reply."""
         future = self.loop.create_future()
         future.add_done_callback(asyncio.Future.exception)
-        self._unsent.append(((future, math.inf, QUIET_S, 0), encode_command(arguments)))
+        self._unsent.append(((future, math.inf, SILENCE_TIMEOUT_S, 0), encode_command(arguments)))
         self._flush_soon()
 
-    def _close_if_left(self, future: asyncio.Future[Any]) -> None:
+    def _close_if_abandoned(self, future: asyncio.Future[Any]) -> None:
         """Close the link if its blocking command was abandoned, since only disconnecting cancels that command."""
-        if self._asked and self._asked[0][0] is future:
+        if self._in_flight and self._in_flight[0][0] is future:
             self.close()
 
     def _close_if_retired(self) -> None:
@@ -349,67 +367,74 @@ class Link:
         Earlier timers are not cancelled, because storing their handles would make the link outlive its loop.
         """
         self.loop.call_later(max(due - now, 0.0), self._tick, due)
-        self._due = due
+        self._next_tick_at = due
 
     def _tick(self, due: float) -> None:
-        if due != self._due or not self._here[0] or (self.is_closed and not self.load()):
+        if due != self._next_tick_at or not self._here[0] or (self.is_closed and not self.load()):
             return
         now = now_s()
         if self._is_connected:
-            self._step(self._receive)  # if the loop was blocked, replies may be waiting unread
+            self._run_guarded(self._receive)  # if the loop was blocked, replies may be waiting unread
         try:
-            self._step(self._check, now)
+            self._run_guarded(self._check, now)
         finally:
             live = self._live()
             due = min(
-                [now + (STEP_S if self.load() else IDLE_S), *(min(entry[1], now + entry[2] / 2) for entry in live)]
+                [
+                    now + (MAX_WAIT_STEP_S if self.load() else IDLE_TIMEOUT_S),
+                    *(min(entry[1], now + entry[2] / 2) for entry in live),
+                ]
             )
             if not self.is_closed:
-                self._wake_at(max(due, now + SHORTEST_STEP_S), now)
+                self._wake_at(max(due, now + MIN_TICK_INTERVAL_S), now)
 
     def _live(self) -> list[Entry]:
-        entries = (*self._asked, *self._tagged.values(), *(entry for entry, _ in self._unsent))
+        entries = (*self._in_flight, *self._tagged.values(), *(entry for entry, _ in self._unsent))
         return [entry for entry in entries if not entry[0].done()]
 
     def _check(self, now: float) -> None:
-        quiet_s = min((entry[2] for entry in self._live()), default=QUIET_S)
+        silence_s = min((entry[2] for entry in self._live()), default=SILENCE_TIMEOUT_S)
         for entry, _ in self._unsent:
             if entry[1] <= now:
-                fail(entry, not_sent(TimeoutError("timed out")))
+                fail(entry, not_sent_error(TimeoutError("timed out")))
         for entry in self._live():
             if entry[1] <= now:
                 fail(entry, TimeoutError("timed out"))
         if self._is_retired:
             self._close_if_retired()
         if not self.load():
-            if now - self._heard_at >= IDLE_S:
+            if now - self._last_received_at >= IDLE_TIMEOUT_S:
                 self.close()
         elif not self._is_connected:
-            if now - self._heard_at >= self._member.dial_limit_s(quiet_s):
+            if now - self._last_received_at >= self._member.dial_timeout_s(silence_s):
                 self._dial(TimeoutError("timed out"))
-        elif self._doubts and self._is_ready and self._tagged:
-            self._check_beats(now, quiet_s)
-        elif self._doubts:
+        elif self._checks_silence and self._is_ready and self._tagged:
+            self._check_heartbeats(now, silence_s)
+        elif self._checks_silence:
             size = math.inf if self._mode.blocks and self._is_ready else self._request_bytes
-            self._member.check_silence(self._heard_at, quiet_s, size)
+            self._member.check_silence(self._last_received_at, silence_s, size)
 
-    def _check_beats(self, now: float, quiet_s: float) -> None:
+    def _check_heartbeats(self, now: float, silence_s: float) -> None:
         """Probe the member if heartbeats are late, and raise `TimeoutError` if the link should be abandoned.
 
         A *probe* is a read on a new connection. If probes succeed but no heartbeats arrive, the address now points to a
         different member, which can happen behind a load balancer.
         """
         member = self._member
-        if is_silent := now - self._heard_at >= (quiet_s if self._asked else BEAT_S):
-            member.doubt(member, quiet_s)
-        self._missed_at = min(self._missed_at, now) if member.served_at > self._heard_at + BEAT_S else math.inf
-        if now - self._missed_at >= BEAT_S:
-            member.left_at = now
-        if is_silent and member.left_at > self._heard_at:
-            raise TimeoutError(SILENT)
+        if is_silent := now - self._last_received_at >= (silence_s if self._in_flight else HEARTBEAT_S):
+            member.doubt(member, silence_s)
+        self._heartbeat_missed_at = (
+            min(self._heartbeat_missed_at, now)
+            if member.probe_answered_at > self._last_received_at + HEARTBEAT_S
+            else math.inf
+        )
+        if now - self._heartbeat_missed_at >= HEARTBEAT_S:
+            member.unresponsive_at = now
+        if is_silent and member.unresponsive_at > self._last_received_at:
+            raise TimeoutError(NOT_RESPONDING_ERROR)
 
 
-def settle(future: asyncio.Future[Any], reply: Any) -> None:
+def resolve_future(future: asyncio.Future[Any], reply: Any) -> None:
     if future.done():
         return
     if type(reply) is ReplyError:
@@ -423,7 +448,7 @@ def fail(entry: Entry, error: Exception) -> None:
         entry[0].set_exception(error)
 
 
-def not_sent(cause: BaseException) -> NotSentError:
+def not_sent_error(cause: BaseException) -> NotSentError:
     error = NotSentError()
     error.__cause__ = cause
     return error

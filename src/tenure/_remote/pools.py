@@ -1,4 +1,4 @@
-"""The connection pools of one store in one process: `Connections` for blocking callers, `Links` for event loops.
+"""The connection pools of one store in one process: `ConnectionPool` for blocking callers, `LinkPool` for event loops.
 
 The pools are thread-safe. Every state change is a single operation, so a caller can safely be interrupted at any point.
 """
@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from tenure._remote.member import Member
     from tenure._remote.sockets import Target
 
-__all__ = ["Connections", "Links"]
+__all__ = ["ConnectionPool", "LinkPool"]
 
 Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # (loop id, member, mode, link number)
 
 
-class Connections:
+class ConnectionPool:
     """The pool of blocking connections. A caller has a connection to itself during a call.
 
     Attributes:
@@ -54,7 +54,7 @@ class Connections:
                 self.idle.pop().close()
 
 
-class Links:
+class LinkPool:
     """The pool of links (pipelined asyncio connections). Each event loop owns its links, so references are weak."""
 
     def __init__(self) -> None:

@@ -9,44 +9,52 @@ from tenure._api.codec import ReplyError
 if TYPE_CHECKING:
     from tenure.engine._directory.share import Share
 
-__all__ = ["NO_MEMBER_THERE", "WRONG_GROUP", "Push", "Replies", "fields_of", "greeting", "wrong_group"]
+__all__ = [
+    "NOT_A_MEMBER_ERROR",
+    "WRONG_GROUP_PREFIX",
+    "Push",
+    "ReplyParser",
+    "hello_command",
+    "parse_hello_fields",
+    "wrong_group_reason",
+]
 
-MAX_LINE = 1 << 16
-MALFORMED = "the member's reply is malformed"
-NO_MEMBER_THERE = (
+MAX_LINE_BYTES = 1 << 16
+MALFORMED_REPLY_ERROR = "the member's reply is malformed"
+NOT_A_MEMBER_ERROR = (
     "the server closed the connection or did not use the Redis protocol: "
     "check that the member is running, that this is "
     "its `redis` address, and that the client's TLS setting matches the member's"
 )
-WRONG_GROUP = "WRONGGROUP "
-NO_GROUPS = "ERR Syntax error in HELLO option"
+WRONG_GROUP_PREFIX = "WRONGGROUP "
+HELLO_SYNTAX_ERROR = "ERR Syntax error in HELLO option"
 BULK, TEXT, INTEGER, NULL, SIMPLE, ERROR, ARRAY, MAP, PUSH = b"$=:_+-*%>"
 
 
-def greeting(password: str | None, share: Share | None = None) -> list[bytes]:
+def hello_command(password: str | None, share: Share | None = None) -> list[bytes]:
     """Return the HELLO command that opens a connection: it selects RESP3, authenticates, and names the group."""
     group = [] if share is None else [b"GROUP", b"%d" % share.group, b"%d" % share.groups]
     return [b"HELLO", b"3", *group] + ([] if password is None else [b"AUTH", b"default", password.encode()])
 
 
-def fields_of(reply: object) -> dict[bytes, Any]:
+def parse_hello_fields(reply: object) -> dict[bytes, Any]:
     """Return the fields of a reply to HELLO."""
     pairs = zip(reply[::2], reply[1::2], strict=False) if isinstance(reply, list) else ()
     return {name: value for name, value in pairs if isinstance(name, bytes)}
 
 
-def wrong_group(refusal: str) -> str | None:
+def wrong_group_reason(refusal: str) -> str | None:
     """If HELLO was rejected for naming the wrong group, return the explanation. Otherwise return None."""
-    if refusal.startswith(NO_GROUPS):
+    if refusal.startswith(HELLO_SYNTAX_ERROR):
         return "this member belongs to a store with one group, or its release does not support multiple groups"
-    return refusal.removeprefix(WRONG_GROUP) if refusal.startswith(WRONG_GROUP) else None
+    return refusal.removeprefix(WRONG_GROUP_PREFIX) if refusal.startswith(WRONG_GROUP_PREFIX) else None
 
 
 class Push(list[Any]):
     """A RESP3 push message, which the server sends out of band rather than as the reply to a command."""
 
 
-class Replies:
+class ReplyParser:
     """An incremental reply parser. Errors are returned as `ReplyError` objects, and maps are flattened into lists."""
 
     __slots__ = ("_missing", "_open", "_parts")
@@ -69,8 +77,8 @@ class Replies:
         value: Any
         while offset < total:
             if (end := data.find(b"\r\n", offset)) < 0:
-                if total - offset > MAX_LINE:
-                    raise ValueError(MALFORMED)
+                if total - offset > MAX_LINE_BYTES:
+                    raise ValueError(MALFORMED_REPLY_ERROR)
                 break
             kind, line, following = data[offset], data[offset + 1 : end], end + 2
             if kind in (BULK, TEXT):
@@ -83,7 +91,7 @@ class Replies:
                 else:  # a verbatim string begins with its format, "txt:"
                     value, offset = data[following if kind == BULK else following + 4 : stop], stop + 2
             else:
-                value, offset = scalar(kind, line), following
+                value, offset = parse_scalar(kind, line), following
                 if kind in (ARRAY, MAP, PUSH) and (size := int(line) * (2 if kind == MAP else 1)) > 0:
                     self._open.append((value, size))
                     continue
@@ -106,7 +114,7 @@ class Replies:
             value = elements
 
 
-def scalar(kind: int, line: bytes) -> Any:
+def parse_scalar(kind: int, line: bytes) -> Any:
     """Parse a one-line reply of type `kind`. Returns an empty list for an array, map or push header."""
     if kind == INTEGER:
         return int(line)
@@ -120,4 +128,4 @@ def scalar(kind: int, line: bytes) -> Any:
         return []
     if kind == PUSH:
         return Push()
-    raise ValueError(MALFORMED)
+    raise ValueError(MALFORMED_REPLY_ERROR)

@@ -9,9 +9,9 @@ import ssl
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tenure._api.codec import ReplyError
-from tenure._remote.attempts import ELSEWHERE
-from tenure._remote.identities import identity_in, replaced_in
-from tenure._remote.protocol import Replies, fields_of, greeting, wrong_group
+from tenure._remote.attempts import TRY_ELSEWHERE_ERRORS
+from tenure._remote.identities import parse_identity, parse_replaced
+from tenure._remote.protocol import ReplyParser, hello_command, parse_hello_fields, wrong_group_reason
 from tenure._wire.resp import encode_command
 from tenure.errors import CredentialsError
 
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Contact", "Observer", "Seen", "Sighting"]
 
-INTERVAL_S = 0.25
-USERS_EVERY = 8  # number of polls between fetches of the Redis user list
-READ_BYTES = 1 << 16
+POLL_INTERVAL_S = 0.25
+POLLS_PER_USER_FETCH = 8  # number of polls between fetches of the Redis user list
+READ_CHUNK_BYTES = 1 << 16
 
 
 class Seen(enum.IntEnum):
@@ -47,7 +47,7 @@ class Sighting(NamedTuple):
         seen: the member's state.
         error: the reason for a FOREIGN, SILENT or REFUSING state.
         users: a leader's Redis users, as ACL LIST shows them, or None if unknown.
-        identity: the cluster identity that the member last reported; see `identity_in`.
+        identity: the cluster identity that the member last reported; see `parse_identity`.
         replaced: the replaced clusters that the member knows of.
     """
 
@@ -89,38 +89,38 @@ class Observer:
         """Poll the member until cancelled, and report its state after each response or failure."""
         while True:
             try:
-                await self._follow()
+                await self._connect_and_poll()
             except ReplyError as error:
-                reason = wrong_group(str(error))
+                reason = wrong_group_reason(str(error))
                 self._is_foreign |= reason is not None
                 # A temporary error does not mean that the password is wrong.
-                seen = Seen.SILENT if str(error).startswith(ELSEWHERE) else Seen.REFUSING
+                seen = Seen.SILENT if str(error).startswith(TRY_ELSEWHERE_ERRORS) else Seen.REFUSING
                 self._fail(seen, reason or f"it replied {error}")
             except (ssl.SSLError, CredentialsError) as error:
                 self._fail(Seen.SILENT if isinstance(error, ssl.SSLEOFError) else Seen.REFUSING, str(error))
             except Exception as error:  # noqa: BLE001 - monitoring must survive any error, even a non-Redis reply
                 self._fail(Seen.SILENT, str(error) or "it is not responding")
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     def _fail(self, seen: Seen, error: str) -> None:
         self._report(Sighting(Seen.FOREIGN if self._is_foreign else seen, error, identity=self._identity))
 
-    async def _follow(self) -> None:
+    async def _connect_and_poll(self) -> None:
         contact = self._contact
         async with asyncio.timeout(contact.answer_s):
             self._reader, self._writer = await asyncio.open_connection(*self._address, ssl=contact.trust())
-        self._replies = Replies()
+        self._replies = ReplyParser()
         try:
-            store = fields_of(await self._ask(*greeting(contact.password, self._share)))[b"cluster"]
+            store = parse_hello_fields(await self._ask(*hello_command(contact.password, self._share)))[b"cluster"]
             self._is_foreign = store != contact.store.encode()
             if self._is_foreign:
                 self._fail(Seen.FOREIGN, f"it belongs to the store {store.decode(errors='replace')!r}")
             else:
-                await self._follow_role()
+                await self._poll_role()
         finally:
             self._writer.transport.abort()
 
-    async def _follow_role(self) -> None:
+    async def _poll_role(self) -> None:
         rounds, users = 0, None
         while True:
             role = await self._ask(b"ROLE")
@@ -128,22 +128,22 @@ class Observer:
                 rounds, users = 0, None
                 seen = Seen.FOLLOWING if role[3] == b"connected" else Seen.LEADERLESS
             else:
-                if rounds % USERS_EVERY == 0:
+                if rounds % POLLS_PER_USER_FETCH == 0:
                     users = frozenset(await self._ask(b"ACL", b"LIST"))
                 rounds += 1
                 seen = Seen.LEADING
-            fields = fields_of(role[3 if seen is Seen.LEADING else 5 :])  # after Redis's standard fields
-            self._identity = identity_in(fields)
-            self._report(Sighting(seen, "", users, self._identity, replaced_in(fields)))
+            fields = parse_hello_fields(role[3 if seen is Seen.LEADING else 5 :])  # after Redis's standard fields
+            self._identity = parse_identity(fields)
+            self._report(Sighting(seen, "", users, self._identity, parse_replaced(fields)))
             with contextlib.suppress(TimeoutError):  # wait for the next poll, or until the member disconnects
-                async with asyncio.timeout(INTERVAL_S):
+                async with asyncio.timeout(POLL_INTERVAL_S):
                     await self._reader.read(1)
                 raise ConnectionError("it has closed the connection")
 
     async def _ask(self, *command: bytes) -> Any:
         self._writer.write(encode_command(command))
         async with asyncio.timeout(self._contact.answer_s):
-            while data := await self._reader.read(READ_BYTES):
+            while data := await self._reader.read(READ_CHUNK_BYTES):
                 for reply in self._replies.feed(data):
                     if type(reply) is ReplyError:
                         raise reply

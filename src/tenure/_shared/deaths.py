@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Sequence
 
-__all__ = ["FEATURE", "DeathWatch", "has_ended", "pidfd_of", "pidfd_of_parent"]
+__all__ = ["RELEASE_ON_DEATH_FEATURE", "DeathWatch", "open_parent_pidfd", "try_open_pidfd", "wait_for_exit"]
 
 # The holder advertises this feature in the handshake. An older holder would misread release messages (H58).
-FEATURE = "releases_on_death"
-EXIT_S = 1.0  # a dying process closes its connections shortly before its pidfd reports the exit
+RELEASE_ON_DEATH_FEATURE = "releases_on_death"
+EXIT_TIMEOUT_S = 1.0  # a dying process closes its connections shortly before its pidfd reports the exit
 SYS_PIDFD_OPEN = 434
 
 
-def pidfd_of(pid: int) -> Descriptor | None:
+def try_open_pidfd(pid: int) -> Descriptor | None:
     """Open a pidfd. Returns None if the process is gone, or if the kernel or a sandbox disallows pidfds."""
     try:
         return private(lambda: Descriptor(open_pidfd(pid)))
@@ -49,14 +49,14 @@ def open_pidfd(pid: int) -> int:
     return number
 
 
-def pidfd_of_parent() -> Descriptor | None:
+def open_parent_pidfd() -> Descriptor | None:
     """Open a pidfd for the parent process. Rechecks the pid, which can be reused once the parent exits."""
     parent = os.getppid()
-    pidfd = pidfd_of(parent)
+    pidfd = try_open_pidfd(parent)
     return pidfd if os.getppid() == parent else None
 
 
-def has_ended(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
+def wait_for_exit(pidfd: Descriptor, wait_s: float | None = 0) -> bool:
     """Wait up to `wait_s` seconds (forever if None), and return whether the process has fully exited."""
     events = select.poll()
     events.register(pidfd.fileno(), select.POLLIN)
@@ -88,13 +88,14 @@ class DeathWatch:
     def follow(self, release: Callable[[bytes], None], is_closing: Callable[[], bool]) -> None:
         """After a disconnect, submit the release requests once the process dies, unless the holder closes first.
 
-        Blocks for up to `EXIT_S` so that a dedicated holder does not exit too early, then keeps waiting in a thread.
+        Blocks for up to `EXIT_TIMEOUT_S` so that a dedicated holder does not exit too early, then keeps waiting in a
+        thread.
         """
         if (pidfd := self._pidfd) is None or not self._requests or is_closing():
             return
 
         def is_over() -> bool:
-            if not has_ended(pidfd, EXIT_S):
+            if not wait_for_exit(pidfd, EXIT_TIMEOUT_S):
                 return is_closing()
             with contextlib.suppress(TenureError):
                 for request in self._requests:

@@ -25,9 +25,9 @@ from tenure._storage.owner import keep_owner
 from tenure.engine._directory.members_file import make_parents, sync_directory
 from tenure.errors import StorageError
 
-__all__ = ["NO_GENERATION", "SharedDirectory", "have_all_returned", "new_generation"]
+__all__ = ["NO_GENERATION", "SharedDirectory", "have_all_reattached", "new_generation"]
 
-SOCKET = "member.sock"
+SOCKET_NAME = "member.sock"
 NO_GENERATION = 1  # used before the first handshake, and when the holder runs the old version `3757888`
 FILE_LOCK = struct.Struct("hhqqi4x")  # `struct flock`: type, whence, start, length, pid
 
@@ -53,7 +53,8 @@ class SharedDirectory:
         except OSError as error:
             raise self.unusable(error) from error
         self.identity = identity_of(self._handle)
-        self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET}")  # socket paths are limited to 108 bytes
+        # Socket paths are limited to 108 bytes.
+        self._socket = Path(f"/proc/self/fd/{self._handle.fileno()}/{SOCKET_NAME}")
 
     def reopened(self) -> SharedDirectory:
         """Reopen the directory in a forked child, where the inherited descriptor has been closed."""
@@ -61,7 +62,7 @@ class SharedDirectory:
 
     def unusable(self, error: OSError) -> StorageError:
         """Return the error to raise for a failed system call."""
-        message = f"cannot share {self.path}: {error.strerror or error}{owner_of(self.path / SOCKET, error.errno)}"
+        message = f"cannot share {self.path}: {error.strerror or error}{owner_of(self.path / SOCKET_NAME, error.errno)}"
         return StorageError(message, path=str(self.path), errno=error.errno)
 
     def take_holder_lock(self) -> Descriptor | None:
@@ -129,7 +130,7 @@ def new_generation() -> int:
     return NO_GENERATION + 1 + (int.from_bytes(os.urandom(8)) >> 4)
 
 
-def have_all_returned(holder_lock: Descriptor, generation: int) -> bool:
+def have_all_reattached(holder_lock: Descriptor, generation: int) -> bool:
     """Whether all attached processes have reattached to the holder with this `generation`."""
     return all(
         file_lock(holder_lock, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, span) == fcntl.F_UNLCK

@@ -13,21 +13,21 @@ from tenure.errors import StorageError
 if TYPE_CHECKING:
     import os
 
-__all__ = ["IS_ENDING", "await_ending_keeper"]
+__all__ = ["IS_ENDING_QUERY", "await_ending_keeper"]
 
-IS_ENDING = "is_ending"  # a query that only a keeper answers
-POLL_S = 0.01
-ANSWER_S = 5.0  # reply timeout, needed because a suspended keeper never answers
-LIMIT_S = 60.0
+IS_ENDING_QUERY = "is_ending"  # a query that only a keeper answers
+POLL_INTERVAL_S = 0.01
+REPLY_TIMEOUT_S = 5.0  # reply timeout, needed because a suspended keeper never answers
+EXIT_TIMEOUT_S = 60.0
 
 
 def await_ending_keeper(path: str | os.PathLike[str]) -> None:
     """Wait until the directory's holder has exited. Returns early if the holder is not shutting down."""
-    deadline = monotonic_s() + LIMIT_S
+    deadline = monotonic_s() + EXIT_TIMEOUT_S
     try:
         directory = SharedDirectory(path)
         while monotonic_s() < deadline and may_be_ending(directory):
-            time.sleep(POLL_S)
+            time.sleep(POLL_INTERVAL_S)
     except (OSError, StorageError):  # the holder belongs to another user, or does not answer
         return
 
@@ -41,9 +41,9 @@ def may_be_ending(directory: SharedDirectory) -> bool:
             holder_lock.close()
         return holder_lock is None
     with connection:
-        connection.settimeout(ANSWER_S)
+        connection.settimeout(REPLY_TIMEOUT_S)
         try:
-            send(connection, (IS_ENDING, (), {}))
+            send(connection, (IS_ENDING_QUERY, (), {}))
             return receive(connection)[0] is True
         except ConnectionError:
             return True

@@ -1,4 +1,4 @@
-"""`Entrance`: the holder's end of `member.sock`. It gets its connections from `_host/attached/greeter.pyx`."""
+"""`HolderListener`: the holder's end of `member.sock`. It gets its connections from `_host/attached/greeter.pyx`."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
     from tenure._host.attached.exporter import Exporter
     from tenure._shared.directory import SharedDirectory
 
-__all__ = ["Entrance"]
+__all__ = ["HolderListener"]
 
 logger = get_logger("tenure.sharing")
 
 
-class Entrance:
+class HolderListener:
     """Listens on `member.sock` until closed. Except for `wake`, only the holder's accept thread may use it."""
 
     def __init__(
@@ -29,7 +29,7 @@ class Entrance:
     ) -> None:
         """Start listening. The compiled `Greeter` uses the last three arguments to answer handshakes."""
         self._directory = directory
-        self._greeting = (channel_listener.fileno(), exporter, handshake)
+        self._greeter_arguments = (channel_listener.fileno(), exporter, handshake)
         with contextlib.ExitStack() as stack:
             self._arrivals, self._from_greeter = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
             stack.callback(directory.remove_socket)
@@ -41,7 +41,7 @@ class Entrance:
             listener = stack.enter_context(private(lambda: socket.socket(socket.AF_UNIX)))
             listener.setblocking(False)
             self._directory.listen(listener)
-            stack.callback(Greeter(listener.fileno(), self._from_greeter.fileno(), *self._greeting).close)
+            stack.callback(Greeter(listener.fileno(), self._from_greeter.fileno(), *self._greeter_arguments).close)
             return stack.pop_all()
 
     def wait(self, wait_ms: int) -> bool:

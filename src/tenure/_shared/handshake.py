@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from tenure._shared.descriptors import Descriptor
     from tenure._shared.directory import SharedDirectory
 
-__all__ = ["TurnedAway", "is_keeper", "pid_of", "shake_hands"]
+__all__ = ["TurnedAway", "is_keeper", "peer_pid", "perform_handshake"]
 
-BUSY_MS = 250  # without a reply in this time, the holder's Python threads are assumed to be busy
+BUSY_TIMEOUT_MS = 250  # without a reply in this time, the holder's Python threads are assumed to be busy
 CREDENTIALS = struct.Struct("iII")  # `struct ucred`: pid, uid, gid
 
 
@@ -30,7 +30,7 @@ class TurnedAway(ConnectionError):
     """The holder cannot accept another process now. The message says why."""
 
 
-def shake_hands(
+def perform_handshake(
     connection: socket.socket, directory: SharedDirectory, guest: Mapping[str, Any], limit_s: float = math.inf
 ) -> tuple[dict[str, Any], list[Descriptor]]:
     """Perform the handshake, and return the reply and its descriptors. Raises `ConnectionError` if the holder exits.
@@ -42,7 +42,7 @@ def shake_hands(
     deadline = monotonic_s() + limit_s
     reply = None
     while reply is None:
-        if readable([connection], BUSY_MS):
+        if wait_readable([connection], BUSY_TIMEOUT_MS):
             reply = receive(connection)
         elif monotonic_s() > deadline:
             raise TimeoutError("the process that holds the member is not responding")
@@ -65,14 +65,14 @@ def ask_greeter(
     """Return the greeter's reply, or None if the holder replies first. The older release `3757888` has no greeter."""
     if (second := directory.connect(to_greeter=True)) is not None:
         with second, contextlib.suppress(ConnectionError):
-            while not (ready := readable([connection, second], BUSY_MS)) and monotonic_s() < deadline:
+            while not (ready := wait_readable([connection, second], BUSY_TIMEOUT_MS)) and monotonic_s() < deadline:
                 pass
             if ready == {second.fileno()}:
                 return receive(second)
     return None
 
 
-def readable(connections: list[socket.socket], wait_ms: int) -> set[int]:
+def wait_readable(connections: list[socket.socket], wait_ms: int) -> set[int]:
     arrivals = select.poll()
     for connection in connections:
         if connection.fileno() < 0:
@@ -81,7 +81,7 @@ def readable(connections: list[socket.socket], wait_ms: int) -> set[int]:
     return {number for number, _ in arrivals.poll(wait_ms)}
 
 
-def pid_of(connection: socket.socket) -> int:
+def peer_pid(connection: socket.socket) -> int:
     """Return the peer's pid, or 0 if the peer is outside this PID namespace."""
     return int(CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size))[0])
 

@@ -24,13 +24,13 @@ from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import this_process
 from tenure._shared.deaths import DeathWatch
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
-from tenure._shared.directory import have_all_returned, new_generation
-from tenure._shared.entrance import Entrance
-from tenure._shared.messages import PROTOCOL, framed, receive, send
-from tenure._shared.succession import Guest, Plan, next_plan, starters, this_build
+from tenure._shared.directory import have_all_reattached, new_generation
+from tenure._shared.entrance import HolderListener
+from tenure._shared.messages import PROTOCOL, encode_frame, receive, send
+from tenure._shared.succession import Guest, Plan, choose_keeper_starters, next_plan, this_build
 from tenure._shared.tenants import MemberTenant
 from tenure._version import __version__
-from tenure.engine._arguments import differences, fields_of
+from tenure.engine._arguments import differences, known_fields
 from tenure.errors import Closed, InvalidArgument, TenureError, Timeout
 
 if TYPE_CHECKING:
@@ -47,10 +47,10 @@ logger = get_logger("tenure.sharing")
 WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # these can pile up during an outage
 
 RETRY_S = 0.02
-CHECK_MS = 1000  # how often to check the socket file, and whether a hand-over is due
+CHECK_INTERVAL_MS = 1000  # how often to check the socket file, and whether a hand-over is due
 
 
-def tenant_for(directory: SharedDirectory, arguments: Mapping[str, Any], channel_listener: int) -> Tenant:
+def open_tenant(directory: SharedDirectory, arguments: Mapping[str, Any], channel_listener: int) -> Tenant:
     if "postgresql" not in arguments:
         return MemberTenant(directory.path, arguments, channel_listener)
     with delaying_forks():
@@ -82,15 +82,15 @@ class Holder:
         self._leaving: list[socket.socket] = []  # connections whose process waits in `close` for the member to stop
         self._reason = ""  # why the member is being handed over
         self._closing_requests: collections.deque[bytes] = collections.deque()  # see `_end_sessions`
-        self._ending = threading.Lock()
+        self._close_lock = threading.Lock()
         self._has_ended = False
         try:
-            self._start_by(plan)
+            self._start_with_plan(plan)
         except BaseException:
             holder_lock.close()
             raise
 
-    def _start_by(self, plan: Plan) -> None:
+    def _start_with_plan(self, plan: Plan) -> None:
         try:
             self._start(Plan(plan.arguments, refusal=plan.refusal))
         except Exception as error:
@@ -108,10 +108,10 @@ class Holder:
         self._running = running
         with contextlib.ExitStack() as stack:
             self._channel_listener, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
-            self.tenant = tenant_for(self._directory, running.arguments, self._inside.fileno())
+            self.tenant = open_tenant(self._directory, running.arguments, self._inside.fileno())
             stack.callback(self.tenant.close, graceful=False)
-            self._entrance = Entrance(
-                self._directory, self._channel_listener, self.tenant.exporter, framed(self._introduction())
+            self._entrance = HolderListener(
+                self._directory, self._channel_listener, self.tenant.exporter, encode_frame(self._introduction())
             )
             stack.callback(self._entrance.close)
             self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
@@ -123,13 +123,13 @@ class Holder:
     def _accept(self) -> None:
         checked = monotonic_s()
         while True:
-            has_arrival = self._entrance.wait(CHECK_MS)
+            has_arrival = self._entrance.wait(CHECK_INTERVAL_MS)
             if self.closing or not self._here[0]:  # under gevent, this "thread" also runs in forked children
                 return
             try:
                 if has_arrival:
                     self.serve(self._entrance.accept())
-                if not has_arrival or monotonic_s() - checked > CHECK_MS / 1000:
+                if not has_arrival or monotonic_s() - checked > CHECK_INTERVAL_MS / 1000:
                     checked = monotonic_s()
                     self._reconsider()
                     self._reopen_if_due()
@@ -153,9 +153,9 @@ class Holder:
                 try:
                     (name, arguments, named), _ = receive(connection)
                     if must_refuse(connection.fileno(), vital=name not in WAITING_QUERIES):
-                        raise self._too_many_files()
+                        raise self._too_many_files_error()
                     if name == "attach":
-                        self._attend(connection, Guest(**fields_of(Guest, named)))
+                        self._serve_process(connection, Guest(**known_fields(Guest, named)))
                     else:
                         send(connection, self._answer(name, arguments, named))
                 except TenureError as error:
@@ -171,13 +171,13 @@ class Holder:
             while self._closing_requests:
                 self.tenant.end_session(self._closing_requests.popleft())
 
-    def _too_many_files(self) -> Closed:
+    def _too_many_files_error(self) -> Closed:
         """Return the error for running out of descriptors. `Closed` makes the other process retry."""
         return Closed(
             f"process {self._pid}, which holds the member, has too many open files: raise its limit (ulimit -n)"
         )
 
-    def _attend(self, connection: socket.socket, guest: Guest) -> None:
+    def _serve_process(self, connection: socket.socket, guest: Guest) -> None:
         """Serve a process until it detaches, tracking its store arguments and which locks to release on its death."""
         with self._changed:
             self._send_handshake(connection, guest)
@@ -220,7 +220,7 @@ class Holder:
                 pass
             except OSError as error:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
-                    raise self._too_many_files() from error
+                    raise self._too_many_files_error() from error
                 handshake["not_exported"] = f"the process that holds the member cannot share its memory: {error}"
         try:
             send(
@@ -282,7 +282,7 @@ class Holder:
         No plan is made until all processes have reattached, because any of them may still need the old arguments.
         """
         plan = next_plan(self._running, list(self._guests.values()))
-        return plan if plan is not None and have_all_returned(self._holder_lock, self._generation) else None
+        return plan if plan is not None and have_all_reattached(self._holder_lock, self._generation) else None
 
     def _candidates(self) -> list[Guest]:
         """Return the processes that could start the next keeper."""
@@ -312,7 +312,7 @@ class Holder:
         """Close the member and release the holder lock, then disconnect the processes so that one takes over."""
         with self._changed:
             self.closing = True
-        with self._ending:
+        with self._close_lock:
             if self._has_ended:
                 return
             self._entrance.wake()
@@ -331,7 +331,7 @@ class Holder:
     def _send_farewell(self) -> None:
         """Send each process the takeover plan. If the message is lost, the next holder uses the old arguments."""
         with self._changed:
-            plan, first = self._next_plan(), starters(self._candidates(), self._builds)
+            plan, first = self._next_plan(), choose_keeper_starters(self._candidates(), self._builds)
             for connection, guest in self._guests.items():
                 if guest.requests is not None:
                     farewell = {

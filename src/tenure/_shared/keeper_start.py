@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
-from tenure._shared.deaths import pidfd_of_parent
-from tenure._shared.descriptors import between_forks, private_pair
+from tenure._shared.deaths import open_parent_pidfd
+from tenure._shared.descriptors import call_with_forks_blocked, private_pair
 from tenure._shared.keeper import SIGNALS
 from tenure._shared.messages import send
 
@@ -44,16 +44,16 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
     Raises:
         OSError: no keeper can be started.
     """
-    python = interpreter()
+    python = find_interpreter()
     ours, private_end = private_pair()
     # The keeper inherits this mask, so these signals cannot kill it while it starts.
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
     try:
-        process = between_forks(spawn, python, directory.path, private_end)
+        process = call_with_forks_blocked(spawn, python, directory.path, private_end)
         if not is_uwsgi_master():  # uWSGI's master reaps its children itself
             with contextlib.suppress(RuntimeError):  # we are exiting, so another process will reap the keeper
                 threading.Thread(target=reap, args=(process, directory.path), name="tenure-keeper", daemon=True).start()
-        server = pidfd_of_parent() if outlives else None
+        server = open_parent_pidfd() if outlives else None
         send(
             ours, plan.plain(), [descriptor.fileno() for descriptor in (holder_lock, server) if descriptor is not None]
         )
@@ -91,7 +91,7 @@ def spawn(python: str, path: Path, private_end: socket.socket) -> subprocess.Pop
         )
 
 
-def interpreter() -> str:
+def find_interpreter() -> str:
     """Return the path of the Python interpreter for the keeper. Raises `OSError` if none is found."""
     if not getattr(sys, "frozen", False):
         if Path(sys.executable or "").name.startswith("python"):
@@ -112,11 +112,11 @@ def search_path() -> str:
     """
     paths = list(map(os.path.abspath, sys.path))
     library = [str(Path(os.__file__).parent), *(path for path in paths if path.endswith("lib-dynload"))]
-    at = next((at for at, path in enumerate(paths) if has_standard_name(path)), 0)
+    at = next((at for at, path in enumerate(paths) if may_shadow_stdlib(path)), 0)
     return os.pathsep.join(dict.fromkeys([*paths[:at], *library, *paths[at:]]))
 
 
-def has_standard_name(folder: str) -> bool:
+def may_shadow_stdlib(folder: str) -> bool:
     """Whether anything in `folder` has the name of a standard library module."""
     try:
         return any(entry.stem in sys.stdlib_module_names for entry in Path(folder).iterdir())

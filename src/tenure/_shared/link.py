@@ -28,17 +28,17 @@ from tenure._core.clock import now_ns
 from tenure._process import ending
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
-from tenure._process.forks import PerProcess, is_uwsgi_master, stays_uwsgi_master, this_process
-from tenure._process.hosts import block_uwsgi_signals, is_server_worker, starves_greenlets, unblock_signals
+from tenure._process.forks import PerProcess, is_dedicated_uwsgi_master, is_uwsgi_master, this_process
+from tenure._process.hosts import block_uwsgi_signals, is_gevent_arbiter, is_server_worker, unblock_signals
 from tenure._process.mutex import new_mutex
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
-from tenure._shared.handshake import TurnedAway, is_keeper, pid_of, shake_hands
+from tenure._shared.handshake import TurnedAway, is_keeper, peer_pid, perform_handshake
 from tenure._shared.holder import Holder
 from tenure._shared.keeper_start import start_keeper
 from tenure._shared.messages import send
-from tenure._shared.succession import Guest, Plan, merged, this_build, this_service
+from tenure._shared.succession import Guest, Plan, merge_arguments, this_build, this_service
 from tenure.engine._arguments import differences
 from tenure.engine._runtime.lifecycle import LAST_CALL_S
 from tenure.errors import Timeout
@@ -54,12 +54,12 @@ __all__ = ["Link", "links_of_process"]
 
 logger = get_logger("tenure.sharing")
 
-POLL_S = 0.005  # the poll interval while another process opens or closes the member
+POLL_INTERVAL_S = 0.005  # the poll interval while another process opens or closes the member
 RETRY_S = 0.5  # the delay after failing to open the member
-TURNED_AWAY_S = 0.1
-LAST_STEPS_S = 0.1  # how long to wait for a thread to exit after its function has returned
-YIELD_S = 2.0  # how long to let better-suited processes take over; limited, since they may all be suspended
-HANDSHAKE_S = 120.0  # the handshake timeout; long, because a keeper loads the data first
+REFUSED_RETRY_S = 0.1
+THREAD_EXIT_WAIT_S = 0.1  # how long to wait for a thread to exit after its function has returned
+TAKEOVER_DELAY_S = 2.0  # how long to let better-suited processes take over; limited, since they may all be suspended
+HANDSHAKE_TIMEOUT_S = 120.0  # the handshake timeout; long, because a keeper loads the data first
 
 
 class Link:
@@ -101,18 +101,18 @@ class Link:
         self._arguments = arguments
         self._requests = [request]
         self._reported: list[Request] = []
-        self._reporting = new_mutex()
+        self._report_lock = new_mutex()
         self._farewell: Mapping[str, Any] = {}
-        self._takes_over_from = 0.0
+        self._earliest_takeover_at = 0.0
         self.keeper_first = keeper_first
-        self._is_starved = starves_greenlets()
-        self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master() or self._is_starved
+        self._is_gevent_arbiter = is_gevent_arbiter()
+        self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master() or self._is_gevent_arbiter
         self._releases: set[bytes] = set()  # lock releases for the holder to submit if this process dies
         self._yields_until: float | None = None
         self._holder: Holder | None = None
         self._connection: socket.socket | None = None
-        self._how_to_close: dict[str, Any] = {}
-        self._tending = new_mutex()
+        self._close_options: dict[str, Any] = {}
+        self._tend_lock = new_mutex()
         self._thread = threading.Thread(target=self._run, name="tenure-link", daemon=True)
         self.has_no_thread = is_uwsgi_master()
         if not self.has_no_thread:
@@ -122,11 +122,11 @@ class Link:
         """Drive a link that has no thread, or start its thread if this process has become a worker."""
         if not self.has_no_thread or not self.here[0]:
             return
-        with self._tending:
+        with self._tend_lock:
             if self._thread.ident is not None or self.closed:  # another caller started or closed the link
                 return
             if not is_uwsgi_master():
-                self._mark(self.attachment)
+                self._mark_attached(self.attachment)
                 self._thread.start()
                 self.has_no_thread = False
                 return
@@ -138,12 +138,12 @@ class Link:
     def add(self, request: Request) -> None:
         """Register the arguments of a newly opened store."""
         self._requests.append(request)
-        self._report()
+        self._report_arguments()
 
     def remove(self, request: Request) -> None:
         """Unregister the arguments of a closed store."""
         self._requests.remove(request)
-        self._report()
+        self._report_arguments()
 
     def release_on_death(self, request: bytes, *, is_wanted: bool) -> None:
         """Register or withdraw a lock release that the current or any later holder submits if this process dies."""
@@ -151,7 +151,7 @@ class Link:
         if (attachment := self.attachment) is not None and attachment.releases is not None:
             attachment.releases.send([request], is_wanted=is_wanted)
 
-    def obstacle_to_release(self) -> str | None:
+    def why_no_release_on_death(self) -> str | None:
         """Explain why this process's locks would not be released if it died. Returns None if no reason is known."""
         if (attachment := self.attachment) is None:
             return None
@@ -169,9 +169,9 @@ class Link:
                 distinct.append(request)
         return distinct
 
-    def _report(self) -> None:
+    def _report_arguments(self) -> None:
         """Send changed arguments to the holder, unless it runs the old version `3757888`, which would disconnect."""
-        with self._reporting:
+        with self._report_lock:
             attachment, requests = self.attachment, self._distinct_requests()
             if attachment is not None and "generation" in attachment.handshake and requests != self._reported:
                 with contextlib.suppress(OSError):  # the holder has exited, or its socket is full
@@ -200,16 +200,16 @@ class Link:
             self._note(self.directory.unusable(error) if isinstance(error, OSError) else error)
             return
         if attachment is None:
-            time.sleep(POLL_S)
+            time.sleep(POLL_INTERVAL_S)
             return
-        self._mark(None if is_uwsgi_master() or self._is_starved else attachment)
+        self._mark_attached(None if is_uwsgi_master() or self._is_gevent_arbiter else attachment)
         self.last_error, self.handshake, self.attachment = None, attachment.handshake, attachment
         self._wants_keeper, self._farewell, self.delay = True, {}, ""
-        self._report()
+        self._report_arguments()
         if attachment.releases is not None:
             attachment.releases.send(self._releases.copy(), is_wanted=True)
 
-    def _mark(self, attachment: Attachment | None) -> None:
+    def _mark_attached(self, attachment: Attachment | None) -> None:
         generation = None if attachment is None else attachment.handshake.get("generation", NO_GENERATION)
         self.directory.mark_attached(generation)
 
@@ -220,7 +220,7 @@ class Link:
         self._farewell = attachment.farewell
         if not self._farewell and attachment.handshake.get("is_keeper"):
             self._farewell = {"reason": f"its keeper, process {attachment.handshake['pid']}, exited unexpectedly"}
-        self._takes_over_from = monotonic_s() + (YIELD_S if self._farewell.get("yields") else 0)
+        self._earliest_takeover_at = monotonic_s() + (TAKEOVER_DELAY_S if self._farewell.get("yields") else 0)
 
     def _note(self, last_error: Exception) -> None:
         if self.handshake and not self.closed and str(last_error) != str(self.last_error):
@@ -229,19 +229,19 @@ class Link:
         self._farewell = {}  # drop the holder's plan: this process's own arguments may still work
         until = monotonic_s() + RETRY_S
         while not self.closed and monotonic_s() < until:
-            time.sleep(POLL_S)
+            time.sleep(POLL_INTERVAL_S)
 
     def _find_holder(self) -> Attachment | None:
         """Attach to the holder. If there is none, try to start a keeper or become the holder."""
         if (connection := self.directory.connect()) is not None:
-            return self._attach(connection, pid_of(connection))
+            return self._attach(connection, peer_pid(connection))
         self.delay = ""
-        if monotonic_s() < self._takes_over_from:
+        if monotonic_s() < self._earliest_takeover_at:
             return None
         if (holder_lock := self.directory.take_holder_lock()) is None:
             self._yields_until = None
             return None
-        if self._yields():
+        if self._defers_takeover():
             holder_lock.close()
             return None
         if self._wants_keeper:
@@ -267,15 +267,15 @@ class Link:
         # A keeper running the old version `3757888` includes the plan in its arguments, so strip it out.
         running = Plan.from_plain(self.handshake["arguments"]).arguments
         # Fall back on this process's arguments, since the old ones may refer to files from a deleted deployment.
-        own = merged(running, list(self._requests))
+        own = merge_arguments(running, list(self._requests))
         return Plan(running, own if differences(own, running) else None, refusal=self.handshake.get("refusal"))
 
-    def _yields(self) -> bool:
+    def _defers_takeover(self) -> bool:
         """Whether to leave the takeover to attached processes, which may know arguments that this process lacks."""
         if self.handshake or not self.directory.has_attached():
             return False
         if self._yields_until is None:
-            self._yields_until = monotonic_s() + YIELD_S
+            self._yields_until = monotonic_s() + TAKEOVER_DELAY_S
         return monotonic_s() < self._yields_until
 
     def _start_keeper(self, holder_lock: Descriptor) -> Attachment | None:
@@ -302,12 +302,12 @@ class Link:
         if pid is not None and not self.delay:
             self.delay = f"{f'process {pid}' if pid else 'another process'}, which holds the member, is busy or stopped"
         self._reported = self._distinct_requests()
-        listens = not (stays_uwsgi_master() or self._is_starved)
+        listens = not (is_dedicated_uwsgi_master() or self._is_gevent_arbiter)
         guest = Guest(listens, this_build(), this_service(), self._reported, self.session.last_word())
         try:
-            asked_ns, limit_s = now_ns(), HANDSHAKE_S if is_uwsgi_master() else math.inf
+            asked_ns, limit_s = now_ns(), HANDSHAKE_TIMEOUT_S if is_uwsgi_master() else math.inf
             attachment = Attachment(
-                connection, *shake_hands(connection, self.directory, vars(guest), limit_s), asked_ns
+                connection, *perform_handshake(connection, self.directory, vars(guest), limit_s), asked_ns
             )
             # A keeper running the old version `3757888` never hands over, and exits only after all processes detach.
             if pid and "generation" not in attachment.handshake and is_keeper(pid):
@@ -317,7 +317,7 @@ class Link:
             connection.close()
             if isinstance(error, TurnedAway):
                 self.delay = str(error)
-                time.sleep(TURNED_AWAY_S)
+                time.sleep(REFUSED_RETRY_S)
             if isinstance(error, ConnectionError):
                 return None
             raise
@@ -334,7 +334,7 @@ class Link:
             self.directory.mark_attached(None)
         if self._holder is not None and (self.closed or self._holder.closing):
             try:
-                self._holder.close(**self._how_to_close)
+                self._holder.close(**self._close_options)
             except Timeout:
                 logger.exception("the member of %s did not stop in time", self.directory.path)
             self._holder = None
@@ -343,8 +343,8 @@ class Link:
 
     def close(self, *, graceful: bool = True, timeout: float | None = None) -> None:
         """Detach, and close the member if this process holds it. The last process also waits for an exiting keeper."""
-        self._how_to_close = {"graceful": graceful, "timeout": timeout}
-        with self._tending:
+        self._close_options = {"graceful": graceful, "timeout": timeout}
+        with self._tend_lock:
             self.closed = True
         limit_s = self.handshake.get("shutdown_timeout_s", 0) + LAST_CALL_S
         if (holder := self._holder) is not None:
@@ -368,7 +368,7 @@ class Link:
         Before Python 3.13, `join` briefly takes the finished thread's lock, so a nested join could deadlock. This can
         only happen once the thread has left `threading.enumerate()`, so use a short timeout in that case.
         """
-        self._thread.join(limit_s if self._thread in threading.enumerate() else LAST_STEPS_S)
+        self._thread.join(limit_s if self._thread in threading.enumerate() else THREAD_EXIT_WAIT_S)
 
 
 class Links:

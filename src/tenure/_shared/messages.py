@@ -25,34 +25,36 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 __all__ = [
-    "ERROR",
+    "ERROR_REPLY_CODE",
     "PROTOCOL",
-    "check_plain",
-    "framed",
+    "check_sendable",
+    "decode_frame",
+    "encode_frame",
     "receive",
     "receive_descriptors",
     "send",
     "send_descriptors",
-    "unframed",
 ]
 
 PROTOCOL = 1  # version of the message and channel formats; bump it only for incompatible changes
 SIZE_BYTES = 4
-ERROR = -1  # channel reply code: the payload is an exception, encoded by `framed`
+ERROR_REPLY_CODE = -1  # channel reply code: the payload is an exception, encoded by `encode_frame`
 MAX_DESCRIPTORS = 8
-RECORDS = (Change, Fraction, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status)
-ERRORS = [item for item in vars(errors).values() if isinstance(item, type) and issubclass(item, errors.TenureError)]
-KNOWN: list[Any] = [*RECORDS, *ERRORS, errors._rebuild]
-ALLOWED = {(item.__module__, item.__name__): item for item in KNOWN}
+RECORD_TYPES = (Change, Fraction, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status)
+ERROR_TYPES = [
+    item for item in vars(errors).values() if isinstance(item, type) and issubclass(item, errors.TenureError)
+]
+PICKLE_ALLOWLIST: list[Any] = [*RECORD_TYPES, *ERROR_TYPES, errors._rebuild]
+ALLOWED_GLOBALS = {(item.__module__, item.__name__): item for item in PICKLE_ALLOWLIST}
 
 
 class Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
         if (module, name) == ("builtins", "getattr"):
             return enum_member
-        if (module, name) not in ALLOWED:
+        if (module, name) not in ALLOWED_GLOBALS:
             raise errors.InvalidArgument(f"{module}.{name} cannot be passed between processes: use a built-in type")
-        return ALLOWED[module, name]
+        return ALLOWED_GLOBALS[module, name]
 
 
 def enum_member(kind: object, name: str) -> object:
@@ -68,18 +70,18 @@ def send_descriptors(connection: socket.socket, data: bytes, numbers: Sequence[i
     return connection.sendmsg([data], rights, socket.MSG_NOSIGNAL | flags)
 
 
-def framed(message: object) -> bytes:
+def encode_frame(message: object) -> bytes:
     """Encode a message as a length-prefixed pickle."""
     body = pickle.dumps(message, 5)
     return len(body).to_bytes(SIZE_BYTES, "little") + body
 
 
-def unframed(data: bytes) -> Any:
-    """Decode a message encoded by `framed`."""
+def decode_frame(data: bytes) -> Any:
+    """Decode a message encoded by `encode_frame`."""
     return Unpickler(io.BytesIO(data[SIZE_BYTES:])).load()
 
 
-def check_plain(name: str, value: object) -> None:
+def check_sendable(name: str, value: object) -> None:
     """Raise `InvalidArgument` if `value` cannot be sent to another process."""
     try:
         Unpickler(io.BytesIO(pickle.dumps(value, 5))).load()
@@ -89,7 +91,7 @@ def check_plain(name: str, value: object) -> None:
 
 def send(connection: socket.socket, message: object, numbers: Sequence[int] = (), *, flags: int = 0) -> None:
     """Send a message with optional descriptors. Thread-safe for messages under 32 KiB, which need only one write."""
-    data = framed(message)
+    data = encode_frame(message)
     if (sent := send_descriptors(connection, data, numbers, flags)) < len(data):
         connection.sendall(data[sent:], socket.MSG_NOSIGNAL)
 
@@ -112,11 +114,11 @@ def receive_descriptors(connection: socket.socket) -> tuple[bytes, list[Descript
 def receive(connection: socket.socket) -> tuple[Any, list[Descriptor]]:
     """Receive a message and its descriptors. Raises `OSError` if the connection is closed."""
     size, received = receive_descriptors(connection)
-    size += exactly(connection, SIZE_BYTES - len(size))
-    return Unpickler(io.BytesIO(exactly(connection, int.from_bytes(size, "little")))).load(), received
+    size += receive_exactly(connection, SIZE_BYTES - len(size))
+    return Unpickler(io.BytesIO(receive_exactly(connection, int.from_bytes(size, "little")))).load(), received
 
 
-def exactly(connection: socket.socket, size: int) -> bytes:
+def receive_exactly(connection: socket.socket, size: int) -> bytes:
     data = bytearray()
     while len(data) < size:
         part = connection.recv(min(size - len(data), 1 << 16))

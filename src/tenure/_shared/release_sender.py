@@ -9,7 +9,7 @@ import socket
 from typing import TYPE_CHECKING
 
 from tenure._process.background import background
-from tenure._shared.deaths import pidfd_of
+from tenure._shared.deaths import try_open_pidfd
 from tenure._shared.messages import send
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class ReleaseSender:
         return True
 
     def _send_one(self, request: bytes, *, is_wanted: bool) -> None:
-        pidfd = None if self._has_sent_pidfd else pidfd_of(os.getpid())
+        pidfd = None if self._has_sent_pidfd else try_open_pidfd(os.getpid())
         self.lacks_pidfd = pidfd is None and not self._has_sent_pidfd
         send(self._connection, (request, is_wanted), [pidfd.fileno()] if pidfd else [], flags=socket.MSG_DONTWAIT)
         self._has_sent_pidfd |= pidfd is not None

@@ -14,18 +14,28 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from tenure._version import __version__
-from tenure.engine._arguments import IDENTITY, differences, fields_of
+from tenure.engine._arguments import IDENTITY_ARGUMENTS, differences, known_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-__all__ = ["Build", "Guest", "Plan", "Request", "merged", "next_plan", "starters", "this_build", "this_service"]
+__all__ = [
+    "Build",
+    "Guest",
+    "Plan",
+    "Request",
+    "choose_keeper_starters",
+    "merge_arguments",
+    "next_plan",
+    "this_build",
+    "this_service",
+]
 
 Request: TypeAlias = "tuple[int, dict[str, Any]]"  # when a store was opened, in Unix nanoseconds, and its arguments
 Build: TypeAlias = "tuple[str, str, int]"  # (tenure version, path of this file, user id)
 
 THIS_FILE = os.path.realpath(__file__)  # resolved at import, since a deployment may repoint a symlink later
-PLAN = "plan"  # the extra argument that carries the `Plan`; older versions ignore it
+PLAN_ARGUMENT = "plan"  # the extra argument that carries the `Plan`; older versions ignore it
 
 
 def this_build() -> Build:
@@ -79,20 +89,24 @@ class Plan:
 
     def plain(self) -> dict[str, Any]:
         """Convert the plan to plain data for sending."""
-        return {**self.arguments, PLAN: {name: value for name, value in vars(self).items() if name != "arguments"}}
+        return {
+            **self.arguments,
+            PLAN_ARGUMENT: {name: value for name, value in vars(self).items() if name != "arguments"},
+        }
 
     @classmethod
     def from_plain(cls, message: Mapping[str, Any]) -> Self:
         """Rebuild a plan from the result of `plain`."""
-        arguments = {name: value for name, value in message.items() if name != PLAN}
-        return cls(arguments, **fields_of(cls, message.get(PLAN, {})))
+        arguments = {name: value for name, value in message.items() if name != PLAN_ARGUMENT}
+        return cls(arguments, **known_fields(cls, message.get(PLAN_ARGUMENT, {})))
 
 
-def merged(running: Mapping[str, Any], requests: Iterable[Request]) -> dict[str, Any]:
+def merge_arguments(running: Mapping[str, Any], requests: Iterable[Request]) -> dict[str, Any]:
     """Merge the requests into the running arguments. The newest value of each argument wins."""
     arguments = dict(running)
     for _, given in sorted(requests, key=lambda request: request[0]):
-        if not IDENTITY & differences(given, running).keys():  # skip identity mismatches, for which `open` will raise
+        # Skip identity mismatches, for which `open` will raise.
+        if not IDENTITY_ARGUMENTS & differences(given, running).keys():
             arguments |= given
     return arguments
 
@@ -102,7 +116,7 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
     if any(guest.requests is None for guest in guests):
         return None
     requests = [request for guest in guests for request in guest.requests or ()]
-    wanted = merged(running.arguments, requests)
+    wanted = merge_arguments(running.arguments, requests)
     if not (changing := differences(wanted, running.arguments).keys()):
         return None
     differing = []
@@ -118,7 +132,7 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
     return Plan(wanted, running.arguments, max(differing))
 
 
-def starters(candidates: Sequence[Guest], builds: set[Build]) -> list[Guest]:
+def choose_keeper_starters(candidates: Sequence[Guest], builds: set[Build]) -> list[Guest]:
     """Choose the processes that may start the next keeper.
 
     If any candidate's build is unknown or in `builds`, all candidates qualify. Otherwise, find the candidate that

@@ -27,10 +27,18 @@ if TYPE_CHECKING:
     from tenure.engine._network.front_ends import HostFacts
     from tenure.engine.native import NativeEngine
 
-__all__ = ["ENGINE_CHANGES", "ENGINE_QUERIES", "ENGINE_VALUES", "LAST_WORD_S", "MemberTenant", "Tenant", "exporter_of"]
+__all__ = [
+    "END_SESSION_TIMEOUT_S",
+    "ENGINE_ATTRIBUTES",
+    "ENGINE_CHANGES",
+    "ENGINE_QUERIES",
+    "MemberTenant",
+    "Tenant",
+    "create_exporter",
+]
 
 # The engine's attributes and methods that attached processes may use.
-ENGINE_VALUES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
+ENGINE_ATTRIBUTES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
 ENGINE_QUERIES = {
     "_replace_snapshot",
     "configuration",
@@ -51,9 +59,10 @@ ENGINE_CHANGES = {
     "transfer_leadership",
 }
 
-RELEASE_S = 0.5  # how long to wait for the data lock, which a dying holder may release just after the holder lock
+# How long to wait for the data lock, which a dying holder may release just after the holder lock.
+DATA_LOCK_TIMEOUT_S = 0.5
 RETRY_S = 0.02
-LAST_WORD_S = 0.25  # how long a closing holder waits for the group to end a session
+END_SESSION_TIMEOUT_S = 0.25  # how long a closing holder waits for the group to end a session
 
 
 class Tenant(Protocol):
@@ -96,7 +105,7 @@ class Tenant(Protocol):
         """Stop the tenant. Idempotent."""
 
 
-def exporter_of(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
+def create_exporter(machine: KeyValueMachine) -> tuple[Exporter | None, str]:
     """Return an `Exporter` (None on failure), and the reason to report if the store's memory is not shared."""
     try:
         return Exporter(machine), "the member is not running"
@@ -128,7 +137,7 @@ class MemberTenant:
             raise
 
     def _open(self, directory: Path, arguments: MemberArguments, channel_listener: int) -> NativeEngine:
-        deadline = monotonic_s() + RELEASE_S
+        deadline = monotonic_s() + DATA_LOCK_TIMEOUT_S
         while True:
             try:
                 return open_engine(directory, arguments, [lambda _: LocalFrontEnd(channel_listener), self._export])
@@ -138,7 +147,7 @@ class MemberTenant:
             time.sleep(RETRY_S)
 
     def _export(self, facts: HostFacts) -> Exporter | None:
-        self.exporter, self.not_exported = exporter_of(cast("KeyValueMachine", facts.state_machine))
+        self.exporter, self.not_exported = create_exporter(cast("KeyValueMachine", facts.state_machine))
         return self.exporter
 
     def introduction(self) -> dict[str, Any]:
@@ -149,7 +158,7 @@ class MemberTenant:
             "shutdown_timeout_s": config.shutdown_timeout_s,
             "max_unit_bytes": config.options()["max_unit_bytes"],
             "max_frame_bytes": config.max_frame_bytes,
-            deaths.FEATURE: True,
+            deaths.RELEASE_ON_DEATH_FEATURE: True,
         }
 
     def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:
@@ -158,7 +167,7 @@ class MemberTenant:
             return self.engine._calls.diagnosis()
         if name == "report":
             return self._member_report()
-        if name in ENGINE_VALUES:
+        if name in ENGINE_ATTRIBUTES:
             return getattr(self.engine, name)
         if name not in ENGINE_QUERIES | ENGINE_CHANGES:
             return NotImplemented
@@ -183,7 +192,7 @@ class MemberTenant:
     def end_session(self, last_word: bytes) -> None:
         """See `Tenant`."""
         if self.engine.leader is not None:
-            self.engine.propose(last_word, timeout=LAST_WORD_S)
+            self.engine.propose(last_word, timeout=END_SESSION_TIMEOUT_S)
 
     def release(self, request: bytes) -> None:
         """Release a dead process's lock. Blocks during an election."""

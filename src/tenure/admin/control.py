@@ -30,7 +30,7 @@ __all__ = ["MemberControl"]
 
 logger = get_logger("tenure.admin")
 
-AT_A_TIME = 4
+MAX_CONCURRENT = 4
 
 
 class MemberControl:
@@ -61,11 +61,11 @@ class MemberControl:
         if name_commands is not None:
             name_commands()
         self._admins = dict(admins or {})
-        self._places = dict(places or {})
+        self._admin_by_peer_address = dict(places or {})
         self._cluster = cluster
-        self._settings_ids = {address: id for id, address in (peers or {}).items()}
+        self._configured_ids = {address: id for id, address in (peers or {}).items()}
         self._lock = threading.Lock()
-        self._slots = threading.BoundedSemaphore(AT_A_TIME)
+        self._slots = threading.BoundedSemaphore(MAX_CONCURRENT)
 
     def members(self) -> dict[str, Any]:
         """Return this member's view of the cluster membership."""
@@ -92,8 +92,8 @@ class MemberControl:
             request: the decoded body of the HTTP request, with the changes.
             who: identifies the client in the log.
         """
-        changes, admins = wire.changes_of(request)
-        timeout = wire.timeout_of(request)
+        changes, admins = wire.parse_changes(request)
+        timeout = wire.parse_timeout(request)
         with self.operation() as engine:
             logger.info(
                 "%s requested a membership change: %s",
@@ -101,7 +101,7 @@ class MemberControl:
                 ", ".join(f"{item.change} {item.id}" for item in changes),
                 extra={"event": "change_asked", "member": self._engine.member_id, "who": who},
             )
-            membership = change(engine, changes, timeout)
+            membership = apply_member_changes(engine, changes, timeout)
         with self._lock:
             self._admins |= admins
         return self._membership_json(membership)
@@ -115,8 +115,12 @@ class MemberControl:
             request: the decoded body of the HTTP request, with the optional fields `target`, `spread` and `timeout_s`.
             who: identifies the client in the log.
         """
-        wire.fields(request, "target", "spread", "timeout_s")
-        target, timeout, spread = wire.target_of(request), wire.timeout_of(request), request.get("spread", False)
+        wire.check_known_fields(request, "target", "spread", "timeout_s")
+        target, timeout, spread = (
+            wire.parse_transfer_target(request),
+            wire.parse_timeout(request),
+            request.get("spread", False),
+        )
         if not isinstance(spread, bool) or (spread and target is not None):
             raise InvalidArgument(
                 "spread: must be true or false, and cannot be true if a target is specified", field="spread"
@@ -127,7 +131,7 @@ class MemberControl:
             return {"leader": leader}
         if self._host is None and target is not None and target == self._engine.member_id == self._engine.leader:
             return {"leader": target}  # the target is already the leader
-        with self._slot():
+        with self._operation_slot():
             logger.info(
                 "%s requested a leadership transfer; target: %s",
                 who,
@@ -147,8 +151,8 @@ class MemberControl:
             request: the decoded body of the HTTP request, with the optional field `timeout_s`.
             who: identifies the client in the log.
         """
-        wire.fields(request, "timeout_s")
-        timeout = wire.timeout_of(request)
+        wire.check_known_fields(request, "timeout_s")
+        timeout = wire.parse_timeout(request)
         with self.operation() as engine:
             logger.info("%s requested a snapshot", who, extra={"event": "snapshot_asked", "who": who})
             if self._host is None:
@@ -162,9 +166,9 @@ class MemberControl:
         with self._lock:
             known = dict(self._admins)
         with contextlib.suppress(TenureError):  # the engine was closed during the request
-            for member in self._engine.configuration().members if self._places else ():
-                if member.id not in known and member.address in self._places:
-                    known[member.id] = self._places[member.address]
+            for member in self._engine.configuration().members if self._admin_by_peer_address else ():
+                if member.id not in known and member.address in self._admin_by_peer_address:
+                    known[member.id] = self._admin_by_peer_address[member.address]
         return known
 
     def addresses(self) -> dict[str, dict[str, Any]]:
@@ -181,7 +185,7 @@ class MemberControl:
                 "admin": admins.get(member.id),
                 "voter": member.voter,
             }
-            settings_id = self._settings_ids.get(member.address or "")
+            settings_id = self._configured_ids.get(member.address or "")
             if settings_id is not None and settings_id < member.id and membership.member(settings_id) is None:
                 by_id[str(member.id)]["settings_id"] = settings_id
         return by_id
@@ -194,7 +198,7 @@ class MemberControl:
         return leader, self.admins.get(leader)
 
     @contextlib.contextmanager
-    def _slot(self) -> Iterator[None]:
+    def _operation_slot(self) -> Iterator[None]:
         if not self._slots.acquire(blocking=False):
             raise Overloaded("too many admin operations are in progress: try again later", limit="admin_operations")
         try:
@@ -208,7 +212,7 @@ class MemberControl:
         engine = self._engine
         if not isinstance(engine, Members):
             raise wire.HttpRefusal(f"{type(engine).__name__} does not support this operation", http_code="unsupported")
-        with self._slot():
+        with self._operation_slot():
             yield engine
 
 
@@ -224,7 +228,7 @@ def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[
     return {"leader": current[0], "groups_led": {str(id): count for id, count in sorted(Counter(current).items())}}
 
 
-def change(engine: Members, changes: list[MemberChange], timeout: float) -> Membership:
+def apply_member_changes(engine: Members, changes: list[MemberChange], timeout: float) -> Membership:
     """Apply membership changes. A single change uses its own engine method; several form one joint change."""
     if len(changes) > 1:
         return engine.change_members(changes, timeout=timeout)

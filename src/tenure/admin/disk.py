@@ -13,14 +13,14 @@ def disk_usage(directory: str) -> dict[str, int]:
     """Return the disk usage in bytes. Raises `OSError` if the directory cannot be read."""
     usage = shutil.disk_usage(directory)
     return {
-        "log_bytes": size_of(directory, "wal-*"),
-        "snapshot_bytes": size_of(directory, "snap*"),
+        "log_bytes": total_file_bytes(directory, "wal-*"),
+        "snapshot_bytes": total_file_bytes(directory, "snap*"),
         "free_bytes": usage.free,
         "size_bytes": usage.total,
     }
 
 
-def size_of(directory: str, pattern: str) -> int:
+def total_file_bytes(directory: str, pattern: str) -> int:
     total = 0
     for file in Path(directory).glob(pattern):
         with contextlib.suppress(FileNotFoundError):  # the member just deleted the file

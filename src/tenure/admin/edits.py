@@ -10,22 +10,22 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import reads
 from tenure._api.codec import encode, transaction
-from tenure._api.commands import left_of, outcome
+from tenure._api.commands import outcome, seconds_until
 from tenure._api.locks.acquisitions import is_listed
 from tenure._api.locks.revocation import MAX_TOKEN, revoke
-from tenure._api.schedules.records import RECORDS
+from tenure._api.schedules.records import RECORD_PREFIX
 from tenure._api.schedules.run_now import request_run
 from tenure._api.views import WriteBuffer
-from tenure._observation.inspection import OWN, inspect
+from tenure._observation.inspection import INTERNAL_DATABASE, inspect
 from tenure._observation.service import digest_of, is_secret, is_setting
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.admin import wire
 from tenure.admin.contents import (
-    ASKING_S,
-    FLAGS,
+    INSPECT_TIMEOUT_S,
+    JSON_BOOLEANS,
     JSON_SPACE,
-    backend_with,
+    backend_for_key,
     flag_json,
     hex_field,
     number_field,
@@ -43,21 +43,24 @@ __all__: list[str] = []
 logger = get_logger("tenure.admin")
 
 
-def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def toggle_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Toggle a flag if it still has the `expected` value. Keeps the key's TTL."""
-    wire.fields(request, "database", "key", "expected")
-    database, expected = number_field(request, "database", OWN), text_field(request, "expected")
+    wire.check_known_fields(request, "database", "key", "expected")
+    database, expected = number_field(request, "database", INTERNAL_DATABASE), text_field(request, "expected")
     key = hex_field(request, "key")
-    if expected.strip(JSON_SPACE) not in FLAGS:
+    if expected.strip(JSON_SPACE) not in JSON_BOOLEANS:
         raise InvalidArgument('expected: must be "true" or "false"', field="expected")
     if database == 0:
         groups.check_key(key)
-    value = b"false" if FLAGS[expected.strip(JSON_SPACE)] else b"true"
+    value = b"false" if JSON_BOOLEANS[expected.strip(JSON_SPACE)] else b"true"
     logger.info(
         "%s asked to set the flag %r to %s", client, key, value.decode(), extra={"event": "flag_asked", "who": client}
     )
-    backend = backend_with(groups, key, database)
-    if outcome(backend.send(encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database), ASKING_S)) is None:
+    backend = backend_for_key(groups, key, database)
+    if (
+        outcome(backend.send(encode([b"SET", key, value, b"IFEQ", expected, b"KEEPTTL"], database), INSPECT_TIMEOUT_S))
+        is None
+    ):
         raise wire.HttpRefusal(
             "the flag has changed since it was listed, so it was not switched.", http_code="conflict"
         )
@@ -66,13 +69,13 @@ def switch_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict
 
 def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Store `value` if the current value still matches `digest`. Keeps the key's TTL. A null value deletes the key."""
-    wire.fields(request, "id", "digest", "value")
-    key, deadline = hex_field(request, "id"), now_s() + ASKING_S
+    wire.check_known_fields(request, "id", "digest", "value")
+    key, deadline = hex_field(request, "id"), now_s() + INSPECT_TIMEOUT_S
     value = None if request.get("value", 0) is None else text_field({"value": None, **request}, "value")
     groups.check_key(key)
     first, *others = groups.backends
     backend = next((group for group in groups.backends if others and is_setting(inspect(group, deadline), key)), first)
-    buffer = WriteBuffer(reads.newest_state(backend, ASKING_S))
+    buffer = WriteBuffer(reads.newest_state(backend, INSPECT_TIMEOUT_S))
     if not is_setting(inspection := inspect(backend, deadline), key):
         raise wire.HttpRefusal("no running process uses this setting.", http_code="not_found")
     action = "delete" if value is None else "change"
@@ -82,10 +85,10 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
         is_done = False
     elif value is None:
         buffer.delete(key)
-        is_done = transaction.decode(backend.send(buffer.request(), left_of(deadline)))[0] == transaction.DONE
+        is_done = transaction.decode(backend.send(buffer.request(), seconds_until(deadline)))[0] == transaction.DONE
     else:
         condition = (b"NX",) if stored is None else (b"IFEQ", stored, b"KEEPTTL")
-        is_done = outcome(backend.send(encode([b"SET", key, value, *condition]), left_of(deadline))) is not None
+        is_done = outcome(backend.send(encode([b"SET", key, value, *condition]), seconds_until(deadline))) is not None
     if not is_done:
         raise wire.HttpRefusal(
             "the setting has changed since it was listed, so it was not updated.", http_code="conflict"
@@ -93,25 +96,29 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
     return {}
 
 
-def ask_for_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def request_extra_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Request an extra run of a schedule. One of the processes that run the schedule will start it."""
-    wire.fields(request, "id")
+    wire.check_known_fields(request, "id")
     name = hex_field(request, "id")
     logger.info("%s requested a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
-    if not request_run(backend_with(groups, RECORDS + name), name, ASKING_S):
+    if not request_run(backend_for_key(groups, RECORD_PREFIX + name), name, INSPECT_TIMEOUT_S):
         raise wire.HttpRefusal("no schedule has this name.", http_code="not_found")
     return {}
 
 
 def revoke_lock(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
     """Revoke a lock, role or permit if its fencing token still matches the request's `token`."""
-    wire.fields(request, "id", "token")
-    name, token, deadline = hex_field(request, "id"), number_field(request, "token", MAX_TOKEN), now_s() + ASKING_S
+    wire.check_known_fields(request, "id", "token")
+    name, token, deadline = (
+        hex_field(request, "id"),
+        number_field(request, "token", MAX_TOKEN),
+        now_s() + INSPECT_TIMEOUT_S,
+    )
     logger.info(
         "%s asked to revoke token %d of %r", client, token, name, extra={"event": "revoke_asked", "who": client}
     )
     for backend in groups.backends if is_listed(name) else ():
         locks = inspect(backend, deadline).locks((name, name + b"\0"), 1)
-        if any(held.token == token for _, held in locks) and revoke(backend, name, token, left_of(deadline)):
+        if any(held.token == token for _, held in locks) and revoke(backend, name, token, seconds_until(deadline)):
             return {}
     raise wire.HttpRefusal("that holder no longer has the lock, so nothing was revoked.", http_code="conflict")

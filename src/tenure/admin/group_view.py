@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._process.clock import monotonic_s
 from tenure.admin.client import ask_status
 from tenure.admin.report import status_for
-from tenure.admin.sentences import headline_of, job_lines, notice_lines, problem_lines, unreachable_lines
+from tenure.admin.sentences import format_headline, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
 
@@ -26,13 +26,13 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-REUSE_S = 0.5  # how long a report is cached for all viewers
+REPORT_CACHE_TTL_S = 0.5  # how long a report is cached for all viewers
 WAIT_S = 0.8
 TIMEOUT_S = 2.0
-STALE_S = 5.0
-SUCCESSIONS = ("leader_lost", "handed_over")  # causes of lease lapses that the new leader records
-WITH_NAMES = ("problems", "schedules")
-NO_ADDRESS = "Its admin address is not known. Open that member's own admin page to see its metrics."
+STALE_AFTER_S = 5.0
+LEADER_CHANGE_CAUSES = ("leader_lost", "handed_over")  # causes of lease lapses that the new leader records
+FIELDS_WITH_NAMES = ("problems", "schedules")
+NO_ADDRESS_HINT = "Its admin address is not known. Open that member's own admin page to see its metrics."
 
 
 class RemoteReport:
@@ -41,17 +41,17 @@ class RemoteReport:
     def __init__(self, address: str, tls: Callable[[], ssl.SSLContext | None]) -> None:
         self._address = address
         self._tls = tls
-        self._asked = self._answered = -STALE_S
+        self._requested_s = self._answered_s = -STALE_AFTER_S
         self._answer: dict[str, Any] | str = ""
         self._idle = threading.Event()
         self._idle.set()
 
     def refresh(self) -> None:
         """Request a new report in the background, unless the last request is pending or recent. Not thread-safe."""
-        if self._idle.is_set() and monotonic_s() - self._asked >= REUSE_S:
+        if self._idle.is_set() and monotonic_s() - self._requested_s >= REPORT_CACHE_TTL_S:
             idle = threading.Event()
             threading.Thread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
-            self._asked, self._idle = monotonic_s(), idle
+            self._requested_s, self._idle = monotonic_s(), idle
 
     def _ask(self, idle: threading.Event) -> None:
         try:
@@ -61,13 +61,13 @@ class RemoteReport:
         except (OSError, ValueError) as error:
             self._answer = f"{self._address}: {getattr(error, 'strerror', None) or error}"
         finally:
-            self._answered = monotonic_s()
+            self._answered_s = monotonic_s()
             idle.set()
 
     def latest(self) -> dict[str, Any] | str:
         """Return the latest report, or an error message. The report is marked `overdue` if its refresh is late."""
-        on_time = self._idle.wait(max(0.0, self._asked + WAIT_S - monotonic_s()))
-        if monotonic_s() - self._answered >= STALE_S:
+        on_time = self._idle.wait(max(0.0, self._requested_s + WAIT_S - monotonic_s()))
+        if monotonic_s() - self._answered_s >= STALE_AFTER_S:
             return f"{self._address} has not answered yet"
         answer = self._answer
         return answer if on_time or isinstance(answer, str) else answer | {"overdue": True}
@@ -102,7 +102,7 @@ class GroupView:
         for member in others:
             answer = remotes[member["admin"]].latest() if member["admin"] else None
             if answer is None:
-                member["missing"] = NO_ADDRESS
+                member["missing"] = NO_ADDRESS_HINT
             elif isinstance(answer, str):
                 member["missing"] = "Its admin endpoint does not answer."
                 silent.append(f"no report from member {member['id']}: {answer}")
@@ -112,7 +112,7 @@ class GroupView:
                 )
             else:
                 # Reports fetched over loopback can include key names, which the viewer may not be allowed to see.
-                member["report"] = {name: value for name, value in answer.items() if name not in WITH_NAMES}
+                member["report"] = {name: value for name, value in answer.items() if name not in FIELDS_WITH_NAMES}
         reports = [member["report"] for member in members.values() if "report" in member]
         stopped = [
             f"member {member['member_id']} has stopped: {member['failure']}"
@@ -123,7 +123,7 @@ class GroupView:
         return {
             "member_id": own_id,
             "members": [members[id] for id in sorted(members)],
-            "headline": headline_of(own),
+            "headline": format_headline(own),
             "problems": [
                 *job_lines([own]),
                 *problem_lines([own]),
@@ -132,7 +132,7 @@ class GroupView:
                 *unreachable_lines(reports),
                 *silent,
             ],
-            "lapses": lapses_of_group(reports),
+            "lapses": merge_lapses(reports),
         }
 
     def _refresh(self, addresses: set[str]) -> dict[str, RemoteReport]:
@@ -155,18 +155,18 @@ class GroupView:
         return self._system_tls
 
 
-def lapses_of_group(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def merge_lapses(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Merge the members' lease lapses, newest first. `holder` is the member that had the lease, or None if unknown.
 
     A change of leader can appear in two reports, which are combined: the old leader reports why its lease ended, and
     the new leader reports when the next lease began.
     """
     reported = [lapse | {"holder": report["member_id"]} for report in reports for lapse in report.get("lapses", ())]
-    lapses = [lapse for lapse in reported if lapse["cause"] not in SUCCESSIONS]
+    lapses = [lapse for lapse in reported if lapse["cause"] not in LEADER_CHANGE_CAUSES]
     last_of_term = {
         (lapse.get("group"), lapse["term"]): lapse for lapse in lapses if lapse["next_leader"] != lapse["holder"]
     }
-    for succession in (lapse for lapse in reported if lapse["cause"] in SUCCESSIONS):
+    for succession in (lapse for lapse in reported if lapse["cause"] in LEADER_CHANGE_CAUSES):
         if own := last_of_term.get((succession.get("group"), succession["term"])):
             own |= {name: succession[name] for name in ("ago_s", "duration_s", "next_leader")}
             own["quorum_reads"] += succession["quorum_reads"]

@@ -11,7 +11,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, TypeVar
 
-from tenure._api.commands import deadline_of, left_of
+from tenure._api.commands import deadline_after, seconds_until
 from tenure.errors import InvalidArgument, NotLeader
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ __all__ = ["Leaders", "take_snapshots"]
 T = TypeVar("T")
 U = TypeVar("U")
 
-AT_A_TIME = 16  # how many groups to handle at once; the work is mostly waiting for I/O
+MAX_CONCURRENT = 16  # how many groups to handle at once; the work is mostly waiting for I/O
 
 
 class Leaders:
@@ -33,18 +33,18 @@ class Leaders:
     def __init__(self, engine: NativeEngine, timeout_s: float) -> None:
         self._engine = engine
         self._own_id = engine.member_id
-        self._deadline = deadline_of(timeout_s)
+        self._deadline = deadline_after(timeout_s)
 
     def current(self) -> list[int]:
         """Return the leader of each group, waiting for elections to finish."""
-        return [group.wait_for_leader(timeout=left_of(self._deadline)) for group in self._engine.groups]
+        return [group.wait_for_leader(timeout=seconds_until(self._deadline)) for group in self._engine.groups]
 
     def gather(self, target: int) -> None:
         """Make `target` the leader of all groups."""
         if target not in self._engine.configuration().voters:
             raise InvalidArgument(f"target: member {target} is not a voter", field="target")
         if target != self._own_id:
-            self._move(dict.fromkeys(self._own_groups(), target))
+            self._transfer(dict.fromkeys(self._groups_led_here(), target))
         if others := Counter(leader for leader in self.current() if leader != target):
             raise self._ask(*others.most_common(1)[0])
 
@@ -57,14 +57,14 @@ class Leaders:
         leaders = Counter(self.current())
         if len(leaders) == 1 and self._own_id not in leaders:
             error = self._ask(*leaders.most_common(1)[0])
-            others = (id for id in self._reached_voters() if id != self._own_id and id not in leaders)
+            others = (id for id in self._reachable_voters() if id != self._own_id and id not in leaders)
             error.details["target"] = next(others, None)
             raise error
-        self._move(dict.fromkeys(self._own_groups()))
+        self._transfer(dict.fromkeys(self._groups_led_here()))
 
     def spread(self) -> None:
         """Spread leadership evenly across the reachable voters, with as few transfers as possible."""
-        voters = self._reached_voters()
+        voters = self._reachable_voters()
         leaders, targets = self.current(), {}
         counts = Counter(leaders)
         for number in (number for number, leader in enumerate(leaders) if leader == self._own_id):
@@ -72,28 +72,28 @@ class Leaders:
             if counts[self._own_id] - counts[idlest] > 1:
                 targets[number] = idlest
                 counts.update({idlest: 1, self._own_id: -1})
-        self._move(targets)
+        self._transfer(targets)
         counts = Counter(self.current())
         busiest, count = counts.most_common(1)[0]
         if count - min((counts[id] for id in voters), default=count) > 1:
             raise self._ask(busiest, count)
 
-    def _reached_voters(self) -> list[int]:
+    def _reachable_voters(self) -> list[int]:
         reached = {self._own_id, *(peer.id for peer in self._engine.peers() if peer.connected)}
         return [id for id in self._engine.configuration().voters if id in reached]
 
-    def _own_groups(self) -> list[int]:
+    def _groups_led_here(self) -> list[int]:
         return [number for number, leader in enumerate(self.current()) if leader == self._own_id]
 
-    def _move(self, targets: Mapping[int, int | None]) -> None:
+    def _transfer(self, targets: Mapping[int, int | None]) -> None:
         """Transfer leadership. `targets` maps each group number to a new leader, or to None for the best candidate."""
         groups = self._engine.groups
 
         def move(number: int) -> None:
             with contextlib.suppress(NotLeader):  # an election has already replaced this leader
-                groups[number].transfer_leadership(targets[number], timeout=left_of(self._deadline))
+                groups[number].transfer_leadership(targets[number], timeout=seconds_until(self._deadline))
 
-        for_each(move, targets)
+        map_concurrently(move, targets)
 
     def _ask(self, leader: int, count: int) -> NotLeader:
         return NotLeader(
@@ -105,10 +105,10 @@ class Leaders:
 
 def take_snapshots(engine: NativeEngine, timeout_s: float) -> list[int]:
     """Take a snapshot of each group and return the snapshots' log indexes."""
-    deadline = deadline_of(timeout_s)
-    return for_each(lambda group: group.take_snapshot(timeout=left_of(deadline)), engine.groups)
+    deadline = deadline_after(timeout_s)
+    return map_concurrently(lambda group: group.take_snapshot(timeout=seconds_until(deadline)), engine.groups)
 
 
-def for_each(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
-    with ThreadPoolExecutor(AT_A_TIME, "tenure-admin-group") as pool:
+def map_concurrently(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
+    with ThreadPoolExecutor(MAX_CONCURRENT, "tenure-admin-group") as pool:
         return list(pool.map(function, items))

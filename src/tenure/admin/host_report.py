@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tenure.admin.member_metrics import COUNTERS
+from tenure.admin.member_metrics import COUNTER_HELP
 from tenure.engine.protocol import Notice, State
 
 if TYPE_CHECKING:
@@ -17,19 +17,26 @@ if TYPE_CHECKING:
     from tenure.engine.group import GroupEngine
     from tenure.engine.protocol import Status
 
-__all__ = ["groups_json", "history_of", "leaderless_notices", "read_counts_of"]
+__all__ = ["groups_json", "leaderless_notices", "merge_histories", "sum_read_counts"]
 
-OF_THE_HOST = {"passes", "late_passes", "missed_ticks"}  # host-wide counters, which must not be summed over groups
-SUMMED = {*COUNTERS, "lapses_deadline", "lapses_withdrawn", "grants_given", "snapshots", "forwarded"} - OF_THE_HOST
+HOST_GAUGES = {"passes", "late_passes", "missed_ticks"}  # host-wide counters, which must not be summed over groups
+SUMMED_COUNTERS = {
+    *COUNTER_HELP,
+    "lapses_deadline",
+    "lapses_withdrawn",
+    "grants_given",
+    "snapshots",
+    "forwarded",
+} - HOST_GAUGES
 MAX_LAPSES = 16
-NAMED_GROUPS = 8
+MAX_LISTED_GROUPS = 8
 
 
 def groups_json(groups: Sequence[GroupEngine]) -> dict[str, Any]:
     """Return the report fields that cover all groups. The host is reported as failed if any group has failed."""
     statuses = [group.status() for group in groups]
     counters = dict(statuses[0].counters)
-    counters |= {name: sum(status.counters[name] for status in statuses) for name in SUMMED & counters.keys()}
+    counters |= {name: sum(status.counters[name] for status in statuses) for name in SUMMED_COUNTERS & counters.keys()}
     counters["awaited_holder"] = max(status.counters["awaited_holder"] for status in statuses)
     fields = {"groups": [group_json(status) for status in statuses], "counters": counters}
     failed = next((status for status in statuses if status.state is State.FAILED), None)
@@ -46,7 +53,10 @@ def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
     numbers = [str(number) for number, group in enumerate(groups) if group.leader is None]
     if len(groups) < 2 or not numbers:
         return ()
-    own, listed = groups[0].member_id, ", ".join(numbers[:NAMED_GROUPS]) + (", ..." if numbers[NAMED_GROUPS:] else "")
+    own, listed = (
+        groups[0].member_id,
+        ", ".join(numbers[:MAX_LISTED_GROUPS]) + (", ..." if numbers[MAX_LISTED_GROUPS:] else ""),
+    )
     message = (
         f"member {own} has no leader in {len(numbers)} of its {len(groups)} groups ({listed}), so calls on their "
         "keys are blocked; if this persists, start the missing members, or check the network"
@@ -54,7 +64,7 @@ def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
     return (Notice("groups_without_leader", (own,), message),)
 
 
-def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
+def merge_histories(groups: Sequence[GroupEngine]) -> dict[str, Any]:
     """Merge `GroupEngine.history` across groups. With several groups, each lease lapse gets a `group` field."""
     histories = [group.history() for group in groups]
     if len(histories) == 1:
@@ -63,17 +73,18 @@ def history_of(groups: Sequence[GroupEngine]) -> dict[str, Any]:
     return {
         "lapses": sorted(lapses, key=lambda lapse: lapse["began_ns"])[-MAX_LAPSES:],
         "histograms": {
-            name: summed([history["histograms"][name] for history in histories]) for name in histories[0]["histograms"]
+            name: sum_histograms([history["histograms"][name] for history in histories])
+            for name in histories[0]["histograms"]
         },
     }
 
 
-def summed(histograms: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def sum_histograms(histograms: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
     counts = column_sums(histogram["counts"] for histogram in histograms)
     return {**histograms[0], "counts": counts, "sum_ns": sum(histogram["sum_ns"] for histogram in histograms)}
 
 
-def read_counts_of(groups: Sequence[GroupEngine]) -> dict[str, dict[str, int]]:
+def sum_read_counts(groups: Sequence[GroupEngine]) -> dict[str, dict[str, int]]:
     """Return the lease hits and misses, counted separately for local Python calls and DynamoDB requests."""
     python = column_sums(group._core.fence.read_counts() for group in groups)
     dynamodb = column_sums((group._dynamodb_reads.hits, group._dynamodb_reads.misses) for group in groups)

@@ -15,18 +15,20 @@ if TYPE_CHECKING:
 
     from tenure.config import Config
 
-__all__ = ["NOT_SHARED", "SHARE_MARK", "invitation_of"]
+__all__ = ["GROUP_GUARD_SETTING", "LOCAL_ONLY_SETTINGS", "build_invitation"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
-NOT_SHARED = frozenset({"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES})
+LOCAL_ONLY_SETTINGS = frozenset(
+    {"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES}
+)
 # Older releases reject these settings as unknown, so each is left out if it still has the default listed here.
 NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
 # A dummy setting, added when the cluster is one group of a larger store. Older releases would mistake the group for a
 # whole store. They reject invitations with unknown settings, so this one keeps them from joining.
-SHARE_MARK = "group"
+GROUP_GUARD_SETTING = "group"
 
 
-def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:
+def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:
     """Build a member's invitation as JSON data.
 
     Args:
@@ -46,9 +48,9 @@ def invitation_of(cluster: str, directory: str | os.PathLike[str], config: Confi
         "config": {
             name: str(value) if isinstance(value, Fraction) else value
             for name, value in dataclasses.asdict(config).items()
-            if name not in NOT_SHARED and (name, value) not in NEWER_DEFAULTS
+            if name not in LOCAL_ONLY_SETTINGS and (name, value) not in NEWER_DEFAULTS
         },
     }
     if roster.share is not None:
-        invitation["config"][SHARE_MARK] = roster.share.group
+        invitation["config"][GROUP_GUARD_SETTING] = roster.share.group
     return invitation

@@ -16,36 +16,36 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Latencies", "Ring", "timer_cost_ns"]
+__all__ = ["Latencies", "LatencyRing", "measure_timer_cost_ns"]
 
-KEPT = 4096
+MAX_SAMPLES = 4096
 PROBES = 16
 PROBE_BOUNDS_NS = [digit * 10**power for power in range(1, 6) for digit in (1, 2, 5)]
 
 
-class Ring:
+class LatencyRing:
     """A ring buffer of the latest durations of one kind of call, in nanoseconds."""
 
-    def __init__(self, kept: int = KEPT) -> None:
+    def __init__(self, kept: int = MAX_SAMPLES) -> None:
         self._samples = array("q", bytes(8 * kept))
-        self._kept = kept
+        self._capacity = kept
         self.count = 0
 
     def record(self, duration_ns: int) -> None:
         """Record one duration."""
-        self._samples[self.count % self._kept] = duration_ns
+        self._samples[self.count % self._capacity] = duration_ns
         self.count += 1
 
     def summary(self) -> dict[str, int]:
         """Return the count and, unless it is 0, the median and 99th percentile of the recent durations."""
         count = self.count
-        ordered = sorted(self._samples[: min(count, self._kept)])
+        ordered = sorted(self._samples[: min(count, self._capacity)])
         if not ordered:
             return {"count": 0}
-        return {"count": count, "p50_ns": at_rank(ordered, 0.5), "p99_ns": at_rank(ordered, 0.99)}
+        return {"count": count, "p50_ns": percentile(ordered, 0.5), "p99_ns": percentile(ordered, 0.99)}
 
 
-def at_rank(ordered: list[int], share: float) -> int:
+def percentile(ordered: list[int], share: float) -> int:
     """Return a percentile of a sorted list by the nearest-rank method. `share` is a fraction, such as 0.99."""
     return ordered[max(0, math.ceil(share * len(ordered)) - 1)]
 
@@ -59,9 +59,9 @@ class Latencies:
         Args:
             *kinds: the names to record durations under, such as "write".
         """
-        self._rings = {kind: Ring() for kind in kinds}
+        self._rings = {kind: LatencyRing() for kind in kinds}
 
-    def __getitem__(self, kind: str) -> Ring:
+    def __getitem__(self, kind: str) -> LatencyRing:
         return self._rings[kind]
 
     def summary(self) -> dict[str, dict[str, int]]:
@@ -84,7 +84,7 @@ class LeaseReadProbe:
 
     def sample(self) -> dict[str, Any]:
         """Time a few reads if this member holds the lease, then return the histogram of all reads timed so far."""
-        read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, timer_cost_ns()
+        read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, measure_timer_cost_ns()
         with self._lock:
             for _ in range(PROBES):
                 begin = clock()
@@ -97,7 +97,7 @@ class LeaseReadProbe:
             return {"bounds_ns": list(PROBE_BOUNDS_NS), "counts": list(self._counts), "sum_ns": self._sum_ns}
 
 
-def timer_cost_ns() -> int:
+def measure_timer_cost_ns() -> int:
     """Measure the timer's current overhead, to be subtracted from a measurement.
 
     Do not cache the result. The overhead varies with machine load, sometimes by more than the duration of a lease read.

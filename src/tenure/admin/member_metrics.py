@@ -9,40 +9,40 @@ from itertools import accumulate
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from tenure._observation.families import Family, Sample, labelled, single
+from tenure._observation.families import Family, Sample, labelled_metric, scalar_metric
 from tenure.engine.protocol import State
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-__all__ = ["COUNTERS", "STORE", "member_metrics"]
+__all__ = ["COUNTER_HELP", "STORE_HELP", "member_metrics"]
 
-LOG = {
+LOG_HELP = {
     "term": "the current term",
     "commit_index": "the last log index that is known to be committed",
     "applied_index": "the last log index applied to the state machine",
     "last_index": "the last index of the log",
 }
-REMAINING = {
+TIME_REMAINING_HELP = {
     "lease": "how long the lease remains valid; 0 without a lease",
     "grant": "how long this follower's grant remains valid; 0 without one",
 }
-LEASE_READS = {
+LEASE_READ_HELP = {
     ("python", "hits"): "Python and DynamoDB reads served under a lease or a grant in the member's process",
     ("python", "misses"): "reads in the member's process that asked a quorum: Python, DynamoDB, `linearizable_read`",
     ("dynamodb", "hits"): "consistent DynamoDB reads served under a lease or a grant",
     ("dynamodb", "misses"): "consistent DynamoDB reads that waited for other members",
 }
 # Help texts for Prometheus and the manual.
-GRANTS = {
+GRANT_HELP = {
     "grants_given": "on the leader: the number of followers that hold a grant; each write waits for them",
     "awaited_holder": "on the leader: the id of the follower that a stored write is waiting for now; 0 for none",
 }
-HANGS = {
+HANG_HELP = {
     "hung_index": "the log index at which a Python state machine's `apply` exceeds `apply_limit_s`; 0 for none",
     "hung_peers": "other members that currently report a hung `apply` call",
 }
-COUNTERS = {
+COUNTER_HELP = {
     "hung_applies": "calls to a Python state machine's `apply` that ran longer than `apply_limit_s`",
     "grant_pauses": "times that a follower was refused grants for a while, since it had delayed writes",
     "missed_ticks": "timer ticks that the member skipped because it was running late",
@@ -55,24 +55,24 @@ COUNTERS = {
     "hashes_compared": "comparisons of this member's state with the leader's",
     "lease_renewals": "times that this member extended its lease",
 }
-HISTOGRAMS = {
+HISTOGRAM_HELP = {
     "lease_read": "time to check the lease from Python; only test reads are timed, 16 for each report",
     "quorum_read": "time for a successful quorum read, from when the member asks until it may answer",
     "write": "on the leader: time from proposing a log entry (a batch of writes) to applying it",
     "log_write": "time for a write to this member's log file, including queueing and syncing",
 }
-DISK = {
+DISK_HELP = {
     "log_bytes": "size of the log files, including the space reserved in them",
     "snapshot_bytes": "size of the snapshot files",
     "free_bytes": "free space on the file system of the member's directory",
     "size_bytes": "size of the file system of the member's directory",
 }
-STORE = {
+STORE_HELP = {
     "used_bytes": "memory used by the store's items; with several groups, by the fullest group",
     "evictable_bytes": "estimate of the used memory that eviction could free or that a cache's snapshots retain",
     "limit_bytes": "memory use above which writes are refused: max_memory_bytes, or the store's address space",
 }
-FENCES = {
+FENCE_HELP = {
     "hits": "reads served under the lease",
     "misses": "reads that asked a quorum because no lease was valid",
     "quorum_reads": "reads that always ask a quorum",
@@ -81,7 +81,7 @@ FENCES = {
     "failed": "calls that were refused",
     "stale": "reads that were older than an acknowledged write; should always be 0",
 }
-REDIS = {
+REDIS_HELP = {
     "accepted": "Redis clients accepted",
     "refused": "Redis clients refused because there were too many",
     "commands": "Redis commands received",
@@ -123,13 +123,15 @@ def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
 
 def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     state = report["state"]
-    yield single("up", "gauge", "1 while the member is running", state not in ("failed", "closed"))
+    yield scalar_metric("up", "gauge", "1 while the member is running", state not in ("failed", "closed"))
     meaning = "1 for the current state of the member, 0 for the others"
-    yield labelled("state", "gauge", meaning, "state", ((candidate, candidate == state) for candidate in State))
+    yield labelled_metric("state", "gauge", meaning, "state", ((candidate, candidate == state) for candidate in State))
     if "leader" in report:
         has_leader = all(group["leader"] for group in report.get("groups", [report]))
-        yield single("has_leader", "gauge", "1 while the member knows a leader, in every group", has_leader)
-    yield from (single(name, "gauge", meaning, report[name]) for name, meaning in LOG.items() if name in report)
+        yield scalar_metric("has_leader", "gauge", "1 while the member knows a leader, in every group", has_leader)
+    yield from (
+        scalar_metric(name, "gauge", meaning, report[name]) for name, meaning in LOG_HELP.items() if name in report
+    )
     if "notices" in report:
         notices = sorted({(notice["code"], str(id)) for notice in report["notices"] for id in notice["members"]})
         samples = [Sample({"code": code, "member": id}, 1) for code, id in notices]
@@ -141,43 +143,47 @@ def group_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
 
     def family(name: str, meaning: str, value_of: Callable[[Mapping[str, Any]], float]) -> Family:
         values = ((number, value_of(group)) for number, group in groups)
-        return labelled(f"group_{name}", "gauge", f"with several groups: {meaning}", "group", values)
+        return labelled_metric(f"group_{name}", "gauge", f"with several groups: {meaning}", "group", values)
 
     if groups:
         yield family("is_leader", "1 while this member leads the group", lambda group: group["state"] == State.LEADER)
         yield family("has_leader", "1 while this member knows the group's leader", lambda group: bool(group["leader"]))
-        yield from (family(name, LOG[name], itemgetter(name)) for name in ("term", "commit_index", "applied_index"))
-        yield family("lease_remaining_seconds", REMAINING["lease"], lambda group: group["lease_remaining_ns"] / 1e9)
+        yield from (
+            family(name, LOG_HELP[name], itemgetter(name)) for name in ("term", "commit_index", "applied_index")
+        )
+        yield family(
+            "lease_remaining_seconds", TIME_REMAINING_HELP["lease"], lambda group: group["lease_remaining_ns"] / 1e9
+        )
 
 
 def resource_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     for name, value in report.get("memory", {}).items():
         meaning = "memory that the process uses" if name == "resident_bytes" else "memory that the process may use"
-        yield single(f"memory_{name}", "gauge", meaning, value)
+        yield scalar_metric(f"memory_{name}", "gauge", meaning, value)
     for name, value in report.get("store", {}).items():
-        yield single(f"store_{name}", "gauge", STORE[name], value)
+        yield scalar_metric(f"store_{name}", "gauge", STORE_HELP[name], value)
     if "evicted_keys" in report:
         meaning = "keys that this member evicted as the leader of any group"
-        yield single("store_evicted_keys_total", "counter", meaning, report["evicted_keys"])
+        yield scalar_metric("store_evicted_keys_total", "counter", meaning, report["evicted_keys"])
     for name, value in report.get("disk", {}).items():
-        yield single(f"disk_{name}", "gauge", DISK[name], value)
+        yield scalar_metric(f"disk_{name}", "gauge", DISK_HELP[name], value)
     if expiries := report.get("certificates"):
         meaning = "when the certificate expires, in Unix time"
-        yield labelled("certificate_expiry_timestamp_seconds", "gauge", meaning, "file", expiries.items())
+        yield labelled_metric("certificate_expiry_timestamp_seconds", "gauge", meaning, "file", expiries.items())
 
 
 def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     for name, histogram in report.get("histograms", {}).items():
-        yield Family(f"{name}_duration_seconds", "histogram", HISTOGRAMS[name], list(histogram_samples(histogram)))
-    for name, meaning in REMAINING.items():
+        yield Family(f"{name}_duration_seconds", "histogram", HISTOGRAM_HELP[name], list(histogram_samples(histogram)))
+    for name, meaning in TIME_REMAINING_HELP.items():
         if f"{name}_remaining_ns" in report:
-            yield single(f"{name}_remaining_seconds", "gauge", meaning, report[f"{name}_remaining_ns"] / 1e9)
+            yield scalar_metric(f"{name}_remaining_seconds", "gauge", meaning, report[f"{name}_remaining_ns"] / 1e9)
     for reader, counts in report.get("lease_reads", {}).items():
         for name, count in counts.items():
-            yield single(f"{reader}_lease_{name}_total", "counter", LEASE_READS[reader, name], count)
+            yield scalar_metric(f"{reader}_lease_{name}_total", "counter", LEASE_READ_HELP[reader, name], count)
     counters = report.get("counters", {})
-    gauges = (GRANTS | HANGS).items()
-    yield from (single(name, "gauge", meaning, counters[name]) for name, meaning in gauges if name in counters)
+    gauges = (GRANT_HELP | HANG_HELP).items()
+    yield from (scalar_metric(name, "gauge", meaning, counters[name]) for name, meaning in gauges if name in counters)
 
 
 def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:
@@ -203,21 +209,25 @@ def counter_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     counters = sorted(report.get("counters", {}).items())
     if lapses := [(name.removeprefix("lapses_"), count) for name, count in counters if name.startswith("lapses_")]:
         meaning = "leases that ended: at their deadline, or withdrawn by the leader"
-        yield labelled("lease_lapses_total", "counter", meaning, "cause", lapses)
-    yield from (single(f"{name}_total", "counter", COUNTERS[name], n) for name, n in counters if name in COUNTERS)
+        yield labelled_metric("lease_lapses_total", "counter", meaning, "cause", lapses)
+    yield from (
+        scalar_metric(f"{name}_total", "counter", COUNTER_HELP[name], n) for name, n in counters if name in COUNTER_HELP
+    )
     for name, value in sorted(report.get("fences", {}).items()):
-        yield single(f"fence_{name}_total", "counter", f"test load of --exercise: {FENCES.get(name, name)}", value)
+        yield scalar_metric(
+            f"fence_{name}_total", "counter", f"test load of --exercise: {FENCE_HELP.get(name, name)}", value
+        )
 
 
 def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     for name, value in sorted(report.get("redis", {}).items()):
         if name == "clients":
-            yield single("redis_clients", "gauge", "Redis clients connected now", value)
+            yield scalar_metric("redis_clients", "gauge", "Redis clients connected now", value)
         else:
-            yield single(f"redis_{name}_total", "counter", REDIS.get(name, name.replace("_", " ")), value)
+            yield scalar_metric(f"redis_{name}_total", "counter", REDIS_HELP.get(name, name.replace("_", " ")), value)
     for name, value in report.get("dynamodb", {}).items():
         meaning = "records kept in DynamoDB streams" if name == "stream_records" else "memory used by stream records"
-        yield single(f"dynamodb_{name}", "gauge", meaning, value)
+        yield scalar_metric(f"dynamodb_{name}", "gauge", meaning, value)
     if threads := list(enumerate(report.get("redis_threads", ()), 1)):
         for name, kind, meaning, field, unit in (
             ("clients", "gauge", "Redis clients connected now, by the thread that serves them", "clients", 1),
@@ -225,7 +235,7 @@ def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
             ("busy_seconds_total", "counter", "time that a thread for Redis clients was busy", "busy_ns", 1e9),
         ):
             values = ((number, thread[field] / unit) for number, thread in threads)
-            yield labelled(f"redis_thread_{name}", kind, meaning, "thread", values)
+            yield labelled_metric(f"redis_thread_{name}", kind, meaning, "thread", values)
     quantiles = [
         Sample({"call": call, "quantile": share}, summary[field] / 1e9)
         for call, summary in sorted(report.get("latencies", {}).items())

@@ -31,18 +31,18 @@ __all__: list[str] = []
 
 MEDIA_TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 # With Trusted Types, the browser rejects plain strings assigned to `innerHTML` and similar properties.
-HEADERS = {
+SECURITY_HEADERS = {
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
         "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
     ),
 }
 PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP", "Via")
-LISTINGS = {"/page/keys": contents.list_keys, "/page/service": contents.list_service}
-CHANGES = {
-    "/page/flag": edits.switch_flag,
+LISTING_ROUTES = {"/page/keys": contents.list_keys, "/page/service": contents.list_service_state}
+EDIT_ROUTES = {
+    "/page/flag": edits.toggle_flag,
     "/page/setting": edits.edit_setting,
-    "/page/run": edits.ask_for_run,
+    "/page/run": edits.request_extra_run,
     "/page/revoke": edits.revoke_lock,
 }
 
@@ -111,16 +111,16 @@ class Page:
 
     def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
         """Handle a request for stored data. The caller must already have checked access."""
-        if path in LISTINGS:
-            return LISTINGS[path](self._stores(), request)
-        if path not in CHANGES:
+        if path in LISTING_ROUTES:
+            return LISTING_ROUTES[path](self._stores(), request)
+        if path not in EDIT_ROUTES:
             raise HttpRefusal(f"there is no {path}", http_code="not_found")
         if not self._has_token:
             raise HttpRefusal(
                 "Making changes requires an admin token, but none is configured for this endpoint.",
                 http_code="forbidden",
             )
-        return CHANGES[path](self._stores(), request, client)
+        return EDIT_ROUTES[path](self._stores(), request, client)
 
     def _stores(self) -> Groups:
         if not isinstance(self._report, StoreReport):

@@ -14,24 +14,24 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from tenure._core.clock import now_ns
-from tenure._observation.families import text_of
+from tenure._observation.families import format_metrics
 from tenure._observation.metrics import service_metrics
-from tenure._observation.service import summary_of
+from tenure._observation.service import build_summary
 from tenure._process.clock import monotonic_s
 from tenure._version import __version__
-from tenure.admin.contents import groups_of_member, inspect_now
+from tenure.admin.contents import groups_of_member, inspect_groups
 from tenure.admin.disk import disk_usage
-from tenure.admin.host_report import groups_json, history_of, leaderless_notices, read_counts_of
+from tenure.admin.host_report import groups_json, leaderless_notices, merge_histories, sum_read_counts
 from tenure.admin.latency import LeaseReadProbe
-from tenure.admin.member_metrics import STORE, member_metrics
+from tenure.admin.member_metrics import STORE_HELP, member_metrics
 from tenure.admin.sentences import LAPSE_REASONS
-from tenure.engine._runtime.full_store import evicted_keys, fullest
+from tenure.engine._runtime.full_store import evicted_keys, fullest_store_usage
 from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes
 from tenure.engine.group import GroupEngine
 from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import Notice, State, healthy
 from tenure.errors import TenureError
-from tenure.migration.unfinished import FINISH_IT, UNFINISHED, has_unfinished_import
+from tenure.migration.unfinished import FINISH_IMPORT_HINT, UNFINISHED_IMPORT_MESSAGE, has_unfinished_import
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -42,10 +42,10 @@ if TYPE_CHECKING:
 
 __all__ = ["MemberReport", "metrics_text"]
 
-FIRST_READ_S = 0.5  # half of Kubernetes' default probe timeout
+FIRST_READ_TIMEOUT_S = 0.5  # half of Kubernetes' default probe timeout
 
 
-def awaits_first_read(engine: object) -> bool:
+def is_awaiting_first_read(engine: object) -> bool:
     """Whether a running member knows its leader but has not yet caught up after starting."""
     if not isinstance(engine, GroupEngine) or engine.state in (State.FAILED, State.CLOSED):
         return False
@@ -70,8 +70,8 @@ class MemberReport:
             extras: a function that returns additional fields, called for every report.
         """
         self.coordinator = coordinator
-        self._facts = dict(facts)
-        self._extras = extras
+        self._static_fields = dict(facts)
+        self._extra_fields = extras
         self.further_notices: Callable[[], Iterable[Notice]] = tuple  # notices from outside the engine
         self._is_replaced: Callable[[], bool] = bool  # whether `tenure recover` has replaced this member's cluster
         self._started = monotonic_s()
@@ -99,7 +99,7 @@ class MemberReport:
             "lease_clock_ns": now_ns(),
             "started_ns": self._started_ns,
             "cluster": getattr(engine, "cluster", ""),
-            **self._facts,
+            **self._static_fields,
         }
         try:
             status = engine.status()
@@ -129,22 +129,22 @@ class MemberReport:
             report["peers"] = self.peers()
         if isinstance(engine, NativeEngine):
             report |= self._measurements(engine)
-        report |= self._extras()
+        report |= self._extra_fields()
         return report
 
     def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
         fields: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
-        fields["lease_reads"] = read_counts_of(engine.groups)
-        if (use := fullest(group.state_machine for group in engine.groups)) is not None:
-            fields["store"] = {name: getattr(use, name) for name in STORE}
+        fields["lease_reads"] = sum_read_counts(engine.groups)
+        if (use := fullest_store_usage(group.state_machine for group in engine.groups)) is not None:
+            fields["store"] = {name: getattr(use, name) for name in STORE_HELP}
             fields["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
         with contextlib.suppress(OSError):  # a disk failure must not break the report
             fields["disk"] = disk_usage(engine.directory)
         with contextlib.suppress(TenureError):  # the member was closed, or has no key-value store
-            history = history_of(engine.groups)
+            history = merge_histories(engine.groups)
             fields["lapses"] = [lapse_json(lapse, now_ns()) for lapse in history["lapses"]]
             fields["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
-            fields |= summary_of(inspect_now(self.stores), shows_names=False)
+            fields |= build_summary(inspect_groups(self.stores), shows_names=False)
         return fields
 
     def peers(self) -> list[dict[str, Any]]:
@@ -167,9 +167,9 @@ class MemberReport:
         If the member knows its leader but is still catching up, the call waits briefly, so that a health check right
         after startup can pass.
         """
-        engines, until = self._groups or [self.coordinator.engine], monotonic_s() + FIRST_READ_S
-        while any(map(awaits_first_read, engines)) and monotonic_s() < until:
-            time.sleep(FIRST_READ_S / 100)
+        engines, until = self._groups or [self.coordinator.engine], monotonic_s() + FIRST_READ_TIMEOUT_S
+        while any(map(is_awaiting_first_read, engines)) and monotonic_s() < until:
+            time.sleep(FIRST_READ_TIMEOUT_S / 100)
         return not self._is_replaced() and all(map(healthy, engines))
 
     def leads(self) -> bool:
@@ -190,7 +190,11 @@ class MemberReport:
         engine = self.coordinator.engine
         with contextlib.suppress(TenureError):  # the member was closed during the request
             if has_unfinished_import(engine):
-                return (Notice("unfinished_import", (engine.member_id,), f"{UNFINISHED}; {FINISH_IT}"),)
+                return (
+                    Notice(
+                        "unfinished_import", (engine.member_id,), f"{UNFINISHED_IMPORT_MESSAGE}; {FINISH_IMPORT_HINT}"
+                    ),
+                )
         return ()
 
 
@@ -199,7 +203,7 @@ def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
     status = report.status()
     if shows_names and "problems" in status:
         with contextlib.suppress(TenureError):  # the member was closed during the request
-            status |= summary_of(inspect_now(report.stores), shows_names=True)
+            status |= build_summary(inspect_groups(report.stores), shows_names=True)
     return status
 
 
@@ -223,4 +227,4 @@ def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
 
 def metrics_text(report: Mapping[str, Any]) -> str:
     """Format one member's report in Prometheus' text format."""
-    return text_of([*member_metrics(report), *service_metrics(report)])
+    return format_metrics([*member_metrics(report), *service_metrics(report)])

@@ -37,7 +37,7 @@ LAPSE_REASONS = {
 }
 
 # The keys are the problem kinds defined in _api/problems.py.
-PROBLEMS = {
+PROBLEM_MESSAGES = {
     "setting_invalid": "a setting is invalid",
     "settings_stale": "settings are out of date",
     "schedule_blocked": "a schedule cannot run",
@@ -47,11 +47,13 @@ PROBLEMS = {
     "lock_waits_for_itself": "a thread is waiting for a lock that it already holds",
     "limits_uncounted": "rate limit counts cannot be sent to the store",
 }
-LATE = "no process has started its next run. Start a process that runs it, or retire the job by deleting the key"
+LATE_RUN_HINT = (
+    "no process has started its next run. Start a process that runs it, or retire the job by deleting the key"
+)
 MAX_JOB_LINES = 10
 
 
-def headline_of(report: dict[str, Any]) -> str | None:
+def format_headline(report: dict[str, Any]) -> str | None:
     """Return a headline about failed jobs and invalid settings, or None if there are none."""
     jobs = [job["name"] for job in report.get("schedules", ()) if job["is_failing"]]
     count = report.get("problem_counts", {}).get("setting_invalid", 0)
@@ -81,7 +83,7 @@ def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
             reason = job.get("error") or "see its log, or pass the admin token for details"
             lines.append(f"job {job['name']}: its last run has failed: {reason}")
         if job["is_late"]:
-            lines.append(f"job {job['name']}: {LATE} tenure:schedule:{job['name']}")
+            lines.append(f"job {job['name']}: {LATE_RUN_HINT} tenure:schedule:{job['name']}")
     more = len(lines) - MAX_JOB_LINES
     return lines if more <= 0 else [*lines[:MAX_JOB_LINES], f"and {more} more job warnings: see `tenure schedules`"]
 
@@ -98,7 +100,7 @@ def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     lines = []
     for kind, count in newest.get("problem_counts", {}).items():
         summary, listed = (
-            PROBLEMS.get(kind, kind),
+            PROBLEM_MESSAGES.get(kind, kind),
             [problem for problem in newest["problems"] if problem["kind"] == kind],
         )
         for problem in listed:
@@ -119,7 +121,7 @@ def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     return [f"{', '.join(map(str, ids))}: {message}" for message, ids in reporters.items()]
 
 
-def newest_members(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
+def newest_member_ids(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
     """Return a group's member ids according to the host with the highest applied index.
 
     The result is keyed by cluster name, because a command may be given hosts from several clusters.
@@ -128,18 +130,18 @@ def newest_members(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
     return {report.get("cluster", ""): set(map(int, report["members"])) for report in candidates}
 
 
-def is_outside(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
-    """Whether a host responded but is known not to be a member. `members` is the result of `newest_members`."""
+def is_non_member(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
+    """Whether a host responded but is known not to be a member. `members` is the result of `newest_member_ids`."""
     ids = members.get(report.get("cluster", ""))
     return ids is not None and "error" not in report and report["member_id"] not in ids
 
 
-def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
+def non_member_lines(reports: Collection[dict[str, Any]]) -> list[str]:
     """Return a line for each running host that is not a member of its group, unless a notice already says so.
 
     In the status table, these hosts look like ordinary followers.
     """
-    members, noticed = newest_members(reports), set()
+    members, noticed = newest_member_ids(reports), set()
     for report in reports:
         for notice in report.get("notices", ()):
             if notice["code"] in ("outside", "removed") or "does not belong to its group" in notice["message"]:
@@ -150,7 +152,7 @@ def outside_lines(reports: Collection[dict[str, Any]]) -> list[str]:
         f"member {report['member_id']} is outside the group, so it follows no leader and does not vote: add it with "
         "`tenure members add`, or stop it if it was removed"
         for report in reports
-        if is_outside(report, members) and report["member_id"] not in noticed
+        if is_non_member(report, members) and report["member_id"] not in noticed
     ]
 
 
@@ -166,7 +168,7 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     ]
 
 
-def settings_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
+def configured_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
     """Map the current id of each replacement member to its original id in the settings."""
     members = (item for report in reports for item in report.get("members", {}).items())
     return dict(sorted((int(id), member["settings_id"]) for id, member in members if "settings_id" in member))
@@ -177,7 +179,7 @@ def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     return [
         f"member {id} has replaced member {former}, and still has id {former} in the settings. Start it as {former}, "
         f"but use id {id} in `tenure members` and `transfer-leader`"
-        for id, former in settings_ids(reports).items()
+        for id, former in configured_ids(reports).items()
     ]
 
 

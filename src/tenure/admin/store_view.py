@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tenure._observation.families import text_of
+from tenure._observation.families import format_metrics
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
-from tenure.admin.sentences import headline_of, job_lines, problem_lines
+from tenure.admin.sentences import format_headline, job_lines, problem_lines
 
 if TYPE_CHECKING:
     from tenure._observation.store_report import StoreReport
@@ -19,7 +19,7 @@ def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
     status, overview = report.status(shows_names=shows_names), report.backend.monitor.overview()
     return {
         "store": overview._asdict() | {"error": status["error"], "pid": status["pid"]},
-        "headline": headline_of(status),
+        "headline": format_headline(status),
         "problems": [*job_lines([status]), *problem_lines([status])],
     }
 
@@ -27,6 +27,6 @@ def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
 def store_metrics_text(report: StoreReport) -> str:
     """Return the response body for /metrics."""
     status = report.status()
-    return text_of(
+    return format_metrics(
         [up_metric(report.store), *store_metrics(status), *service_metrics(status), *process_metrics(report.store)]
     )

@@ -73,7 +73,7 @@ class ServerCertificate:
         return context
 
 
-def certificate_of(config: Config) -> ServerCertificate | None:
+def load_certificate(config: Config) -> ServerCertificate | None:
     """Load the configured certificate. Returns None if the member uses plain HTTP."""
     if config.certificate_file is None or config.key_file is None:
         return None

@@ -30,16 +30,16 @@ __all__ = [
     "DEFAULT_TIMEOUT_S",
     "MAX_BODY_BYTES",
     "HttpRefusal",
-    "changes_of",
+    "check_known_fields",
     "error_code",
     "error_from_json",
     "error_json",
-    "fields",
     "http_status",
     "membership_json",
     "parse_body",
-    "target_of",
-    "timeout_of",
+    "parse_changes",
+    "parse_timeout",
+    "parse_transfer_target",
 ]
 
 MAX_BODY_BYTES = 64 << 10
@@ -48,7 +48,7 @@ DEFAULT_TIMEOUT_S = 10.0
 MAX_TIMEOUT_S = 60.0
 
 # HTTP status by error code. Any other code means a temporary refusal by this member, and maps to 503.
-STATUSES = {
+HTTP_STATUS_BY_CODE = {
     "invalid_argument": 400,
     "unauthorized": 401,
     "forbidden": 403,
@@ -93,7 +93,7 @@ def code_of(error: TenureError) -> str:
 
 def http_status(error: TenureError) -> int:
     """Return the HTTP status for an error."""
-    return STATUSES.get(code_of(error), 500 if isinstance(error, errors.StorageError) else 503)
+    return HTTP_STATUS_BY_CODE.get(code_of(error), 500 if isinstance(error, errors.StorageError) else 503)
 
 
 def error_json(error: TenureError, **more: Any) -> dict[str, Any]:
@@ -105,12 +105,12 @@ def error_json(error: TenureError, **more: Any) -> dict[str, Any]:
             "code": code_of(error),
             "message": str(error),
             "retryable": error.retryable,
-            "details": {name: value if is_plain(value) else str(value) for name, value in details.items()},
+            "details": {name: value if is_json_value(value) else str(value) for name, value in details.items()},
         }
     }
 
 
-def is_plain(value: object) -> bool:
+def is_json_value(value: object) -> bool:
     """Whether the value can be encoded as JSON."""
     return isinstance(value, str | int | float | bool)
 
@@ -161,14 +161,14 @@ def parse_body(body: bytes) -> dict[str, Any]:
     return request
 
 
-def fields(request: Mapping[str, Any], *known: str) -> None:
+def check_known_fields(request: Mapping[str, Any], *known: str) -> None:
     """Refuse a request with unknown fields."""
     unknown = sorted(set(request) - set(known))
     if unknown:
         raise InvalidArgument(f"unknown fields: {', '.join(unknown)}", field=unknown[0])
 
 
-def timeout_of(request: Mapping[str, Any]) -> float:
+def parse_timeout(request: Mapping[str, Any]) -> float:
     """Return the request's `timeout_s`, validated, or the default."""
     value = request.get("timeout_s", DEFAULT_TIMEOUT_S)
     if isinstance(value, bool) or not isinstance(value, int | float):
@@ -178,7 +178,7 @@ def timeout_of(request: Mapping[str, Any]) -> float:
     return float(value)
 
 
-def id_of(request: Mapping[str, Any], field: str) -> int:
+def parse_member_id(request: Mapping[str, Any], field: str) -> int:
     """Return a field of the request, validated as a member id."""
     value = request.get(field)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value < 1 << 64:
@@ -186,12 +186,12 @@ def id_of(request: Mapping[str, Any], field: str) -> int:
     return value
 
 
-def target_of(request: Mapping[str, Any]) -> int | None:
+def parse_transfer_target(request: Mapping[str, Any]) -> int | None:
     """Return the target of a leadership transfer, or None to let the leader choose."""
-    return None if request.get("target") is None else id_of(request, "target")
+    return None if request.get("target") is None else parse_member_id(request, "target")
 
 
-def address_of(request: Mapping[str, Any], field: str) -> str:
+def parse_address_field(request: Mapping[str, Any], field: str) -> str:
     """Return a field of the request, after checking that it is a valid "host:port" to connect to."""
     value = request.get(field)
     try:
@@ -202,36 +202,36 @@ def address_of(request: Mapping[str, Any], field: str) -> str:
     return value
 
 
-def changes_of(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int, str]]:
+def parse_changes(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int, str]]:
     """Parse a request into its membership changes and the admin addresses of any new members."""
     if "changes" not in request:
         items: Any = [{name: value for name, value in request.items() if name != "timeout_s"}]
     else:
-        fields(request, "changes", "timeout_s")
+        check_known_fields(request, "changes", "timeout_s")
         items = request["changes"]
     if not isinstance(items, list) or not 0 < len(items) <= MAX_CHANGES or not all(is_object(item) for item in items):
         raise InvalidArgument(f"changes: expected a list of 1 to {MAX_CHANGES} objects", field="changes")
-    changes = [change_of(item) for item in items]
+    changes = [parse_change(item) for item in items]
     if len({item.id for item in changes}) != len(changes):
         raise InvalidArgument("changes: specify at most one change for each member", field="changes")
-    return changes, {item["id"]: address_of(item, "admin") for item in items if item.get("admin") is not None}
+    return changes, {item["id"]: parse_address_field(item, "admin") for item in items if item.get("admin") is not None}
 
 
 def is_object(value: object) -> bool:
     return isinstance(value, dict)
 
 
-def change_of(request: Mapping[str, Any]) -> MemberChange:
+def parse_change(request: Mapping[str, Any]) -> MemberChange:
     """Parse one membership change."""
-    fields(request, "change", "id", "address", "admin")
+    check_known_fields(request, "change", "id", "address", "admin")
     try:
         change = Change(str(request.get("change")))
     except ValueError:
         known = ", ".join(Change)
         raise InvalidArgument(f"change: {request.get('change')!r} is not one of {known}", field="change") from None
-    id = id_of(request, "id")
+    id = parse_member_id(request, "id")
     if change in (Change.ADD_LEARNER, Change.ADD_VOTER):
-        return MemberChange(change, id, address_of(request, "address"))
+        return MemberChange(change, id, parse_address_field(request, "address"))
     if request.get("address") is not None:
         raise InvalidArgument(f"address: only allowed when adding a member, not for {change}", field="address")
     return MemberChange(change, id)

@@ -35,7 +35,7 @@ T = TypeVar("T")
 EXIT_FAILED = 1
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE
 EXIT_INTERRUPTED = 130
-FILE_COLUMNS = 140  # wide enough for the whole table when output is redirected
+REDIRECTED_COLUMNS = 140  # wide enough for the whole table when output is redirected
 
 
 @click.command("bench")
@@ -95,7 +95,7 @@ def bench(
     except ModuleNotFoundError as error:
         if error.name != "rich":
             raise
-        leave("tenure: the table needs the extra `cli`: pip install click rich", EXIT_MISSING_EXTRA)
+        exit_with("tenure: the table needs the extra `cli`: pip install click rich", EXIT_MISSING_EXTRA)
     if plot_directory is not None:
         require_matplotlib()
         prepare_folder("--plot", plot_directory)
@@ -104,11 +104,11 @@ def bench(
     from tenure._bench import etcd_comparison
     from tenure._bench import groups as many
     from tenure._bench import redis_types as types
-    from tenure._bench.suite import FULL, SHORT, run
+    from tenure._bench.suite import FULL_EFFORT, SHORT_EFFORT, run
 
     console = Console()
     if not console.is_terminal and "COLUMNS" not in os.environ:
-        console.width = FILE_COLUMNS
+        console.width = REDIRECTED_COLUMNS
     others = {types.run: redis_types, many.run: groups, etcd_comparison.run: etcd}
     chosen = [suite for suite, wanted in others.items() if wanted]
     if len(chosen) + leases > 1:
@@ -118,8 +118,10 @@ def bench(
     if leases:
         findings = compare_leases(console, directory, json_file, plot_directory, short=short, goals=goals or strict)
     else:
-        usual = partial(run, SHORT if short else FULL, directory, busy_poll_s=busy_poll and busy_poll / 1e6)
-        report = measured(console, partial(chosen[0], directory) if chosen else usual)
+        usual = partial(
+            run, SHORT_EFFORT if short else FULL_EFFORT, directory, busy_poll_s=busy_poll and busy_poll / 1e6
+        )
+        report = run_with_progress(console, partial(chosen[0], directory) if chosen else usual)
         findings = report.findings
         show(console, report, goals=goals or strict)
         if json_file is not None:
@@ -139,19 +141,21 @@ def compare_leases(
     from tenure._bench.leases import comparison, pictures
     from tenure._bench.leases.tables import show_comparison
 
-    results = measured(console, partial(comparison.run, comparison.SHORT if short else comparison.FULL, directory))
+    results = run_with_progress(
+        console, partial(comparison.run, comparison.SHORT if short else comparison.FULL, directory)
+    )
     show_comparison(console, results)
     if goals:
-        console.print(table_of(results.findings, goals=True), "")
+        console.print(build_table(results.findings, goals=True), "")
     show_notes(console, results.skipped, results.seconds)
     if json_file is not None:
         write_json(console, results.as_dict(), json_file)
     if plots is not None:
-        pictures.write_delays(results, plots / "delays.png")
-        pictures.write_timeline(results.timeline, plots / "timeline.png")
+        pictures.write_delay_plot(results, plots / "delays.png")
+        pictures.write_timeline_plot(results.timeline, plots / "timeline.png")
         show_labelled(console, "pictures", f"{plots / 'delays.png'}, {plots / 'timeline.png'}")
     if stale := results.timeline.stale_reads:
-        leave(
+        exit_with(
             f"tenure: {len(stale):,} reads were stale, so leases are not safe on this machine: "
             'use reads="read_index" on it, and file a bug report that includes this output',
             EXIT_FAILED,
@@ -180,10 +184,10 @@ def require_matplotlib() -> None:
     except ModuleNotFoundError as error:
         if error.name != "matplotlib":
             raise
-        leave("tenure: --plot needs the extra `bench`: pip install matplotlib", EXIT_MISSING_EXTRA)
+        exit_with("tenure: --plot needs the extra `bench`: pip install matplotlib", EXIT_MISSING_EXTRA)
 
 
-def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T]) -> T:
+def run_with_progress(console: Console, suite: Callable[[Callable[[str, float], None]], T]) -> T:
     """Run the suite with a progress bar. Exits the process if the suite fails or is interrupted."""
     from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
@@ -195,27 +199,28 @@ def measured(console: Console, suite: Callable[[Callable[[str, float], None]], T
             task = progress.add_task("fence", total=1.0)
             return suite(lambda what, done: progress.update(task, description=what, completed=done))
     except KeyboardInterrupt:
-        leave("tenure: interrupted", EXIT_INTERRUPTED)
+        exit_with("tenure: interrupted", EXIT_INTERRUPTED)
     except (RuntimeError, OSError) as error:
-        leave(f"tenure: the benchmark failed: {error}", EXIT_FAILED)
+        exit_with(f"tenure: the benchmark failed: {error}", EXIT_FAILED)
     finally:
         signal.signal(signal.SIGTERM, handler)
 
 
 def show(console: Console, report: Report, *, goals: bool) -> None:
     """Print the results table and its legend."""
-    from tenure._bench.picture import spoken
-    from tenure._bench.results import HEADLINE, explanations, times
+    from tenure._bench.picture import format_duration
+    from tenure._bench.results import HEADLINE, glossary_for, times
 
     for finding in report.findings:
         if finding.name == HEADLINE and finding.reference:
             console.print(
-                f"A lease read takes {spoken(finding.value)}, and ReadIndex {spoken(finding.reference)}: "
+                f"A lease read takes {format_duration(finding.value)}, "
+                f"and ReadIndex {format_duration(finding.reference)}: "
                 f"[bold]the lease is {times(finding.reference / finding.value)} times faster[/].\n",
                 highlight=False,
             )
-    console.print(table_of(report.findings, goals=goals), "")
-    for term, meaning in explanations(report.findings).items():
+    console.print(build_table(report.findings, goals=goals), "")
+    for term, meaning in glossary_for(report.findings).items():
         console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
     show_notes(console, report.skipped, report.seconds)
 
@@ -233,10 +238,10 @@ def show_notes(console: Console, skipped: Iterable[str], seconds: float) -> None
     console.print(f"[dim]Measured in {seconds:.0f} s. Other work on this machine can make the results worse.[/]")
 
 
-def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
+def build_table(findings: Iterable[Finding], *, goals: bool) -> Table:
     from rich.table import Table
 
-    from tenure._bench.results import number, ratio_text
+    from tenure._bench.results import format_ratio, number
 
     table = Table(box=None, header_style="dim", padding=(0, 1), pad_edge=False)
     table.add_column("name", no_wrap=True)
@@ -250,7 +255,7 @@ def table_of(findings: Iterable[Finding], *, goals: bool) -> Table:
             f"[bold]{number(finding.value)}[/]",
             finding.unit,
             "" if finding.reference is None else f"{number(finding.reference)} [dim]{finding.reference_name}[/]",
-            ratio_text(finding.ratio),
+            format_ratio(finding.ratio),
             *((str(finding.goal or ""), goal_text(finding)) if goals else ()),
         )
     return table
@@ -276,6 +281,6 @@ def draw(console: Console, report: Report, into: Path, *, goals: bool) -> None:
     show_labelled(console, "pictures", f"{into / 'latency.png'}, {into / 'latency.html'}")
 
 
-def leave(message: str, code: int) -> NoReturn:
+def exit_with(message: str, code: int) -> NoReturn:
     click.echo(message, err=True)
     sys.exit(code)

@@ -55,15 +55,15 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
                 report = check_stream(stream, max_steps, max_bytes)
     except HistoryError as error:
         where = "" if error.path is not None else f"{file}: "
-        leave(f"tenure: {where}{error}", EXIT_BAD_INPUT)
+        exit_with(f"tenure: {where}{error}", EXIT_BAD_INPUT)
     except OSError as error:
-        leave(f"tenure: cannot read {file}: {error.strerror or error}", EXIT_BAD_INPUT)
+        exit_with(f"tenure: cannot read {file}: {error.strerror or error}", EXIT_BAD_INPUT)
     except KeyboardInterrupt:
-        leave("tenure: interrupted", EXIT_INTERRUPTED)
+        exit_with("tenure: interrupted", EXIT_INTERRUPTED)
     except Exception:  # noqa: BLE001 - a crash must not be mistaken for a result of the check
-        leave(f"{traceback.format_exc()}tenure: internal error, so the check reached no verdict", EXIT_INTERNAL)
+        exit_with(f"{traceback.format_exc()}tenure: internal error, so the check reached no verdict", EXIT_INTERNAL)
     if not report.operations:
-        leave(f"tenure: {file} has no operations: there is nothing to check", EXIT_BAD_INPUT)
+        exit_with(f"tenure: {file} has no operations: there is nothing to check", EXIT_BAD_INPUT)
     try:
         click.echo(summary(report))
     except BrokenPipeError:
@@ -85,6 +85,6 @@ def summary(report: Report) -> str:
     return first
 
 
-def leave(message: str, code: int) -> NoReturn:
+def exit_with(message: str, code: int) -> NoReturn:
     click.echo(message, err=True)
     sys.exit(code)

@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
     from tenure.store import Store
 
-__all__ = ["NO_MAJORITY", "open_directory", "write_backup"]
+__all__ = ["NO_MAJORITY_HINT", "open_directory", "write_backup"]
 
 T = TypeVar("T")
 
-NO_MAJORITY = (
+NO_MAJORITY_HINT = (
     "Start a majority of the members, or connect to a running member with --redis. "
     "If a majority is permanently lost, see `tenure recover`"
 )
@@ -50,7 +50,7 @@ def open_directory(directory: Path) -> Iterator[KeyValue]:
     Raises:
         TenureError: the store cannot be opened; the message says what to do.
     """
-    stored, groups = recorded(directory)
+    stored, groups = read_stored_arguments(directory)
     if groups == 1:
         with open_sole_group(directory, stored) as store:
             yield store
@@ -61,7 +61,7 @@ def open_directory(directory: Path) -> Iterator[KeyValue]:
 
 def open_sole_group(directory: Path, stored: MemberArguments) -> Store:
     try:
-        return open_stored(
+        return start_or_use_loopback(
             directory, stored, partial(SharedStore, directory, is_copy=True), partial(open_member, directory)
         )
     except DirectoryLocked as error:
@@ -76,7 +76,7 @@ def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
     """Back up all groups of the store in `directory`. Raises the same errors as `open_directory`."""
     from tenure.migration.backup import Backup
 
-    stored, groups = recorded(directory)
+    stored, groups = read_stored_arguments(directory)
     if groups == 1:
         with open_sole_group(directory, stored) as store:
             Backup(store.engine, timeout_s, store).write(file)
@@ -88,7 +88,7 @@ def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
 def open_groups(directory: Path, stored: MemberArguments, groups: int) -> NativeEngine:
     start = partial(open_engine, directory, groups=groups)  # a store with several groups is never shared
     try:
-        return open_stored(directory, stored, start, start)
+        return start_or_use_loopback(directory, stored, start, start)
     except DirectoryLocked as error:
         raise StorageError(
             f"{error}. While that process is running, use --admin to make a backup, "
@@ -97,7 +97,7 @@ def open_groups(directory: Path, stored: MemberArguments, groups: int) -> Native
         ) from error
 
 
-def recorded(directory: Path) -> tuple[MemberArguments, int]:
+def read_stored_arguments(directory: Path) -> tuple[MemberArguments, int]:
     """Read the member's arguments and the number of groups from `directory`."""
     identity, roster = identity_of(directory), members_file.read(directory)
     if identity is None or roster is None:
@@ -120,7 +120,7 @@ def recorded(directory: Path) -> tuple[MemberArguments, int]:
     return MemberArguments(cluster=cluster, member_id=member_id, members=members), roster.groups
 
 
-def open_stored(
+def start_or_use_loopback(
     directory: Path,
     stored: MemberArguments,
     start: Callable[[MemberArguments], T],

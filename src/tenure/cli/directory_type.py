@@ -21,16 +21,19 @@ class Directory(click.Path):
     def __init__(
         self, in_use: Callable[[Path], bool] | None = None, *, file_okay: bool = False, **options: Any
     ) -> None:
-        """Create the parameter type. `in_use` checks whether a directory has data, and defaults to `holds_member`."""
+        """Create the parameter type.
+
+        `in_use` checks whether a directory has data, and defaults to `has_member_files`.
+        """
         super().__init__(file_okay=file_okay, **options)
         self._in_use = in_use
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Expand `~` and reject URLs."""
-        from tenure.engine._directory.names import directory_named, holds_member
+        from tenure.engine._directory.names import has_member_files, resolve_directory
 
         try:
-            name = directory_named(value, in_use=self._in_use or holds_member)
+            name = resolve_directory(value, in_use=self._in_use or has_member_files)
         except InvalidArgument as error:
             self.fail(str(error).removeprefix("directory: "), param, ctx)
         return super().convert(name, param, ctx)

@@ -30,7 +30,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._storage.error import REMEDIES
 from tenure.admin import AdminClient, client_tls
 from tenure.admin.address import split_address
-from tenure.admin.invitation import NOT_SHARED, SHARE_MARK, invitation_of
+from tenure.admin.invitation import GROUP_GUARD_SETTING, LOCAL_ONLY_SETTINGS, build_invitation
 from tenure.engine._directory import members_file
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.conversion import is_fresh
@@ -54,15 +54,15 @@ if TYPE_CHECKING:
     from tenure.engine._directory.members_file import Roster
     from tenure.engine.protocol import Engine, MemberInfo
 
-__all__ = ["Invitation", "Joiner", "invitation_json", "invite", "joining_settings"]
+__all__ = ["Invitation", "Joiner", "invitation_json", "joining_settings", "parse_invitation"]
 
 logger = get_logger("tenure.serve")
 
 FILE_NAME = "joined"
 FORMAT_VERSION = 1
 MAX_BYTES = 1 << 20
-ASK_S = 5.0
-PAUSE_S = 0.1
+REQUEST_TIMEOUT_S = 5.0
+RETRY_DELAY_S = 0.1
 
 
 # ---------------------------------------------------------------------------------------------------------- invitations
@@ -93,10 +93,10 @@ def invitation_json(settings: Settings) -> dict[str, Any]:
     Raises:
         Refused: this member's directory does not record the cluster's initial configuration.
     """
-    return invitation_of(settings.cluster, settings.directory, settings.config)
+    return build_invitation(settings.cluster, settings.directory, settings.config)
 
 
-def invite(answer: Mapping[str, Any]) -> Invitation:
+def parse_invitation(answer: Mapping[str, Any]) -> Invitation:
     """Parse the invitation in a member's response.
 
     Raises:
@@ -113,8 +113,8 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
                     split_address(address)
             if peer is not None:
                 members[int(member["id"])] = MemberAddresses(peer, admin=member["admin"])
-        config = {name: value for name, value in dict(answer["config"]).items() if name not in NOT_SHARED}
-        config.pop(SHARE_MARK, None)
+        config = {name: value for name, value in dict(answer["config"]).items() if name not in LOCAL_ONLY_SETTINGS}
+        config.pop(GROUP_GUARD_SETTING, None)
         name = str(answer["cluster"])
         # A recovered cluster's id cannot be derived from its name, so use the id itself in that case.
         cluster = name if cluster_uuid(name) == roster.cluster_id else str(roster.cluster_id)
@@ -123,14 +123,14 @@ def invite(answer: Mapping[str, Any]) -> Invitation:
         raise ProtocolError(f"the response is not a valid invitation: {error}") from None
 
 
-def keep(directory: Path, answer: Mapping[str, Any]) -> None:
+def save_invitation(directory: Path, answer: Mapping[str, Any]) -> None:
     """Save an invitation in the data directory, for use after a restart."""
     members_file.replace_file(
         directory / FILE_NAME, json.dumps({"version": FORMAT_VERSION, "invitation": answer}, indent=1)
     )
 
 
-def recall(directory: Path) -> Mapping[str, Any] | None:
+def load_invitation(directory: Path) -> Mapping[str, Any] | None:
     """Load the saved invitation, or return None if there is none.
 
     Raises:
@@ -174,13 +174,13 @@ def joining_settings(
     provisional_table = {"cluster": "not yet known"} | table
     own = parse_settings(provisional_table, directory=directory, token=token, **flags)
     fresh = is_fresh(own.directory)
-    answer = ask_for_invitation(contacts, own, fresh=fresh)
-    invitation = invite(answer)
-    check_share(invitation, own)
+    answer = request_invitation(contacts, own, fresh=fresh)
+    invitation = parse_invitation(answer)
+    check_same_group(invitation, own)
     cluster_name = table.get("cluster") if flags.get("cluster") is None else flags["cluster"]
     check_cluster(invitation, cluster_name if own.layout is None else own.cluster)
     if fresh:
-        check_newcomer(invitation, own.member_id, own.own)
+        check_joining_member(invitation, own.member_id, own.own)
     config = parse_config(invitation.config | config_table(table, flags.get("files")), flags.get("overrides") or {})
     settings = dataclasses.replace(
         own,
@@ -206,7 +206,7 @@ def admin_of(own: Settings, id: int) -> str | None:
     return own.members[id].admin if id in own.members else None
 
 
-def check_share(invitation: Invitation, own: Settings) -> None:
+def check_same_group(invitation: Invitation, own: Settings) -> None:
     """Reject the invitation if it is for a different group than the one in this member's settings."""
     offered, wanted = invitation.roster.share, None if own.layout is None else own.layout.share
     if offered == wanted:
@@ -235,14 +235,14 @@ def client_for(own: Settings, contacts: Sequence[str]) -> AdminClient:
     return AdminClient(contacts, token=own.admin_token, tls=None if authority is None else client_tls(authority))
 
 
-def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -> Mapping[str, Any]:
+def request_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -> Mapping[str, Any]:
     """Ask the running members for an invitation. After a restart, fall back to the saved invitation."""
     try:
-        return client_for(own, contacts).get("/v1/cluster", timeout=ASK_S)
+        return client_for(own, contacts).get("/v1/cluster", timeout=REQUEST_TIMEOUT_S)
     except ValueError as error:
         raise InvalidArgument(f"join: {error}", field="join") from None
     except (TenureError, OSError) as error:
-        saved = None if fresh else recall(own.directory)
+        saved = None if fresh else load_invitation(own.directory)
         if saved is None:
             if isinstance(error, TenureError):
                 raise
@@ -253,7 +253,7 @@ def ask_for_invitation(contacts: Sequence[str], own: Settings, *, fresh: bool) -
         return saved
 
 
-def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> None:
+def check_joining_member(invitation: Invitation, id: int, own: MemberAddresses) -> None:
     """Refuse an id or an address that belongs to another member.
 
     Raises:
@@ -293,8 +293,8 @@ def check_newcomer(invitation: Invitation, id: int, own: MemberAddresses) -> Non
 class Joiner:
     """Joins an open engine to its cluster on a separate thread. `done` and `error` report the result.
 
-    `came_back` is true if the member already joined in an earlier run. In that case, joining only fails if the member
-    has since been removed.
+    `has_joined_before` is true if the member already joined in an earlier run. In that case, joining only fails if
+    the member has since been removed.
     """
 
     def __init__(
@@ -312,7 +312,7 @@ class Joiner:
         self._address = format_address(*parse_dial_address("peer", own.peer))
         self._learner = learner
         before = self._own_info()
-        self.came_back = before is not None and (before.voter or learner)
+        self.has_joined_before = before is not None and (before.voter or learner)
         self._deadline = math.inf if before is not None else time.monotonic() + limit_s
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="tenure-join", daemon=True)
@@ -329,7 +329,7 @@ class Joiner:
 
     def _run(self) -> None:
         try:
-            self._step("added", self._add)
+            self._step("added", self._add_as_learner)
             self._step("caught up", self._catch_up)
             if not self._learner:
                 self._step("promoted", self._promote)
@@ -358,11 +358,11 @@ class Joiner:
                 if not error.retryable:
                     raise
                 last_error = error
-            self._stopping.wait(PAUSE_S)
+            self._stopping.wait(RETRY_DELAY_S)
         id = self._engine.member_id
         logger.info("member %d is %s", id, name, extra={"event": "joining", "member": id, "step": name})
 
-    def _add(self) -> bool:
+    def _add_as_learner(self) -> bool:
         if self._own_info() is not None:
             return True
         request = {"change": "add-learner", "id": self._engine.member_id, "address": self._address}
@@ -379,7 +379,7 @@ class Joiner:
 
         Being absent from a follower's list is not an error, because that list may be stale. The result is then False.
         """
-        answer = self._client.get("/v1/members", timeout=ASK_S)
+        answer = self._client.get("/v1/members", timeout=REQUEST_TIMEOUT_S)
         id = self._engine.member_id
         for info in answer["members"]:
             if info["id"] != id:
@@ -423,4 +423,4 @@ class Joiner:
         return self._engine.configuration().member(self._engine.member_id)
 
     def _timeout(self) -> float:
-        return max(0.2, min(ASK_S, self._deadline - time.monotonic()))
+        return max(0.2, min(REQUEST_TIMEOUT_S, self._deadline - time.monotonic()))

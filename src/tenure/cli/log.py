@@ -37,10 +37,10 @@ if TYPE_CHECKING:
 
 __all__ = ["log"]
 
-SNAPSHOT = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
+SNAPSHOT_NAME_PATTERN = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
 ENTRY_KINDS = {0: "normal", 1: "conf_change", 2: "conf_change_v2", 3: "founding", 4: "host"}
-SHORT = "damaged: the file is shorter than its header says"
-BEFORE_MARK = "damaged: the log ends there, but later writes had been synced"
+TRUNCATED_FILE_ERROR = "damaged: the file is shorter than its header says"
+TRUNCATED_LOG_ERROR = "damaged: the log ends there, but later writes had been synced"
 
 
 class Exit(IntEnum):
@@ -105,10 +105,10 @@ def verify(directory: str, as_json: bool) -> None:
     with other_errors_exit_undecided(directory):
         result = check_directory(directory)
         if as_json:
-            say(json.dumps({"verdict": result.code.name.lower(), **asdict(result)}))
+            echo_line(json.dumps({"verdict": result.code.name.lower(), **asdict(result)}))
         else:
-            for line in lines_of(result):
-                say(line)
+            for line in format_result(result):
+                echo_line(line)
         sys.exit(result.code)
 
 
@@ -139,15 +139,19 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
             for segment, batch in batches(reader, data=data):
                 number = batch.number
                 for record in filter(wanted, batch.records):
-                    say(json_of(segment, batch, record, data) if as_json else line_of(segment, batch, record, data))
+                    echo_line(
+                        format_record_json(segment, batch, record, data)
+                        if as_json
+                        else format_record_line(segment, batch, record, data)
+                    )
             if reader.segments and number < reader.reached:
-                warn(Finding(reader.segment.name, reader.segment.end, BEFORE_MARK))
+                warn(Finding(reader.segment.name, reader.segment.end, TRUNCATED_LOG_ERROR))
                 code = Exit.DAMAGED
             elif reader.segments and reader.segment.torn:
                 warn(Finding(reader.segment.name, reader.segment.end, "a torn tail; the next start cuts it off"))
                 code = Exit.TORN
         except CorruptLog as error:
-            warn(Finding(str(error.path), error.offset, what_is_wrong(error)))
+            warn(Finding(str(error.path), error.offset, bare_message(error)))
             code = Exit.DAMAGED
         sys.exit(code)
 
@@ -168,14 +172,14 @@ def check_directory(directory: str) -> CheckResult:
         groups: dict[int, RecoveredGroup] = {}
         try:
             groups, torn = reader.recover()
-            result.segments = [summary(reader, sequence) for sequence in reader.segments]
+            result.segments = [summarize_segment(reader, sequence) for sequence in reader.segments]
             if torn:
                 name = result.segments[-1]["name"]
                 result.torn = Finding(name, torn, "a torn tail; the next start cuts it off")
             short = (segment for segment in result.segments if segment["size"] < segment["capacity"])
-            result.damage += [Finding(segment["name"], segment["size"], SHORT) for segment in short]
+            result.damage += [Finding(segment["name"], segment["size"], TRUNCATED_FILE_ERROR) for segment in short]
         except CorruptLog as error:
-            result.damage.append(Finding(Path(str(error.path)).name, error.offset, what_is_wrong(error)))
+            result.damage.append(Finding(Path(str(error.path)).name, error.offset, bare_message(error)))
         except NewerFormat:
             raise
         except StorageError as error:
@@ -194,13 +198,13 @@ def check_directory(directory: str) -> CheckResult:
     return result
 
 
-def what_is_wrong(error: CorruptLog) -> str:
+def bare_message(error: CorruptLog) -> str:
     """Return the error's message without the file name and offset."""
     text = str(error).removeprefix(f"{error.path} ").removesuffix("; nothing was changed")
     return text.replace(f" at offset {error.offset}", "").removeprefix("is ")
 
 
-def summary(reader: LogReader, sequence: int) -> dict[str, Any]:
+def summarize_segment(reader: LogReader, sequence: int) -> dict[str, Any]:
     reader.open_segment(sequence)
     while reader.next_batch() is not None:
         pass
@@ -215,7 +219,7 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
     folder = SnapshotFolder(result.directory, cluster_id)
     joined = set()
     for path in sorted(Path(result.directory).glob("snap-*")):
-        if (match := SNAPSHOT.fullmatch(path.name)) is None:
+        if (match := SNAPSHOT_NAME_PATTERN.fullmatch(path.name)) is None:
             continue
         group, index, term = (int(number, 16) for number in match.groups())
         snapshot: dict[str, Any] = {"name": path.name, "group": group, "index": index, "term": term}
@@ -225,7 +229,7 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
                 "sound": True,
                 "size": size,
                 "state_bytes": state,
-                "joins": joins(groups.get(group), index, term),
+                "joins": log_continues_snapshot(groups.get(group), index, term),
             }
             if snapshot["joins"]:
                 joined.add(group)
@@ -248,7 +252,7 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
             result.damage.append(Finding(result.directory, None, message))
 
 
-def joins(recovered: RecoveredGroup | None, index: int, term: int) -> bool:
+def log_continues_snapshot(recovered: RecoveredGroup | None, index: int, term: int) -> bool:
     """Whether the log continues where this snapshot ends."""
     if recovered is None:
         return False
@@ -258,7 +262,7 @@ def joins(recovered: RecoveredGroup | None, index: int, term: int) -> bool:
     return base < index <= base + len(recovered.entries) and recovered.entries[index - base - 1].term == term
 
 
-def lines_of(result: CheckResult) -> Iterator[str]:
+def format_result(result: CheckResult) -> Iterator[str]:
     yield f"{result.directory}: host {result.host_id} of cluster {result.cluster_id}, started {result.starts} times"
     for segment in result.segments:
         state = "closed" if segment["closed"] else "open"
@@ -289,7 +293,7 @@ def batches(reader: LogReader, *, data: bool) -> Iterator[tuple[Segment, Batch]]
             yield reader.segment, batch
 
 
-def value_of(record: Record, data: bool) -> dict[str, Any]:
+def record_fields(record: Record, data: bool) -> dict[str, Any]:
     from tenure._storage.records import Entry
 
     value = record.value
@@ -302,14 +306,14 @@ def value_of(record: Record, data: bool) -> dict[str, Any]:
     return {**entry, "data": value.data.hex()} if data else entry
 
 
-def json_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
+def format_record_json(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
     where = {"segment": segment.name, "offset": batch.offset, "batch": batch.number, "synced": batch.synced}
     what = {"what": record.what, "group": record.group, "repeated": record.repeated}
-    return json.dumps({**where, **what, **value_of(record, data)})
+    return json.dumps({**where, **what, **record_fields(record, data)})
 
 
-def line_of(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
-    values = value_of(record, data)
+def format_record_line(segment: Segment, batch: Batch, record: Record, data: bool) -> str:
+    values = record_fields(record, data)
     if record.what == "entry":
         text = f"{values.pop('term')}/{values.pop('index')}"
     else:
@@ -345,7 +349,7 @@ def other_errors_exit_undecided(directory: str) -> Iterator[None]:
         sys.exit(Exit.INTERNAL)
 
 
-def say(line: str) -> None:
+def echo_line(line: str) -> None:
     click.echo(line)
 
 

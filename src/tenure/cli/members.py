@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import ask, console_for_tables, echo_json
-from tenure.cli.cluster_options import cluster_options, endpoints_of
+from tenure.cli.admin_options import call_or_exit, console_for_tables, echo_json
+from tenure.cli.cluster_options import cluster_options, resolve_endpoints
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -37,8 +37,8 @@ def list_members(
     addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
 ) -> None:
     """List the cluster's members, as seen by the member that answers."""
-    client = endpoints_of(addresses, url, token_file, ca).client()
-    show(ask(lambda: client.get(PATH, timeout=timeout), as_json=as_json), as_json=as_json)
+    client = resolve_endpoints(addresses, url, token_file, ca).client()
+    show(call_or_exit(lambda: client.get(PATH, timeout=timeout), as_json=as_json), as_json=as_json)
 
 
 @members.command("add-learner")
@@ -108,8 +108,8 @@ def change(
     as_json: bool,
 ) -> None:
     """Request one change and print the resulting membership."""
-    client = endpoints_of(addresses, url, token_file, ca).client()
-    show(ask(lambda: client.post(PATH, request, timeout=timeout), as_json=as_json), as_json=as_json)
+    client = resolve_endpoints(addresses, url, token_file, ca).client()
+    show(call_or_exit(lambda: client.post(PATH, request, timeout=timeout), as_json=as_json), as_json=as_json)
 
 
 def show(answer: dict[str, Any], *, as_json: bool) -> None:

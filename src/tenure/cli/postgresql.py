@@ -7,8 +7,8 @@ import sys
 import click
 
 from tenure._configuration.variables import variable
-from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json, source_of
-from tenure.cli.store_options import database, located
+from tenure.cli.admin_options import EXIT_REFUSED, call_or_exit, echo_json, url_source_name
+from tenure.cli.store_options import open_postgres_store, parse_location
 from tenure.engine._network.urls import PostgresqlUrl
 
 __all__ = ["database_url", "postgresql", "show_status"]
@@ -18,8 +18,8 @@ def database_url(url: str | None) -> PostgresqlUrl:
     """Parse `--url`, falling back to `TENURE_URL`."""
     if url is None and variable("url") is None:
         raise click.UsageError("Specify a postgresql:// URL with --url or TENURE_URL.")
-    if not isinstance(location := located(url), PostgresqlUrl):
-        raise click.BadParameter("the URL must begin with postgresql://", param_hint=source_of(url))
+    if not isinstance(location := parse_location(url), PostgresqlUrl):
+        raise click.BadParameter("the URL must begin with postgresql://", param_hint=url_source_name(url))
     return location
 
 
@@ -39,7 +39,7 @@ def schema(name: str, role: str | None) -> None:
 
         return script(name, role)
 
-    click.echo(ask(script, as_json=False), nl=False)
+    click.echo(call_or_exit(script, as_json=False), nl=False)
 
 
 @postgresql.command("upgrade")
@@ -49,10 +49,10 @@ def upgrade(url: str | None) -> None:
     location = database_url(url)
 
     def raise_kinds() -> tuple[int, int, bool]:
-        with database(location, 10.0) as store:
+        with open_postgres_store(location, 10.0) as store:
             return store._backend.allow_all_kinds()
 
-    before, after, guards_tokens = ask(raise_kinds, as_json=False)
+    before, after, guards_tokens = call_or_exit(raise_kinds, as_json=False)
     click.echo(f"the store's level {'is already' if before == after else f'has risen from {before} to'} {after}")
     if guards_tokens:
         click.echo("from now on, tokens keep increasing even if a move to another server is cancelled")
@@ -63,7 +63,7 @@ def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> 
     from tenure._observation.store_report import StoreReport
     from tenure.admin.sentences import job_lines, problem_lines
 
-    with ask(lambda: database(location, timeout_s), as_json=as_json) as store:
+    with call_or_exit(lambda: open_postgres_store(location, timeout_s), as_json=as_json) as store:
         store.is_ready(timeout=timeout_s)
         report, overview = StoreReport(store).status(shows_names=True), store._backend.monitor.overview()
     facts = [(label, text) for label, text in overview.facts if label != "This instance"]

@@ -36,15 +36,19 @@ it contains takes effect, even if never acknowledged. The other members' directo
 Do this only when a majority of the old members is permanently lost and no old member is running. Otherwise, two
 clusters would serve clients without knowing of each other. If several members survive, choose the one with the highest
 last term, and among those the one with the highest last index."""
-LOG_END = "ends at index {last_index:,} of term {last_term}; entries up to {commit_index:,} are known to be committed."
-EACH_GROUP = "Compare the surviving members group by group: a member may be ahead in some groups and behind in others."
+LOG_END_MESSAGE = (
+    "ends at index {last_index:,} of term {last_term}; entries up to {commit_index:,} are known to be committed."
+)
+COMPARE_GROUPS_HINT = (
+    "Compare the surviving members group by group: a member may be ahead in some groups and behind in others."
+)
 
-DONE = """\
+DONE_MESSAGE = """\
 member {id} is now the only member of cluster {cluster}; the old files are in {kept}.
 Start it, and let new members join it:
 
     {start}"""
-SERVE = """\
+SERVE_HINT = """\
 tenure serve --cluster {cluster} --id {id} --member {quoted_member} --directory {quoted_directory}
 
 That command has none of your settings, such as client addresses and credentials. To keep using your usual settings
@@ -52,7 +56,7 @@ file, remove the other members from it, set cluster = "{cluster}",
 check that member {id} has peer = "{address}", and run:
 
     tenure serve FILE --id {id} --directory {quoted_directory}"""
-IN_GROUPS = """\
+MULTI_GROUP_HINT = """\
 tenure serve FILE --cluster {cluster} --id {id} --directory {quoted_directory}
 
 The new cluster is still {share}. FILE is the settings file that lists all groups.
@@ -60,16 +64,16 @@ Remove the lost members from it, but leave its `cluster` unchanged.
 This member, and those that join it, need FILE and this --cluster at every start.
 If a lost member's machine returns, wipe its directory before anything starts there."""
 # Advice printed for a directory with several groups, because `tenure serve` runs only one group per process.
-EMBED = (
+EMBED_EXAMPLE = (
     "NativeEngine(KeyValueMachine(), directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}}, groups={groups})"
 )
-OWN_MACHINE = (
+CUSTOM_MACHINE_EXAMPLE = (
     "NativeEngine(your_machine, directory={directory!r}, cluster_id='{cluster}', member_id={id}, "
     "members={{{id}: {address!r}}})"
 )
-OPEN = "\nA program opens it with:\n\n    tenure.open({arguments})"
-REPLICATED = "\nFor a replicated class, that is:\n\n    Replicated(YourClass, {arguments})"
+OPEN_HINT = "\nA program opens it with:\n\n    tenure.open({arguments})"
+REPLICATED_CLASS_HINT = "\nFor a replicated class, that is:\n\n    Replicated(YourClass, {arguments})"
 
 
 @click.command("recover")
@@ -110,7 +114,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
     try:
         if member_id is None:
             member_id = recovery.survivor(directory)
-        own_address = address or recovery.lone_address(directory, member_id)
+        own_address = address or recovery.sole_member_address(directory, member_id)
         if own_address is None:
             raise click.UsageError(
                 f"--address is required: the old cluster had several members, or {directory} does not record an address"
@@ -120,7 +124,7 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
             confirm(directory, survivor)
         recovered = recovery.recover(directory, member_id, own_address)
     except TenureError as error:
-        leave(f"tenure: {error}", EXIT_REFUSED)
+        exit_with(f"tenure: {error}", EXIT_REFUSED)
     if confirmed and recovered.damage:
         click.echo("\n".join(recovered.damage), err=True)
     if as_json:
@@ -147,25 +151,25 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
         facts["quoted_directory"] = shlex.quote(str(directory))
         facts["quoted_member"] = shlex.quote(f"{recovered.member_id}={own_address}")  # an IPv6 address has brackets
         is_python = has_python_machine(Path(directory))
-        template = OWN_MACHINE if is_python else SERVE if recovered.groups == 1 else EMBED
-        start = (IN_GROUPS if recovered.share else template).format(
+        template = CUSTOM_MACHINE_EXAMPLE if is_python else SERVE_HINT if recovered.groups == 1 else EMBED_EXAMPLE
+        start = (MULTI_GROUP_HINT if recovered.share else template).format(
             groups=recovered.groups, share=recovered.share, **facts
         )
-        click.echo(DONE.format(kept=recovered.kept, start=start, **facts))
+        click.echo(DONE_MESSAGE.format(kept=recovered.kept, start=start, **facts))
         if recovered.groups == 1 and not recovered.share:  # the suggested code only works for a single group
             arguments = f"{str(directory)!r}, cluster='{recovered.cluster_id}', member_id={recovered.member_id}"
             # A saved loopback port may be in use by now. Omitting `members` makes the store pick a free port.
             if address is not None or not own_address.startswith("127.0.0.1:"):
                 arguments += f", members={{{recovered.member_id}: {own_address!r}}}"
-            click.echo((REPLICATED if is_python else OPEN).format(arguments=arguments))
+            click.echo((REPLICATED_CLASS_HINT if is_python else OPEN_HINT).format(arguments=arguments))
 
 
 def describe_logs(survivor: Survivor) -> str:
     """Describe where each group's log ends."""
-    ends = [LOG_END.format_map(end._asdict()) for end in survivor.groups]
+    ends = [LOG_END_MESSAGE.format_map(end._asdict()) for end in survivor.groups]
     if len(ends) == 1:
         return f"Its log {ends[0]}"
-    return "\n".join([*(f"The log of group {number} {end}" for number, end in enumerate(ends)), EACH_GROUP])
+    return "\n".join([*(f"The log of group {number} {end}" for number, end in enumerate(ends)), COMPARE_GROUPS_HINT])
 
 
 def confirm(directory: str, survivor: Survivor) -> None:
@@ -182,9 +186,9 @@ def confirm(directory: str, survivor: Survivor) -> None:
     wanted = f"recover member {survivor.member_id}"
     click.echo(f"\nTo continue, type: {wanted}", err=True)
     if sys.stdin.readline().strip() != wanted:
-        leave("tenure: not confirmed; nothing was changed", EXIT_USAGE)
+        exit_with("tenure: not confirmed; nothing was changed", EXIT_USAGE)
 
 
-def leave(message: str, code: int) -> NoReturn:
+def exit_with(message: str, code: int) -> NoReturn:
     click.echo(message, err=True)
     sys.exit(code)

@@ -10,8 +10,8 @@ from pathlib import Path
 import click
 
 from tenure._api.services import dedicated
-from tenure._configuration.empty_members import START_HELP, Guard, guards
-from tenure.cli.admin_options import EXIT_REFUSED, leave
+from tenure._configuration.empty_members import START_EMPTY_HELP, EmptyMemberGuard, guards
+from tenure.cli.admin_options import EXIT_REFUSED, exit_with
 from tenure.errors import TenureError
 
 __all__ = ["run_schedules"]
@@ -20,13 +20,13 @@ __all__ = ["run_schedules"]
 @click.command("run-schedules")
 @click.argument("modules", metavar="MODULE...", nargs=-1, required=True)
 @click.option("--name", "names", metavar="NAME", multiple=True, help=dedicated.NAME_HELP)
-@click.option("--start-member", is_flag=True, help=START_HELP)
+@click.option("--start-member", is_flag=True, help=START_EMPTY_HELP)
 def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member: bool) -> None:
     """Run the schedules declared in each MODULE (such as shop.jobs), even if TENURE_SCHEDULES=off is set.
 
     After SIGTERM or Ctrl-C, the command waits for running jobs to finish.
     """
-    guard = Guard(click.echo)
+    guard = EmptyMemberGuard(click.echo)
     if not start_member:
         guards.append(guard)
 
@@ -39,7 +39,7 @@ def run_schedules(modules: tuple[str, ...], names: tuple[str, ...], start_member
     try:
         dedicated.run_schedules(declare, names, click.echo)
     except TenureError as error:
-        leave(f"tenure: {guard.refusal or error}", EXIT_REFUSED)
+        exit_with(f"tenure: {guard.refusal or error}", EXIT_REFUSED)
 
 
 def load(module: str) -> None:

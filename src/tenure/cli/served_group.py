@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
 from tenure._remote.sightings import Contact
-from tenure._remote.store import context_of
+from tenure._remote.store import make_tls_context
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.addresses import parse_dial_address
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 __all__ = ["ServedGroup", "check_start"]
 
-MIN_ANSWER_S = 1.0
-FORWARDING_S = 5.0  # extra time for a forwarded request, on top of the owning group's timeout
+MIN_ANSWER_TIMEOUT_S = 1.0
+FORWARDING_GRACE_S = 5.0  # extra time for a forwarded request, on top of the owning group's timeout
 
 
 def check_start(settings: Settings, *, exercise: bool) -> None:
@@ -42,7 +42,7 @@ def check_start(settings: Settings, *, exercise: bool) -> None:
         )
 
 
-class Trust:
+class PeerTlsContext:
     """Provides the TLS context for verifying other members, and reloads it when the CA file changes."""
 
     def __init__(self, config: Config) -> None:
@@ -56,7 +56,7 @@ class Trust:
         file = self._config.authority_file
         stamp = None if file is None else ((stat := os.stat(file)).st_ino, stat.st_mtime_ns, stat.st_size)  # noqa: PTH116
         if (cached := self._made) is None or cached[0] != stamp:
-            self._made = cached = (stamp, context_of(file or True))
+            self._made = cached = (stamp, make_tls_context(file or True))
         return cached[1]
 
 
@@ -68,10 +68,10 @@ class ServedGroup:
     """
 
     def __init__(self, settings: Settings, layout: Layout) -> None:
-        self._layout, self._config, self._trust = layout, settings.config, Trust(settings.config)
-        answer_s = max(MIN_ANSWER_S, settings.config.election_timeout_s)
+        self._layout, self._config, self._peer_tls_context = layout, settings.config, PeerTlsContext(settings.config)
+        answer_s = max(MIN_ANSWER_TIMEOUT_S, settings.config.election_timeout_s)
         has_tls = settings.config.certificate_file is not None
-        contact = Contact(layout.store, settings.redis_password, self._trust, answer_s, has_tls)
+        contact = Contact(layout.store, settings.redis_password, self._peer_tls_context, answer_s, has_tls)
         self.map = GroupMap(self._addresses("redis"), settings.member_id, contact, settings.directory)
         self.map.start()
 
@@ -86,8 +86,8 @@ class ServedGroup:
         from tenure.adapters.dynamodb.forwarding import Forwarder
         from tenure.adapters.dynamodb.routing import Router
 
-        timeout_s = self._config.call_timeout_s + FORWARDING_S
-        forwarder = Forwarder(self._addresses("dynamodb"), self.map, self._trust, timeout_s)
+        timeout_s = self._config.call_timeout_s + FORWARDING_GRACE_S
+        forwarder = Forwarder(self._addresses("dynamodb"), self.map, self._peer_tls_context, timeout_s)
         return Router(self._layout.store, self._layout.share, forwarder)
 
     def report(self) -> dict[str, Any]:

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from tenure.cli.admin_options import EXIT_REFUSED, ask, echo_json
-from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, endpoints_of
-from tenure.cli.status import ask_all, error_line
-from tenure.cli.status_of_groups import by_cluster, unasked_leaders
+from tenure.cli.admin_options import EXIT_REFUSED, call_or_exit, echo_json
+from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, resolve_endpoints
+from tenure.cli.status import error_line, fetch_all_reports
+from tenure.cli.status_of_groups import reports_by_group, unqueried_leaders
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -29,8 +29,10 @@ if TYPE_CHECKING:
 __all__ = ["snapshot"]
 
 ROUTE = "/v1/snapshot"
-NO_ADDRESS = "not reachable at any known admin address: start it, add its address to the settings file, or use --admin"
-NO_GROUP = "no admin address is known for its group: add one to the settings file, or use --admin"
+UNREACHABLE_ERROR = (
+    "not reachable at any known admin address: start it, add its address to the settings file, or use --admin"
+)
+NO_GROUP_ADDRESS_ERROR = "no admin address is known for its group: add one to the settings file, or use --admin"
 
 
 @click.command("snapshot")
@@ -43,31 +45,33 @@ def snapshot(
     With --admin, the command asks one member. With a settings file, it asks every member in turn, prints a line for
     each, and exits with code 1 unless all of them have a snapshot.
     """
-    endpoints = endpoints_of(addresses, url, token_file, ca, spans_groups=True)
+    endpoints = resolve_endpoints(addresses, url, token_file, ca, spans_groups=True)
     if not endpoints.are_from_settings:
-        answer = ask(lambda: endpoints.client().post(ROUTE, timeout=timeout), as_json=as_json)
+        answer = call_or_exit(lambda: endpoints.client().post(ROUTE, timeout=timeout), as_json=as_json)
         if as_json:
             echo_json(answer)
         else:
-            click.echo(line_of(answer))
+            click.echo(format_outcome(answer))
         return
     outcomes = []
-    for target in targets_in(ask_all(endpoints.addresses, max(STATUS_TIMEOUT_S, timeout), endpoints.tls)):
-        outcomes.append(target if "error" in target else target | take(endpoints, target["admin"], timeout))
+    for target in snapshot_targets(
+        fetch_all_reports(endpoints.addresses, max(STATUS_TIMEOUT_S, timeout), endpoints.tls)
+    ):
+        outcomes.append(target if "error" in target else target | request_snapshot(endpoints, target["admin"], timeout))
         if not as_json:
-            click.echo(line_of(outcomes[-1]))
+            click.echo(format_outcome(outcomes[-1]))
     if as_json:
         echo_json({"members": outcomes})
     if any("error" in outcome for outcome in outcomes):
         sys.exit(EXIT_REFUSED)
 
 
-def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
+def snapshot_targets(reports: Reports) -> Iterator[dict[str, Any]]:
     """Yield each member's id, admin address and group, where known. Unreachable members also have an `error`."""
-    from tenure.admin.sentences import is_outside, newest_members
+    from tenure.admin.sentences import is_non_member, newest_member_ids
 
-    clusters = by_cluster(reports)
-    members = {group: newest_members(cluster.values()) for group, cluster in clusters.items()}
+    clusters = reports_by_group(reports)
+    members = {group: newest_member_ids(cluster.values()) for group, cluster in clusters.items()}
     # If the membership is known, assume that any other address that does not respond belongs to a removed member.
     answering = [
         group for group, cluster in clusters.items() if any("error" not in reply for reply in cluster.values())
@@ -81,18 +85,18 @@ def targets_in(reports: Reports) -> Iterator[dict[str, Any]]:
             target = group_field | {"member": id, "admin": address}
             was_removed = are_members_known if id is None else bool(ids) and id not in ids
             if "error" not in report:
-                if not is_outside(report, members[group]):
+                if not is_non_member(report, members[group]):
                     yield target
             elif not was_removed:
                 yield target | {"error": error_line(address, report["error"])}
         for id in sorted(ids - {report.get("member_id") for report in cluster.values()}):
-            yield group_field | {"member": id, "admin": None, "error": NO_ADDRESS}
-    for group in unasked_leaders(reports):
+            yield group_field | {"member": id, "admin": None, "error": UNREACHABLE_ERROR}
+    for group in unqueried_leaders(reports):
         if group is not None:
-            yield {"group": group[1], "member": None, "admin": None, "error": NO_GROUP}
+            yield {"group": group[1], "member": None, "admin": None, "error": NO_GROUP_ADDRESS_ERROR}
 
 
-def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]:
+def request_snapshot(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]:
     """Request a snapshot from one member. Returns its reply, or a dict with an `error`."""
     from tenure.admin import AdminClient
 
@@ -102,7 +106,7 @@ def take(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]
         return {"error": error_line(address, str(error))}
 
 
-def line_of(outcome: dict[str, Any]) -> str:
+def format_outcome(outcome: dict[str, Any]) -> str:
     """Format the result or error of one member's snapshot request."""
     member = "a member" if outcome["member"] is None else f"member {outcome['member']}"
     label = f"group {outcome['group']}: {member}" if "group" in outcome else member

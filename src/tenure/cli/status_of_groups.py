@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 __all__ = [
     "Group",
     "Reports",
-    "by_cluster",
     "conflict_lines",
     "group_of",
     "groups_table",
     "is_one_store",
     "listed_admins",
-    "unasked_leaders",
+    "reports_by_group",
+    "unqueried_leaders",
 ]
 
 Reports: TypeAlias = "dict[str, dict[str, Any]]"  # by admin address
@@ -35,7 +35,7 @@ def group_of(report: Mapping[str, Any]) -> Group:
     return None if layout is None else (layout["store"], layout["group"])
 
 
-def by_cluster(reports: Reports) -> dict[Group, Reports]:
+def reports_by_group(reports: Reports) -> dict[Group, Reports]:
     """Partition the reports by group."""
     clusters: dict[Group, Reports] = {}
     for address, report in reports.items():
@@ -59,9 +59,9 @@ def listed_admins(reports: Reports) -> dict[str, tuple[Group, int]]:
     }
 
 
-def unasked_leaders(reports: Reports) -> dict[Group, int | None]:
+def unqueried_leaders(reports: Reports) -> dict[Group, int | None]:
     """Return the leader of each group that was not queried, as reported by members of the other groups."""
-    asked = by_cluster(reports)
+    asked = reports_by_group(reports)
     leaders: dict[Group, int | None] = {}
     for group, details in described_groups(reports):
         if group not in asked:
@@ -81,14 +81,14 @@ def conflict_lines(reports: Reports) -> Iterator[str]:
                 identities.setdefault((store, layout["group"]), {}).setdefault(identity, []).append(id)
     for ids_by_count in counts.values():
         if len(ids_by_count) > 1:
-            listed = "; ".join(f"{count} for {members_named(ids)}" for count, ids in sorted(ids_by_count.items()))
+            listed = "; ".join(f"{count} for {format_member_ids(ids)}" for count, ids in sorted(ids_by_count.items()))
             yield (
                 f"the members' settings files disagree on the number of groups ({listed}): "
                 "give all members the same file"
             )
     for (_, group), clusters in identities.items():
         if len(clusters) > 1:
-            listed = "; ".join(map(members_named, clusters.values()))
+            listed = "; ".join(map(format_member_ids, clusters.values()))
             yield (
                 f"{len(clusters)} clusters claim to be group {group} ({listed}): "
                 "stop the members of all but one cluster, and "
@@ -96,7 +96,7 @@ def conflict_lines(reports: Reports) -> Iterator[str]:
             )
 
 
-def members_named(ids: list[int]) -> str:
+def format_member_ids(ids: list[int]) -> str:
     return f"member{'s' * (len(ids) > 1)} {', '.join(map(str, ids))}"
 
 
@@ -117,7 +117,7 @@ def groups_table(reports: Reports) -> Table | None:
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False)
     for name in ("group", "slots", "leader", "keys", "version"):
         table.add_column(name, justify="left" if name in ("group", "slots") else "right")
-    asked, unasked = by_cluster(reports), unasked_leaders(reports)
+    asked, unasked = reports_by_group(reports), unqueried_leaders(reports)
     for group, described in sorted(groups.items()):
         answers = [report for report in asked.get(group, {}).values() if "keys" in report]
         newest = max(answers, key=lambda report: report["data_version"], default=None)

@@ -14,7 +14,7 @@ import click
 
 from tenure._configuration.variables import admin_token_variable, full_name, variable
 from tenure._process.text_files import read_text
-from tenure.engine._network.password_files import token_in
+from tenure.engine._network.password_files import parse_token
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["find_token", "read_token", "token_to_send"]
 
-SETTING = "admin_token_file"
+TOKEN_FILE_SETTING = "admin_token_file"
 
 
 def read_token(file: Path | None) -> str | None:
@@ -31,7 +31,7 @@ def read_token(file: Path | None) -> str | None:
     if file is None:
         return admin_token_variable()
     try:
-        return token_in(read_text(file), file)
+        return parse_token(read_text(file), file)
     except InvalidArgument as error:
         raise click.BadParameter(str(error)) from None
     except (OSError, UnicodeDecodeError) as error:
@@ -44,14 +44,14 @@ def find_token(file: Path | None, settings: Mapping[str, Any]) -> str | None:
     Raises:
         InvalidArgument: the file named by the variable or the settings is unusable.
     """
-    token, in_variable = read_token(file), variable(SETTING)
-    if token or (path := in_variable or settings.get(SETTING)) is None:
+    token, in_variable = read_token(file), variable(TOKEN_FILE_SETTING)
+    if token or (path := in_variable or settings.get(TOKEN_FILE_SETTING)) is None:
         return token
     from tenure.admin.server import check_token  # slow import
 
-    source = full_name(SETTING) if in_variable else SETTING
+    source = full_name(TOKEN_FILE_SETTING) if in_variable else TOKEN_FILE_SETTING
     try:
-        return check_token(token_in(read_text(path), path))
+        return check_token(parse_token(read_text(path), path))
     except (InvalidArgument, OSError, TypeError, ValueError) as error:
         raise InvalidArgument(f"{source}: cannot read a token from {path}: {error}", field=source) from None
 

@@ -52,7 +52,7 @@ def has_aio(engine: Engine) -> bool:
     return getattr(engine, "aio", None) is not None
 
 
-def awaited(engine: object) -> AsyncEngine:
+def async_api_of(engine: object) -> AsyncEngine:
     """Return an engine's asyncio API.
 
     Raises:
@@ -113,7 +113,7 @@ def compiled_fence_of(engine: Engine) -> Fence | None:
     return owner if isinstance(owner, Fence) else None
 
 
-def read_handle_of(engine: Engine, fence: Fence | None) -> ReadHandle:
+def new_read_handle(engine: Engine, fence: Fence | None) -> ReadHandle:
     """Return a new handle for the C interface. If `fence` is None, the handle's lease check always fails."""
     make = None if fence is None else getattr(engine, "_read_handle", None)
     return ReadHandle(ReadSource()) if make is None else make()

@@ -17,7 +17,7 @@ from tenure._core.state_lock import BUSY
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.config import as_seconds
-from tenure.coordinator._capabilities import awaited
+from tenure.coordinator._capabilities import async_api_of
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ logger = get_logger("tenure.coordinator")
 
 T = TypeVar("T")
 
-ONLY_NESTED = -1
+NESTED_READ_ONLY = -1
 
 
 class MachineReads:
@@ -50,7 +50,7 @@ class MachineReads:
         """See `Coordinator.read`."""
         began_s = now_s()
         deadline_s, index = began_s + self._limit_s(timeout), self._local_index(max_age)
-        result: T = self._try_call(function, ONLY_NESTED if index is None else index)
+        result: T = self._try_call(function, NESTED_READ_ONLY if index is None else index)
         if result is BUSY and index is None:
             index = self._engine.linearizable_read(timeout=deadline_s - now_s())
             result = self._try_call(function, index)
@@ -73,9 +73,9 @@ class MachineReads:
         """See `AsyncCoordinator.read`."""
         began_s = now_s()
         deadline_s, index = began_s + self._limit_s(timeout_s), self._local_index(max_age)
-        result: T = self._try_call(function, ONLY_NESTED if index is None else index)
+        result: T = self._try_call(function, NESTED_READ_ONLY if index is None else index)
         if result is BUSY and index is None:
-            index = await awaited(self._engine).linearizable_read(timeout=deadline_s - now_s())
+            index = await async_api_of(self._engine).linearizable_read(timeout=deadline_s - now_s())
             result = self._try_call(function, index)
         return await self._read_when_free_async(function, index, began_s, deadline_s) if result is BUSY else result
 
@@ -87,7 +87,7 @@ class MachineReads:
         try:
             while result is BUSY:
                 if self._machine.has_stopped():
-                    await awaited(self._engine).linearizable_read(timeout=self._left_s(deadline_s))
+                    await async_api_of(self._engine).linearizable_read(timeout=self._left_s(deadline_s))
                 await self._machine.wait_async(index, began_s, self._left_s(deadline_s))
                 result = self._try_call(function, index)
         finally:
@@ -99,9 +99,9 @@ class MachineReads:
         deadline_s, seen = now_s() + limit_s, self._machine.newest_index
         result = self.read(function, limit_s, max_age)
         while not result:
-            while not (has_changed := self._has_changed(seen))():
-                self._machine.changes.wait(has_changed, self._left_for_change_s(deadline_s))
-            self._left_for_change_s(deadline_s)
+            while not (has_changed := self._change_predicate(seen))():
+                self._machine.changes.wait(has_changed, self._change_wait_left_s(deadline_s))
+            self._change_wait_left_s(deadline_s)
             seen = self._machine.newest_index
             result = self._read_when_free(function, seen, now_s(), deadline_s)
         return result
@@ -112,17 +112,17 @@ class MachineReads:
         result = await self.read_async(function, limit_s, max_age)
         while not result:
             await asyncio.sleep(0)  # let other tasks run, since the loop below never waits if writes keep arriving
-            while not (has_changed := self._has_changed(seen))():
-                await self._machine.changes.wait_async(has_changed, self._left_for_change_s(deadline_s))
-            self._left_for_change_s(deadline_s)
+            while not (has_changed := self._change_predicate(seen))():
+                await self._machine.changes.wait_async(has_changed, self._change_wait_left_s(deadline_s))
+            self._change_wait_left_s(deadline_s)
             seen = self._machine.newest_index
             result = await self._read_when_free_async(function, seen, now_s(), deadline_s)
         return result
 
-    def _has_changed(self, seen: int) -> Callable[[], bool]:
+    def _change_predicate(self, seen: int) -> Callable[[], bool]:
         return lambda: self._machine.newest_index > seen or self._is_closed or self._machine.has_stopped()
 
-    def _left_for_change_s(self, deadline_s: float) -> float:
+    def _change_wait_left_s(self, deadline_s: float) -> float:
         """Return the time left to wait for a change. Raises on timeout, or if the member is closed or has stopped."""
         if self._is_closed:
             raise Closed("the member was closed before the function returned a true result")
@@ -132,7 +132,7 @@ class MachineReads:
             raise Timeout("timed out before the function passed to wait_for returned a true result")
         return left_s
 
-    def check_outside(self, call: str) -> None:
+    def check_not_in_read(self, call: str) -> None:
         """Raise if called from inside `read`, where waiting for a command to be applied would deadlock."""
         if self._machine.lock.is_reading():
             raise InvalidArgument(
@@ -152,8 +152,8 @@ class MachineReads:
         """Return an index to read at, or None if the read has to be confirmed by a quorum."""
         if self._is_closed:
             raise Closed("the coordinator is closed")
-        if self._machine.is_changing_it():  # called from a command, where a quorum read would deadlock
-            raise read_by_the_machine()
+        if self._machine.is_inside_apply():  # called from a command, where a quorum read would deadlock
+            raise reentrant_read_error()
         limit_s = 0.0 if max_age is None else max_age_s(max_age)
         index = self._try_local_read()
         if index is None and limit_s > 0:
@@ -163,7 +163,7 @@ class MachineReads:
     def _left_s(self, deadline_s: float) -> float:
         """Return the time left to wait for the state machine. Raises on timeout, or if called on the apply thread."""
         if self._machine.is_apply_thread():
-            raise read_by_the_machine()
+            raise reentrant_read_error()
         if (left_s := deadline_s - now_s()) <= 0:
             raise Timeout(
                 "timed out waiting for the state machine: a command, a restore or a rollback is running, "
@@ -172,7 +172,7 @@ class MachineReads:
         return left_s
 
 
-def read_by_the_machine() -> InvalidArgument:
+def reentrant_read_error() -> InvalidArgument:
     """Log and return the error for a `read` from inside the state machine.
 
     The error must subclass `Refused`, so that Raft logs from earlier releases replay the same way. The rollback code

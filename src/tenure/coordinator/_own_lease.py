@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.lease import Lease
 from tenure.config import timeout_seconds
-from tenure.coordinator._capabilities import awaited
+from tenure.coordinator._capabilities import async_api_of
 from tenure.engine.protocol import State
 from tenure.errors import Closed, MemberFailed, NotLeader
 
@@ -53,31 +53,31 @@ class OwnLease:
         self._granularity_ns = max(1, granularity_ns())
         self._losses = 0
         # A compiled engine withdraws the lease immediately, and runs other callbacks later.
-        self._deregister = [provider.register_leader_loss_callback(fn) for fn in (self._count_loss, self.lease)]
+        self._deregister = [provider.register_leader_loss_callback(fn) for fn in (self._on_leadership_lost, self.lease)]
         self._observed = Observation(self._leading_term(), 0)
 
     def propose(self, data: bytes, *, timeout: Duration | None, **how: Any) -> ProposalResult:
         """See `Engine`."""
-        with self.committing() as committed:
+        with self.extend_on_commit() as committed:
             committed(result := self._current_engine().propose(data, timeout=timeout_seconds(timeout), **how))
         return result
 
     def linearizable_read(self, *, timeout: float | None) -> int:
         """See `Engine`."""
-        with self.confirming():
+        with self.extend_on_quorum_read():
             return self._current_engine().linearizable_read(timeout=timeout)
 
     @property
     def aio(self) -> AsyncOwnLease:
         """The asyncio version of this wrapper. Raises `InvalidArgument` if the engine has no asyncio API."""
-        return AsyncOwnLease(self, awaited(self._current_engine()))
+        return AsyncOwnLease(self, async_api_of(self._current_engine()))
 
     def try_lease_read(self) -> int | None:
         """Return the applied index, or None if there is no lease. The index must be loaded after the lease check."""
         return self._provider.applied_index if self.lease.valid() else None
 
     @contextlib.contextmanager
-    def committing(self) -> Iterator[Callable[[ProposalResult], None]]:
+    def extend_on_commit(self) -> Iterator[Callable[[ProposalResult], None]]:
         """Wrap a proposal. Yields a function that takes the proposal's result and extends the lease."""
         losses, generation, base_ns = self._losses, self.lease.generation, now_ns()
 
@@ -93,7 +93,7 @@ class OwnLease:
             raise
 
     @contextlib.contextmanager
-    def confirming(self) -> Iterator[None]:
+    def extend_on_quorum_read(self) -> Iterator[None]:
         """Wrap a quorum read. On success, extend the lease if the member is still the leader in the same term."""
         generation, base_ns = self.lease.generation, now_ns()
         term = self._term_without_loss()
@@ -108,7 +108,7 @@ class OwnLease:
         for deregister in registered:
             deregister()
 
-    def _count_loss(self) -> None:
+    def _on_leadership_lost(self) -> None:
         self._losses += 1
         self.lease.invalidate()
 
@@ -148,10 +148,10 @@ class AsyncOwnLease(NamedTuple):
     engine: AsyncEngine
 
     async def propose(self, data: bytes, **how: Any) -> ProposalResult:
-        with self.own.committing() as committed:
+        with self.own.extend_on_commit() as committed:
             committed(result := await self.engine.propose(data, **how))
         return result
 
     async def linearizable_read(self, **how: Any) -> int:
-        with self.own.confirming():
+        with self.own.extend_on_quorum_read():
             return await self.engine.linearizable_read(**how)

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Self
 
 from tenure._api.codec import locks
-from tenure._api.commands import bounded_ms, duration_ms
+from tenure._api.commands import checked_ttl_ms, duration_ms
 from tenure._api.locks import Lock
-from tenure._api.locks.acquisitions import Acquisition, Terms
+from tenure._api.locks.acquisitions import Acquisition, LockOptions
 from tenure._api.locks.blocks import Block, Entry
 from tenure._api.locks.renewals import renewals
 from tenure._process.clock import now_s
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 __all__ = ["CacheLock"]
 
 RENEWED_TTL_S = 10.0
-STEP_S = 0.5
-NOT_HELD = "this lock object is not held: it was never acquired, was already released, or has expired"
+MAX_WAIT_STEP_S = 0.5
+NOT_HELD_ERROR = "this lock object is not held: it was never acquired, was already released, or has expired"
 
 
 class CacheLock:
@@ -51,7 +51,7 @@ class CacheLock:
         """
         self._data, self._name, self._timeout_s = data, name, timeout_s
         self._guarded = guard or (lambda call: call())
-        self._max_wait_s = math.inf if guard is None else STEP_S
+        self._max_wait_s = math.inf if guard is None else MAX_WAIT_STEP_S
         self._blocking, self._blocking_timeout_s = blocking, blocking_timeout_s
         self._own: Any = threading.local() if thread_local else SimpleNamespace()
 
@@ -85,7 +85,9 @@ class CacheLock:
         try:
             if self._timeout_s:
                 backend.attach()
-                acquisition = Acquisition(Terms(backend, self._name, self._timeout_s), Block(Entry(), reenters=False))
+                acquisition = Acquisition(
+                    LockOptions(backend, self._name, self._timeout_s), Block(Entry(), reenters=False)
+                )
                 try:
                     acquisition.take(now_s() + wait_s)
                 except BaseException:  # the lock may still be granted later, and would block others until it expired
@@ -120,7 +122,7 @@ class CacheLock:
         if isinstance(held := self._held(), Acquisition):
             asked_at = now_s()
             ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked_at))
-            ttl_ms = bounded_ms("additional_time", duration_ms("additional_time", ttl_s))
+            ttl_ms = checked_ttl_ms("additional_time", duration_ms("additional_time", ttl_s))
             self._send(locks.encode(locks.KEEP, self._name, held.holder, ttl_ms))
             held.expires_at = asked_at + ttl_s
         return True
@@ -152,7 +154,7 @@ class CacheLock:
     def _held(self) -> Lock | Acquisition:
         held: Lock | Acquisition | None = getattr(self._own, "held", None)
         if held is None:
-            raise InvalidArgument(NOT_HELD)
+            raise InvalidArgument(NOT_HELD_ERROR)
         return held
 
     def _token(self) -> int | None:
@@ -166,4 +168,4 @@ class CacheLock:
         This bypasses the outage guard, since skipping a release would block other clients until the lock expired.
         """
         if not locks.decode(self._data.backend.send(request, self._data.timeout_s)):
-            raise InvalidArgument(NOT_HELD)
+            raise InvalidArgument(NOT_HELD_ERROR)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.caching.outages import SKIPPED, is_outage, logger
+from tenure._api.caching.outages import REQUEST_SKIPPED_ERROR, is_outage, logger
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
 from tenure._process.hosts import may_keep_threads
@@ -28,18 +28,18 @@ def store_for_cache(location: Any, *, fails_open: bool) -> Store:
     if failed and location in opened:  # `store_of` would block while another store is being opened
         return opened[location]
     if fails_open and location in failed and may_keep_threads():  # retries need a background thread
-        raise Timeout(SKIPPED)
+        raise Timeout(REQUEST_SKIPPED_ERROR)
     try:
         store: Store = store_of(location)
     except TenureError as error:
         if fails_open and is_outage(error) and failed.setdefault(location, error) is error:
             logger.warning("the store cannot be opened, so its caches miss on reads and drop writes: %s", error)
-            background().start(lambda: keep_opening(location))
+            background().start(lambda: retry_open(location))
         raise
     return store
 
 
-async def keep_opening(location: Any) -> None:
+async def retry_open(location: Any) -> None:
     try:
         while location not in opened:
             await asyncio.sleep(RETRY_S)

@@ -21,7 +21,7 @@ from tenure._installation import require_compiled_core
 from tenure._open import check_options
 from tenure.django._stores import is_testing, opened, options, project_value, refuse_address
 from tenure.django.cache import configured_caches, has_sessions
-from tenure.engine._arguments import MemberArguments, fields_of
+from tenure.engine._arguments import MemberArguments, known_fields
 from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
 from tenure.errors import TenureError
 
@@ -32,33 +32,33 @@ if TYPE_CHECKING:
 
 __all__ = ["check_caches", "check_deployment", "check_store"]
 
-CACHED_SESSIONS = ("django.contrib.sessions.backends.cache", "django.contrib.sessions.backends.cached_db")
+CACHE_SESSION_ENGINES = ("django.contrib.sessions.backends.cache", "django.contrib.sessions.backends.cached_db")
 
 
-def member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
+def resolve_store_member(value: Value | None, given: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
     """Return a store's directory and member arguments, or None for a URL. Raises the same errors as `tenure.open`."""
     inspect.signature(tenure.open).bind(None, **given)
     refuse_address(value)
-    location, arguments = location_of(value), MemberArguments(**fields_of(MemberArguments, given))
+    location, arguments = location_of(value), MemberArguments(**known_fields(MemberArguments, given))
     check_options(location, arguments, shared=given["shared"], keeper=given.get("keeper"))
     if isinstance(location, PostgresqlUrl):
         require_compiled_core()
-        from tenure._postgresql.store import terms_of
+        from tenure._postgresql.store import checked_options
 
         names = ("name", "read_mostly", "failover_pause_s", "create", "poll_interval")
-        terms_of(location, **{name: given[name] for name in names if name in given})
+        checked_options(location, **{name: given[name] for name in names if name in given})
     if not isinstance(location, Directory | SettingsFile):
         return None
     require_compiled_core()
-    from tenure._configuration.members import member_of
+    from tenure._configuration.members import resolve_member
     from tenure._configuration.validation import check_arguments
 
-    directory, arguments = member_of(location, arguments)
+    directory, arguments = resolve_member(location, arguments)
     check_arguments(arguments)
     return directory, arguments
 
 
-def warnings_of(found: tuple[str, MemberArguments] | None, subject: str) -> list[Any]:
+def machine_warnings(found: tuple[str, MemberArguments] | None, subject: str) -> list[Any]:
     """Return warnings about problems that are specific to this machine.
 
     Reporting them as errors would block `migrate` in a container that lacks the member's files.
@@ -87,9 +87,9 @@ def check_store(**_: object) -> list[Any]:
     if None in opened and is_testing():
         hint = "Use the store only inside tests, or call tenure.testing.sandbox() before django.setup()."
         return [checks.Error("Tests would modify the real store, which is already open.", hint, id="tenure.E004")]
-    with doubts.collected() as messages:
+    with doubts.collect_warnings() as messages:
         try:
-            problems = warnings_of(member(project_value(), options()), "The store")
+            problems = machine_warnings(resolve_store_member(project_value(), options()), "The store")
         except (TenureError, ImportError) as error:
             hint = 'In the settings: TENURE_URL = os.environ.get("TENURE_URL", BASE_DIR / "data")'
             is_about_value = getattr(error, "details", {}).get("field") == "TENURE_URL"
@@ -106,8 +106,10 @@ def check_store(**_: object) -> list[Any]:
 def check_location(alias: str, location: Value) -> list[Any]:
     """Check the store named by a cache's `LOCATION`. Warnings about environment variables are left to `check_store`."""
     try:
-        with doubts.collected():
-            return warnings_of(member(location, {"shared": True}), f"The store of the cache {alias!r}")
+        with doubts.collect_warnings():
+            return machine_warnings(
+                resolve_store_member(location, {"shared": True}), f"The store of the cache {alias!r}"
+            )
     except (TenureError, ImportError) as error:
         hint = "Without a LOCATION, the cache uses the project's store. Set its database in OPTIONS."
         return [checks.Error(f"The cache {alias!r} has an invalid LOCATION: {error}", hint=hint, id="tenure.E003")]
@@ -116,8 +118,8 @@ def check_location(alias: str, location: Value) -> list[Any]:
 def check_deployment(**_: object) -> list[Any]:
     """Warn in `check --deploy` if the store is not shared between machines."""
     try:
-        with doubts.collected():
-            local_member = member(project_value(), options())
+        with doubts.collect_warnings():
+            local_member = resolve_store_member(project_value(), options())
             is_in_memory = isinstance(location_of(project_value()), MemoryUrl)
     except (TenureError, ImportError, TypeError):  # reported by `check_store`
         return []
@@ -151,7 +153,7 @@ def check_caches(**_: object) -> list[Any]:
             problems.append(
                 checks.Warning(message, hint='Give each a different "database" in OPTIONS.', id="tenure.W003")
             )
-        reads_sessions = settings.SESSION_ENGINE in CACHED_SESSIONS and alias == settings.SESSION_CACHE_ALIAS
+        reads_sessions = settings.SESSION_ENGINE in CACHE_SESSION_ENGINES and alias == settings.SESSION_CACHE_ALIAS
         if reads_sessions and cache.max_age_s:
             message = (
                 f"The cache {alias!r} stores sessions with max_age, so another machine may miss a login or a logout."

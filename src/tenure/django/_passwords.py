@@ -22,19 +22,19 @@ class Url(str):
         return repr(without_password(str(self)))
 
 
-def hidden(value: Any) -> Any:
+def mask_urls(value: Any) -> Any:
     if type(value) in (list, tuple):
-        return type(value)(map(hidden, value))
+        return type(value)(map(mask_urls, value))
     return Url(value) if isinstance(value, str) and without_password(value) != value else value
 
 
 def hide_passwords() -> None:
     """Convert URL settings to `Url` objects, so that error reports do not show passwords."""
-    if isinstance(value := hidden(getattr(settings, URL_VARIABLE, None)), Url):
+    if isinstance(value := mask_urls(getattr(settings, URL_VARIABLE, None)), Url):
         settings.TENURE_URL = value
     for params in settings.CACHES.values():
         if isinstance(params, dict) and "LOCATION" in params:
-            params["LOCATION"] = hidden(params["LOCATION"])
+            params["LOCATION"] = mask_urls(params["LOCATION"])
     request_started.connect(hide_in_request)
 
 
@@ -44,4 +44,4 @@ def hide_in_request(environ: dict[str, Any] | None = None, **_: object) -> None:
     `runserver` copies the environment into `META`, which appears in error reports.
     """
     if environ is not None and URL_VARIABLE in environ:
-        environ[URL_VARIABLE] = hidden(environ[URL_VARIABLE])
+        environ[URL_VARIABLE] = mask_urls(environ[URL_VARIABLE])

@@ -7,7 +7,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from tenure._api.schedules.participation import switch
+from tenure._api.schedules.participation import read_schedules_variable
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, stack_of
 from tenure.django._commands import is_short_command
@@ -42,7 +42,7 @@ def role_of_process() -> Role:
     if command and command[0].startswith("runserver"):
         is_reloader = "--noreload" not in command and not {"RUN_MAIN", "WERKZEUG_RUN_MAIN"} & os.environ.keys()
         return Role.COMMAND if is_reloader else Role.SERVER
-    if switch() and not is_short_command(command):
+    if read_schedules_variable() and not is_short_command(command):
         return Role.SERVER
     if command:
         return Role.SERVER if command[0] in WORKER_COMMANDS else Role.COMMAND

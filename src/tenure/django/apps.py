@@ -20,7 +20,7 @@ from tenure._api.schedules import participation
 from tenure.django import _checks
 from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
-from tenure.django._stores import is_shell_without_data, note_role, store_of
+from tenure.django._stores import is_shell_without_data, record_role, store_of
 from tenure.testing._isolation import isolate
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["TenureConfig"]
 
-SCHEDULES = "schedules"  # the module in which each app declares its schedules
+SCHEDULES_MODULE = "schedules"  # the module in which each app declares its schedules
 
 
 class TenureConfig(AppConfig):
@@ -47,7 +47,7 @@ class TenureConfig(AppConfig):
         self._role = role_of_process()
         if self._role is Role.SERVER and is_shell_without_data():
             self._role = Role.COMMAND
-        note_role(self._role)
+        record_role(self._role)
         if self._role is Role.TESTS:
             isolate()
         if self._role is not Role.SERVER:
@@ -64,20 +64,20 @@ class TenureConfig(AppConfig):
             # The rest of the group relies on this member, so start it without waiting for a request.
             store_of(None)
         if self._role in (Role.SERVER, Role.TESTS):
-            autodiscover_modules(SCHEDULES)
+            autodiscover_modules(SCHEDULES_MODULE)
         else:
             request_started.connect(self._become_server)
 
     def _become_server(self, sender: object, **_: object) -> None:
-        from tenure._api.services.registry import Services, for_all
+        from tenure._api.services.registry import Services, for_all_services
 
         if self._role is Role.COMMAND and getattr(sender, "__module__", None) == "django.test.client":
             return  # a command that renders pages with the test client is not a server
         if request_started.disconnect(self._become_server):
             participation.holds.discard(self.name)
             store_of(None)
-            for_all(Services.begin_serving)
-            autodiscover_modules(SCHEDULES)
+            for_all_services(Services.begin_serving)
+            autodiscover_modules(SCHEDULES_MODULE)
 
 
 def with_fresh_connections(call: Callable[[Run], Any], run: Run) -> Any:
@@ -87,10 +87,10 @@ def with_fresh_connections(call: Callable[[Run], Any], run: Run) -> Any:
         result = call(run)
     finally:
         connections.close_all()
-    return awaited_with_fresh_connections(result) if inspect.isawaitable(result) else result
+    return await_with_fresh_connections(result) if inspect.isawaitable(result) else result
 
 
-async def awaited_with_fresh_connections(awaitable: Awaitable[object]) -> None:
+async def await_with_fresh_connections(awaitable: Awaitable[object]) -> None:
     """Await a job, and close stale database connections before and after it.
 
     The connections are closed in asgiref's long-lived thread, since that is where async queries run.

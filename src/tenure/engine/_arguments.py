@@ -16,9 +16,9 @@ from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 if TYPE_CHECKING:
     import uuid
 
-__all__ = ["IDENTITY", "MemberArguments", "differences", "fields_of", "with_absolute_files"]
+__all__ = ["IDENTITY_ARGUMENTS", "MemberArguments", "differences", "known_fields", "with_absolute_files"]
 
-IDENTITY = {"cluster", "member_id"}  # these never change for a data directory
+IDENTITY_ARGUMENTS = {"cluster", "member_id"}  # these never change for a data directory
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
@@ -52,16 +52,18 @@ class MemberArguments:
     @classmethod
     def from_plain(cls, given: Mapping[str, Any]) -> Self:
         """Rebuild the arguments from the result of `plain`, ignoring any that this version does not know."""
-        known = fields_of(cls, given)
+        known = known_fields(cls, given)
         if "config" in known:
-            known["config"] = Config(**fields_of(Config, known["config"]))
+            known["config"] = Config(**known_fields(Config, known["config"]))
         return cls(**known)
 
 
 def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
     """Return `{name: description}` for each given argument that differs from what the running member uses."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
-    return {name: text for name, value in given.items() if (text := difference(name, value, running.get(name)))}
+    return {
+        name: text for name, value in given.items() if (text := describe_difference(name, value, running.get(name)))
+    }
 
 
 def with_absolute_files(config: Config) -> Config:
@@ -92,12 +94,12 @@ def plain_value(value: object) -> object:
 DEFAULT_SETTINGS = plain_value(Config())
 
 
-def fields_of(kind: Any, given: Mapping[str, Any]) -> dict[str, Any]:
+def known_fields(kind: Any, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the items of `given` that are fields of the dataclass `kind`."""
     return {field.name: given[field.name] for field in dataclasses.fields(kind) if field.name in given}
 
 
-def difference(name: str, here: Any, there: Any) -> str | None:
+def describe_difference(name: str, here: Any, there: Any) -> str | None:
     """Describe how two values of an argument differ, without showing secrets."""
     if here == there or (name == "cluster" and cluster_uuid(here) == cluster_uuid(there)):
         return None

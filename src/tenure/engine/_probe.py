@@ -21,7 +21,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import checked_config
 from tenure.engine._directory.cluster_name import UNNAMED
 from tenure.engine._directory.members_file import make_parents
-from tenure.engine._membership.status import STRANGER
+from tenure.engine._membership.status import PROBE_ID
 from tenure.engine.native import NativeEngine
 
 if TYPE_CHECKING:
@@ -33,8 +33,8 @@ __all__ = ["Probe"]
 
 logger = get_logger("tenure.engine")
 
-ANSWERS_S = 3.0
-POLL_S = 0.05
+REPLY_TIMEOUT_S = 3.0
+POLL_INTERVAL_S = 0.05
 
 
 class Probe(contextlib.ExitStack):
@@ -48,30 +48,30 @@ class Probe(contextlib.ExitStack):
         fill_standard_streams()
         with contextlib.ExitStack() as stack:
             logger.addFilter(is_not_about_probe)
-            self._stranger = NativeEngine(
+            self._engine = NativeEngine(
                 KeyValueMachine(),
                 directory=stack.enter_context(temporary_directory(spare)),
                 cluster_id=UNNAMED if given.cluster is None else given.cluster,
-                member_id=STRANGER,
-                members=members | {STRANGER: "127.0.0.1:0"},
+                member_id=PROBE_ID,
+                members=members | {PROBE_ID: "127.0.0.1:0"},
                 bootstrap=list(members),
                 config=dataclasses.replace(checked_config(given.config), tells_address=False),
             )
-            stack.callback(self._stranger.close, graceful=False)
+            stack.callback(self._engine.close, graceful=False)
             self.push(stack.pop_all())
 
     def sees_group(self) -> bool:
         """Whether a peer has recently replied that it belongs to an existing group."""
-        return any(notice.code == "outside" for notice in self._stranger.status().notices)
+        return any(notice.code == "outside" for notice in self._engine.status().notices)
 
     def await_answers(self) -> bool:
         """Wait briefly for all peers to answer. Returns whether any of them belongs to a group."""
-        deadline = monotonic_s() + ANSWERS_S
+        deadline = monotonic_s() + REPLY_TIMEOUT_S
         while not self.sees_group() and monotonic_s() < deadline:
-            refusals = [notice for notice in self._stranger.status().notices if notice.code == "refused"]
+            refusals = [notice for notice in self._engine.status().notices if notice.code == "refused"]
             if self._others <= {id for notice in refusals for id in notice.members}:
                 break
-            time.sleep(POLL_S)
+            time.sleep(POLL_INTERVAL_S)
         return self.sees_group()
 
 
@@ -86,4 +86,4 @@ def temporary_directory(spare: str) -> tempfile.TemporaryDirectory[str]:
 
 def is_not_about_probe(record: logging.LogRecord) -> bool:
     """Filter out log records about the probe, since they would advise the operator to add it as a member."""
-    return str(STRANGER) not in record.getMessage()
+    return str(PROBE_ID) not in record.getMessage()

@@ -27,6 +27,6 @@ class ShareEngine(NativeEngine):
         return self._redis.front.identity
 
     def set_map(self, encoded: bytes) -> None:
-        """Set the group addresses that Redis clients see, as encoded by `cluster_replies.encoded_map`. Thread-safe."""
+        """Set the group addresses that Redis clients see, as encoded by `cluster_replies.encode_map`. Thread-safe."""
         assert self._redis.front is not None
         self._redis.front.set_map(encoded)

@@ -16,13 +16,13 @@ import math
 import time
 from typing import TYPE_CHECKING
 
-from tenure.migration.connection import Interrupted, retrying
-from tenure.migration.copying import expiring, matches
+from tenure.migration.connection import Interrupted, call_with_retries
+from tenure.migration.copying import is_expiring, matches
 from tenure.migration.parts import PART_BYTES
 from tenure.migration.report import MigrationError
 from tenure.migration.server import BATCH_KEYS
 from tenure.migration.target_watch import TargetWatch
-from tenure.migration.unfinished import CHECKPOINT
+from tenure.migration.unfinished import CHECKPOINT_KEY
 from tenure.migration.values import size_bytes
 from tenure.migration.written_keys import WrittenKeys
 
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
     from tenure.migration.values import Entry
 
 # A key is examined once it has been unchanged for this long. Keys that keep changing are left for the switchover.
-REST_S = 1.0
+MIN_UNCHANGED_S = 1.0
 # The delay before a new sweep. Without it, a source that often invalidates the results would be scanned nonstop.
-SWEEP_AGAIN_S = 60.0
+RESWEEP_DELAY_S = 60.0
 
 
 class Comparison:
@@ -88,9 +88,9 @@ class Comparison:
 
     @property
     def has_work(self) -> bool:
-        """Whether `advance` has work. Changed keys wait a little longer than `REST_S`, so that batches can form."""
+        """Whether `advance` has work. Changed keys wait a little longer than `MIN_UNCHANGED_S`, to form batches."""
         oldest = next(iter(self._changed.values()), math.inf)
-        return self.is_sweeping or (self._watch is not None and oldest + 1.5 * REST_S <= time.monotonic())
+        return self.is_sweeping or (self._watch is not None and oldest + 1.5 * MIN_UNCHANGED_S <= time.monotonic())
 
     # ---------------------------------------------------------------------------------------------------------- changes
 
@@ -100,35 +100,35 @@ class Comparison:
             if command[0].upper() == b"SWAPDB":
                 self._replay.exact = False  # keys with running TTLs moved to another database and may expire unnoticed
             if (names := self._written.of(command)) is None:
-                self._void(f"a {command[0].decode(errors='replace')} command may have changed any key")
+                self._invalidate(f"a {command[0].decode(errors='replace')} command may have changed any key")
             else:
-                self._touch(names)
+                self._mark_changed(names)
         if late := self._ttls.hold_due():
             self._replay.exact = False
-            self._touch(late)
-        self._touch(self._changed_in_target())
+            self._mark_changed(late)
+        self._mark_changed(self._changed_in_target())
 
     def _changed_in_target(self) -> list[bytes]:
         if self._watch is None:
             return []
         if (names := self._watch.changed()) is None:
-            self._void(f"{self._target.name} was flushed, or the connection to it broke")
+            self._invalidate(f"{self._target.name} was flushed, or the connection to it broke")
         return names or []
 
     def _wait_for_member(self) -> None:
         """Wait until the target has applied our writes and sent their notifications, which can lag behind replies."""
-        self._target.call(b"EXISTS", CHECKPOINT)
+        self._target.call(b"EXISTS", CHECKPOINT_KEY)
 
-    def _touch(self, names: Iterable[bytes]) -> None:
+    def _mark_changed(self, names: Iterable[bytes]) -> None:
         now = time.monotonic()
         for name in names if self._watch is not None else ():
             if name in self._large:
                 self._postponed.add(name)
-            elif name != CHECKPOINT:
+            elif name != CHECKPOINT_KEY:
                 self._changed[name] = now
                 self._changed.move_to_end(name)
 
-    def _void(self, reason: str) -> None:
+    def _invalidate(self, reason: str) -> None:
         if self._watch is not None:
             self._progress.note(
                 f"{reason}; all keys will be compared again, and switching over will take longer until that "
@@ -137,7 +137,7 @@ class Comparison:
         elif not self._sweep_at:
             return  # the first sweep has not begun
         self.close()
-        self._sweep_at = max(self._sweep_at, time.monotonic() + SWEEP_AGAIN_S)
+        self._sweep_at = max(self._sweep_at, time.monotonic() + RESWEEP_DELAY_S)
 
     # ------------------------------------------------------------------------------------------------------------- work
 
@@ -151,12 +151,12 @@ class Comparison:
                 if self._sweep_at:
                     self._progress.note("all keys have been compared again")
         elif self._watch is not None:
-            rested_at = time.monotonic() - REST_S
+            rested_at = time.monotonic() - MIN_UNCHANGED_S
             rested = itertools.takewhile(lambda one: one[1] <= rested_at, self._changed.items())
             names = [name for name, _ in itertools.islice(rested, BATCH_KEYS)]
             for name in names:
                 del self._changed[name]
-            self._examine_everywhere(names)
+            self._examine_in_all_databases(names)
 
     def finish(self) -> None:
         """Examine all remaining keys. Afterwards only suspects differ, unless clients are still writing."""
@@ -171,7 +171,7 @@ class Comparison:
             names = [*self._changed, *self._postponed]
             self._changed.clear()
             self._postponed.clear()
-            self._examine_everywhere(names)
+            self._examine_in_all_databases(names)
         if self._watch is None:
             self.suspects.clear()
             for _ in self._examine_all():
@@ -181,19 +181,21 @@ class Comparison:
         for collection in (self.suspects, self._changed, self._large, self._postponed):
             collection.clear()
         if self._source.info(b"replication").get("slave_read_only") == "0":
-            self._wait_for_switch(f"{self._source.name} is a writable replica, which does not replicate its own writes")
+            self._defer_until_switch(
+                f"{self._source.name} is a writable replica, which does not replicate its own writes"
+            )
             return
         self._wait_for_member()  # otherwise the last writes of the initial copy would count as changes
         try:
-            self._watch = retrying(lambda: TargetWatch(self._target.url))
+            self._watch = call_with_retries(lambda: TargetWatch(self._target.url))
         except Interrupted:
             raise
         except MigrationError as error:
-            self._wait_for_switch(str(error))
+            self._defer_until_switch(str(error))
         else:
             self._sweep = self._examine_all()
 
-    def _wait_for_switch(self, reason: str) -> None:
+    def _defer_until_switch(self, reason: str) -> None:
         self._sweep_at = math.inf
         self._progress.note(f"{reason}, so all keys will be compared when you switch over")
 
@@ -202,29 +204,31 @@ class Comparison:
         for database, keys in self._target.keys(self._progress, "comparing" if self._check else "starting the TTLs"):
             self._examine(database, keys)
             yield
-        for database, keys in self._source.keys(self._progress, "looking for missing keys") if self._compares else ():
+        for database, keys in (
+            self._source.keys(self._progress, "looking for missing keys") if self._should_compare else ()
+        ):
             existing = self._target.existing(database, keys)
             self._examine(database, [key for key in keys if key not in existing])
             yield
 
-    def _examine_everywhere(self, names: list[bytes]) -> None:
+    def _examine_in_all_databases(self, names: list[bytes]) -> None:
         for database in sorted({*self._source.key_counts(), *self._target.key_counts()}) if names else ():
             for start in range(0, len(names), BATCH_KEYS):
                 self._examine(database, names[start : start + BATCH_KEYS])
 
     @property
-    def _compares(self) -> bool:
+    def _should_compare(self) -> bool:
         return self._check or not self._replay.exact
 
     def _examine(self, database: int, keys: list[bytes]) -> None:
         if not keys:
             return
         if self._has_database(self._target, database):
-            self._touch(self._changed_in_target())
+            self._mark_changed(self._changed_in_target())
             if adjusted := set(self._ttls.adjust(database, keys)):
                 self._wait_for_member()
-                self._touch([name for name in self._changed_in_target() if name not in adjusted])
-        if not self._compares:
+                self._mark_changed([name for name in self._changed_in_target() if name not in adjusted])
+        if not self._should_compare:
             return
         pairs = zip(keys, *(self._read(server, database, keys) for server in (self._source, self._target)), strict=True)
         for key, expected, actual in pairs:
@@ -240,5 +244,5 @@ class Comparison:
 
     def _is_equal(self, expected: Entry | None, found: Entry | None) -> bool:
         if expected is None:
-            return found is None or expiring(found)
+            return found is None or is_expiring(found)
         return matches(self._as_copied(expected), found)

@@ -114,7 +114,7 @@ def decode_payload(payload: bytes, skew_ms: int) -> Value:
 # ---------------------------------------------------------------------------------------------------------- collections
 
 
-def paired(kind: Kind, elements: list[bytes]) -> Collection:
+def collection_from_pairs(kind: Kind, elements: list[bytes]) -> Collection:
     """Validate `elements`, and return a hash or sorted set."""
     if len(elements) % 2:
         raise ValueError(f"a {kind} has an odd number of elements")
@@ -123,7 +123,7 @@ def paired(kind: Kind, elements: list[bytes]) -> Collection:
     return Collection(kind, elements)
 
 
-def ziplist(data: bytes) -> list[bytes]:
+def decode_ziplist(data: bytes) -> list[bytes]:
     """Decode a ziplist, the compact encoding used before Redis 7."""
     decoder = Decoder(io.BytesIO(data).read)
     decoder.take(10)
@@ -191,7 +191,7 @@ def read_sorted_set(decoder: Decoder, *, binary: bool) -> Collection:
         else:
             size = decoder.take(1)[0]
             elements.append({254: b"inf", 255: b"-inf"}.get(size) or decoder.take(size))
-    return paired("zset", elements)
+    return collection_from_pairs("zset", elements)
 
 
 def expiring_hash(decoder: Decoder, fields: Iterable[tuple[bytes, bytes, int]]) -> Collection:
@@ -312,14 +312,14 @@ READERS: dict[int, Callable[[Decoder], Value]] = {
     6: refuse_untagged_module_data,
     7: skip_module_data,
     9: read_zipmap,
-    10: lambda d: Collection("list", ziplist(d.string())),
+    10: lambda d: Collection("list", decode_ziplist(d.string())),
     11: read_intset,
-    12: lambda d: paired("zset", ziplist(d.string())),
-    13: lambda d: paired("hash", ziplist(d.string())),
-    14: lambda d: Collection("list", [element for node in d.strings() for element in ziplist(node)]),
+    12: lambda d: collection_from_pairs("zset", decode_ziplist(d.string())),
+    13: lambda d: collection_from_pairs("hash", decode_ziplist(d.string())),
+    14: lambda d: Collection("list", [element for node in d.strings() for element in decode_ziplist(node)]),
     15: lambda d: read_stream(d, 1),
-    16: lambda d: paired("hash", elements_of(d.string())),
-    17: lambda d: paired("zset", elements_of(d.string())),
+    16: lambda d: collection_from_pairs("hash", elements_of(d.string())),
+    17: lambda d: collection_from_pairs("zset", elements_of(d.string())),
     18: read_quicklist,
     19: lambda d: read_stream(d, 2),
     20: lambda d: Collection("set", elements_of(d.string())),

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from tenure.migration import held_ttls
 from tenure.migration.copying import TTL_TOLERANCE_MS
-from tenure.migration.parts import by_database
+from tenure.migration.parts import batches_by_database
 from tenure.migration.values import now_ms
 
 if TYPE_CHECKING:
@@ -46,12 +46,12 @@ class EarlyTtls:
             self._forget(address)
             if old < 0:
                 continue
-            new = held_ttls.released(old)
+            new = held_ttls.real_expiry_ms(old)
             if (period := (new - self._target.skew_ms - MARGIN_MS) // PERIOD_MS) > current:
                 self._schedule(address, period)
             else:
                 self._held.add(address)
-                new = held_ttls.held(new)
+                new = held_ttls.held_expiry_ms(new)
             if new != old:
                 changes[key] = new
         self._target.require(database, [(b"PEXPIREAT", key, b"%d" % new) for key, new in changes.items()])
@@ -63,7 +63,7 @@ class EarlyTtls:
         while self._periods and (period := self._periods[0]) <= now_ms() // PERIOD_MS:
             addresses = list(self._due[period])
             try:
-                for database, keys in by_database(addresses):
+                for database, keys in batches_by_database(addresses):
                     self.adjust(database, keys)
             except BaseException:  # the next call must recheck all these keys
                 for address in addresses:
@@ -78,7 +78,7 @@ class EarlyTtls:
 
     def release_rest(self, others: Iterable[Address]) -> None:
         """Release all held TTLs, including those of the keys in `others`."""
-        for database, keys in by_database(self._held.union(others)):
+        for database, keys in batches_by_database(self._held.union(others)):
             if self._target.has_database(database):
                 self._target.release_ttls_of(database, keys)
 

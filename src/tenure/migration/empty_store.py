@@ -10,7 +10,7 @@ from tenure._store.driver import KINDS, Driver
 from tenure._store.machine import KeyValueMachine
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.members_file import Roster
-from tenure.migration.backup import founding
+from tenure.migration.backup import new_member_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
     from tenure.engine._directory.share import Share
 
-__all__ = ["found_empty"]
+__all__ = ["create_empty_store"]
 
 INDEX = TERM = 1
 # The value size limit. It can be small, because the store only records its feature level.
-LEVEL_BYTES = 1 << 10
+MAX_VALUE_BYTES = 1 << 10
 
 
-def found_empty(
+def create_empty_store(
     directory: Path, *, cluster: str, share: Share | None, member_id: int, voters: Iterable[int], after: int
 ) -> None:
     """Create one member's data directory. `after` is the old store's highest version.
@@ -33,7 +33,7 @@ def found_empty(
     All `voters` must be created with the same `after` and the same tenure release.
     """
     roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
-    driver = Driver(KeyValueMachine(), LEVEL_BYTES)
+    driver = Driver(KeyValueMachine(), MAX_VALUE_BYTES)
     driver.jump(after + 1)
     # Record the feature level now, or the store could not use the latest features until a trial period had passed.
     # A leader skips that period for a new store, but only if the store's data version is 0.
@@ -42,6 +42,8 @@ def found_empty(
     driver.apply(driver.take_entry())
     # The origin string determines the cluster's identity. It includes the feature level, so that members that were
     # created with different initial states reject each other.
-    with founding(directory, roster, member_id, f"empty after {after} at level {KINDS}", [(INDEX, TERM)]) as built:
+    with new_member_directory(
+        directory, roster, member_id, f"empty after {after} at level {KINDS}", [(INDEX, TERM)]
+    ) as built:
         snapshots = SnapshotFolder(built, roster.cluster_id.bytes)
         snapshots.write(0, Snapshot(INDEX, TERM, roster.base_voters), driver.dump(INDEX))

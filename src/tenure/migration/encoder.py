@@ -10,11 +10,11 @@ import struct
 from tenure.migration.values import Collection, ConsumerGroup, Stream
 
 STRING, STREAM, EXPIRING_HASH = b"\x00", b"\x13", b"\x18"
-COLLECTIONS = {"list": b"\x01", "set": b"\x02", "hash": b"\x04", "zset": b"\x05"}
+COLLECTION_TYPE_BYTES = {"list": b"\x01", "set": b"\x02", "hash": b"\x04", "zset": b"\x05"}
 MILLISECONDS = struct.Struct("<q")
 
 
-def length(number: int) -> bytes:
+def encode_length(number: int) -> bytes:
     """Encode a variable-length unsigned integer."""
     if number < 1 << 6:
         return number.to_bytes(1)
@@ -23,31 +23,31 @@ def length(number: int) -> bytes:
     return b"\x80" + number.to_bytes(4) if number < 1 << 32 else b"\x81" + number.to_bytes(8)
 
 
-def string(data: bytes) -> bytes:
+def encode_string(data: bytes) -> bytes:
     """Encode a string without compression."""
-    return length(len(data)) + data
+    return encode_length(len(data)) + data
 
 
 def encode(value: bytes | Collection | Stream) -> tuple[bytes, bytes]:
     """Return a value's type byte and body. In a file, the key goes between them."""
     if isinstance(value, bytes):
-        return STRING, string(value)
+        return STRING, encode_string(value)
     if isinstance(value, Stream):
         return STREAM, encode_stream(value)
     if value.field_expiries:
         return EXPIRING_HASH, encode_expiring_hash(value)
     if value.kind == "zset":
-        parts = [string(member) + struct.pack("<d", float(score)) for member, score in value.pairs()]
+        parts = [encode_string(member) + struct.pack("<d", float(score)) for member, score in value.pairs()]
     elif value.kind == "hash":
-        parts = [string(field) + string(content) for field, content in value.pairs()]
+        parts = [encode_string(field) + encode_string(content) for field, content in value.pairs()]
     else:
-        parts = list(map(string, value.elements))
-    return COLLECTIONS[value.kind], counted(parts)
+        parts = list(map(encode_string, value.elements))
+    return COLLECTION_TYPE_BYTES[value.kind], with_count_prefix(parts)
 
 
-def counted(parts: list[bytes]) -> bytes:
+def with_count_prefix(parts: list[bytes]) -> bytes:
     """Join the parts, prefixed by their count."""
-    return length(len(parts)) + b"".join(parts)
+    return encode_length(len(parts)) + b"".join(parts)
 
 
 def encode_expiring_hash(value: Collection) -> bytes:
@@ -55,25 +55,29 @@ def encode_expiring_hash(value: Collection) -> bytes:
     dates = value.field_expiries
     base_ms = min(dates.values()) - 1
     parts = [
-        length(dates.get(field, base_ms) - base_ms) + string(field) + string(content)
+        encode_length(dates.get(field, base_ms) - base_ms) + encode_string(field) + encode_string(content)
         for field, content in value.pairs()
     ]
-    return MILLISECONDS.pack(base_ms + 1) + counted(parts)
+    return MILLISECONDS.pack(base_ms + 1) + with_count_prefix(parts)
 
 
 def encode_stream(stream: Stream) -> bytes:
     """Encode a stream in the Redis 7.0 layout."""
     numbers = (stream.length, *stream.last_id, *stream.first_id, *stream.max_deleted_id, stream.entries_added)
-    nodes = [string(base) + string(listpack) for base, listpack in stream.nodes]
-    groups = [string(name) + encode_group(group) for name, group in stream.groups.items()]
-    return counted(nodes) + b"".join(map(length, numbers)) + counted(groups)
+    nodes = [encode_string(base) + encode_string(listpack) for base, listpack in stream.nodes]
+    groups = [encode_string(name) + encode_group(group) for name, group in stream.groups.items()]
+    return with_count_prefix(nodes) + b"".join(map(encode_length, numbers)) + with_count_prefix(groups)
 
 
 def encode_group(group: ConsumerGroup) -> bytes:
     """Encode a consumer group, without its name."""
-    pending = [id + MILLISECONDS.pack(ms) + length(count) for id, (ms, count) in sorted(group.pending.items())]
+    pending = [id + MILLISECONDS.pack(ms) + encode_length(count) for id, (ms, count) in sorted(group.pending.items())]
     consumers = [
-        string(name) + MILLISECONDS.pack(consumer.seen_ms) + counted(consumer.pending)
+        encode_string(name) + MILLISECONDS.pack(consumer.seen_ms) + with_count_prefix(consumer.pending)
         for name, consumer in group.consumers.items()
     ]
-    return b"".join(map(length, (*group.last_id, group.entries_read))) + counted(pending) + counted(consumers)
+    return (
+        b"".join(map(encode_length, (*group.last_id, group.entries_read)))
+        + with_count_prefix(pending)
+        + with_count_prefix(consumers)
+    )

@@ -16,22 +16,22 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from tenure.migration.connection import Command
 
-HOLD_MS = 987 * 10**12
+HOLD_OFFSET_MS = 987 * 10**12
 EXPIRING_HASH_TYPES = (b"\x16", b"\x18", b"\x19")  # the first byte of a RESTORE payload
 HORIZON_MS = 10**13  # the year 2286; later expiries are not held
 
 
-def held(expires_ms: int) -> int:
+def held_expiry_ms(expires_ms: int) -> int:
     """Return the far-future expiry time that the target stores while a TTL is held."""
-    return max(expires_ms, 1) + HOLD_MS if expires_ms < HORIZON_MS else expires_ms
+    return max(expires_ms, 1) + HOLD_OFFSET_MS if expires_ms < HORIZON_MS else expires_ms
 
 
-def released(expires_ms: int) -> int:
+def real_expiry_ms(expires_ms: int) -> int:
     """Return the real expiry time, undoing the offset if the TTL is held."""
-    return expires_ms - HOLD_MS if HOLD_MS < expires_ms < HOLD_MS + HORIZON_MS else expires_ms
+    return expires_ms - HOLD_OFFSET_MS if HOLD_OFFSET_MS < expires_ms < HOLD_OFFSET_MS + HORIZON_MS else expires_ms
 
 
-def field_date_at(command: Command) -> int | None:
+def field_expiry_index(command: Command) -> int | None:
     """Return the index of the argument that holds a hash field's expiry time, or None if the command has none."""
     name = command[0].upper()
     if name == b"HSETEX":
@@ -40,7 +40,7 @@ def field_date_at(command: Command) -> int | None:
     return 2 if name == b"HPEXPIREAT" else None
 
 
-def sets_field_ttls(command: Command) -> bool:
+def may_set_field_ttls(command: Command) -> bool:
     """Whether a replicated command may give a field a TTL."""
     name = command[0].upper()
     if name == b"RESTORE":
@@ -48,7 +48,7 @@ def sets_field_ttls(command: Command) -> bool:
     return name == b"HPEXPIREAT" or (name == b"HSETEX" and any(option.upper() == b"PXAT" for option in command[2:]))
 
 
-def holding(command: Command, skew_ms: int) -> Command:
+def with_held_ttl(command: Command, skew_ms: int) -> Command:
     """Rewrite a replicated command so that its TTL is held. Redis 7+ replicates TTLs as millisecond timestamps.
 
     Args:
@@ -56,7 +56,7 @@ def holding(command: Command, skew_ms: int) -> Command:
         skew_ms: how far the target's clock is ahead of the source's.
     """
     name = command[0].upper()
-    if (date_index := field_date_at(command)) is not None and command[date_index].isdigit():
+    if (date_index := field_expiry_index(command)) is not None and command[date_index].isdigit():
         return [*command[:date_index], b"%d" % (int(command[date_index]) + skew_ms), *command[date_index + 1 :]]
     if name == b"PEXPIREAT":
         # Drop any condition such as GT. It was met in the source, or the command would not have been replicated.
@@ -69,4 +69,4 @@ def holding(command: Command, skew_ms: int) -> Command:
         return command
     if not command[index].isdigit():
         return command
-    return [*command[:index], b"%d" % held(int(command[index]) + skew_ms), *command[index + 1 :]]
+    return [*command[:index], b"%d" % held_expiry_ms(int(command[index]) + skew_ms), *command[index + 1 :]]

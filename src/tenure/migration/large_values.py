@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration.connection import ErrorReply
 from tenure.migration.encoder import encode
-from tenure.migration.parts import in_parts
+from tenure.migration.parts import split_into_parts
 from tenure.migration.values import Collection, Stream, field_expiries
 
 if TYPE_CHECKING:
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from tenure.migration.connection import Command
     from tenure.migration.server import Server
 
-ADD = {"list": b"RPUSH", "set": b"SADD", "hash": b"HSET", "zset": b"ZADD"}
+ADD_COMMANDS = {"list": b"RPUSH", "set": b"SADD", "hash": b"HSET", "zset": b"ZADD"}
 HASH_TAG = re.compile(rb"[^{]*\{[^}]+\}")
-SLOTS = 16384
+SLOT_COUNT = 16384
 BUSY_KEY = ErrorReply("BUSYKEY Target key name already exists.")
 
 
@@ -34,7 +34,7 @@ def command_bytes(command: Command) -> int:
     return sum(map(len, command))
 
 
-def oversized(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
+def oversized_argument_error(target: Server, commands: Iterable[Command]) -> ErrorReply | None:
     """Return an error if an argument is so large that the target would disconnect, else None."""
     size, limit = max(max(map(len, command)) for command in commands), target.max_argument_bytes
     return ErrorReply(f"a value of {size} bytes exceeds the target's limit of {limit}") if size > limit else None
@@ -44,14 +44,14 @@ def write_in_parts(
     target: Server, database: int, key: bytes, value: Collection | Stream, expires_ms: int, *, replace: bool
 ) -> ErrorReply | None:
     """Emulate RESTORE. Returns the error reply, or None on success. Safe to retry after an interruption."""
-    temporary = in_same_slot(key) + b":tenure:partial"
+    temporary = same_slot_prefix(key) + b":tenure:partial"
     _, exists = target.run_once(database, [(b"DEL", temporary), (b"EXISTS", key)])
     if exists == 1 and not replace:
         return BUSY_KEY
     commands = stream_commands(temporary, value) if isinstance(value, Stream) else collection_commands(temporary, value)
     error = None
-    for part in in_parts(commands, command_bytes):
-        if error := oversized(target, part) or first_error(target.run_once(database, part)):
+    for part in split_into_parts(commands, command_bytes):
+        if error := oversized_argument_error(target, part) or first_error(target.run_once(database, part)):
             break
     else:
         expire = [(b"PEXPIREAT", temporary, b"%d" % expires_ms)] if expires_ms else []
@@ -62,14 +62,15 @@ def write_in_parts(
     return error
 
 
-def in_same_slot(key: bytes) -> bytes:
+def same_slot_prefix(key: bytes) -> bytes:
     """Return a prefix that contains `key`. Any name with this prefix has the same Redis Cluster slot as `key`."""
     if HASH_TAG.match(key):
         return key
     if key and b"}" not in key:
         return b"{%b}" % key
-    slot = binascii.crc_hqx(key, 0) % SLOTS  # the key is unusable as a hash tag, so find a number with the same slot
-    tag = next(number for number in itertools.count() if binascii.crc_hqx(b"%d" % number, 0) % SLOTS == slot)
+    # The key is unusable as a hash tag, so find a number with the same slot.
+    slot = binascii.crc_hqx(key, 0) % SLOT_COUNT
+    tag = next(number for number in itertools.count() if binascii.crc_hqx(b"%d" % number, 0) % SLOT_COUNT == slot)
     return b"{%d}%b" % (tag, key)
 
 
@@ -85,8 +86,8 @@ def collection_commands(key: bytes, value: Collection) -> Iterator[Command]:
         elements = ((score, member) for member, score in value.pairs())
     else:
         elements = value.pairs() if value.kind == "hash" else zip(value.elements)
-    for part in in_parts(elements, command_bytes):
-        yield [ADD[value.kind], key, *(argument for element in part for argument in element)]
+    for part in split_into_parts(elements, command_bytes):
+        yield [ADD_COMMANDS[value.kind], key, *(argument for element in part for argument in element)]
     for field, date_ms in value.field_expiries.items():
         yield b"HPEXPIREAT", key, b"%d" % date_ms, b"FIELDS", b"1", field
 

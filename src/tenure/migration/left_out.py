@@ -11,21 +11,23 @@ import dataclasses
 from typing import TYPE_CHECKING
 
 from tenure._api.caching.keys import PREFIX as CACHED
-from tenure._api.schedules.records import RECORDS, REQUESTS
-from tenure.migration.values import label
+from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
+from tenure.migration.values import key_label
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from tenure.migration.report import Progress, Report
 
-__all__ = ["SKIP_IT", "LeftOut"]
+__all__ = ["SKIP_DATABASE_HINT", "LeftOut"]
 
-LISTED = 10
-OWN_PREFIXES = (b"tenure:limit:", RECORDS, REQUESTS, CACHED)
-SKIP_IT = "to skip the database, add --skip-database {}"
-ONE_DATABASE = "a store with several groups has only database 0"
-MISPLACED = "it is in a group that does not own its slot, so Redis clients cannot read it: store it under another name"
+MAX_LISTED = 10
+OWN_PREFIXES = (b"tenure:limit:", RECORD_PREFIX, REQUEST_PREFIX, CACHED)
+SKIP_DATABASE_HINT = "to skip the database, add --skip-database {}"
+ONE_DATABASE_MESSAGE = "a store with several groups has only database 0"
+MISPLACED_KEY_MESSAGE = (
+    "it is in a group that does not own its slot, so Redis clients cannot read it: store it under another name"
+)
 
 
 @dataclasses.dataclass(slots=True)
@@ -46,12 +48,12 @@ class LeftOut:
     databases: dict[int, int] = dataclasses.field(default_factory=dict)
     records: set[bytes] = dataclasses.field(default_factory=set)
 
-    def to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
+    def databases_to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
         """Filter a server's key counts down to the databases that must be scanned.
 
         In a multi-group store, only database 0 can be scanned. The other databases hold only `cached` results.
         """
-        self.databases |= {database: count for database, count in counts.items() if self._excludes(database)}
+        self.databases |= {database: count for database, count in counts.items() if self._is_excluded(database)}
         return {
             database: count
             for database, count in counts.items()
@@ -63,28 +65,30 @@ class LeftOut:
 
         `is_misplaced` means that the key was found in a group that does not own its slot.
         """
-        if self._excludes(database):
+        if self._is_excluded(database):
             self.databases.setdefault(database, 0)
             if database not in self.skipped and not key.startswith(CACHED):
-                self.report.refused[label(database, key)] = f"{ONE_DATABASE}; {SKIP_IT.format(database)}"
+                self.report.refused[key_label(database, key)] = (
+                    f"{ONE_DATABASE_MESSAGE}; {SKIP_DATABASE_HINT.format(database)}"
+                )
         elif self.has_groups and key.startswith(OWN_PREFIXES):
             self.records.add(key)
         elif is_misplaced:
-            self.report.refused[label(database, key)] = MISPLACED
+            self.report.refused[key_label(database, key)] = MISPLACED_KEY_MESSAGE
         else:
             return True
         return False
 
-    def _excludes(self, database: int) -> bool:
+    def _is_excluded(self, database: int) -> bool:
         return database in self.skipped or (self.has_groups and database != 0)
 
     def announce(self, progress: Progress) -> None:
         """Print a summary of the skipped databases and records."""
         for database, count in sorted(self.databases.items()):
             size = f" with {count} keys" if count else ""
-            reason = "as requested by --skip-database" if database in self.skipped else f"since {ONE_DATABASE}"
+            reason = "as requested by --skip-database" if database in self.skipped else f"since {ONE_DATABASE_MESSAGE}"
             progress.note(f"left out: database {database}{size}, {reason}")
         if self.records:
-            names = ", ".join(label(0, key) for key in sorted(self.records)[:LISTED])
-            more = f" and {len(self.records) - LISTED} more" if len(self.records) > LISTED else ""
+            names = ", ".join(key_label(0, key) for key in sorted(self.records)[:MAX_LISTED])
+            more = f" and {len(self.records) - MAX_LISTED} more" if len(self.records) > MAX_LISTED else ""
             progress.note(f"left out: tenure's own records, such as rate limit and schedule state: {names}{more}")

@@ -15,7 +15,7 @@ PART_BYTES = 1 << 20
 PART_ELEMENTS = 1000
 
 
-def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def split_into_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
     """Yield lists of bounded length and size. An oversized element gets its own list."""
     part: list[T] = []
     total = 0
@@ -30,11 +30,11 @@ def in_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[lis
         yield part
 
 
-def by_database(addresses: Iterable[Address]) -> Iterator[tuple[int, list[bytes]]]:
+def batches_by_database(addresses: Iterable[Address]) -> Iterator[tuple[int, list[bytes]]]:
     """Yield (database, keys) batches."""
     names = collections.defaultdict(list)
     for database, key in addresses:
         names[database].append(key)
     for database in sorted(names):
-        for part in in_parts(names[database], len):
+        for part in split_into_parts(names[database], len):
             yield database, part

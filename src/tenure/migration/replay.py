@@ -11,15 +11,15 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, NamedTuple
 
-from tenure.migration.connection import ErrorReply, Interrupted, retrying
-from tenure.migration.copying import FATAL, TTL_TOLERANCE_MS
-from tenure.migration.held_ttls import holding, released, sets_field_ttls
-from tenure.migration.large_values import command_bytes, first_error, oversized
-from tenure.migration.parts import by_database
+from tenure.migration.connection import ErrorReply, Interrupted, call_with_retries
+from tenure.migration.copying import FATAL_ERROR_PREFIXES, TTL_TOLERANCE_MS
+from tenure.migration.held_ttls import may_set_field_ttls, real_expiry_ms, with_held_ttl
+from tenure.migration.large_values import command_bytes, first_error, oversized_argument_error
+from tenure.migration.parts import batches_by_database
 from tenure.migration.report import MigrationError
-from tenure.migration.rewrites import for_clients
+from tenure.migration.rewrites import to_client_command
 from tenure.migration.server import NO_TTL
-from tenure.migration.unfinished import CHECKPOINT
+from tenure.migration.unfinished import CHECKPOINT_KEY
 from tenure.migration.values import now_ms
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from tenure.migration.report import Progress
     from tenure.migration.server import Server
 
-NOT_WRITES = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
+NON_WRITE_COMMANDS = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
 DELETIONS = frozenset({b"DEL", b"UNLINK"})  # a source also sends these for each key that expires
 MAX_BATCH_BYTES = 16 << 20  # a single command may exceed this
 MAX_COMMAND_BYTES = 60 << 20  # tenure queues up to 64 MiB per transaction, and disconnects slightly above that
@@ -62,7 +62,7 @@ class Write(NamedTuple):
     reached: Checkpoint
 
 
-def sent_bytes(command: Command) -> int:
+def max_encoded_bytes(command: Command) -> int:
     """Return an upper bound on a command's encoded size."""
     return command_bytes(command) + FRAMING_BYTES * len(command)
 
@@ -77,7 +77,7 @@ class Replay:
         client_writes: the number of writes received, excluding deletions that may have been caused by expiry.
         checks_deletions: whether to read each deleted key's TTL from the target, and count the deletion in
             `client_writes` if the key was not about to expire.
-        fields_expire: whether an HDEL may result from a field expiring.
+        fields_may_expire: whether an HDEL may result from a field expiring.
         pings: the number of PINGs received. Only a primary sends them; a replica relays them.
     """
 
@@ -86,7 +86,7 @@ class Replay:
         self.exact = exact
         self.skipped: dict[str, str] = {}
         self.client_writes = self.pings = 0
-        self.checks_deletions = self.fields_expire = False
+        self.checks_deletions = self.fields_may_expire = False
         self._target = target
         self._progress = progress
         self._has_database = functools.cache(target.has_database)
@@ -119,43 +119,43 @@ class Replay:
                 self._in_transaction = name == b"MULTI"
             elif name == b"PING":
                 self.pings += 1
-            elif name not in NOT_WRITES:
+            elif name not in NON_WRITE_COMMANDS:
                 if name in DELETIONS and len(command) == 2:
                     deleted.add((self._database, command[1]))
-                elif name == b"HDEL" and self.fields_expire:
+                elif name == b"HDEL" and self.fields_may_expire:
                     losing_fields.add((self._database, command[1]))
                 else:
                     self.client_writes += 1
                 if not self._has_database(self._database):
                     self._skip(b"SELECT", f"there is no database {self._database}")
-                elif error := oversized(self._target, [command]):
+                elif error := oversized_argument_error(self._target, [command]):
                     self._skip(name, error)
-                elif sent_bytes(command) > MAX_COMMAND_BYTES:
+                elif max_encoded_bytes(command) > MAX_COMMAND_BYTES:
                     self._skip(name, f"it is larger than {MAX_COMMAND_BYTES >> 20} MiB")
                 else:
-                    self.exact = self.exact and not sets_field_ttls(command)
+                    self.exact = self.exact and not may_set_field_ttls(command)
                     position = Checkpoint(self._replication_id, offset, self._database)
-                    self._writes.append(Write(holding(for_clients(command), self._skew_ms), position))
+                    self._writes.append(Write(with_held_ttl(to_client_command(command), self._skew_ms), position))
             if not self._in_transaction:
                 reached, count = Checkpoint(self._replication_id, offset, self._database), len(self._writes)
         if self.checks_deletions:
-            self.client_writes += self._count_lasting(deleted - losing_fields)
+            self.client_writes += self._count_live_keys(deleted - losing_fields)
         if reached is not None:
             self._store(self._writes[:count], reached)
             del self._writes[:count]
 
-    def _count_lasting(self, addresses: set[Address]) -> int:
+    def _count_live_keys(self, addresses: set[Address]) -> int:
         """Count the keys that exist in the target and are not about to expire."""
         count, soon_ms = 0, self._target.date_ms(now_ms()) + TTL_TOLERANCE_MS
-        for database, keys in by_database(address for address in addresses if self._has_database(address[0])):
+        for database, keys in batches_by_database(address for address in addresses if self._has_database(address[0])):
             dates = self._target.require(database, [(b"PEXPIRETIME", key) for key in keys])
-            count += sum(date == NO_TTL or released(date) > soon_ms for date in dates)
+            count += sum(date == NO_TTL or real_expiry_ms(date) > soon_ms for date in dates)
         return count
 
     def _store(self, writes: list[Write], reached: Checkpoint) -> None:
         """Commit writes in as many transactions as needed. A write that is too large on its own is skipped."""
-        fits = len(writes) < 2 or sum(sent_bytes(write.command) for write in writes) <= MAX_BATCH_BYTES
-        error = retrying(functools.partial(self._commit, self._batch(writes), reached)) if fits else None
+        fits = len(writes) < 2 or sum(max_encoded_bytes(write.command) for write in writes) <= MAX_BATCH_BYTES
+        error = call_with_retries(functools.partial(self._commit, self._batch(writes), reached)) if fits else None
         if fits and error is None:
             self.checkpoint = reached
         elif len(writes) > 1:
@@ -184,34 +184,34 @@ class Replay:
         """
         connection = self._target.connection()
         while True:
-            _, stored = connection.run([(b"WATCH", CHECKPOINT), (b"GET", CHECKPOINT)])
+            _, stored = connection.run([(b"WATCH", CHECKPOINT_KEY), (b"GET", CHECKPOINT_KEY)])
             # An earlier attempt took effect, but its replies were lost, so we cannot tell whether any command failed.
             if stored == reached.encode():
                 connection.run([(b"UNWATCH",)])
                 self.exact = False
                 return None
             if stored != self.checkpoint.encode():
-                raise MigrationError(f"another import or client has changed {CHECKPOINT.decode()} in the target")
+                raise MigrationError(f"another import or client has changed {CHECKPOINT_KEY.decode()} in the target")
             # Delete the checkpoint during the batch, or SWAPDB would move it to another database.
-            before = [(b"MULTI",), (b"DEL", CHECKPOINT)]
-            after = [(b"SELECT", b"0"), (b"SET", CHECKPOINT, reached.encode()), (b"EXEC",)]
+            before = [(b"MULTI",), (b"DEL", CHECKPOINT_KEY)]
+            after = [(b"SELECT", b"0"), (b"SET", CHECKPOINT_KEY, reached.encode()), (b"EXEC",)]
             *queued, results = connection.run([*before, *batch, *after])
             if results is None:
-                raise Interrupted(f"{CHECKPOINT.decode()} keeps changing in the target")
+                raise Interrupted(f"{CHECKPOINT_KEY.decode()} keeps changing in the target")
             if not isinstance(results, ErrorReply):
-                self._accepted(batch, results[1:])
+                self._filter_accepted(batch, results[1:])
                 if error := first_error(results[-1:]):
                     raise MigrationError(f"{self._target.name} is rejecting writes: {error}")
                 return None
             own_error = first_error(queued[: len(before)] + queued[len(before) + len(batch) :])
             error = own_error or first_error(queued) or results
-            if own_error or not batch or error.rpartition("because of: ")[2].startswith(FATAL):
+            if own_error or not batch or error.rpartition("because of: ")[2].startswith(FATAL_ERROR_PREFIXES):
                 raise MigrationError(f"{self._target.name} is rejecting writes: {error}")
             if error is results:
                 return results
-            batch = self._accepted(batch, queued[len(before) :])
+            batch = self._filter_accepted(batch, queued[len(before) :])
 
-    def _accepted(self, batch: list[Command], replies: list[object]) -> list[Command]:
+    def _filter_accepted(self, batch: list[Command], replies: list[object]) -> list[Command]:
         """Return the commands that succeeded, and record the rest as skipped."""
         accepted = []
         for command, reply in zip(batch, replies, strict=False):

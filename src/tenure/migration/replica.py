@@ -14,17 +14,17 @@ import time
 from typing import IO, TYPE_CHECKING
 
 from tenure._wire.resp import encode_command
-from tenure.migration.connection import REPLY_S, TRANSIENT, Connection, Interrupted
+from tenure.migration.connection import REPLY_TIMEOUT_S, TRANSIENT_ERROR_PREFIXES, Connection, Interrupted
 from tenure.migration.report import MigrationError
 
 if TYPE_CHECKING:
     from tenure.migration.report import Progress
 
 CHUNK_BYTES = 1 << 16
-ACKNOWLEDGE_S = 0.1
+ACK_INTERVAL_S = 0.1
 
 
-def no_space(what: str, error: OSError) -> MigrationError:
+def temp_file_error(what: str, error: OSError) -> MigrationError:
     """Return the error for a failed write to a temporary file."""
     return MigrationError(
         f"cannot store {what} in {tempfile.gettempdir()} ({error.strerror}): set TMPDIR to a directory with more space"
@@ -75,7 +75,7 @@ class CommandParser:
         self._offset = offset  # stream offset of the buffer's start
         self._buffer = bytearray()
         self._command: list[bytes] = []
-        self._missing = 0
+        self._missing_arguments = 0
 
     def feed(self, data: bytes) -> list[tuple[list[bytes], int]]:
         """Parse `data`, and return each completed command with its end offset."""
@@ -83,17 +83,17 @@ class CommandParser:
         buffer += data
         while (line_end := buffer.find(b"\r\n", position)) >= 0:
             digits = buffer[position + 1 : line_end]
-            if buffer[position] != ord("$" if self._missing else "*") or not digits.isdigit():
+            if buffer[position] != ord("$" if self._missing_arguments else "*") or not digits.isdigit():
                 raise MigrationError(f"the replication stream is malformed at offset {self._offset + position}")
-            if not self._missing:
-                self._command, self._missing, position = [], int(digits), line_end + 2
+            if not self._missing_arguments:
+                self._command, self._missing_arguments, position = [], int(digits), line_end + 2
                 continue
             end = line_end + 2 + int(digits)
             if end + 2 > len(buffer):
                 break
             self._command.append(bytes(buffer[line_end + 2 : end]))
-            self._missing, position = self._missing - 1, end + 2
-            if not self._missing:
+            self._missing_arguments, position = self._missing_arguments - 1, end + 2
+            if not self._missing_arguments:
                 commands.append((self._command, self._offset + position))
         del buffer[:position]
         self._offset += position
@@ -135,7 +135,7 @@ class Replica:
         self._connection.run([(b"REPLCONF", b"version", b"9.0.0")])  # required for Valkey to send field TTLs
         with self._connection.guarded():
             self._connection.socket.sendall(encode_command((b"PSYNC", *position)))
-        reply = self._line().decode(errors="replace")
+        reply = self._read_line().decode(errors="replace")
         match reply.split():
             case ["+CONTINUE", id]:
                 self.replication_id, self.offset, self.applied_offset = id, offset, offset
@@ -143,7 +143,7 @@ class Replica:
             case ["+FULLRESYNC", id, start] if start.isdecimal():
                 self.replication_id, self.offset = id, int(start)
                 return False
-        if reply[1:].startswith(TRANSIENT):
+        if reply[1:].startswith(TRANSIENT_ERROR_PREFIXES):
             raise Interrupted(f"{self._connection.name}: {reply[1:]}")
         raise MigrationError(
             f"{self._connection.name} rejected the replication request ({reply[1:]}): allow PSYNC and REPLCONF for "
@@ -159,12 +159,12 @@ class Replica:
                 file.flush()
                 stack.pop_all()
         except OSError as error:
-            raise no_space("the source's dump", error) from error
+            raise temp_file_error("the source's dump", error) from error
         return file
 
     def _write_dump(self, file: IO[bytes], progress: Progress) -> None:
         """Copy the dump to `file`. A header line gives either the dump's size or its end marker."""
-        header = self._line()
+        header = self._read_line()
         if header.startswith(b"$EOF:"):
             progress.begin("receiving the dump")
             mark, tail = header[5:], b""
@@ -203,7 +203,7 @@ class Replica:
             return data
         raise ConnectionError("the server closed the replication link")
 
-    def _line(self) -> bytes:
+    def _read_line(self) -> bytes:
         """Read a line, skipping the bare newlines that a server sends while preparing its dump."""
         line = b""
         while not line.endswith(b"\r\n") and len(line) < CHUNK_BYTES:
@@ -212,18 +212,18 @@ class Replica:
 
     def _receive_writes(self) -> None:
         socket = self._connection.socket
-        socket.settimeout(ACKNOWLEDGE_S)
+        socket.settimeout(ACK_INTERVAL_S)
         heard_at, acknowledged_at = time.monotonic(), 0.0
         try:
             while not self._closing.is_set():
                 with self._connection.guarded():
-                    if time.monotonic() - acknowledged_at >= ACKNOWLEDGE_S:
+                    if time.monotonic() - acknowledged_at >= ACK_INTERVAL_S:
                         socket.sendall(encode_command((b"REPLCONF", b"ACK", b"%d" % self.applied_offset)))
                         acknowledged_at = time.monotonic()
                     try:
                         data = self._receive_unguarded(16 * CHUNK_BYTES)
                     except TimeoutError:
-                        if time.monotonic() - heard_at > REPLY_S:  # even an idle server pings its replicas
+                        if time.monotonic() - heard_at > REPLY_TIMEOUT_S:  # even an idle server pings its replicas
                             raise
                         continue
                 heard_at = time.monotonic()
@@ -232,4 +232,4 @@ class Replica:
         except Interrupted as error:
             self._spool.fail(error)
         except OSError as error:
-            self._spool.fail(no_space("the source's writes", error))
+            self._spool.fail(temp_file_error("the source's writes", error))

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from tenure.migration.connection import Command
 
-STRATEGIES = (b"MAXLEN", b"MINID")
+TRIM_STRATEGIES = (b"MAXLEN", b"MINID")
 
 
-def for_clients(command: Command) -> Command:
+def to_client_command(command: Command) -> Command:
     """Convert a replicated command to an equivalent that servers accept from clients."""
     return without_limit(command) if command[0].upper() in (b"XADD", b"XTRIM") else command
 
@@ -30,7 +30,7 @@ def without_limit(command: Command) -> Command:
         option = command[index].upper()
         if option == b"LIMIT":
             command = [*command[:index], *command[index + 2 :]]
-        elif option in STRATEGIES:
+        elif option in TRIM_STRATEGIES:
             index += 3 if command[index + 1] in (b"=", b"~") else 2
         elif option == b"NOMKSTREAM":
             index += 1

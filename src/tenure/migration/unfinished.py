@@ -16,11 +16,13 @@ if TYPE_CHECKING:
 
 __all__: list[str] = []
 
-CHECKPOINT = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
+CHECKPOINT_KEY = b"tenure:import:checkpoint"  # in database 0 of a target that follows another server
 # Stored in place of a checkpoint during a bulk copy, when the data does not correspond to any replication offset.
 COPYING = b"copying"
-UNFINISHED = "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
-FINISH_IT = "switch over (if `tenure import --follow` has exited, run it again first)"
+UNFINISHED_IMPORT_MESSAGE = (
+    "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
+)
+FINISH_IMPORT_HINT = "switch over (if `tenure import --follow` has exited, run it again first)"
 
 
 def has_unfinished_import(engine: object) -> bool:
@@ -31,4 +33,4 @@ def has_unfinished_import(engine: object) -> bool:
 
 def is_unfinished(view: View) -> bool:
     """Whether `view` contains the checkpoint."""
-    return Snapshot(view).count(CHECKPOINT, CHECKPOINT + b"\0") > 0
+    return Snapshot(view).count(CHECKPOINT_KEY, CHECKPOINT_KEY + b"\0") > 0

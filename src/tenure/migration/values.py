@@ -108,7 +108,7 @@ def now_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-def label(database: int, key: bytes) -> str:
+def key_label(database: int, key: bytes) -> str:
     """Describe a key for messages."""
     return f"{key!r} in database {database}" if database else repr(key)
 
@@ -127,7 +127,7 @@ def field_expiries(value: Value) -> dict[bytes, int]:
     return value.field_expiries if isinstance(value, Collection) else {}
 
 
-def with_field_dates(value: Value, convert: Callable[[int], int]) -> Value:
+def with_field_expiries(value: Value, convert: Callable[[int], int]) -> Value:
     """Return the value with `convert` applied to its field expiries."""
     if not isinstance(value, Collection) or not value.field_expiries:
         return value
@@ -137,10 +137,10 @@ def with_field_dates(value: Value, convert: Callable[[int], int]) -> Value:
 
 def same_value(one: Value, other: Value) -> bool:
     """Whether two values hold the same data."""
-    return not isinstance(one, Unsupported) and (one == other or contents(one) == contents(other))
+    return not isinstance(one, Unsupported) and (one == other or normalize_value(one) == normalize_value(other))
 
 
-def contents(value: Value) -> object:
+def normalize_value(value: Value) -> object:
     """Normalize a value, dropping what can differ even between replicas: encodings, caches and delivery statistics."""
     match value:
         case Collection(kind="set"):

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure.migration.connection import ErrorReply, Interrupted
-from tenure.migration.replay import NOT_WRITES
+from tenure.migration.replay import NON_WRITE_COMMANDS
 
 if TYPE_CHECKING:
     from tenure.migration.connection import Command
     from tenure.migration.server import Server
 
-WITHOUT_KEYS = (*NOT_WRITES, b"PING", b"SELECT", b"MULTI", b"EXEC", b"FUNCTION", b"SCRIPT")
+KEYLESS_COMMANDS = (*NON_WRITE_COMMANDS, b"PING", b"SELECT", b"MULTI", b"EXEC", b"FUNCTION", b"SCRIPT")
 ALL_ARGUMENTS = slice(1, None)
 MAX_NAME_BYTES = 1 << 16  # a longer argument is presumably a value, and too large to track as a key
 
@@ -22,20 +22,20 @@ class WrittenKeys:
     def __init__(self, *servers: Server) -> None:
         """Each command is looked up on the first of `servers` that knows it."""
         self._servers = servers
-        self._positions: dict[bytes, slice | None] = dict.fromkeys(WITHOUT_KEYS, slice(0))
+        self._positions: dict[bytes, slice | None] = dict.fromkeys(KEYLESS_COMMANDS, slice(0))
         self._positions[b"XGROUP"] = slice(2, 3)  # only its subcommands declare keys
 
     def of(self, command: Command) -> Command | None:
         """Return the command's keys, or None if the command can change arbitrary keys."""
         name = command[0].upper()
         if name not in self._positions:
-            self._positions[name] = self._look_up(name)
+            self._positions[name] = self._look_up_key_positions(name)
         positions = self._positions[name]
         if positions is None or (positions is ALL_ARGUMENTS and max(map(len, command)) > MAX_NAME_BYTES):
             return None
         return command[positions]
 
-    def _look_up(self, name: bytes) -> slice | None:
+    def _look_up_key_positions(self, name: bytes) -> slice | None:
         for server in self._servers:
             try:
                 (reply,) = server.run_once(0, [(b"COMMAND", b"INFO", name)])

@@ -5,12 +5,12 @@ from __future__ import annotations
 from tenure._process.fork_gate import get_logger
 from tenure.engine.protocol import Notice
 
-__all__ = ["Agreement"]
+__all__ = ["MismatchTracker"]
 
 logger = get_logger("tenure.replicated")
 
 
-class Agreement:
+class MismatchTracker:
     """Records result mismatches found by the apply thread. Any thread may read `notices`.
 
     Attributes:

@@ -15,10 +15,10 @@ from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.waiting import Notifier
 from tenure.config import refuse
-from tenure.engine._membership.status import named
+from tenure.engine._membership.status import format_members
 from tenure.errors import Closed, CommandUnavailable, OutcomeUnknown, Overloaded, TenureError, Timeout
 from tenure.replicated._commands import declared_by, mismatch, name_in
-from tenure.replicated._machine import KNOWS_RAISES, CallForm
+from tenure.replicated._machine import RAISES_FEATURE, CallEncoder
 
 if TYPE_CHECKING:
     from tenure.engine.native import NativeEngine
@@ -30,7 +30,7 @@ logger = get_logger("tenure.replicated")
 
 Shape: TypeAlias = tuple[Any, ...]  # the method, the number of positional arguments, and each keyword
 
-PAUSE_S = 0.02
+POLL_INTERVAL_S = 0.02
 PEERS_WAIT_S = 2.0  # how long to wait for peers that are starting at the same time
 MAX_SHAPES = 4096
 
@@ -48,7 +48,7 @@ class Announcements:
         self._ended = Notifier()
         self._error: TenureError | None = None
         # Caches the results of `check`. Valid until the machine's `last_announced` changes.
-        self._allowed: tuple[object, dict[Shape, CallForm]] = (None, {})
+        self._check_cache: tuple[object, dict[Shape, CallEncoder]] = (None, {})
         self.is_ready = False
         threading.Thread(target=self._run, name="tenure-announce", daemon=True).start()
 
@@ -57,7 +57,7 @@ class Announcements:
     def _run(self) -> None:
         try:
             while not self._announce():
-                time.sleep(PAUSE_S)
+                time.sleep(POLL_INTERVAL_S)
             self._wait_for_peers()
             self.is_ready = True
         except TenureError as error:
@@ -86,7 +86,7 @@ class Announcements:
             while monotonic_s() < until and any(
                 peer.connected and peer.id not in self._machine.announced for peer in self._engine.peers()
             ):
-                time.sleep(PAUSE_S / 4)
+                time.sleep(POLL_INTERVAL_S / 4)
 
     def wait(self, limit_s: float) -> None:
         """Wait up to `limit_s` for `is_ready` to become true."""
@@ -115,9 +115,9 @@ class Announcements:
 
     # ------------------------------------------------------------------------------------------------------- calls
 
-    def allowed(self, shape: Shape) -> CallForm | None:
+    def allowed(self, shape: Shape) -> CallEncoder | None:
         """Return the cached result of `check` for this call shape, or None. A new announcement clears the cache."""
-        announced, forms = self._allowed
+        announced, forms = self._check_cache
         try:
             return forms.get(shape) if announced is self._machine.last_announced else None
         except TypeError:  # the caller passed something unhashable instead of a method
@@ -142,21 +142,21 @@ class Announcements:
         """Return all acknowledged announcements. Pass this method to `Coordinator.read`."""
         return self._machine.last_announced
 
-    def check(self, name: str, shape: Shape, announced: Announced) -> CallForm:
+    def check(self, name: str, shape: Shape, announced: Announced) -> CallEncoder:
         """Raise `CommandUnavailable` unless every member supports the call. `announced` comes from `current`."""
-        if ids := self._members_among(lacking(announced, name, shape)):
+        if ids := self._members_among(members_lacking_command(announced, name, shape)):
             raise CommandUnavailable(
-                f"the command {name} is missing on {named(ids)}, or takes different arguments there: deploy the same "
-                "version of your code there, or remove any member that is permanently gone",
+                f"the command {name} is missing on {format_members(ids)}, or takes different arguments there: "
+                "deploy the same version of your code there, or remove any member that is permanently gone",
                 members=ids,
             )
         declared = declared_by(type(self._machine.owner), name)
-        if declared and self._members_among(tuple(id for id in announced if KNOWS_RAISES not in announced[id])):
-            return CallForm(name)  # do not cache this, since it would go stale if the outdated members were removed
-        allowed = self._allowed
+        if declared and self._members_among(tuple(id for id in announced if RAISES_FEATURE not in announced[id])):
+            return CallEncoder(name)  # do not cache this, since it would go stale if the outdated members were removed
+        allowed = self._check_cache
         if allowed[0] is not announced or len(allowed[1]) >= MAX_SHAPES:
-            allowed = self._allowed = (announced, {})
-        form = allowed[1][shape] = CallForm(name, declared)
+            allowed = self._check_cache = (announced, {})
+        form = allowed[1][shape] = CallEncoder(name, declared)
         return form
 
     def _members_among(self, ids: tuple[int, ...]) -> tuple[int, ...]:
@@ -166,7 +166,7 @@ class Announcements:
         return tuple(id for id in ids if membership.member(id) is not None)
 
 
-def lacking(announced: Announced, name: str, shape: Shape) -> tuple[int, ...]:
+def members_lacking_command(announced: Announced, name: str, shape: Shape) -> tuple[int, ...]:
     """Return the ids of the members whose class does not accept a call."""
     _, positional, *keywords = shape
     return tuple(

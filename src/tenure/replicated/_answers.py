@@ -16,8 +16,8 @@ import pickle
 from collections import OrderedDict
 from typing import TYPE_CHECKING
 
-from tenure.replicated._appendix import PROTOCOL
-from tenure.replicated._checks import check_of, contradicts, differs
+from tenure.replicated._appendix import PICKLE_PROTOCOL
+from tenure.replicated._checks import answer_checksum, has_answer_mismatch, is_checksum_mismatch
 from tenure.replicated._outcomes import FORGOTTEN
 
 if TYPE_CHECKING:
@@ -27,8 +27,8 @@ __all__ = ["FORGOTTEN", "AnswerTable"]
 
 # MAX_SLOTS affects which requests are rejected as too old, so it must be the same in every version of tenure.
 MAX_SLOTS = 65_536
-SMALL_BYTES = 256
-MAX_LARGE_BYTES = 32 << 20  # limits the total size of all answers larger than `SMALL_BYTES`
+SMALL_ANSWER_BYTES = 256
+MAX_LARGE_BYTES = 32 << 20  # limits the total size of all answers larger than `SMALL_ANSWER_BYTES`
 
 
 class AnswerTable:
@@ -41,15 +41,15 @@ class AnswerTable:
         self._slots: OrderedDict[int, tuple[int, int, bytes, str | None]] = OrderedDict()
         self._large: OrderedDict[int, int] = OrderedDict()  # the size of each large answer, by slot
         self._large_bytes = 0
-        self._horizon = 0
+        self._evicted_up_to_index = 0
 
     def find(self, slot: int, number: int, after_index: int) -> bytes | None:
         """Return the answer for a duplicate or outdated request, or None if the request is new."""
         last = self._slots.get(slot)
         if last is None:
-            return FORGOTTEN if after_index < self._horizon else None
+            return FORGOTTEN if after_index < self._evicted_up_to_index else None
         if number > last[0]:
-            if contradicts(number, last[0], last[2]):
+            if has_answer_mismatch(number, last[0], last[2]):
                 self._report(last[1], last[3])
             return None
         return last[2] if number == last[0] else FORGOTTEN
@@ -57,7 +57,12 @@ class AnswerTable:
     def compare(self, slot: int, other: AnswerTable) -> None:
         """Report a mismatch if `other` has a different answer to the slot's last request."""
         own, theirs = self._slots.get(slot), other._slots.get(slot)
-        if own is not None and theirs is not None and own[0] == theirs[0] and differs(check_of(theirs[2]), own[2]):
+        if (
+            own is not None
+            and theirs is not None
+            and own[0] == theirs[0]
+            and is_checksum_mismatch(answer_checksum(theirs[2]), own[2])
+        ):
             self._report(own[1], own[3])
 
     def add(self, slot: int, number: int, index: int, answer: bytes, name: str | None = None) -> None:
@@ -67,10 +72,10 @@ class AnswerTable:
         slots.move_to_end(slot)
         if self._large:
             self._large_bytes -= self._large.pop(slot, 0)
-        if len(answer) > SMALL_BYTES:
+        if len(answer) > SMALL_ANSWER_BYTES:
             self._add_large(slot, len(answer))
         if len(slots) > MAX_SLOTS:
-            oldest, (_, self._horizon, _, _) = slots.popitem(last=False)
+            oldest, (_, self._evicted_up_to_index, _, _) = slots.popitem(last=False)
             self._large_bytes -= self._large.pop(oldest, 0)
 
     def _add_large(self, slot: int, size_bytes: int) -> None:
@@ -83,11 +88,13 @@ class AnswerTable:
 
     def dump(self) -> bytes:
         """Serialise the table."""
-        return pickle.dumps((self._horizon, [(slot, last[:3]) for slot, last in self._slots.items()]), PROTOCOL)
+        return pickle.dumps(
+            (self._evicted_up_to_index, [(slot, last[:3]) for slot, last in self._slots.items()]), PICKLE_PROTOCOL
+        )
 
     def load(self, data: bytes) -> None:
         """Replace the table with the result of `dump`."""
-        self._horizon, slots = pickle.loads(data)
+        self._evicted_up_to_index, slots = pickle.loads(data)
         self._slots = OrderedDict((slot, (number, index, answer, None)) for slot, (number, index, answer) in slots)
-        self._large = OrderedDict((slot, len(last[2])) for slot, last in slots if len(last[2]) > SMALL_BYTES)
+        self._large = OrderedDict((slot, len(last[2])) for slot, last in slots if len(last[2]) > SMALL_ANSWER_BYTES)
         self._large_bytes = sum(self._large.values())

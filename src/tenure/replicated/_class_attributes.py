@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
-from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALARS, counter_of, is_special
+from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALAR_TYPES, counter_of, is_special
 from tenure.replicated._counters import FieldCounter, field_counters
-from tenure.replicated._lengths import CONTAINERS, LENGTHS
+from tenure.replicated._lengths import BUILTIN_LEN_METHODS, CONTAINERS
 from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
 from tenure.replicated._pickling import Writer
@@ -31,7 +31,7 @@ from tenure.replicated._pickling import Writer
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from tenure.engine._runtime.fingerprint import Reach
+    from tenure.engine._runtime.fingerprint import ReachableCode
 
 __all__ = ["ClassAttributes", "Stored"]
 
@@ -43,14 +43,14 @@ Key: TypeAlias = tuple[Any, str]  # (class, module or `FieldCounter`; attribute 
 Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
-FRAMES_AT_CLOSE = 16  # on close, skip comparing attributes larger than this many 64 KiB pickle frames
-SLOW_S = 0.01  # comparing an attribute counts as slow if it takes this much CPU time
-SHARED = "several members in this process share the class"
+MAX_FRAMES_AT_CLOSE = 16  # on close, skip comparing attributes larger than this many 64 KiB pickle frames
+SLOW_COMPARISON_S = 0.01  # comparing an attribute counts as slow if it takes this much CPU time
+SHARED_CLASS_REASON = "several members in this process share the class"
 
-open_ones = PerProcess(weakref.WeakSet["ClassAttributes"])
+open_instances = PerProcess(weakref.WeakSet["ClassAttributes"])
 opening = PerProcess(threading.RLock)
 # Class attributes changed by members that have since closed, each as (final value, initial sample).
-left_behind: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] = weakref.WeakKeyDictionary()
+changes_left_by_closed: weakref.WeakKeyDictionary[type, dict[str, tuple[object, Sample]]] = weakref.WeakKeyDictionary()
 
 
 class Sample(NamedTuple):
@@ -71,11 +71,11 @@ class TooLarge(BaseException):
     """Aborts a comparison. Not an `Exception`, so that it is not mistaken for a pickling error."""
 
 
-def limit_of_frames() -> Callable[[], None]:
+def make_frame_limiter() -> Callable[[], None]:
     frames = itertools.count()
 
     def check() -> None:
-        if next(frames) >= FRAMES_AT_CLOSE:
+        if next(frames) >= MAX_FRAMES_AT_CLOSE:
             raise TooLarge
 
     return check
@@ -85,54 +85,54 @@ def is_data(name: str, value: object) -> bool:
     return not is_special(name) and not hasattr(type(value), "__get__") and not issubclass(type(value), type)
 
 
-def outline_of(value: Any) -> object:
+def summarize_value(value: Any) -> object:
     """Summarise a value cheaply to detect changes. For a small dict or list, summarise each item."""
-    outline = flat_outline_of(value)
+    outline = summarize_shallow(value)
     if isinstance(outline, int) and outline <= MAX_ITEMS and isinstance(value, dict | list):
         items = list(dict.values(value)) if isinstance(value, dict) else list.copy(value)
-        return [flat_outline_of(item) for item in items]
+        return [summarize_shallow(item) for item in items]
     return outline
 
 
-def flat_outline_of(value: Any) -> object:
+def summarize_shallow(value: Any) -> object:
     if type(value) in (str, bytes):  # hashed, since a cache may hold large strings
         return hex(hash(value))
     if (counter := counter_of(value)) is not None:
         return repr(counter)
-    if type(value) in SCALARS:
+    if type(value) in SCALAR_TYPES:
         return hex(value) if type(value) is int else repr(value)
-    return len(value) if issubclass(type(value), CONTAINERS) and type(value).__len__ in LENGTHS else None
+    return len(value) if issubclass(type(value), CONTAINERS) and type(value).__len__ in BUILTIN_LEN_METHODS else None
 
 
 class ClassAttributes:
     """Tracks the class attributes that one member uses. Not thread-safe."""
 
-    def __init__(self, owner: object, reach: Reach, member_id: int) -> None:
+    def __init__(self, owner: object, reach: ReachableCode, member_id: int) -> None:
         """Undo changes made by members that ran earlier in this process, then record the initial values."""
         self._owner = owner
-        self._assigned = None if reach.assigns_by_text else set(reach.assigned)  # None if any name may be assigned
+        self._assigned = None if reach.uses_setattr else set(reach.assigned)  # None if any name may be assigned
         self._member_id = member_id
         self._own = [cls for cls in type(owner).__mro__ if cls in reach.classes]
-        self._others = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
+        self._other_classes = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
         self._local = {cls: local_names(cls, type(owner)) for cls in (*reach.classes, type(owner))}
         self._globals: list[Key] = [*reach.counters, *reach.containers]
         known = [vars(holder).get(name) for holder, name in self._keys()]
-        self._globals += [(counter, "counter") for counter in field_counters(self._others, type(owner), known)]
+        self._globals += [(counter, "counter") for counter in field_counters(self._other_classes, type(owner), known)]
         self._maybe_caches = reach.containers
         self._sentinels = sorted(reach.sentinels)
         self._has_copied_sentinel = False
         self._shared: set[type] = set()
         self._reported: set[Key] = set()
-        self._named_as_state: set[Key] = set()
-        self._named_as_slow: set[Key] = set()
+        self._warned_as_state: set[Key] = set()
+        self._warned_as_slow: set[Key] = set()
         self._were_slow: set[Key] = set()  # attributes whose last comparison was slow
         with opening.get():
-            for other in open_ones.get():
+            for other in open_instances.get():
                 self._shared |= (common := set(self._own).intersection(other._own))
                 other._shared |= common
-            open_ones.get().add(self)
+            open_instances.get().add(self)
             for cls in set(self._own) - self._shared:
-                for name, (left, initial) in left_behind.pop(cls, {}).items():
+                for name, (left, initial) in changes_left_by_closed.pop(cls, {}).items():
                     if vars(cls).get(name, MISSING) is left and name not in self._local[cls]:
                         self._reset((cls, name), initial)
             self._initial = {key: self._sample(key) for key in self._keys()}
@@ -158,7 +158,7 @@ class ClassAttributes:
                 )
 
     def _keys(self) -> list[Key]:
-        classes = (*self._own, *self._others)
+        classes = (*self._own, *self._other_classes)
         keys = [(cls, name) for cls in classes for name, value in dict(vars(cls)).items() if is_data(name, value)]
         return [*(key for key in keys if key[1] not in self._local[key[0]]), *self._globals]
 
@@ -167,30 +167,30 @@ class ClassAttributes:
         if value is MISSING:
             return ABSENT
         if key[0] not in self._own:
-            return Sample(value, None, outline_of(value))
+            return Sample(value, None, summarize_value(value))
         began_s = time.thread_time()
         try:
             data = Writer(self._owner, between_frames).dumps(value)
         except Exception:  # noqa: BLE001 - for example, a lock or a connection
             data = None
-        self._note_cost(key, time.thread_time() - began_s)
-        return Sample(value, data, outline_of(value) if data is None else None)
+        self._warn_if_slow(key, time.thread_time() - began_s)
+        return Sample(value, data, summarize_value(value) if data is None else None)
 
-    def _note_cost(self, key: Key, spent_s: float) -> None:
+    def _warn_if_slow(self, key: Key, spent_s: float) -> None:
         """Warn if comparing an attribute is slow twice in a row. One slow comparison may just be garbage collection."""
-        if spent_s < SLOW_S:
+        if spent_s < SLOW_COMPARISON_S:
             self._were_slow.discard(key)
         elif key not in self._were_slow:
             self._were_slow.add(key)
-        elif key not in self._named_as_slow:
-            self._named_as_slow.add(key)
+        elif key not in self._warned_as_slow:
+            self._warned_as_slow.add(key)
             self._advise_local(
                 key, f"takes {spent_s * 1000:.0f} ms to compare, which slows down every snapshot and rollback"
             )
 
-    def _note_state(self, key: Key) -> None:
-        if key not in self._named_as_state:
-            self._named_as_state.add(key)
+    def _warn_now_replicated(self, key: Key) -> None:
+        if key not in self._warned_as_state:
+            self._warned_as_state.add(key)
             what = (
                 "is now part of the replicated state: rollbacks and restarts restore its value, and deploying new "
                 "code no longer changes it"
@@ -212,7 +212,7 @@ class ClassAttributes:
     def _all_keys(self) -> list[Key]:
         return list(dict.fromkeys((*self._initial, *self._keys())))
 
-    def _change(self, key: Key, between_frames: Callable[[], None] | None) -> Sample | None:
+    def _sample_if_changed(self, key: Key, between_frames: Callable[[], None] | None) -> Sample | None:
         """Return a sample of the attribute if it has changed, otherwise None."""
         initial, now = self._initial.get(key, ABSENT), self._sample(key, between_frames)
         if now.value is not initial.value and self._assigned is not None and key[1] not in self._assigned:
@@ -221,7 +221,7 @@ class ClassAttributes:
         return None if (now.data, now.outline) == (initial.data, initial.outline) else now
 
     def _replicable_changes(self, between_frames: Callable[[], None] | None = None) -> list[tuple[Key, Sample]]:
-        changes = [(key, self._change(key, between_frames)) for key in self._all_keys()]
+        changes = [(key, self._sample_if_changed(key, between_frames)) for key in self._all_keys()]
         return [(key, now) for key, now in changes if now is not None and self._is_replicable(key, now)]
 
     def _is_replicable(self, key: Key, now: Sample) -> bool:
@@ -229,11 +229,11 @@ class ClassAttributes:
         if key[0] not in self._own:
             self._report(key, f"only {type(self._owner).__name__} and its bases are replicated")
         elif key[0] in self._shared:
-            self._report(key, SHARED)
+            self._report(key, SHARED_CLASS_REASON)
         elif now.data is None or self._initial.get(key, ABSENT).data is None:
             self._report(key, "it cannot be pickled")
         else:
-            self._note_state(key)
+            self._warn_now_replicated(key)
             return True
         return False
 
@@ -280,9 +280,9 @@ class ClassAttributes:
                 continue
             key = (self._class_of(class_name, name), name)
             if key[0] in self._shared:
-                self._report(key, SHARED)
+                self._report(key, SHARED_CLASS_REASON)
                 continue
-            self._note_state(key)
+            self._warn_now_replicated(key)
             if self._assigned is not None:
                 self._assigned.add(name)
             if values:
@@ -306,16 +306,16 @@ class ClassAttributes:
     def close(self) -> None:
         """Record the changed attributes, so that the next member opened in this process can reset them."""
         with opening.get():
-            open_ones.get().discard(self)
+            open_instances.get().discard(self)
             for key in self._all_keys():
                 try:
-                    if (now := self._change(key, limit_of_frames())) is None:
+                    if (now := self._sample_if_changed(key, make_frame_limiter())) is None:
                         continue
                     self._is_replicable(key, now)
                 except TooLarge:  # assume that the attribute changed
                     pass
                 cls, name = key
                 if cls in self._own:
-                    left = left_behind.setdefault(cls, {})
+                    left = changes_left_by_closed.setdefault(cls, {})
                     initial = left[name][1] if name in left else self._initial.get(key, ABSENT)
                     left[name] = (vars(cls).get(name, MISSING), initial)

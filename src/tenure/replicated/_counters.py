@@ -10,7 +10,7 @@ import functools
 import types
 from typing import TYPE_CHECKING, Any
 
-from tenure.engine._runtime.fingerprint import counter_of, is_users
+from tenure.engine._runtime.fingerprint import counter_of, is_user_module
 from tenure.replicated._fields import fields_of
 
 if TYPE_CHECKING:
@@ -37,26 +37,26 @@ def field_counters(classes: Iterable[type], root: type, known: Iterable[object])
         with contextlib.suppress(Exception):  # failing to inspect a class must not prevent startup
             fields = fields_of(cls)
         for field in fields or ():
-            for counter in counters_behind(field.factory, root):
+            for counter in find_counters(field.factory, root):
                 if id(counter) not in seen:
                     seen.add(id(counter))
                     counters.append(FieldCounter(f"{cls.__qualname__}.{field.name}", counter))
     return counters
 
 
-def counters_behind(value: Any, root: type, depth: int = 0) -> Iterator[object]:
+def find_counters(value: Any, root: type, depth: int = 0) -> Iterator[object]:
     """Yield the counters that a default factory uses. Never calls the factory, since that would advance a counter."""
     if (counter := counter_of(value)) is not None:
         yield counter
     elif depth < MAX_DEPTH:
-        for part in parts_of(value, root):
-            yield from counters_behind(part, root, depth + 1)
+        for part in referenced_values(value, root):
+            yield from find_counters(part, root, depth + 1)
 
 
-def parts_of(value: Any, root: type) -> Iterator[object]:
+def referenced_values(value: Any, root: type) -> Iterator[object]:
     if type(value) is functools.partial:
         yield from (value.func, *value.args, *value.keywords.values())
-    elif type(value) is types.FunctionType and is_users(value.__globals__.get("__name__"), root):
+    elif type(value) is types.FunctionType and is_user_module(value.__globals__.get("__name__"), root):
         yield from (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
         yield from (value.__globals__.get(name) for name in value.__code__.co_names)
         for cell in value.__closure__ or ():

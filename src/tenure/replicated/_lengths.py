@@ -15,16 +15,16 @@ from tenure._process.fork_gate import get_logger
 if TYPE_CHECKING:
     from collections.abc import Sized
 
-__all__ = ["CONTAINERS", "LENGTHS", "Lengths"]
+__all__ = ["BUILTIN_LEN_METHODS", "CONTAINERS", "LengthTracker"]
 
 logger = get_logger("tenure.replicated")
 
 CONTAINERS = (dict, list, set, collections.deque, bytearray)
-LENGTHS = frozenset(cls.__len__ for cls in CONTAINERS)  # an overridden `__len__` might be slow or raise
+BUILTIN_LEN_METHODS = frozenset(cls.__len__ for cls in CONTAINERS)  # an overridden `__len__` might be slow or raise
 MAX_ATTRIBUTES = 64  # keeps the check cheap, since it runs for every batch
 
 
-class Lengths:
+class LengthTracker:
     """Tracks the lengths of an object's container attributes. Used only by the apply thread."""
 
     def __init__(self, owner: object) -> None:
@@ -38,7 +38,9 @@ class Lengths:
         if not self._has_reported:
             values = itertools.islice(vars(self._owner).values(), MAX_ATTRIBUTES)
             self._containers = [
-                value for value in values if issubclass(type(value), CONTAINERS) and type(value).__len__ in LENGTHS
+                value
+                for value in values
+                if issubclass(type(value), CONTAINERS) and type(value).__len__ in BUILTIN_LEN_METHODS
             ]
             self._lengths = list(map(len, self._containers))
 

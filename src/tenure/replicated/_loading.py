@@ -12,9 +12,9 @@ import pickle
 import sys
 from typing import TYPE_CHECKING, Any
 
-from tenure.replicated._appendix import ALL_LAYOUTS, FIELDS, MARK, TAIL_BYTES, loaded
+from tenure.replicated._appendix import ALL_LAYOUTS_KEY, END_MARKER, FIELDS_KEY, TRAILER_BYTES, unpickle_appendix
 from tenure.replicated._fields import layout_of
-from tenure.replicated._unpickling import LARGE_BYTES, NAMES_A_CLASS, Reader
+from tenure.replicated._unpickling import LARGE_PICKLE_BYTES, STACK_GLOBAL_OPCODE, Reader
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,17 +42,17 @@ def loads(data: bytes, owner: object = None, waits_for_imports: Callable[[], boo
     While `waits_for_imports()` is true, a class is used only after its module has finished importing.
     """
     try:
-        if len(data) < LARGE_BYTES:
-            if NAMES_A_CLASS not in data:
+        if len(data) < LARGE_PICKLE_BYTES:
+            if STACK_GLOBAL_OPCODE not in data:
                 return pickle.loads(data)
-            if owner is None and data[-1] == MARK[0]:
-                metadata = loaded(data[-TAIL_BYTES - int.from_bytes(data[-TAIL_BYTES:-1], "little") :])
-                for (module_name, name), stored in metadata[FIELDS].items() if FIELDS in metadata else ():
+            if owner is None and data[-1] == END_MARKER[0]:
+                metadata = unpickle_appendix(data[-TRAILER_BYTES - int.from_bytes(data[-TRAILER_BYTES:-1], "little") :])
+                for (module_name, name), stored in metadata[FIELDS_KEY].items() if FIELDS_KEY in metadata else ():
                     cls = getattr(sys.modules.get(module_name), name, None)
                     if not isinstance(cls, type) or layout_of(cls) != stored:
                         break
                 else:
-                    if ALL_LAYOUTS in metadata:
+                    if ALL_LAYOUTS_KEY in metadata:
                         return pickle.loads(data)
     except NotImported:
         pass

@@ -15,20 +15,23 @@ import types
 from typing import TYPE_CHECKING, Any
 
 from tenure._process.fork_gate import get_logger
-from tenure.engine._runtime.fingerprint import is_users
+from tenure.engine._runtime.fingerprint import is_user_module
 from tenure.replicated._loading import loads
 from tenure.replicated._unpickling import Reader
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-__all__ = ["Trial"]
+__all__ = ["SnapshotLoadTester"]
 
 logger = get_logger("tenure.replicated")
 
 
-class Trial:
-    """Test-loads snapshots. The apply thread calls `check_of`; the checks may run on any thread, one at a time."""
+class SnapshotLoadTester:
+    """Test-loads snapshots.
+
+    The apply thread calls `build_load_check`; the checks may run on any thread, one at a time.
+    """
 
     def __init__(self, root: type, initial_values: bytes, initial_classes: list[type]) -> None:
         """`initial_values` is the pickled attribute dictionary of a new `root` instance."""
@@ -38,7 +41,7 @@ class Trial:
         self._stand_in: object = None
         self._has_reported = False
 
-    def check_of(self, data: bytes, classes: list[type]) -> Callable[[], None]:
+    def build_load_check(self, data: bytes, classes: list[type]) -> Callable[[], None]:
         """Return a function that raises if `data` would fail to unpickle. `classes` lists the classes in `data`."""
         for cls in (*classes, *self._initial_classes):
             if (why := why_unsafe_to_copy(cls, self._root)) is not None:
@@ -62,7 +65,7 @@ class Trial:
     def load(self, data: bytes) -> None:
         """Unpickle a state to check that it loads, then discard it."""
         if self._stand_in is None:
-            self._stand_in = new_stand_in(self._root)
+            self._stand_in = new_empty_instance(self._root)
         try:
             with contextlib.suppress(Exception):  # mimic startup, where `__init__` has already run
                 vars(self._stand_in).update(loads(self._initial_values, self._stand_in))
@@ -71,7 +74,7 @@ class Trial:
             vars(self._stand_in).clear()
 
 
-def new_stand_in(cls: type) -> object:
+def new_empty_instance(cls: type) -> object:
     """Create an empty instance of `cls`. If `cls` defines `__del__`, leak the instance so that `__del__` never runs."""
     stand_in: object = object.__new__(cls)
     if hasattr(cls, "__del__"):
@@ -84,11 +87,11 @@ def new_stand_in(cls: type) -> object:
 @functools.lru_cache(maxsize=1024)
 def why_unsafe_to_copy(cls: Any, root: type) -> str | None:
     """Return why copying an instance of `cls` could affect live objects, or None if it is safe."""
-    if hasattr(cls, "__del__") and is_users(module_of(cls, "__del__"), root):
+    if hasattr(cls, "__del__") and is_user_module(module_of(cls, "__del__"), root):
         return "has its own __del__"
     if not may_reuse_objects(cls):
         return None
-    if is_users(module_of(cls, "__new__"), root):
+    if is_user_module(module_of(cls, "__new__"), root):
         return "has its own __new__"
     with contextlib.suppress(Exception):  # `__new__` may require arguments
         if cls.__new__(cls) is cls.__new__(cls):

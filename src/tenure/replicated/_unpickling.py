@@ -10,9 +10,9 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from tenure.replicated._appendix import ALL_LAYOUTS, CLASS_ATTRIBUTES, FIELDS, UNFILLED, appendix_of
+from tenure.replicated._appendix import ALL_LAYOUTS_KEY, CLASS_ATTRIBUTES_KEY, FIELDS_KEY, UNFILLED_KEY, read_appendix
 from tenure.replicated._conversion import Conversion
-from tenure.replicated._fields import AS_LIST, layout_of, unfilled_of
+from tenure.replicated._fields import AS_LIST, describe_unfilled_fields, layout_of
 from tenure.replicated._pickling import OWNER_NAME
 
 if TYPE_CHECKING:
@@ -20,17 +20,17 @@ if TYPE_CHECKING:
 
     from tenure.replicated._fields import ClassName, Layout
 
-__all__ = ["LARGE_BYTES", "NAMES_A_CLASS", "Reader", "classes_in"]
+__all__ = ["LARGE_PICKLE_BYTES", "STACK_GLOBAL_OPCODE", "Reader", "classes_in"]
 
-NAMES_A_CLASS = pickle.STACK_GLOBAL[0]  # a pickle without this byte has only built-in values
-LARGE_BYTES = 256 << 10
-IMPORT_POLL_S = 0.002
-USUAL_STEPS: dict[int, Any] = pickle._Unpickler.dispatch
+STACK_GLOBAL_OPCODE = pickle.STACK_GLOBAL[0]  # a pickle without this byte has only built-in values
+LARGE_PICKLE_BYTES = 256 << 10
+IMPORT_POLL_INTERVAL_S = 0.002
+DEFAULT_DISPATCH: dict[int, Any] = pickle._Unpickler.dispatch
 
 
 def classes_in(data: bytes) -> tuple[type, ...]:
     """Load a pickle that this process has just written, and return the classes that it refers to."""
-    unpickler = RecordingUnpickler(io.BytesIO(data) if len(data) < LARGE_BYTES else stream_of(data))
+    unpickler = RecordingUnpickler(io.BytesIO(data) if len(data) < LARGE_PICKLE_BYTES else open_stream(data))
     unpickler.load()
     return unpickler.classes
 
@@ -55,26 +55,26 @@ class Reader:
 
         With `must_be_complete`, a new field without a usable default raises `MissingField` instead of warning.
         """
-        metadata, conversions = appendix_of(data), {}
-        layouts, unfilled = metadata.get(FIELDS, {}), metadata.get(UNFILLED)
+        metadata, conversions = read_appendix(data), {}
+        layouts, unfilled = metadata.get(FIELDS_KEY, {}), metadata.get(UNFILLED_KEY)
         for name, stored in layouts.items():
             cls = self.find(*name)
             if not isinstance(cls, type) or (layout := layout_of(cls)) is None:
                 continue
-            if layout != stored or (unfilled and unfilled[name] != unfilled_of(cls)):
+            if layout != stored or (unfilled and unfilled[name] != describe_unfilled_fields(cls)):
                 lacking = unfilled[name] if unfilled else ()
                 conversions[cls] = Conversion(cls, stored, lacking, must_be_complete=must_be_complete)
-        self._layouts = None if ALL_LAYOUTS in metadata else layouts
+        self._layouts = None if ALL_LAYOUTS_KEY in metadata else layouts
         if not conversions:
             try:
-                return self._load(CompiledUnpickler(stream_of(data)), metadata)
+                return self._load(CompiledUnpickler(open_stream(data)), metadata)
             except NoLayout:
                 pass
-        return self._load(ConvertingUnpickler(stream_of(data), conversions), metadata)
+        return self._load(ConvertingUnpickler(open_stream(data), conversions), metadata)
 
     def _load(self, unpickler: CompiledUnpickler | ConvertingUnpickler, metadata: dict[str, Any]) -> tuple[Any, Any]:
         unpickler.reader = self
-        return unpickler.load(), unpickler.load() if CLASS_ATTRIBUTES in metadata else None
+        return unpickler.load(), unpickler.load() if CLASS_ATTRIBUTES_KEY in metadata else None
 
     def lacks_layout(self, cls: object, name: ClassName) -> bool:
         """Whether an earlier release may have stored this class's fields by name without recording its layout."""
@@ -88,7 +88,7 @@ class Reader:
             return lambda: self._owner
         module = sys.modules.get(module_name)
         while self._waits_for_imports is not None and self._waits_for_imports() and is_being_imported(module):
-            time.sleep(IMPORT_POLL_S)
+            time.sleep(IMPORT_POLL_INTERVAL_S)
         target: Any = None if module is None else getattr(module, name, None)
         if target is None and module is not None:
             with contextlib.suppress(AttributeError):
@@ -103,8 +103,8 @@ def is_being_imported(module: object) -> bool:
     return getattr(getattr(module, "__spec__", None), "_initializing", False)
 
 
-def stream_of(data: bytes) -> Any:
-    return io.BytesIO(data) if len(data) < LARGE_BYTES else YieldingStream(data)
+def open_stream(data: bytes) -> Any:
+    return io.BytesIO(data) if len(data) < LARGE_PICKLE_BYTES else YieldingStream(data)
 
 
 class YieldingStream:
@@ -159,19 +159,19 @@ class ConvertingUnpickler(pickle._Unpickler):
 
     def _build(self) -> None:
         if (conversion := self._conversions.get(type(self.stack[-2]))) is None:
-            USUAL_STEPS[pickle.BUILD[0]](self)
+            DEFAULT_DISPATCH[pickle.BUILD[0]](self)
         else:
             state = self.stack.pop()
             conversion.set_state(self.stack[-1], state)
 
     def _create(self) -> None:
         """Create an object. If it was stored without fields, no BUILD opcode will follow, so convert it now."""
-        USUAL_STEPS[pickle.NEWOBJ[0]](self)
+        DEFAULT_DISPATCH[pickle.NEWOBJ[0]](self)
         if (conversion := self._conversions.get(type(self.stack[-1]))) is not None and conversion.has_no_state:
             conversion.set_state(self.stack[-1], {})
 
     dispatch: ClassVar[dict[int, Any]] = {
-        **USUAL_STEPS,
+        **DEFAULT_DISPATCH,
         pickle.BUILD[0]: _build,
         pickle.NEWOBJ[0]: _create,
     }

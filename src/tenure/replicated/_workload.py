@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 from tenure.config import refuse
 from tenure.errors import Refused
 from tenure.machine import Command, text_of
-from tenure.replicated._appendix import PROTOCOL
+from tenure.replicated._appendix import PICKLE_PROTOCOL
 from tenure.replicated._commands import declared_by, name_in
-from tenure.replicated._machine import CallForm, ReplicatedMachine
-from tenure.replicated._outcomes import result_of
+from tenure.replicated._machine import CallEncoder, ReplicatedMachine
+from tenure.replicated._outcomes import decode_result
 
 if TYPE_CHECKING:
     import random
@@ -44,7 +44,7 @@ def workload(factory: Callable[[], object], requests: Callable[[random.Random, i
         name = name_in(type(sample.owner), method)
         if name is None:
             raise refuse("requests", f"{method!r} is not a method of {type(sample.owner).__name__}")
-        call = CallForm(name, declared_by(type(sample.owner), name)).encode(tuple(args), {})
+        call = CallEncoder(name, declared_by(type(sample.owner), name)).encode(tuple(args), {})
         return (Write if name in sample.commands else Read)(call)
 
     def machine() -> SimulatedMachine:
@@ -55,14 +55,14 @@ def workload(factory: Callable[[], object], requests: Callable[[random.Random, i
 
 def canonical(value: object) -> bytes:
     """Encode `value` so that equal values give equal bytes, regardless of shared references."""
-    from tenure.sim.machines import state_of
+    from tenure.sim.machines import canonical_state
 
-    return repr(state_of(value, other=without_memo)).encode()
+    return repr(canonical_state(value, other=dumps_without_memo)).encode()
 
 
-def without_memo(value: object) -> bytes:
+def dumps_without_memo(value: object) -> bytes:
     stream = io.BytesIO()
-    pickler = pickle.Pickler(stream, PROTOCOL)
+    pickler = pickle.Pickler(stream, PICKLE_PROTOCOL)
     pickler.fast = True
     pickler.dump(value)
     return stream.getvalue()
@@ -85,7 +85,7 @@ class SimulatedMachine:
         declared = declared_by(type(machine.owner), name)
         answer = machine.run(data) if name in machine.commands else None
         try:
-            return canonical(getattr(machine.owner, name)(*args) if answer is None else result_of(answer, declared))
+            return canonical(getattr(machine.owner, name)(*args) if answer is None else decode_result(answer, declared))
         except Exception as error:
             if not isinstance(error, (Refused, *declared)):
                 raise

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 
 from tenure.sim.coverage import GRANT_TARGETS, TARGETS, Coverage
 from tenure.sim.guards import WITH_GUARD_SEEDS, Row, render_row, summary, table
-from tenure.sim.hunting import make_small
+from tenure.sim.hunting import record_and_shrink
 from tenure.sim.profile import PROFILES, Profile, random_profile, with_grants
-from tenure.sim.simulation import GUARDS, PLANTED, Simulation, SimulationReport
+from tenure.sim.simulation import GUARDS, PLANTED_BUGS, Simulation, SimulationReport
 from tenure.sim.text import named
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 RANDOM = "random"
 RANDOM_GRANTS = "random-grants"
 # Choices for `Profile.grants_wanted_ns` with `--profile random-grants`. The seed selects one.
-WANTED_NS = (10_000_000_000, 2_000_000_000, 200_000_000)
+GRANTS_WANTED_CHOICES_NS = (10_000_000_000, 2_000_000_000, 200_000_000)
 
 
 def seeds(text: str) -> range:
@@ -36,7 +36,7 @@ def seeds(text: str) -> range:
     return range(int(first), int(last) if last else int(first) + 1)
 
 
-def assignments(changes: list[str]) -> dict[str, int]:
+def parse_overrides(changes: list[str]) -> dict[str, int]:
     """Parse `--set` options, such as `drop_ppm=1000`, into overrides for profile fields."""
     fields = {field.name for field in dataclasses.fields(Profile)}
     values = {}
@@ -48,21 +48,23 @@ def assignments(changes: list[str]) -> dict[str, int]:
     return values
 
 
-def world(name: str, changes: dict[str, int]) -> Callable[[int], Profile]:
+def profile_factory(name: str, changes: dict[str, int]) -> Callable[[int], Profile]:
     """Return a function that gives the profile for a seed."""
 
     def of(seed: int) -> Profile:
         profile = PROFILES[name] if name in PROFILES else random_profile(seed)
         if name == RANDOM_GRANTS:
-            profile = with_grants(profile, WANTED_NS[seed % len(WANTED_NS)])
+            profile = with_grants(profile, GRANTS_WANTED_CHOICES_NS[seed % len(GRANTS_WANTED_CHOICES_NS)])
         return dataclasses.replace(profile, **changes)  # type: ignore[arg-type]
 
     return of
 
 
-def targets_of(chosen: argparse.Namespace) -> dict[str, int]:
+def coverage_targets(chosen: argparse.Namespace) -> dict[str, int]:
     """Return the coverage targets of a long run."""
-    return GRANT_TARGETS if world(chosen.profile, assignments(chosen.set))(1).grants_wanted_ns else TARGETS
+    return (
+        GRANT_TARGETS if profile_factory(chosen.profile, parse_overrides(chosen.set))(1).grants_wanted_ns else TARGETS
+    )
 
 
 class Progress:
@@ -72,7 +74,7 @@ class Progress:
         self.live = sys.stderr.isatty()
         self.begun = time.perf_counter()
         self.every_s = 0.2 if self.live else every_s
-        self.next_s = 0.0
+        self.next_show_s = 0.0
 
     @property
     def seconds(self) -> float:
@@ -81,9 +83,9 @@ class Progress:
 
     def show(self, seed: int, coverage: Coverage) -> None:
         """Show the progress, unless it was shown a moment ago."""
-        if self.seconds < self.next_s:
+        if self.seconds < self.next_show_s:
             return
-        self.next_s = self.seconds + self.every_s
+        self.next_show_s = self.seconds + self.every_s
         count = coverage.counters["operations"]
         line = f"seed {seed}: {count} operations in {self.seconds:.0f} s, {count / self.seconds:.0f}/s, "
         line += f"{coverage.violations} found"
@@ -95,10 +97,10 @@ class Progress:
             print(file=sys.stderr)
 
 
-def finish(progress: Progress, coverage: Coverage, first: int, last: int, chosen: argparse.Namespace) -> None:
+def report_coverage(progress: Progress, coverage: Coverage, first: int, last: int, chosen: argparse.Namespace) -> None:
     """Print the coverage, and write it to a file if requested."""
     progress.end()
-    targets = targets_of(chosen) if chosen.command == "long" else None
+    targets = coverage_targets(chosen) if chosen.command == "long" else None
     rate = coverage.counters["operations"] / progress.seconds
     print(f"profile {chosen.profile}, seeds {first}:{last + 1}, {chosen.operations} operations each")
     print(f"{progress.seconds:.1f} s, {rate:.0f} operations a second")
@@ -117,7 +119,7 @@ def finish(progress: Progress, coverage: Coverage, first: int, last: int, chosen
         Path(chosen.json).write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")
 
 
-def play(seed: int, profile: Profile, chosen: argparse.Namespace) -> SimulationReport:
+def run_seed(seed: int, profile: Profile, chosen: argparse.Namespace) -> SimulationReport:
     """Run one seed."""
     off = [name for name in chosen.guards_off.split(",") if name]
     workload = named(chosen.workload) if chosen.workload else None
@@ -133,7 +135,7 @@ def show(report: SimulationReport, chosen: argparse.Namespace) -> None:
     if not chosen.shrink_seconds or not report.violations:
         return
     try:
-        failure = make_small(report, chosen.operations, max_seconds=chosen.shrink_seconds)
+        failure = record_and_shrink(report, chosen.operations, max_seconds=chosen.shrink_seconds)
     except ValueError as error:
         print(f"not shrunk: {error}")
         return
@@ -142,37 +144,37 @@ def show(report: SimulationReport, chosen: argparse.Namespace) -> None:
 
 def run(chosen: argparse.Namespace) -> int:
     """Run the requested seeds."""
-    profile_of = world(chosen.profile, assignments(chosen.set))
+    profile_of = profile_factory(chosen.profile, parse_overrides(chosen.set))
     coverage, progress = Coverage(), Progress(5.0)
     seed = chosen.seeds.start
     for seed in chosen.seeds:
-        report = play(seed, profile_of(seed), chosen)
+        report = run_seed(seed, profile_of(seed), chosen)
         coverage.add(report)
         progress.show(seed, coverage)
         if not report.ok:
             show(report, chosen)
             if not chosen.keep_going:
                 break
-    finish(progress, coverage, chosen.seeds.start, seed, chosen)
+    report_coverage(progress, coverage, chosen.seeds.start, seed, chosen)
     return 1 if coverage.violations else 0
 
 
 def long(chosen: argparse.Namespace) -> int:
     """Run seeds until every coverage target is reached."""
-    profile_of = world(chosen.profile, assignments(chosen.set))
+    profile_of = profile_factory(chosen.profile, parse_overrides(chosen.set))
     coverage, progress = Coverage(), Progress(10.0)
     seed = chosen.seeds.start
     while True:
-        report = play(seed, profile_of(seed), chosen)
+        report = run_seed(seed, profile_of(seed), chosen)
         coverage.add(report)
         progress.show(seed, coverage)
         if not report.ok:
             show(report, chosen)
-        lacking = coverage.lacking(targets_of(chosen))
+        lacking = coverage.lacking(coverage_targets(chosen))
         if not report.ok or not lacking or progress.seconds > chosen.max_seconds:
             break
         seed += 1
-    finish(progress, coverage, chosen.seeds.start, seed, chosen)
+    report_coverage(progress, coverage, chosen.seeds.start, seed, chosen)
     for name, wanted in lacking.items():
         print(f"not reached: {name} {coverage.reached(name):.0f} of {wanted}")
     return 1 if coverage.violations or lacking else 0
@@ -195,11 +197,13 @@ def guards(chosen: argparse.Namespace) -> int:
     return 0 if all(row.as_expected for row in rows) else 1
 
 
-def add_world(parser: argparse.ArgumentParser, profile: str, operations: int) -> None:
+def add_world_options(parser: argparse.ArgumentParser, profile: str, operations: int) -> None:
     """Add the options shared by the `run` and `long` commands."""
     parser.add_argument("--profile", choices=[*sorted(PROFILES), RANDOM, RANDOM_GRANTS], default=profile)
     parser.add_argument("--operations", type=int, default=operations, help="client operations per seed")
-    parser.add_argument("--guards-off", default="", metavar="H12,...", help=f"any of {', '.join([*GUARDS, *PLANTED])}")
+    parser.add_argument(
+        "--guards-off", default="", metavar="H12,...", help=f"any of {', '.join([*GUARDS, *PLANTED_BUGS])}"
+    )
     parser.add_argument("--set", action="append", default=[], metavar="FIELD=INTEGER", help="change the profile")
     parser.add_argument("--no-invariants", action="store_true", help="check only the clients' history")
     parser.add_argument("--workload", default="", metavar="MODULE:NAME", help="run your own state machine")
@@ -220,11 +224,11 @@ def main(arguments: list[str] | None = None) -> int:
         "--seeds", type=seeds, default=range(1, 11), metavar="A:B", help="seed A, or A up to but excluding B"
     )
     run_parser.add_argument("--keep-going", action="store_true", help="continue after a seed with a violation")
-    add_world(run_parser, "swarm", 20_000)
+    add_world_options(run_parser, "swarm", 20_000)
     long_parser = commands.add_parser("long", help="run seeds until every coverage target is reached")
     long_parser.add_argument("--seeds", type=seeds, default=range(1, 2), metavar="A", help="the first seed")
     long_parser.add_argument("--max-seconds", type=float, default=24 * 3600.0, help="give up after this long")
-    add_world(long_parser, RANDOM, 5_000)
+    add_world_options(long_parser, RANDOM, 5_000)
     guards_parser = commands.add_parser("guards", help="print, for every hazard, what its guard prevents")
     guards_parser.add_argument("--only", default="", metavar="H01,...", help="run only these hazards")
     guards_parser.add_argument(

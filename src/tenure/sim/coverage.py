@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
     from tenure.sim.simulation import SimulationReport
 
-__all__ = ["GRANT_TARGETS", "MARKS", "TARGETS", "Coverage"]
+__all__ = ["COUNTER_BY_LABEL", "GRANT_TARGETS", "TARGETS", "Coverage"]
 
 # Maps the label of each main row in the coverage table to the name of its counter.
-MARKS: dict[str, str] = {
+COUNTER_BY_LABEL: dict[str, str] = {
     "client operations": "operations",
     "elections": "elections",
     "restarts inside a promise": "restarts_in_promise",
@@ -107,7 +107,7 @@ class Coverage:
     def table(self, targets: Mapping[str, int] | None = None) -> str:
         """Format the main counters, one per line, with their targets."""
         rows = [("runs", str(self.runs), ""), ("simulated seconds", f"{self.simulated_ns / 1e9:.0f}", "")]
-        for label, name in MARKS.items():
+        for label, name in COUNTER_BY_LABEL.items():
             wanted = (targets or {}).get(name)
             rows.append((label, f"{self.counters[name]}", "" if wanted is None else f"of {wanted}"))
         for label, name in (("reads by lease", "lease_read_percent"), ("reads by grant", "grant_read_percent")):

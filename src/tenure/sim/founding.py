@@ -25,7 +25,7 @@ __all__ = ["RULES", "Found", "Member", "State", "explore", "main"]
 MEMBERS = 3
 MAJORITY = 2
 FOLLOWER, CANDIDATE, LEADER = range(3)
-NOBODY = -1
+NO_VOTE = -1
 
 # The rules that a search can disable. Each description says what happens without the rule.
 RULES: dict[str, str] = {
@@ -50,7 +50,7 @@ class Member(NamedTuple):
     """
 
     term: int = 0
-    vote: int = NOBODY
+    vote: int = NO_VOTE
     voted: bool = False
     lost: bool = False
     log: Log | None = None
@@ -96,16 +96,16 @@ class Found:
 
 Step = tuple[str, State]
 
-FIRST = Log((0, 1, 0), 1)
+FIRST_LOG = Log((0, 1, 0), 1)
 # A search starts either before the group exists, or after member 1 has founded it and become its leader.
-BEGINNINGS: dict[str, State] = {
+INITIAL_STATES: dict[str, State] = {
     "nothing": State(),
     "a group": State(
         (
-            Member(1, 0, voted=True, log=FIRST, role=LEADER),
-            *(Member(1, 0, voted=True, log=FIRST),) * (MEMBERS - 1),
+            Member(1, 0, voted=True, log=FIRST_LOG, role=LEADER),
+            *(Member(1, 0, voted=True, log=FIRST_LOG),) * (MEMBERS - 1),
         ),
-        committed=frozenset([FIRST]),
+        committed=frozenset([FIRST_LOG]),
     ),
 }
 
@@ -116,7 +116,7 @@ def changed(state: State, at: int, member: Member, *sent: Message) -> State:
     return state._replace(members=members, messages=state.messages | set(sent))
 
 
-def up_to_date(candidate: Log | None, voter: Log | None) -> bool:
+def is_up_to_date(candidate: Log | None, voter: Log | None) -> bool:
     """Whether the candidate's log is up to date by Raft's rule. With one entry per term, only terms matter."""
     return voter is None or (candidate is not None and candidate.term >= voter.term)
 
@@ -138,13 +138,13 @@ class Rules:
                 lost = changed(state, index, Member(life=member.life + 1))
                 yield f"{index + 1} loses its disk", lost._replace(disks_lost=state.disks_lost + 1)
             if member.term < self.terms:
-                yield from self.stand(state, index)
+                yield from self.campaign(state, index)
             yield from self.elect(state, index)
             yield from self.commit(state, index)
         for message in state.messages:
             yield from self.receive(state, message)
 
-    def stand(self, state: State, at: int) -> Iterator[Step]:
+    def campaign(self, state: State, at: int) -> Iterator[Step]:
         """Make member `at` a candidate, and send its vote requests."""
         me = state.members[at]
         if me.role == LEADER or me.lost or (me.log is None and at != 0 and "all" not in self.without):
@@ -194,13 +194,15 @@ class Rules:
         me = state.members[message.to]
         after = state
         if message.kind == "ask":
-            after = self.founding_ask(state, me, message) if message.log is None else self.ask(state, me, message)
+            after = (
+                self.on_founding_request(state, me, message) if message.log is None else self.ask(state, me, message)
+            )
         elif message.kind == "append":
             after = self.append(state, me, message)
         if after != state:
             yield f"{message.to + 1} gets {message.kind} of term {message.term} from {message.from_ + 1}", after
 
-    def founding_ask(self, state: State, me: Member, message: Message) -> State:
+    def on_founding_request(self, state: State, me: Member, message: Message) -> State:
         """Handle a request for a founding vote.
 
         A member that has a log refuses. If the candidate is `blank`, it then concludes that it has lost its disk.
@@ -228,8 +230,8 @@ class Rules:
         if message.term < me.term:
             return state
         if message.term > me.term:
-            me = me._replace(term=message.term, vote=NOBODY, role=FOLLOWER)
-        if me.vote not in (NOBODY, from_) or me.role != FOLLOWER or not up_to_date(message.log, me.log):
+            me = me._replace(term=message.term, vote=NO_VOTE, role=FOLLOWER)
+        if me.vote not in (NO_VOTE, from_) or me.role != FOLLOWER or not is_up_to_date(message.log, me.log):
             return changed(state, at, me)
         return changed(state, at, me._replace(vote=from_), Message("vote", at, from_, message.term))
 
@@ -242,19 +244,19 @@ class Rules:
             return state
         if me.log is not None and me.log.group != message.log.group:
             return state  # the append is from another group
-        vote = me.vote if message.term == me.term else NOBODY
+        vote = me.vote if message.term == me.term else NO_VOTE
         me = me._replace(term=message.term, vote=vote, role=FOLLOWER, log=message.log)
         return changed(state, at, me, Message("ack", at, message.from_, message.term, log=message.log))
 
 
-def last_of(steps: Iterator[Step], otherwise: State) -> State:
+def final_state(steps: Iterator[Step], otherwise: State) -> State:
     """Return the state after the last step, or `otherwise` if there are no steps."""
     for _, after in steps:
         otherwise = after
     return otherwise
 
 
-def recovers(state: State) -> bool:
+def can_recover(state: State) -> bool:
     """Whether the group can commit once faults stop, with members campaigning one at a time and no message loss."""
     calm = Rules(terms=1 << 30, disks=0, without=frozenset())
     highest = max(member.term for member in state.members)
@@ -262,17 +264,17 @@ def recovers(state: State) -> bool:
     for at in (*range(MEMBERS), *range(MEMBERS)):
         highest += 1
         state = changed(state, at, state.members[at]._replace(term=highest))._replace(messages=frozenset())
-        state = last_of(calm.stand(state, at), state)
+        state = final_state(calm.campaign(state, at), state)
         for kind in ("ask", "append"):
             for message in sorted((sent for sent in state.messages if sent.kind == kind), key=lambda sent: sent.to):
-                state = last_of(calm.receive(state, message), state)
-            state = last_of(calm.elect(state, at), state)
+                state = final_state(calm.receive(state, message), state)
+            state = final_state(calm.elect(state, at), state)
         if any(True for _ in calm.commit(state, at)):
             return True
     return False
 
 
-def broken_by(before: State, after: State) -> str:
+def find_violation(before: State, after: State) -> str:
     """Return the name of the safety invariant that a step violates, or "" if there is none."""
     if len({log.group for log in after.committed}) > 1:
         return "two groups"
@@ -297,7 +299,7 @@ def told(before: dict[State, tuple[State, str] | None], state: State) -> tuple[s
 def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: str = "") -> Found:
     """Search breadth-first, up to `terms` terms and `disks` lost disks, and stop at the first violation."""
     rules = Rules(terms, disks, frozenset(filter(None, [without])))
-    first = BEGINNINGS[start]
+    first = INITIAL_STATES[start]
     before: dict[State, tuple[State, str] | None] = {first: None}
     calm: dict[tuple[Member, ...], bool] = {}
     frontier = [first]
@@ -308,10 +310,10 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
                 if after in before:
                     continue
                 before[after] = (state, action)
-                broken = broken_by(state, after)
+                broken = find_violation(state, after)
                 if not broken and not without:
                     if after.members not in calm:
-                        calm[after.members] = recovers(after)
+                        calm[after.members] = can_recover(after)
                     broken = "" if calm[after.members] else "stuck"
                 if broken:
                     return Found(len(before), broken, told(before, after))
@@ -331,7 +333,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--disks", type=int, default=1, help="how many disks may be lost")
     options = parser.parse_args(arguments)
     as_expected = True
-    for start in BEGINNINGS:
+    for start in INITIAL_STATES:
         result = explore(start=start, terms=options.terms, disks=options.disks)
         as_expected &= not result.broken
         show(f"every rule, from {start}", result)

@@ -99,9 +99,9 @@ HAZARDS: dict[str, Elsewhere] = {
     ),
 }
 _STORE = "tests/unit/store/"
-_BUILDS = "tests/faults/test_mixed_versions.py::"
+_MIXED_VERSIONS = "tests/faults/test_mixed_versions.py::"
 _VERSIONS = "tests/integration/engine/test_versions.py::"
-_LOST = "tests/integration/redis/test_leader_failure.py::"
+_LEADER_FAILURE = "tests/integration/redis/test_leader_failure.py::"
 HAZARDS |= {
     "S02": Elsewhere(
         "an atomic write is half undone, or changes the tree and not the log",
@@ -127,7 +127,7 @@ HAZARDS |= {
         "a new kind of effect reaches an old build",
         "needs two different builds: a new kind of effect is written only once all members support it",
         (
-            f"{_BUILDS}test_new_log_effect_is_not_used_until_all_members_are_upgraded",
+            f"{_MIXED_VERSIONS}test_new_log_effect_is_not_used_until_all_members_are_upgraded",
             f"{_VERSIONS}test_upgrade_trial_continues_across_restarts",
         ),
     ),
@@ -149,14 +149,14 @@ HAZARDS |= {
     "S15": Elsewhere(
         "a request that a lost leader executed is reported as refused by its successors",
         "the simulator's clients contact members directly, so no request is forwarded",
-        (f"{_LOST}test_forwarded_write_that_times_out_without_a_leader_has_unknown_outcome",),
+        (f"{_LEADER_FAILURE}test_forwarded_write_that_times_out_without_a_leader_has_unknown_outcome",),
     ),
     "S16": Elsewhere(
         "a retried read sees a later write from its own connection",
         "the simulator's clients have one request in flight at a time",
         (
-            f"{_LOST}test_retried_read_does_not_see_later_writes_of_its_pipeline",
-            f"{_LOST}test_read_on_deposed_leader_succeeds_if_the_following_write_commits",
+            f"{_LEADER_FAILURE}test_retried_read_does_not_see_later_writes_of_its_pipeline",
+            f"{_LEADER_FAILURE}test_read_on_deposed_leader_succeeds_if_the_following_write_commits",
         ),
     ),
     "S17": Elsewhere(
@@ -170,7 +170,7 @@ HAZARDS |= {
         ("tests/unit/dynamodb/test_date.py",),
     ),
 }
-BEYOND_GUARDS = {"H09": ("the leader's", FROZEN_LEADER), "H48": ("a holder's", FROZEN_HOLDER)}
+UNGUARDED_HAZARDS = {"H09": ("the leader's", FROZEN_LEADER), "H48": ("a holder's", FROZEN_HOLDER)}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -204,7 +204,7 @@ class Row:
         return {**dataclasses.asdict(self), "seconds": round(self.seconds, 3), "as_expected": self.as_expected}
 
 
-def first_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int, str]:
+def find_failing_seed(scenario: Scenario, name: str, *, invariants: bool) -> tuple[int, str]:
     """Try seeds with the guard off. Returns the first expected failure as (seed, violation), or `(0, "")` if none."""
     for seed in range(1, scenario.seeds + 1):
         report = scenario.play(name, seed, guarded=False, invariants=invariants)
@@ -222,7 +222,7 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
     if name in HAZARDS:
         elsewhere = HAZARDS[name]
         return Row(id=name, hazard=elsewhere.hazard, reason=elsewhere.reason, tests=elsewhere.tests)
-    if name in BEYOND_GUARDS:
+    if name in UNGUARDED_HAZARDS:
         return _check_frozen_clock(name, begun)
     scenario = SCENARIOS[name]
     found_with, lease_reads = "", 0
@@ -231,8 +231,12 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
         lease_reads += report.counters["lease_reads"] + report.counters["grant_reads"]
         if not report.ok and not found_with:
             found_with = report.explain()
-    history_seed, history_violation = first_seed(scenario, name, invariants=False) if scenario.history else (0, "")
-    seed, breaks = first_seed(scenario, name, invariants=True) if scenario.breaks else (history_seed, history_violation)
+    history_seed, history_violation = (
+        find_failing_seed(scenario, name, invariants=False) if scenario.history else (0, "")
+    )
+    seed, breaks = (
+        find_failing_seed(scenario, name, invariants=True) if scenario.breaks else (history_seed, history_violation)
+    )
     return Row(
         id=name,
         hazard=scenario.hazard,
@@ -249,7 +253,7 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
 
 
 def _check_frozen_clock(name: str, begun: float) -> Row:
-    whose, profile = BEYOND_GUARDS[name]
+    whose, profile = UNGUARDED_HAZARDS[name]
 
     def report_of(invariants: bool) -> tuple[int, str]:
         for seed in range(1, 11):
@@ -276,7 +280,7 @@ def _check_frozen_clock(name: str, begun: float) -> Row:
 
 def names() -> list[str]:
     """Return the ids of all hazards, sorted."""
-    return sorted({*SCENARIOS, *HAZARDS, *BEYOND_GUARDS})
+    return sorted({*SCENARIOS, *HAZARDS, *UNGUARDED_HAZARDS})
 
 
 def table(
@@ -305,7 +309,7 @@ def render_row(row: Row) -> str:
     lines = [f"{row.id}  {row.hazard}"]
     if row.world:
         lines.append(f"     world    {row.world}")
-    if row.runs_with and row.id not in BEYOND_GUARDS:
+    if row.runs_with and row.id not in UNGUARDED_HAZARDS:
         result = row.found_with.split("\n")[0] if row.found_with else "nothing found"
         reads = f", {row.lease_reads_with} reads from memory" if row.lease_reads_with else ""
         lines.append(f"     with     {result} in {row.runs_with} seeds{reads}")

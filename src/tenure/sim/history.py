@@ -70,7 +70,7 @@ INCR_ERROR = "error"
 
 INT64_MIN, INT64_MAX = -(1 << 63), (1 << 63) - 1
 FIELDS = frozenset({"client", "op", "key", "value", "out", "call_ns", "ret_ns", "status"})
-REQUIRED = ("client", "op", "key", "call_ns", "status")
+REQUIRED_FIELDS = ("client", "op", "key", "call_ns", "status")
 
 
 class HistoryError(TenureError, ValueError):
@@ -114,7 +114,7 @@ def is_value(value: object) -> bool:
     return type(value) is str or is_integer(value)
 
 
-def complaint(operation: Operation) -> str | None:
+def validation_error(operation: Operation) -> str | None:
     """Return why the operation is invalid, or None if it is valid. The module docstring gives the rules."""
     if not (type(operation.client) is str or is_integer(operation.client)):
         return "client must be a string or a 64-bit integer"
@@ -134,10 +134,10 @@ def complaint(operation: Operation) -> str | None:
         return "status must be ok, fail or unknown"
     if ret_ns is not None and ret_ns < operation.call_ns:
         return "ret_ns must not be before call_ns"
-    return complaint_about_meaning(operation.op, operation.value, operation.out, status == "ok")
+    return semantic_error(operation.op, operation.value, operation.out, status == "ok")
 
 
-def complaint_about_meaning(op: str, value: object, out: object, answered: bool) -> str | None:
+def semantic_error(op: str, value: object, out: object, answered: bool) -> str | None:
     if op == "get":
         if value is not None:
             return "for get, `value` must be null"
@@ -174,14 +174,14 @@ def reject_constant(name: str) -> object:
     raise ValueError(f"{name} is not allowed")
 
 
-def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     fields = dict(pairs)
     if len(fields) != len(pairs):
         raise ValueError("a field appears twice")
     return fields
 
 
-DECODER = json.JSONDecoder(parse_constant=reject_constant, object_pairs_hook=without_repeats)
+DECODER = json.JSONDecoder(parse_constant=reject_constant, object_pairs_hook=reject_duplicate_keys)
 
 
 def parse_operation(line: str) -> Operation:
@@ -197,7 +197,7 @@ def parse_operation(line: str) -> Operation:
     if not record.keys() <= FIELDS:
         unknown = min(record.keys() - FIELDS)
         raise HistoryError(f"unknown field {json.dumps(unknown[:40])}")
-    for field in REQUIRED:
+    for field in REQUIRED_FIELDS:
         if field not in record:
             raise HistoryError(f"field {field} is missing")
     value = record.get("value")
@@ -213,7 +213,7 @@ def parse_operation(line: str) -> Operation:
         record.get("ret_ns"),
         record["status"],
     )
-    reason = complaint(operation)
+    reason = validation_error(operation)
     if reason is not None:
         raise HistoryError(reason)
     return operation
@@ -221,7 +221,7 @@ def parse_operation(line: str) -> Operation:
 
 def dump_operation(operation: Operation) -> str:
     """Format an operation as a line, without the newline. Raises HistoryError if it is invalid."""
-    reason = complaint(operation)
+    reason = validation_error(operation)
     if reason is not None:
         raise HistoryError(reason)
     record = {

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tenure.sim.profile import Profile
     from tenure.sim.schedule import Schedule
 
-__all__ = ["Failure", "hunt", "make_small"]
+__all__ = ["Failure", "hunt", "record_and_shrink"]
 
 
 @dataclass(frozen=True)
@@ -48,7 +48,7 @@ class Failure:
         return render(self.schedule, about=[head, *about], expected=result, workload=workload)
 
 
-def make_small(report: SimulationReport, operations: int, *, max_seconds: float = 20.0) -> Failure:
+def record_and_shrink(report: SimulationReport, operations: int, *, max_seconds: float = 20.0) -> Failure:
     """Rerun a failed seed with recording enabled, and shrink the recording. Raises ValueError if the rerun passes."""
     schedule = report.schedule
     simulation = Simulation(
@@ -92,5 +92,5 @@ def hunt(
     for seed in seeds:
         report = Simulation(seed, profile, off, invariants=invariants, workload=workload).run(operations=operations)
         if report.violations:
-            return make_small(report, operations, max_seconds=max_seconds)
+            return record_and_shrink(report, operations, max_seconds=max_seconds)
     return None

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from tenure._dev.proof import linearizability as compiled
-from tenure.sim.history import INCR_ERROR, INT64_MAX, INT64_MIN, HistoryError, Operation, complaint
+from tenure.sim.history import INCR_ERROR, INT64_MAX, INT64_MIN, HistoryError, Operation, validation_error
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -29,7 +29,7 @@ MAX_BYTES = 256 << 20
 KINDS: Final = {"set": 0, "get": 1, "incr": 2, "cas": 3, "del": 4}
 STATUSES: Final = {"ok": 0, "fail": 1, "unknown": 2}
 BAR_WIDTH = 48
-NEIGHBOURS = 8
+CONTEXT_OPERATIONS = 8
 
 
 class Verdict(enum.Enum):
@@ -58,23 +58,23 @@ class Violation:
 
     def render(self) -> str:
         """Describe the last operations that could be ordered and those that could not, with a timeline."""
-        shown = list(self.prefix[-NEIGHBOURS:])
+        shown = list(self.prefix[-CONTEXT_OPERATIONS:])
         rest = [operation for operation in self.unplaced if operation is self.stuck or operation.status == "ok"]
         rest += [operation for operation in self.unplaced if operation.status != "ok"]
-        hidden = len(rest) - 2 * NEIGHBOURS
-        rest = rest[: 2 * NEIGHBOURS]
+        hidden = len(rest) - 2 * CONTEXT_OPERATIONS
+        rest = rest[: 2 * CONTEXT_OPERATIONS]
         both = [*shown, *rest]
         start = min(operation.call_ns for operation in both)
-        end = max(last_known(operation) for operation in both)
+        end = max(last_known_ns(operation) for operation in both)
         span = max(end - start, 1)
         names = [describe(operation) for operation in both]
         width = min(max(map(len, names)), 60)
-        clients = [short(operation.client) for operation in both]
+        clients = [abbreviate(operation.client) for operation in both]
         client_width = max(map(len, clients))
         lines = [
             f"key {json.dumps(self.key)} is not linearizable",
             f"{len(self.prefix)} operations can be put in order; the value then is {self.state}",
-            f"and {describe(self.stuck)} of client {short(self.stuck.client)} cannot follow.",
+            f"and {describe(self.stuck)} of client {abbreviate(self.stuck.client)} cannot follow.",
             f"time 0 is {start} ns, the right edge is +{span} ns; ~ marks an operation that never returned",
         ]
         for position, operation in enumerate(both):
@@ -84,7 +84,9 @@ class Violation:
             if operation is self.stuck:
                 mark = " STUCK"
             text = names[position] if len(names[position]) <= width else names[position][: width - 3] + "..."
-            lines.append(f"{mark} {clients[position]:<{client_width}} {text:<{width}} |{bar(operation, start, span)}|")
+            lines.append(
+                f"{mark} {clients[position]:<{client_width}} {text:<{width}} |{timeline_bar(operation, start, span)}|"
+            )
         if hidden > 0:
             lines.append(f"  ... {hidden} more operations that could not be placed")
         return "\n".join(lines)
@@ -119,7 +121,7 @@ class Interner:
         return self.add(value) if word is None else word
 
     def add(self, value: str | int | None) -> int:
-        number = integer_of(value) if type(value) is str else value
+        number = parse_integer(value) if type(value) is str else value
         if isinstance(number, int) and abs(number) < compiled.INTEGER_BOUND:
             word = number * 2
         else:
@@ -142,7 +144,7 @@ class Interner:
         return json.dumps(self.texts[word // 2] if word & 1 else str(word // 2))
 
 
-def integer_of(text: str) -> int | None:
+def parse_integer(text: str) -> int | None:
     """Return the signed 64-bit integer whose shortest decimal form is `text`, or None."""
     if len(text) > 20 or not text.isascii() or not text.lstrip("-").isdigit():
         return None
@@ -172,7 +174,7 @@ def check(history: Iterable[Operation], *, max_steps: int = MAX_STEPS, max_bytes
     verdict, searched, steps, key, stuck, state, prefix, undecided = compiled.check(records, max_steps, max_bytes)
     violation = None
     if verdict == 1:
-        violation = explain(operations, names[key], stuck, interner.text(state), prefix)
+        violation = build_violation(operations, names[key], stuck, interner.text(state), prefix)
     return Report(
         verdict=(Verdict.LINEARIZABLE, Verdict.VIOLATION, Verdict.UNDECIDED)[verdict],
         operations=len(operations),
@@ -189,7 +191,7 @@ def encode(operations: Sequence[Operation], interner: Interner, keys: dict[str, 
     counted: dict[int, int] = {}
     large: dict[int, int] = {}
     for number, operation in enumerate(operations, 1):
-        reason = complaint(operation)
+        reason = validation_error(operation)
         if reason is not None:
             raise HistoryError(reason, line=number)
         key = keys.setdefault(operation.key, len(keys))
@@ -247,7 +249,7 @@ def refuse_large_counters(counted: dict[int, int], large: dict[int, int], record
             raise HistoryError("increments could take a key beyond 2^60, the checker's limit", line=first // 8 + 1)
 
 
-def explain(operations: Sequence[Operation], key: str, stuck: int, state: str, prefix: list[int]) -> Violation:
+def build_violation(operations: Sequence[Operation], key: str, stuck: int, state: str, prefix: list[int]) -> Violation:
     placed = set(prefix)
     end = operations[stuck].ret_ns
     assert end is not None
@@ -269,11 +271,11 @@ def explain(operations: Sequence[Operation], key: str, stuck: int, state: str, p
     )
 
 
-def last_known(one: Operation) -> int:
+def last_known_ns(one: Operation) -> int:
     return one.ret_ns if one.status == "ok" and one.ret_ns is not None else one.call_ns
 
 
-def short(value: object) -> str:
+def abbreviate(value: object) -> str:
     """Escape and truncate a value for a terminal."""
     text = value if isinstance(value, str) and value.isascii() and value.isprintable() else json.dumps(value)
     return text if len(text) <= 24 else text[:21] + "..."
@@ -281,19 +283,19 @@ def short(value: object) -> str:
 
 def describe(one: Operation) -> str:
     if one.op == "set":
-        call = f"set {short(json.dumps(one.value))}"
+        call = f"set {abbreviate(json.dumps(one.value))}"
     elif one.op == "cas" and isinstance(one.value, tuple):
-        call = f"cas {short(json.dumps(one.value[0]))} to {short(json.dumps(one.value[1]))}"
+        call = f"cas {abbreviate(json.dumps(one.value[0]))} to {abbreviate(json.dumps(one.value[1]))}"
     elif one.op == "incr":
         call = f"incr {1 if one.value is None else one.value}"
     else:
         call = one.op
     if one.status == "unknown":
         return f"{call} -> unknown"
-    return call if one.op == "set" else f"{call} -> {short(json.dumps(one.out))}"
+    return call if one.op == "set" else f"{call} -> {abbreviate(json.dumps(one.out))}"
 
 
-def bar(one: Operation, start: int, span: int) -> str:
+def timeline_bar(one: Operation, start: int, span: int) -> str:
     left = (one.call_ns - start) * (BAR_WIDTH - 1) // span
     if one.status != "ok" or one.ret_ns is None:
         return " " * left + "<" + "~" * (BAR_WIDTH - left - 1)

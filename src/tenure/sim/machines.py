@@ -33,13 +33,13 @@ if TYPE_CHECKING:
     from tenure.machine import Answer
     from tenure.sim.profile import Profile
 
-__all__ = ["Bridge", "Machine", "MachineViolation", "Read", "Workload", "Write", "state_of"]
+__all__ = ["Bridge", "Machine", "MachineViolation", "Read", "Workload", "Write", "canonical_state"]
 
 ANSWERS_DIFFER = "two members answer one command differently"
 STATES_DIFFER = "two members hold different states"
 RESTORED_DIFFERS = "a restored snapshot is another state"
-RAISED = "the state machine raised an exception"
-UNEXPLAINED = "the history is not linearizable"
+MACHINE_RAISED = "the state machine raised an exception"
+NOT_LINEARIZABLE = "the history is not linearizable"
 UNDECIDED = "the checker of the history gave up"
 
 MAX_DEPTH = 50
@@ -70,10 +70,10 @@ class Refusal:
     said: bytes
 
 
-Answered: TypeAlias = "bytes | Refusal | None"
+ComparableAnswer: TypeAlias = "bytes | Refusal | None"
 
 
-def comparable(answer: Answer) -> Answered:
+def to_comparable(answer: Answer) -> ComparableAnswer:
     """Convert a `Refused` error to a `Refusal`, so that results can be compared."""
     return Refusal(refusal_to_bytes(answer)) if isinstance(answer, Refused) else answer
 
@@ -125,7 +125,7 @@ class MachineViolation:
         return f"{self.at_ns / 1e6:.3f} ms: {self.what}{where}: {self.detail}"
 
 
-def state_of(value: object, depth: int = 0, other: Callable[[object], object] | None = None) -> object:
+def canonical_state(value: object, depth: int = 0, other: Callable[[object], object] | None = None) -> object:
     """Return a canonical form that ignores the order of sets and dicts.
 
     Values of unsupported types are passed to `other` for conversion. If `other` is None, they raise TypeError.
@@ -137,21 +137,24 @@ def state_of(value: object, depth: int = 0, other: Callable[[object], object] | 
     if isinstance(value, bytearray):
         return bytes(value)
     if isinstance(value, list | tuple | collections.deque):
-        return [type(value).__name__, *(state_of(item, depth + 1, other) for item in value)]
+        return [type(value).__name__, *(canonical_state(item, depth + 1, other) for item in value)]
     if isinstance(value, set | frozenset):
-        return ["set", *sorted((state_of(item, depth + 1, other) for item in value), key=repr)]
+        return ["set", *sorted((canonical_state(item, depth + 1, other) for item in value), key=repr)]
     if isinstance(value, dict):
-        pairs = [[state_of(key, depth + 1, other), state_of(item, depth + 1, other)] for key, item in value.items()]
+        pairs = [
+            [canonical_state(key, depth + 1, other), canonical_state(item, depth + 1, other)]
+            for key, item in value.items()
+        ]
         return ["dict", *sorted(pairs, key=lambda pair: repr(pair[0]))]
     fields = getattr(value, "__dict__", None)
     if fields is None or callable(value):
         if other is not None:
             return other(value)
         raise TypeError(f"cannot compare a {type(value).__name__}: give the machine a state_hash method")
-    return [type(value).__name__, state_of(fields, depth + 1, other)]
+    return [type(value).__name__, canonical_state(fields, depth + 1, other)]
 
 
-def can_be_asked(method: Any) -> bool:
+def takes_no_arguments(method: Any) -> bool:
     """Whether `method` can be called without arguments. A method that needs arguments is not treated as a hook."""
     try:
         inspect.signature(method).bind()
@@ -177,8 +180,9 @@ class Bridge:
         self.failure: BaseException | None = None
         self.machines: dict[int, CheckedMachine] = {}
         self.applied: dict[int, int] = {}
-        self.answers: dict[tuple[int, int], Answered] = {}  # (member, operation) -> first result
-        self.answered: dict[int, tuple[Answered, int]] = {}  # operation -> (first result, member that produced it)
+        self.answers: dict[tuple[int, int], ComparableAnswer] = {}  # (member, operation) -> first result
+        # operation -> (first result, member that produced it)
+        self.answered: dict[int, tuple[ComparableAnswer, int]] = {}
         self.digests: dict[int, tuple[bytes, int]] = {}  # log index -> (first digest, member that produced it)
         self.stored: dict[bytes, bytes] = {}  # snapshot hash -> digest of the state that was saved
         self.read: dict[int, bytes | None] = {}
@@ -186,7 +190,7 @@ class Bridge:
         sample = CheckedMachine(workload.machine())
         self.dumps = sample.dumps
         self.reads = hasattr(sample.machine, "query")
-        self.digests_itself = can_be_asked(getattr(sample.machine, "digest", None))
+        self.has_digest_hook = takes_no_arguments(getattr(sample.machine, "digest", None))
 
     def request(self, number: int) -> Request:
         """Return the request with this number."""
@@ -202,34 +206,34 @@ class Bridge:
         machine = self.machines[member]
         if machine.hashes:
             return machine.state_hash()
-        if self.digests_itself:
+        if self.has_digest_hook:
             digest = machine.machine.digest()
             return digest if isinstance(digest, bytes) else repr(digest).encode()
-        return hashlib.sha256(repr(state_of(machine.machine)).encode()).digest()
+        return hashlib.sha256(repr(canonical_state(machine.machine)).encode()).digest()
 
     # ---- called by the compiled simulator
 
     def create(self, member: int) -> bool:
         """Create a new machine for a member that is starting."""
-        return self._safely(lambda: self._create(member), member)
+        return self._call_guarded(lambda: self._create(member), member)
 
     def apply(self, member: int, batch: list[tuple[int, int, int, bytes | None]]) -> bool:
         """Apply a batch of entries (index, term, operation, data). `data` is None for an entry without a command."""
-        return self._safely(lambda: self._apply(member, batch), member)
+        return self._call_guarded(lambda: self._apply(member, batch), member)
 
     def query(self, member: int, operation: int, number: int) -> bool:
         """Run a read on this member's machine. The simulator has already done the lease or quorum check."""
-        return self._safely(lambda: self._query(member, operation, number), member)
+        return self._call_guarded(lambda: self._query(member, operation, number), member)
 
     def dump(self, member: int) -> bytes | None:
         """Return a snapshot of the member's machine, or None to stop the run."""
         taken: list[bytes] = []
-        self._safely(lambda: taken.append(self._dump(member)), member)
+        self._call_guarded(lambda: taken.append(self._dump(member)), member)
         return taken[0] if taken else None
 
     def load(self, member: int, data: bytes) -> bool:
         """Restore a member from a snapshot."""
-        return self._safely(lambda: self._load(member, data), member)
+        return self._call_guarded(lambda: self._load(member, data), member)
 
     def choose(self, number: int) -> str | None:
         """Return "read" or "write" for the request with this number, or None to stop the run."""
@@ -249,7 +253,7 @@ class Bridge:
 
     # ---- helpers for the callbacks above
 
-    def _safely(self, act: Callable[[], object], member: int) -> bool:
+    def _call_guarded(self, act: Callable[[], object], member: int) -> bool:
         if self.failure is not None:
             return False
         try:
@@ -258,7 +262,7 @@ class Bridge:
             self.failure = broken
         except Exception as error:  # noqa: BLE001 - reported as a violation
             detail = f"{type(error).__name__}: {error}"
-            self.failure = Broken(RAISED, member, self.applied.get(member, 0), detail)
+            self.failure = Broken(MACHINE_RAISED, member, self.applied.get(member, 0), detail)
             self.failure.__cause__ = error
         return self.failure is None
 
@@ -273,7 +277,7 @@ class Bridge:
             chunk.append(entry)
             if entry[0] % every == 0:
                 self._apply_chunk(member, chunk)
-                self._compare(member, entry[0])
+                self._compare_digests(member, entry[0])
                 chunk = []
         self._apply_chunk(member, chunk)
 
@@ -286,18 +290,18 @@ class Bridge:
             batch = commands[begin : begin + machine.max_batch]
             answers = machine.apply([command for command, _ in batch])
             for (command, operation), answer in zip(batch, answers, strict=True):
-                self._note(member, command.index, operation, comparable(answer))
+                self._note(member, command.index, operation, to_comparable(answer))
         if chunk:
             self.applied[member] = chunk[-1][0]
 
-    def _note(self, member: int, index: int, operation: int, answer: Answered) -> None:
+    def _note(self, member: int, index: int, operation: int, answer: ComparableAnswer) -> None:
         first, other = self.answered.setdefault(operation, (answer, member))
         if first != answer:
             raise Broken(ANSWERS_DIFFER, member, index, f"{answer!r}; member {other} said {first!r}")
         self.answers.setdefault((member, operation), answer)
         self.places.setdefault(operation, index)
 
-    def _compare(self, member: int, index: int) -> None:
+    def _compare_digests(self, member: int, index: int) -> None:
         digest = self.digest(member)
         first, other = self.digests.setdefault(index, (digest, member))
         if first != digest:
@@ -317,7 +321,7 @@ class Bridge:
 
     def _load(self, member: int, framed: bytes) -> None:
         machine = CheckedMachine(self.workload.machine())
-        machine.restore(pieces_of(framed[8:]))
+        machine.restore(split_snapshot(framed[8:]))
         self.machines[member] = machine
         self.applied[member] = int.from_bytes(framed[:8], "little")
         expected = self.stored.get(hashlib.sha256(framed).digest())
@@ -338,15 +342,15 @@ class Bridge:
             raise self.failure
         try:
             for member in sorted(self.machines):
-                self._compare(member, self.applied[member])
+                self._compare_digests(member, self.applied[member])
         except Broken as found:
             return [MachineViolation(at_ns, found.what, found.member, found.index, found.detail)]
         if self.workload.model is None:
             return []
-        stuck = explain_history(self.asked(rows), Refusing(self.workload.model), self.workload.max_steps)
+        stuck = explain_history(self.asked(rows), RefusalsAsValues(self.workload.model), self.workload.max_steps)
         if stuck is None:
             return []
-        what = UNDECIDED if stuck.gave_up else UNEXPLAINED
+        what = UNDECIDED if stuck.gave_up else NOT_LINEARIZABLE
         return [MachineViolation(at_ns, what, 0, 0, describe(stuck))]
 
     def asked(self, rows: Iterable[Sequence[Any]]) -> list[Asked]:
@@ -375,7 +379,7 @@ class Bridge:
         return operations
 
 
-def pieces_of(data: bytes) -> Iterator[bytes]:
+def split_snapshot(data: bytes) -> Iterator[bytes]:
     """Split a snapshot into its length-prefixed pieces."""
     offset = 0
     while offset < len(data):
@@ -384,7 +388,7 @@ def pieces_of(data: bytes) -> Iterator[bytes]:
         offset += 8 + size
 
 
-class Refusing:
+class RefusalsAsValues:
     """Wraps a model and converts its `Refused` exceptions to values, for comparison with the machines' results."""
 
     def __init__(self, model: SequentialModel) -> None:
@@ -401,8 +405,8 @@ class Refusing:
         try:
             after, answer = self._model.step(state, data)
         except Refused as refusal:
-            return state, comparable(refusal)
-        return after, comparable(answer)
+            return state, to_comparable(refusal)
+        return after, to_comparable(answer)
 
 
 def describe(stuck: Stuck) -> str:

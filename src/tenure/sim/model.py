@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from tenure._dev.proof.model_search import CHANGES, Search
 from tenure._dev.proof.model_search import INVARIANTS as _INVARIANTS
-from tenure.sim.model_trace import Trace, told
+from tenure.sim.model_trace import Trace, format_trace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -105,10 +105,10 @@ class Result:
 
     def explain(self) -> str:
         """Describe the steps that lead to the violation, and how each step changed the members."""
-        return "\n".join(told(self.trace))
+        return "\n".join(format_trace(self.trace))
 
 
-_CHANGE = World("two membership changes in a row", log=3, writes=0, changes=2, change_kinds=("remove",))
+_TWO_CHANGES = World("two membership changes in a row", log=3, writes=0, changes=2, change_kinds=("remove",))
 
 WORLDS: dict[str, World] = {
     "core": World("elections, transfers, restarts", transfers=UNLIMITED, restarts=UNLIMITED),
@@ -133,8 +133,8 @@ WORLDS: dict[str, World] = {
     "pair": World(
         "one of two voters is removed", members=2, voters=2, log=3, writes=0, changes=1, change_kinds=("remove",)
     ),
-    "removals": dataclasses.replace(_CHANGE, slow_apply=True),
-    "removals-restart": dataclasses.replace(_CHANGE, restarts=1),
+    "removals": dataclasses.replace(_TWO_CHANGES, slow_apply=True),
+    "removals-restart": dataclasses.replace(_TWO_CHANGES, restarts=1),
     "replace": World(
         "a member leaves and comes back", log=3, writes=0, changes=2, change_kinds=("remove", "add"), restarts=0
     ),
@@ -220,7 +220,7 @@ LONG_WORLDS: dict[str, World] = {
         changes=1,
         change_kinds=("joint-swap",),
     ),
-    "removals-long": dataclasses.replace(_CHANGE, restarts=2, slow_apply=True, change_kinds=("remove", "demote")),
+    "removals-long": dataclasses.replace(_TWO_CHANGES, restarts=2, slow_apply=True, change_kinds=("remove", "demote")),
 }
 
 GAPS: dict[str, Gap] = {
@@ -356,7 +356,7 @@ class _Progress:
             print(line, end="\r" if self.live else "\n", file=sys.stderr, flush=True)
 
 
-def _changed(world: World, changes: list[str]) -> World:
+def _with_overrides(world: World, changes: list[str]) -> World:
     """Return a copy of `world` with `--set` options, such as `restarts=2`, applied."""
     kinds = {field.name: field.type for field in dataclasses.fields(World) if field.name != "idea"}
     values: dict[str, object] = {}
@@ -375,18 +375,18 @@ def _changed(world: World, changes: list[str]) -> World:
     return dataclasses.replace(world, **values)  # type: ignore[arg-type]
 
 
-def _row(name: str, result: Result, outcome: str) -> str:
+def _format_row(name: str, result: Result, outcome: str) -> str:
     return (
         f"{name:20} {outcome:18} {result.states:>10} states {sum(result.transitions.values()):>11} transitions "
         f"depth {result.depth:>2} {result.cpu_seconds:>7.1f} s CPU"
     )
 
 
-def _with_guards(name: str, world: World, most_states: int | None, trace: bool) -> bool:
+def _check_with_guards(name: str, world: World, most_states: int | None, trace: bool) -> bool:
     """Search a world with all guards, and print the result. Returns whether all states were visited and are safe."""
     result = explore(world, most_states=most_states, progress=_Progress(name))
     outcome = "all states hold" if result.exhausted else result.violation or "NOT EXHAUSTED"
-    print(_row(name, result, outcome), flush=True)
+    print(_format_row(name, result, outcome), flush=True)
     if result.violation is not None:
         print(result.explain())
     elif trace:
@@ -398,7 +398,7 @@ def _with_guards(name: str, world: World, most_states: int | None, trace: bool) 
     return result.exhausted
 
 
-def _without(name: str, world: World, most_states: int | None, trace: bool) -> bool:
+def _check_without_guard(name: str, world: World, most_states: int | None, trace: bool) -> bool:
     """Search a world without the guard `name`, and print the result. Returns whether the result is the expected one.
 
     The invariant in `Gap.breaks` must fail. If `Gap.breaks` is None, the search must finish without a violation.
@@ -406,7 +406,7 @@ def _without(name: str, world: World, most_states: int | None, trace: bool) -> b
     gap = GAPS[name]
     result = explore(world, [name], most_states=most_states, progress=_Progress(name))
     outcome = result.violation or ("nothing breaks" if result.exhausted else "NOT EXHAUSTED")
-    print(_row(f"without {name}", result, outcome), flush=True)
+    print(_format_row(f"without {name}", result, outcome), flush=True)
     if trace and result.violation is not None:
         print(f"    {gap.hazard}")
         print(result.explain())
@@ -432,12 +432,14 @@ def main(arguments: list[str] | None = None) -> int:
     begun = time.process_time()
     if options.gap is None:
         for name in options.world or (LONG_WORLDS if options.long else WORLDS):
-            as_expected &= _with_guards(name, _changed(worlds[name], options.set), options.most_states, options.trace)
+            as_expected &= _check_with_guards(
+                name, _with_overrides(worlds[name], options.set), options.most_states, options.trace
+            )
     if options.gap is not None or (options.world is None and not options.long):
         for name in options.gap or GAPS:
             for world_name in options.world or [GAPS[name].world]:
-                as_expected &= _without(
-                    name, _changed(worlds[world_name], options.set), options.most_states, options.trace
+                as_expected &= _check_without_guard(
+                    name, _with_overrides(worlds[world_name], options.set), options.most_states, options.trace
                 )
     print(f"{'as expected' if as_expected else 'NOT AS EXPECTED'}, {time.process_time() - begun:.1f} s CPU in all")
     return 0 if as_expected else 1

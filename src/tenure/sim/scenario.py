@@ -8,20 +8,20 @@ from tenure.sim.profile import Profile, S
 from tenure.sim.schedule import Fault
 from tenure.sim.simulation import Simulation, SimulationReport
 
-__all__ = ["Scenario", "cut", "first_leads"]
+__all__ = ["Scenario", "cut", "hand_over_to_first"]
 
-TWO = "two members hold a valid lease"
-COMMIT = "an entry of a higher term is committed under a valid lease"
-BEHIND = "the lease holder has not applied what was applied elsewhere"
-AHEAD = "a message carries a commit index above its sender's applied index"
+TWO_LEASE_HOLDERS = "two members hold a valid lease"
+COMMIT_UNDER_LEASE = "an entry of a higher term is committed under a valid lease"
+HOLDER_BEHIND = "the lease holder has not applied what was applied elsewhere"
+COMMIT_INDEX_AHEAD = "a message carries a commit index above its sender's applied index"
 STALE_READ = "a lease read is served where not everything applied elsewhere is applied"
-READ_INDEX = "a read is confirmed at an index below what was applied before it"
-LEADERS = "two leaders in one term"
-DISAGREE = "members disagree on a committed entry"
-LACKS = "a leader lacks a committed entry"
-NO_WRITE = "no write ended well for too long"
-TIME = "the group's time jumped or stood still"
-UNSAFE_LEASE = (TWO, COMMIT, BEHIND)
+STALE_READ_INDEX = "a read is confirmed at an index below what was applied before it"
+TWO_LEADERS = "two leaders in one term"
+ENTRIES_DISAGREE = "members disagree on a committed entry"
+LEADER_LACKS_ENTRY = "a leader lacks a committed entry"
+WRITES_STALLED = "no write ended well for too long"
+GROUP_TIME_ANOMALY = "the group's time jumped or stood still"
+UNSAFE_LEASE = (TWO_LEASE_HOLDERS, COMMIT_UNDER_LEASE, HOLDER_BEHIND)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -64,7 +64,7 @@ class Scenario:
         return simulation.run(operations=self.operations, until_ns=self.until_ns)
 
 
-def first_leads(members: int) -> tuple[Fault, ...]:
+def hand_over_to_first(members: int) -> tuple[Fault, ...]:
     """Return faults that make the current leader hand over to member 1, two seconds into the run."""
     return tuple(Fault(kind="transfer", at_ns=3 * S, member=member, other=1) for member in range(2, members + 1))
 

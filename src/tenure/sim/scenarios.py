@@ -13,19 +13,19 @@ import dataclasses
 from tenure.sim.grant_scenarios import GRANT_SCENARIOS
 from tenure.sim.profile import MS, PROFILES, US, Profile, S
 from tenure.sim.scenario import (
-    AHEAD,
-    BEHIND,
-    DISAGREE,
-    LACKS,
-    LEADERS,
-    NO_WRITE,
-    READ_INDEX,
+    COMMIT_INDEX_AHEAD,
+    ENTRIES_DISAGREE,
+    GROUP_TIME_ANOMALY,
+    HOLDER_BEHIND,
+    LEADER_LACKS_ENTRY,
     STALE_READ,
-    TIME,
+    STALE_READ_INDEX,
+    TWO_LEADERS,
     UNSAFE_LEASE,
+    WRITES_STALLED,
     Scenario,
     cut,
-    first_leads,
+    hand_over_to_first,
 )
 from tenure.sim.schedule import Fault
 
@@ -35,7 +35,7 @@ __all__ = ["FROZEN_LEADER", "JUMPING_FOLLOWER", "SCENARIOS", "Scenario"]
 # A cluster whose links break one at a time, with pre-vote and check-quorum off. It is almost idle, so followers rarely
 # hear from the leader and never lag. Readers keep using the last leader they know of, while writers probe for a new
 # one.
-_OPEN = Profile(
+_BROKEN_LINKS = Profile(
     pre_vote=False,
     check_quorum=False,
     heartbeat_ticks=60,
@@ -61,7 +61,7 @@ _OPEN = Profile(
 
 # All reads use ReadIndex, and acknowledgements may take seconds.
 _READ_INDEX = dataclasses.replace(
-    _OPEN,
+    _BROKEN_LINKS,
     promise_ns=0,
     heartbeat_ticks=10,
     hold_ppm=100_000,
@@ -73,7 +73,7 @@ _READ_INDEX = dataclasses.replace(
 )
 # Only elections are random. Faults happen at fixed times.
 _STEADY = dataclasses.replace(
-    _OPEN,
+    _BROKEN_LINKS,
     partition_every_ns=0,
     heartbeat_ticks=10,
     delay_min_ns=1 * MS,
@@ -103,7 +103,7 @@ SCENARIOS: dict[str, Scenario] = {
     "H01": Scenario(
         hazard="an acknowledgement stamped on receipt",
         idea="replies are held back for up to three seconds while the promises they carry run out",
-        profile=dataclasses.replace(_OPEN, hold_ppm=50_000, pause_every_ns=1 * S, pause_isolates_percent=80),
+        profile=dataclasses.replace(_BROKEN_LINKS, hold_ppm=50_000, pause_every_ns=1 * S, pause_isolates_percent=80),
     ),
     "H02": Scenario(
         hazard="no deadline compared at the read",
@@ -115,7 +115,7 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="a transfer leaves the lease valid",
         idea="leadership is handed over on a lossy network, so that the old leader may not hear of its successor",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             transfer_every_ns=300 * MS,
             heartbeat_ticks=10,
             drop_ppm=150_000,
@@ -127,7 +127,7 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="a restarted member forgot its promise",
         idea="followers crash and restart immediately while the leader is cut off from the others",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             crash_every_ns=800 * MS,
             down_min_ns=5 * MS,
             down_max_ns=300 * MS,
@@ -140,7 +140,7 @@ SCENARIOS: dict[str, Scenario] = {
     "H05": Scenario(
         hazard="a promise tied to knowing a leader",
         idea="followers forget their leader while their promise to it still runs",
-        profile=dataclasses.replace(_OPEN, forget_every_ns=100 * MS, leader_bias_percent=-50),
+        profile=dataclasses.replace(_BROKEN_LINKS, forget_every_ns=100 * MS, leader_bias_percent=-50),
     ),
     "H06": Scenario(
         hazard="ticks counted as time",
@@ -152,7 +152,7 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="a stamp echoed without a promise",
         idea="followers whose clock cannot be read promise nothing, and the leader counts the promises it requested",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             clock_failure_every_ns=2500 * MS,
             pause_min_ns=1 * S,
             pause_max_ns=1800 * MS,
@@ -166,7 +166,7 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="a promise that starts before the message was read",
         idea="a paused follower reads its queue using a clock reading taken before the pause",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             pause_every_ns=1500 * MS,
             pause_min_ns=1 * S,
             pause_max_ns=1400 * MS,
@@ -179,7 +179,9 @@ SCENARIOS: dict[str, Scenario] = {
     "H10": Scenario(
         hazard="clock rates that differ by more than the bound",
         idea="a slow leader loses touch with its slow follower long after all clocks were compared; the fast one votes",
-        profile=dataclasses.replace(_OPEN, pre_vote=True, partition_every_ns=0, stray_percent=20, heartbeat_ticks=70),
+        profile=dataclasses.replace(
+            _BROKEN_LINKS, pre_vote=True, partition_every_ns=0, stray_percent=20, heartbeat_ticks=70
+        ),
         faults=(
             *(Fault(kind="clock_rate", at_ns=2 * S, member=member, rate_ppm=-400_000) for member in (1, 2)),
             Fault(kind="clock_rate", at_ns=2 * S, member=3, rate_ppm=400_000),
@@ -208,13 +210,13 @@ SCENARIOS: dict[str, Scenario] = {
             lease_read_percent=50,
             drop_ppm=5_000,
         ),
-        breaks=(AHEAD, BEHIND),
+        breaks=(COMMIT_INDEX_AHEAD, HOLDER_BEHIND),
     ),
     "H13": Scenario(
         hazard="a new leader does not know what its predecessor acknowledged",
         idea="leaders are cut off or lag in applying right before their successor takes over",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             transfer_every_ns=150 * MS,
             apply_max_ns=20 * MS,
             delay_max_ns=10 * MS,
@@ -238,7 +240,7 @@ SCENARIOS: dict[str, Scenario] = {
             isolate_percent=60,
             one_way_percent=20,
         ),
-        breaks=(READ_INDEX,),
+        breaks=(STALE_READ_INDEX,),
     ),
     "H15": Scenario(
         hazard="a removed leader",
@@ -246,7 +248,7 @@ SCENARIOS: dict[str, Scenario] = {
         "and loses contact with two others before they learn of the removal",
         profile=dataclasses.replace(_STEADY, members=4),
         faults=(
-            *first_leads(4),
+            *hand_over_to_first(4),
             Fault.membership(5 * S, 1, "remove 1"),
             *(cut(5_002_300 * US, 1, other) for other in (3, 4)),
         ),
@@ -258,7 +260,7 @@ SCENARIOS: dict[str, Scenario] = {
         idea="two of three members are about to be replaced; they do not hear that the change is committed",
         profile=dataclasses.replace(_STEADY, spares=2),
         faults=(
-            *first_leads(3),
+            *hand_over_to_first(3),
             Fault.membership(5 * S, 1, "add 4", "add 5", "remove 2", "remove 3", transition="explicit"),
             *(cut(5_002_100 * US, 1, other) for other in (2, 3)),
         ),
@@ -270,7 +272,7 @@ SCENARIOS: dict[str, Scenario] = {
         idea="two members are added, one right after the other; the two old ones do not hear that this is committed",
         profile=dataclasses.replace(_STEADY, spares=2),
         faults=(
-            *first_leads(3),
+            *hand_over_to_first(3),
             Fault.membership(5 * S, 1, "add 4"),
             Fault.membership(5 * S + 1, 1, "add 5"),
             *(cut(5_002_100 * US, 1, other) for other in (2, 3)),
@@ -283,7 +285,7 @@ SCENARIOS: dict[str, Scenario] = {
         idea="the only member whose promises count is removed, loses its disk, and is added again with no state",
         profile=dataclasses.replace(_STEADY, election_ticks=40),
         faults=(
-            *first_leads(3),
+            *hand_over_to_first(3),
             Fault(kind="clock_failure", at_ns=5 * S, member=2, until_ns=6 * S),
             Fault.membership(5_500 * MS, 1, "remove 3"),
             cut(5_530 * MS, 1, 3),
@@ -298,7 +300,7 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="the role changes before the lease is withdrawn",
         idea="a leader whose lease rests on a lagging link votes for another member",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             tick_ns=50 * MS,
             election_ticks=20,
             heartbeat_ticks=12,
@@ -320,13 +322,13 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="an acknowledgement of an earlier attempt confirms a later one",
         idea="acknowledgements come late, at a leader that was cut off and does not know of its successor",
         profile=_READ_INDEX,
-        breaks=(READ_INDEX,),
+        breaks=(STALE_READ_INDEX,),
     ),
     "H23": Scenario(
         hazard="a read joins a round that was already sent",
         idea="acknowledgements reach an isolated leader late, and new reads arrive while an earlier one is waiting",
         profile=_READ_INDEX,
-        breaks=(READ_INDEX,),
+        breaks=(STALE_READ_INDEX,),
     ),
     "H26": Scenario(
         hazard="the leader's disk is dead but its heartbeats continue",
@@ -341,14 +343,14 @@ SCENARIOS: dict[str, Scenario] = {
             think_max_ns=50 * MS,
             writer_think_max_ns=50 * MS,
         ),
-        breaks=(NO_WRITE,),
+        breaks=(WRITES_STALLED,),
         history=False,
     ),
     "H27": Scenario(
         hazard="a vote mistaken for a promise",
         idea="votes arrive up to three seconds after the election, at a leader that is cut off by then",
         profile=dataclasses.replace(
-            _OPEN,
+            _BROKEN_LINKS,
             heartbeat_ticks=10,
             hold_vote_percent=70,
             isolate_percent=100,
@@ -365,7 +367,7 @@ SCENARIOS: dict[str, Scenario] = {
         "a promise lasts ten election timeouts",
         profile=_DYING_LEADERS,
         without=dataclasses.replace(_DYING_LEADERS, promise_ns=9_900 * MS),
-        breaks=(NO_WRITE,),
+        breaks=(WRITES_STALLED,),
         history=False,
     ),
     "H32": Scenario(
@@ -376,7 +378,7 @@ SCENARIOS: dict[str, Scenario] = {
             cut(5 * S, 1, 0),
             *(Fault(kind="wipe", at_ns=5 * S, member=member, until_ns=5_010 * MS) for member in (2, 3)),
         ),
-        breaks=(LEADERS, DISAGREE, *UNSAFE_LEASE),
+        breaks=(TWO_LEADERS, ENTRIES_DISAGREE, *UNSAFE_LEASE),
         operations=None,
         until_ns=9 * S,
     ),
@@ -389,7 +391,7 @@ SCENARIOS: dict[str, Scenario] = {
             Fault(kind="wipe", at_ns=7 * S, member=3, until_ns=7_010 * MS),
             cut(7 * S, 1, 3),
         ),
-        breaks=(LACKS, *UNSAFE_LEASE),
+        breaks=(LEADER_LACKS_ENTRY, *UNSAFE_LEASE),
         operations=None,
         until_ns=9 * S,
     ),
@@ -403,7 +405,7 @@ SCENARIOS: dict[str, Scenario] = {
             Fault(kind="put_back", at_ns=5 * S, member=2, until_ns=5_010 * MS),
             cut(5_500 * MS, 1, 2),
         ),
-        breaks=(LACKS, *UNSAFE_LEASE),
+        breaks=(LEADER_LACKS_ENTRY, *UNSAFE_LEASE),
         operations=None,
         until_ns=9 * S,
     ),
@@ -411,7 +413,7 @@ SCENARIOS: dict[str, Scenario] = {
         hazard="the leader and the member that asks for a read are mistaken for a quorum",
         idea="a leader is cut off with one companion, which keeps reading while the others elect a successor",
         profile=PROFILES["companions"],
-        breaks=(READ_INDEX,),
+        breaks=(STALE_READ_INDEX,),
         operations=6_000,
     ),
 }
@@ -427,19 +429,19 @@ STEPPING_CLOCKS = dataclasses.replace(
 )
 
 # These scenarios run the real store, where the leader evaluates requests (docs/internals/design/0007-evaluation.md).
-_DECIDING = dataclasses.replace(PROFILES["retries"], store=True)
+_EVALUATING = dataclasses.replace(PROFILES["retries"], store=True)
 SCENARIOS |= {
     "S01": Scenario(
         hazard="a new leader evaluates before it has applied what it inherited",
         idea="leaders crash and hand over while clients increment counters",
-        profile=_DECIDING,
+        profile=_EVALUATING,
         breaks=(),
         operations=3_000,
     ),
     "S04": Scenario(
         hazard="changes that the log rejected stay in the leader's uncommitted state",
         idea="proposals are refused while leadership is handed over",
-        profile=_DECIDING,
+        profile=_EVALUATING,
         breaks=(),
         operations=3_000,
     ),
@@ -453,21 +455,21 @@ SCENARIOS |= {
     "S06": Scenario(
         hazard="an answer is sent before the data that it read is committed",
         idea="reads are decided between writes that are still in flight",
-        profile=_DECIDING,
+        profile=_EVALUATING,
         breaks=(),
         operations=3_000,
     ),
     "S07": Scenario(
         hazard="a deposed leader keeps what it evaluated, and reuses it when it leads again",
         idea="leadership comes and goes",
-        profile=_DECIDING,
+        profile=_EVALUATING,
         breaks=(),
         operations=3_000,
     ),
     "S11": Scenario(
         hazard="a retried request is executed twice",
         idea="responses are lost, and clients retry, including on other members and after crashes",
-        profile=_DECIDING,
+        profile=_EVALUATING,
         breaks=(),
         operations=3_000,
     ),
@@ -475,7 +477,7 @@ SCENARIOS |= {
         hazard="a wall clock that is wrong for a moment makes the group's time jump, or stops it",
         idea="wall clocks are set an hour ahead and back while leaders crash and hand over",
         profile=STEPPING_CLOCKS,
-        breaks=(TIME,),
+        breaks=(GROUP_TIME_ANOMALY,),
         history=False,
         operations=3_000,
     ),
@@ -509,7 +511,7 @@ SCENARIOS |= GRANT_SCENARIOS
 # Hazard H09 has no guard: a hypervisor stops an isolated leader's clock while the process keeps running. This scenario
 # verifies that the checker reports the resulting stale read.
 FROZEN_LEADER = dataclasses.replace(
-    _OPEN,
+    _BROKEN_LINKS,
     partition_every_ns=0,
     clock_freeze_every_ns=4 * S,
     freeze_isolates=True,
@@ -520,7 +522,7 @@ FROZEN_LEADER = dataclasses.replace(
 
 # No guard covers this either: a follower's clock jumps further than the clock rate bound allows.
 JUMPING_FOLLOWER = dataclasses.replace(
-    _OPEN,
+    _BROKEN_LINKS,
     clock_rate_max_ppm=10_000,
     clock_jump_max_ns=2 * S,
     clock_jump_leader_max_ns=0,

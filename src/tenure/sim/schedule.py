@@ -37,7 +37,7 @@ KINDS: dict[str, int] = {name: number for number, name in OPERATIONS.items()}
 Record: TypeAlias = dict[str, int]
 
 
-def milliseconds(ns: int) -> str:
+def format_ms(ns: int) -> str:
     """Format a duration in milliseconds."""
     return f"{ns / MS:.3f} ms"
 
@@ -123,17 +123,17 @@ class Fault:
         return cls(**fields)
 
     def __str__(self) -> str:
-        text = f"{milliseconds(self.at_ns - START_NS)}: {self.kind} of member {self.member}"
+        text = f"{format_ms(self.at_ns - START_NS)}: {self.kind} of member {self.member}"
         if self.kind in ("partition", "slow_link", "transfer"):
             text += f", other {self.other or 'all'}, {self.direction}"
         if self.kind == "change":
             text += f": {', '.join(self.changes) or 'leave the joint configuration'} ({self.transition})"
         if self.until_ns:
-            text += f", for {milliseconds(self.until_ns - self.at_ns)}"
+            text += f", for {format_ms(self.until_ns - self.at_ns)}"
         if self.kind in ("pause", "clock_jump", "late_extension"):
-            text += f", {milliseconds(self.value)}"
+            text += f", {format_ms(self.value)}"
         if self.kind == "slow_link" and self.value:
-            text += f", {milliseconds(self.value)} for each append"
+            text += f", {format_ms(self.value)} for each append"
         if self.rate_ppm:
             text += f", rate {self.rate_ppm:+d} ppm"
         return text
@@ -170,8 +170,7 @@ class Call:
     def __str__(self) -> str:
         argument = "" if self.kind in ("get", "del") else f" {self.value}"
         text = (
-            f"{milliseconds(self.at_ns - START_NS)}: client {self.client} asks member {self.target}: "
-            f"{self.kind}{argument}"
+            f"{format_ms(self.at_ns - START_NS)}: client {self.client} asks member {self.target}: {self.kind}{argument}"
         )
         return f"{text} of key {self.key}" + (f" by {self.via}" if self.kind == "get" else "")
 
@@ -211,11 +210,9 @@ class Fate:
         return cls(**fields)
 
     def __str__(self) -> str:
-        names = {DROPPED: "dropped", DUPLICATED: "duplicated", HELD: f"held back for {milliseconds(self.held_ns)}"}
+        names = {DROPPED: "dropped", DUPLICATED: "duplicated", HELD: f"held back for {format_ms(self.held_ns)}"}
         effects = " and ".join(name for bit, name in names.items() if self.what & bit)
-        return (
-            f"{milliseconds(self.at_ns - START_NS)}: the next {self.type} from {self.from_} to {self.to} is {effects}"
-        )
+        return f"{format_ms(self.at_ns - START_NS)}: the next {self.type} from {self.from_} to {self.to} is {effects}"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -234,7 +231,7 @@ class Schedule:
 
     def compiled(self) -> tuple[list[Record], list[Record], list[Record]]:
         """Convert to the compiled simulator's form."""
-        return _all(self.faults), _all(self.calls), _all(self.fates)
+        return _compile_all(self.faults), _compile_all(self.calls), _compile_all(self.fates)
 
     @property
     def size(self) -> int:
@@ -266,17 +263,17 @@ class Schedule:
         """List the decisions in chronological order, as text."""
         timed: list[Fault | Call | Fate] = [*self.faults, *self.calls, *self.fates]
         timed.sort(key=lambda one: one.at_ns)
-        head = f"{self.profile.members} members, {milliseconds(self.end_ns - START_NS)}, seed {self.seed}"
+        head = f"{self.profile.members} members, {format_ms(self.end_ns - START_NS)}, seed {self.seed}"
         off = f", without {', '.join(self.guards_off)}" if self.guards_off else ""
-        return "\n".join([head + off, *map(self._line, timed)])
+        return "\n".join([head + off, *map(self._format_line, timed)])
 
-    def _line(self, one: Fault | Call | Fate) -> str:
+    def _format_line(self, one: Fault | Call | Fate) -> str:
         if self.workload is None or not isinstance(one, Call):
             return str(one)
         request = self.workload.request(self.seed, one.id)
-        heading = f"{milliseconds(one.at_ns - START_NS)}: client {one.client} asks member {one.target}"
+        heading = f"{format_ms(one.at_ns - START_NS)}: client {one.client} asks member {one.target}"
         return f"{heading}: {request}" + (f" by {one.via}" if one.kind == "get" else "")
 
 
-def _all(decisions: Iterable[Fault | Call | Fate]) -> list[Record]:
+def _compile_all(decisions: Iterable[Fault | Call | Fate]) -> list[Record]:
     return [decision.compiled() for decision in decisions]

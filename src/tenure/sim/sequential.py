@@ -113,9 +113,9 @@ class Search:
         self.after[last], self.before[self.head] = self.head, last
         self.taken = bytearray(size + 1)
         self.taken[size] = True  # stands for "no earlier request"
-        self.earlier = self.earlier_requests()
+        self.earlier = self.previous_answered()
 
-    def earlier_requests(self) -> list[int]:
+    def previous_answered(self) -> list[int]:
         """Return, for each operation, the index of its client's previous answered one (`len(operations)` if none)."""
         size = len(self.operations)
         earlier = [size] * size

@@ -22,7 +22,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, TypeVar
 
-from tenure.sim.machines import UNDECIDED, UNEXPLAINED
+from tenure.sim.machines import NOT_LINEARIZABLE, UNDECIDED
 from tenure.sim.profile import MS, US, Profile
 from tenure.sim.schedule import START_NS, Call, Fate, Fault, Schedule
 from tenure.sim.simulation import Simulation, SimulationReport, StaleHistory
@@ -35,16 +35,16 @@ __all__ = ["Shrinking", "minimize", "shrink", "signature"]
 T = TypeVar("T")
 
 LEASE_SAFETY = "a lease was unsafe"
-_UNSAFE = (
+_LEASE_VIOLATIONS = (
     "two members hold a valid lease",
     "an entry of a higher term is committed under a valid lease",
     "the lease holder has not applied what was applied elsewhere",
     "a message carries a commit index above its sender's applied index",
 )
-_LIVENESS = ("no operation ended well for too long", "no write ended well for too long")
+_LIVENESS_VIOLATIONS = ("no operation ended well for too long", "no write ended well for too long")
 
 # Sources of randomness to remove, most valuable first. Each removal is kept if the run still fails.
-_PLAIN: tuple[dict[str, int], ...] = (
+_SIMPLIFICATIONS: tuple[dict[str, int], ...] = (
     {"pass_max_ns": 0},
     {"apply_max_ns": 0, "apply_min_ns": 0},
     {"snapshot_every": 0},
@@ -63,8 +63,8 @@ def signature(report: SimulationReport) -> str:
     """Return the kind of failure that a shrunk run must reproduce, or "" if the run passed."""
     for violation in report.violations:
         if isinstance(violation, StaleHistory):
-            return UNEXPLAINED
-        return LEASE_SAFETY if violation.what in _UNSAFE else violation.what
+            return NOT_LINEARIZABLE
+        return LEASE_SAFETY if violation.what in _LEASE_VIOLATIONS else violation.what
     return ""
 
 
@@ -115,25 +115,25 @@ class Shrinking:
         if self.exhausted:
             raise Exhausted
         self.runs += 1
-        if beyond(schedule):
+        if has_unknown_member(schedule):
             return False
         report = Simulation.replay(schedule).run()
         failure = signature(report)
         if failure != self.wanted:
-            if self.wanted != UNDECIDED or failure != UNEXPLAINED:
+            if self.wanted != UNDECIDED or failure != NOT_LINEARIZABLE:
                 return False
             self.wanted = failure  # the history is now small enough for the checker to reach a verdict
         if self.guarded and signature(Simulation.replay(dataclasses.replace(schedule, guards_off=())).run()):
             return False
-        self.smallest = cut(schedule, report)
+        self.smallest = truncate_at_failure(schedule, report)
         if self.on_progress is not None:
             self.on_progress(self)
         return True
 
-    def leave_out(self) -> None:
+    def remove_unneeded_events(self) -> None:
         """Remove the calls, faults and message faults that are not needed to reproduce the failure."""
         for name in ("calls", "faults", "fates"):
-            if name == "calls" and self.wanted in _LIVENESS and not self.guarded:
+            if name == "calls" and self.wanted in _LIVENESS_VIOLATIONS and not self.guarded:
                 continue
 
             def fails(parts: list[Fault | Call | Fate], name: str = name) -> bool:
@@ -142,7 +142,7 @@ class Shrinking:
             # Read from `self.smallest` each time, since earlier attempts may have truncated the schedule.
             minimize(getattr(self.smallest, name), fails)
 
-    def ordinary(self) -> None:
+    def reset_profile_fields(self) -> None:
         """Reset profile fields to their defaults as long as the run still fails.
 
         The first attempt resets all fields that have no effect on a replay. The others are then tried one by one.
@@ -163,19 +163,19 @@ class Shrinking:
 
     def simplify(self) -> None:
         """Remove sources of randomness."""
-        for changes in _PLAIN:
+        for changes in _SIMPLIFICATIONS:
             if any(getattr(self.smallest.profile, name) != value for name, value in changes.items()):
                 profile = dataclasses.replace(self.smallest.profile, **changes)  # type: ignore[arg-type]
                 self.attempt(dataclasses.replace(self.smallest, profile=profile))
 
-    def fewer_members(self) -> None:
+    def remove_members(self) -> None:
         """Try removing each member in turn."""
         member = self.smallest.profile.members
         while member >= 1 and self.smallest.profile.members > 1:
             self.attempt(without_member(self.smallest, member))
             member -= 1
 
-    def plain_faults(self) -> None:
+    def simplify_faults(self) -> None:
         """Simplify crashes: no unsynced data survives, and the machine is not rebooted."""
         for number in range(len(self.smallest.faults)):
             for changes in ({"value": 0}, {"reading_ns": 0, "rate_ppm": 0}):
@@ -192,7 +192,7 @@ class Shrinking:
         for at, after in gaps(self.smallest):
             for share in (1, 2):
                 spared = (after - at) // share
-                if spared >= 1 * MS and self.attempt(earlier(self.smallest, at, spared)):
+                if spared >= 1 * MS and self.attempt(shift_earlier(self.smallest, at, spared)):
                     break
         for number, fault in enumerate(self.smallest.faults):
             lasts = fault.until_ns - fault.at_ns
@@ -207,7 +207,7 @@ class Shrinking:
                 fault = shorter
 
 
-def beyond(schedule: Schedule) -> bool:
+def has_unknown_member(schedule: Schedule) -> bool:
     """Whether the schedule mentions a member that no longer exists."""
     count = schedule.profile.members + schedule.profile.spares
     named = [max(fault.member, fault.other) for fault in schedule.faults]
@@ -216,10 +216,10 @@ def beyond(schedule: Schedule) -> bool:
     return max(named, default=0) > count
 
 
-def cut(schedule: Schedule, report: SimulationReport) -> Schedule:
+def truncate_at_failure(schedule: Schedule, report: SimulationReport) -> Schedule:
     """Drop everything after the failure."""
     end_ns = report.simulated_ns
-    if signature(report) in (UNDECIDED, UNEXPLAINED):
+    if signature(report) in (UNDECIDED, NOT_LINEARIZABLE):
         return dataclasses.replace(schedule, end_ns=max(schedule.end_ns, end_ns))
     return dataclasses.replace(
         schedule,
@@ -264,7 +264,7 @@ def gaps(schedule: Schedule) -> Iterator[tuple[int, int]]:
     yield from intervals[:40]
 
 
-def earlier(schedule: Schedule, after_ns: int, by_ns: int) -> Schedule:
+def shift_earlier(schedule: Schedule, after_ns: int, by_ns: int) -> Schedule:
     """Move all decisions after `after_ns` earlier by `by_ns`."""
 
     def moved(instant: int) -> int:
@@ -308,22 +308,24 @@ def shrink(
     wanted = signature(report)
     if not wanted:
         raise ValueError("a schedule that does not fail cannot be shrunk")
-    search = Shrinking(cut(schedule, report), wanted, max_runs, time.monotonic() + max_seconds, on_progress=on_progress)
+    search = Shrinking(
+        truncate_at_failure(schedule, report), wanted, max_runs, time.monotonic() + max_seconds, on_progress=on_progress
+    )
     if schedule.guards_off:
         search.guarded = not signature(Simulation.replay(dataclasses.replace(schedule, guards_off=())).run())
     before = None
     with contextlib.suppress(Exhausted):
-        while measure(search.smallest) != before:
-            before = measure(search.smallest)
+        while schedule_size(search.smallest) != before:
+            before = schedule_size(search.smallest)
             search.simplify()
-            search.leave_out()
-            search.fewer_members()
+            search.remove_unneeded_events()
+            search.remove_members()
             search.shorten()
-        search.plain_faults()
-        search.ordinary()
+        search.simplify_faults()
+        search.reset_profile_fields()
     return search.smallest
 
 
-def measure(schedule: Schedule) -> tuple[int, int, int, Profile]:
+def schedule_size(schedule: Schedule) -> tuple[int, int, int, Profile]:
     """Return the size that each round of shrinking tries to reduce."""
     return schedule.size, schedule.profile.members, schedule.end_ns // MS, schedule.profile

@@ -83,16 +83,16 @@ GUARDS: dict[str, int] = {
 
 # Deliberate bugs that can be enabled in the simulated host, to verify that the checks catch them. Some only stall the
 # group without breaking an invariant. Those are caught because a run fails if no operation succeeds for too long.
-PLANTED: dict[str, int] = {
+PLANTED_BUGS: dict[str, int] = {
     "lost-wakeup": 40,
     "lease-by-progress": 57,
     "slow-leader-stays": 62,
     "backlog-stays": 63,
     "no-mark": 61,
 }
-_SWITCHES = {**GUARDS, **PLANTED}
+_SWITCHES = {**GUARDS, **PLANTED_BUGS}
 
-FOR_EVER_NS = 1 << 62
+FOREVER_NS = 1 << 62
 
 Row: TypeAlias = tuple[int, OpName, int, int, int | None, int | None, int, int, StatusName, str, int]
 
@@ -127,7 +127,7 @@ class StaleHistory:
 Finding: TypeAlias = InvariantViolation | StaleHistory | MachineViolation
 
 
-def _operation(row: Row) -> Operation:
+def _row_to_operation(row: Row) -> Operation:
     client, op, key, value, expected, out, call_ns, ret_ns, status, _, _ = row
     answered = status == "ok"
     result: str | int | bool | None = None
@@ -169,7 +169,7 @@ class SimulationReport:
     @property
     def history(self) -> list[Operation]:
         """The clients' operations so far, in the form that `check` and `write_history` take."""
-        return [_operation(row) for row in self._simulator.history()]
+        return [_row_to_operation(row) for row in self._simulator.history()]
 
     @property
     def schedule(self) -> Schedule:
@@ -299,7 +299,7 @@ class Simulation:
         if operations is None and until_ns is None:
             raise ValueError("either operations or until_ns is required")
         simulator = self._simulator
-        simulator.run(FOR_EVER_NS if operations is None else operations, FOR_EVER_NS if until_ns is None else until_ns)
+        simulator.run(FOREVER_NS if operations is None else operations, FOREVER_NS if until_ns is None else until_ns)
         violations: list[Finding] = [InvariantViolation(*fields) for fields in simulator.violations()]
         undecided = self._check_history(violations) if self._bridge is None else self._check_machines(violations)
         return SimulationReport(
@@ -317,7 +317,7 @@ class Simulation:
     def _check_history(self, violations: list[Finding]) -> list[int]:
         verdict, key, operation, _, undecided = self._simulator.check()
         if verdict == 1:
-            violations.append(StaleHistory(key, _operation(self._simulator.history()[operation])))
+            violations.append(StaleHistory(key, _row_to_operation(self._simulator.history()[operation])))
         elif verdict < 0:
             raise RuntimeError(f"the checker rejected the history at operation {operation} (error code {verdict})")
         return undecided

@@ -34,7 +34,7 @@ import importlib
 import re
 from typing import TYPE_CHECKING, Any
 
-from tenure.sim.machines import UNDECIDED, UNEXPLAINED
+from tenure.sim.machines import NOT_LINEARIZABLE, UNDECIDED
 from tenure.sim.profile import FAULTS, Profile
 from tenure.sim.schedule import (
     ABSENT,
@@ -58,11 +58,11 @@ if TYPE_CHECKING:
 
 __all__ = ["BadScenario", "outcome", "read_world", "render"]
 
-NOTHING = "nothing found"
-LASTING = {"pause": "lasts", "late_extension": "lasts", "clock_jump": "by", "slow_link": "append"}
-FATES = {"drop": DROPPED, "duplicate": DUPLICATED, "hold": HELD}
+NOTHING_FOUND = "nothing found"
+DURATION_OPTION_BY_KIND = {"pause": "lasts", "late_extension": "lasts", "clock_jump": "by", "slow_link": "append"}
+MESSAGE_FAULTS = {"drop": DROPPED, "duplicate": DUPLICATED, "hold": HELD}
 # Calls without an explicit `#id` are numbered from here.
-FIRST_OWN_NUMBER = 1 << 40
+FIRST_IMPLICIT_CALL_ID = 1 << 40
 
 FAULT = re.compile(r"(?P<kind>[a-z-]+) (?P<member>\d+)(?: \((?P<changes>[^)]*)\))?(?P<rest>.*)")
 CALL = re.compile(
@@ -70,7 +70,7 @@ CALL = re.compile(
     r"|(?P<bare>get|del)) key (?P<key>\d+)(?: by (?P<via>\w+))? at (?P<target>\d+)"
     r" until=(?P<until>[\d.]+)(?: #(?P<id>\d+))?"
 )
-FATE = re.compile(r"(?P<what>[a-z+]+) (?P<from>\d+)->(?P<to>\d+) (?P<type>\w+)(?P<rest>.*)")
+MESSAGE_FAULT = re.compile(r"(?P<what>[a-z+]+) (?P<from>\d+)->(?P<to>\d+) (?P<type>\w+)(?P<rest>.*)")
 
 
 class BadScenario(ValueError):
@@ -82,17 +82,17 @@ class BadScenario(ValueError):
 
 def clock(at_ns: int) -> str:
     """Format a time as milliseconds since the start."""
-    return span(at_ns - START_NS)
+    return format_span(at_ns - START_NS)
 
 
-def span(ns: int) -> str:
+def format_span(ns: int) -> str:
     """Format a duration in milliseconds, with nanosecond precision."""
     sign = "-" if ns < 0 else ""
     whole, part = divmod(abs(ns), 1_000_000)
     return f"{sign}{whole}.{part:06d}"
 
 
-def fault_line(fault: Fault) -> str:
+def format_fault(fault: Fault) -> str:
     """Format a fault, leaving out default values."""
     words = [clock(fault.at_ns), fault.kind.replace("_", "-"), str(fault.member)]
     if fault.kind == "change":
@@ -108,18 +108,18 @@ def fault_line(fault: Fault) -> str:
         words.append(f"from={clock(fault.from_ns)}")
     if fault.until_ns:
         words.append(f"until={clock(fault.until_ns)}")
-    if fault.kind in LASTING and (fault.value or fault.kind != "slow_link"):
-        words.append(f"{LASTING[fault.kind]}={span(fault.value)}")
+    if fault.kind in DURATION_OPTION_BY_KIND and (fault.value or fault.kind != "slow_link"):
+        words.append(f"{DURATION_OPTION_BY_KIND[fault.kind]}={format_span(fault.value)}")
     elif fault.kind == "crash" and fault.value & 1:
         words.append(f"luck={fault.value}")
     if fault.rate_ppm:
         words.append(f"rate={fault.rate_ppm}")
     if fault.reading_ns:
-        words.append(f"reading={span(fault.reading_ns)}")
+        words.append(f"reading={format_span(fault.reading_ns)}")
     return " ".join(words)
 
 
-def call_line(call: Call) -> str:
+def format_call(call: Call) -> str:
     """Format a client's call."""
     request = call.kind
     if call.kind in ("set", "incr"):
@@ -133,10 +133,12 @@ def call_line(call: Call) -> str:
     )
 
 
-def fate_line(fate: Fate) -> str:
+def format_message_fault(fate: Fate) -> str:
     """Format a message fault."""
-    action = "drop" if fate.what & DROPPED else "+".join(name for name, bit in FATES.items() if fate.what & bit)
-    lasts = f" lasts={span(fate.held_ns)}" if fate.what & HELD and not fate.what & DROPPED else ""
+    action = (
+        "drop" if fate.what & DROPPED else "+".join(name for name, bit in MESSAGE_FAULTS.items() if fate.what & bit)
+    )
+    lasts = f" lasts={format_span(fate.held_ns)}" if fate.what & HELD and not fate.what & DROPPED else ""
     nth = f" nth={fate.nth}" if fate.nth else ""
     return f"{clock(fate.at_ns)} {action} {fate.from_}->{fate.to} {fate.type}{lasts}{nth}"
 
@@ -144,17 +146,17 @@ def fate_line(fate: Fate) -> str:
 def line(one: Fault | Call | Fate) -> str:
     """Format a fault, client call or message fault as one line."""
     if isinstance(one, Fault):
-        return fault_line(one)
-    return call_line(one) if isinstance(one, Call) else fate_line(one)
+        return format_fault(one)
+    return format_call(one) if isinstance(one, Call) else format_message_fault(one)
 
 
 def outcome(report: SimulationReport) -> str:
     """Describe a run's first violation for a scenario file. Times and numbers are omitted, so the text is stable."""
     if report.ok:
-        return NOTHING
+        return NOTHING_FOUND
     if not report.violations:
         return f"found: {UNDECIDED}"
-    return f"found: {getattr(report.violations[0], 'what', UNEXPLAINED)}"
+    return f"found: {getattr(report.violations[0], 'what', NOT_LINEARIZABLE)}"
 
 
 def render(schedule: Schedule, *, about: Iterable[str] = (), expected: str = "", workload: str = "") -> str:
@@ -177,7 +179,7 @@ def render(schedule: Schedule, *, about: Iterable[str] = (), expected: str = "",
     decisions: list[Fault | Call | Fate] = [*schedule.faults, *schedule.calls, *schedule.fates]
     decisions.sort(key=lambda one: one.at_ns)
     parts = [*(f"# {text}" for text in about), f"world {' '.join(options)}", *map(line, decisions)]
-    parts += ["----", f"{len(decisions)} decisions", "", "run", "----", NOTHING, ""]
+    parts += ["----", f"{len(decisions)} decisions", "", "run", "----", NOTHING_FOUND, ""]
     if schedule.guards_off and expected:
         parts += [f"run without=({', '.join(schedule.guards_off)})", "----", expected, ""]
     return "\n".join(parts)
@@ -186,7 +188,7 @@ def render(schedule: Schedule, *, about: Iterable[str] = (), expected: str = "",
 # ---- reading
 
 
-def nanoseconds(text: str) -> int:
+def parse_duration_ns(text: str) -> int:
     """Parse a duration given in milliseconds."""
     if not re.fullmatch(r"-?\d+(\.\d{1,6})?", text):
         raise BadScenario(f"not a number of milliseconds: {text!r}")
@@ -196,10 +198,10 @@ def nanoseconds(text: str) -> int:
 
 def instant(text: str) -> int:
     """Parse a time given in milliseconds since the start."""
-    return START_NS + nanoseconds(text)
+    return START_NS + parse_duration_ns(text)
 
 
-def options_of(rest: str, known: Iterable[str]) -> dict[str, str]:
+def parse_options(rest: str, known: Iterable[str]) -> dict[str, str]:
     """Parse `key=value` words. Raises BadScenario for a key that is not in `known`."""
     options = {}
     for word in rest.split():
@@ -210,7 +212,7 @@ def options_of(rest: str, known: Iterable[str]) -> dict[str, str]:
     return options
 
 
-def read_fault(at_ns: int, text: str) -> Fault | None:
+def parse_fault(at_ns: int, text: str) -> Fault | None:
     """Parse a fault line. Returns None for any other line."""
     match = FAULT.fullmatch(text)
     kind = match["kind"].replace("-", "_") if match else ""
@@ -218,13 +220,13 @@ def read_fault(at_ns: int, text: str) -> Fault | None:
         return None
     member = int(match["member"])
     if kind == "change":
-        options = options_of(match["rest"], ("transition",))
+        options = parse_options(match["rest"], ("transition",))
         if options.get("transition", "auto") not in TRANSITIONS:
             raise BadScenario(f"transition must be one of {', '.join(TRANSITIONS)}")
         changes = [step.strip() for step in (match["changes"] or "").split(",") if step.strip()]
         return Fault.membership(at_ns, member, *changes, transition=options.get("transition", "auto"))
-    lasting = LASTING.get(kind, "luck")
-    options = options_of(match["rest"], ("other", "to", "direction", "from", "until", lasting, "rate", "reading"))
+    lasting = DURATION_OPTION_BY_KIND.get(kind, "luck")
+    options = parse_options(match["rest"], ("other", "to", "direction", "from", "until", lasting, "rate", "reading"))
     direction = options.get("direction", "both")
     if direction not in DIRECTIONS:
         raise BadScenario(f"direction must be one of {', '.join(DIRECTIONS)}")
@@ -237,13 +239,13 @@ def read_fault(at_ns: int, text: str) -> Fault | None:
         direction=direction,
         from_ns=instant(options["from"]) if "from" in options else at_ns,
         until_ns=instant(options["until"]) if "until" in options else 0,
-        value=int(value) if lasting == "luck" else nanoseconds(value),
+        value=int(value) if lasting == "luck" else parse_duration_ns(value),
         rate_ppm=int(options.get("rate", 0)),
-        reading_ns=nanoseconds(options.get("reading", "0")),
+        reading_ns=parse_duration_ns(options.get("reading", "0")),
     )
 
 
-def read_call(at_ns: int, text: str, number: int) -> Call | None:
+def parse_call(at_ns: int, text: str, number: int) -> Call | None:
     """Parse a call line. Returns None for any other line."""
     match = CALL.fullmatch(text)
     if match is None:
@@ -251,7 +253,7 @@ def read_call(at_ns: int, text: str, number: int) -> Call | None:
     kind = match["kind"] or match["bare"] or "cas"
     expected = match["expected"] or "0"
     return Call(
-        id=int(match["id"] or FIRST_OWN_NUMBER + number),
+        id=int(match["id"] or FIRST_IMPLICIT_CALL_ID + number),
         client=int(match["client"]),
         at_ns=at_ns,
         deadline_ns=instant(match["until"]),
@@ -264,19 +266,19 @@ def read_call(at_ns: int, text: str, number: int) -> Call | None:
     )
 
 
-def read_fate(at_ns: int, text: str) -> Fate | None:
+def parse_message_fault(at_ns: int, text: str) -> Fate | None:
     """Parse a message fault line. Returns None for any other line."""
-    match = FATE.fullmatch(text)
-    if match is None or not set(match["what"].split("+")) <= set(FATES):
+    match = MESSAGE_FAULT.fullmatch(text)
+    if match is None or not set(match["what"].split("+")) <= set(MESSAGE_FAULTS):
         return None
-    given = options_of(match["rest"], ("lasts", "nth"))
+    given = parse_options(match["rest"], ("lasts", "nth"))
     return Fate(
         at_ns=at_ns,
         from_=int(match["from"]),
         to=int(match["to"]),
         type=match["type"],
-        what=sum(FATES[word] for word in match["what"].split("+")),
-        held_ns=nanoseconds(given.get("lasts", "0")),
+        what=sum(MESSAGE_FAULTS[word] for word in match["what"].split("+")),
+        held_ns=parse_duration_ns(given.get("lasts", "0")),
         nth=int(given.get("nth", 0)),
     )
 
@@ -299,7 +301,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     for number, text in enumerate(lines):
         time, _, rest = " ".join(text.split()).partition(" ")
         at_ns = instant(time)
-        decision = read_call(at_ns, rest, number) or read_fate(at_ns, rest) or read_fault(at_ns, rest)
+        decision = parse_call(at_ns, rest, number) or parse_message_fault(at_ns, rest) or parse_fault(at_ns, rest)
         if decision is None:
             raise BadScenario(f"cannot parse this line: {text!r}")
         decisions[type(decision)].append(decision)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 __all__ = ["begin_test", "end_test", "isolate", "sandbox"]
 
 made: list[Sandbox] = []
-making = threading.RLock()
+creation_lock = threading.RLock()
 is_in_test = False
 
 
@@ -31,7 +31,7 @@ def sandbox() -> Sandbox:
     Raises:
         InvalidArgument: the process has already opened a real store.
     """
-    with making:
+    with creation_lock:
         if not made:
             isolate()
             from tenure.testing._sandbox import Sandbox

@@ -14,7 +14,7 @@ from tenure._api.schedules.jobs import Run, logger
 from tenure._api.schedules.records import Record
 from tenure._api.schedules.scheduler import Scheduler
 from tenure._api.schedules.timetables import date_of
-from tenure._process.hosts import loading_module
+from tenure._process.hosts import importing_frame
 from tenure._process.waiting import Flag
 from tenure.errors import InvalidArgument, Timeout
 from tenure.machine import text_of
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Declared", "DrivenScheduler"]
 
-OWN_LOOP = "this call would block the event loop that the job needs: await `advance_async` or `run_job_async`"
+BLOCKED_LOOP_ERROR = "this call would block the event loop that the job needs: await `advance_async` or `run_job_async`"
 
 
 @dataclass
@@ -65,7 +65,7 @@ class DrivenScheduler(Scheduler):
         """Register a schedule under its name."""
         job = self.declared.get(plan.name)
         if job is None or job.plan is not plan:
-            job = self.declared[plan.name] = Declared(plan, call, not self.is_in_test or loading_module() is not None)
+            job = self.declared[plan.name] = Declared(plan, call, not self.is_in_test or importing_frame() is not None)
         return job
 
     def start(self, plan: Plan, call: Callable[[Run], Any], loop: asyncio.AbstractEventLoop | None) -> None:
@@ -103,13 +103,13 @@ class DrivenScheduler(Scheduler):
     def run(self, job: Declared, due_ms: int) -> Any:
         """Run a job once and record the run. Returns the function's result, or raises its exception."""
         if job.needs_callers_loop():
-            raise InvalidArgument(OWN_LOOP)
+            raise InvalidArgument(BLOCKED_LOOP_ERROR)
         self._token += 1
         record = job.plan.record(Record(due_ms, "running", 1, self._token))
         self._write(job, record)
         try:
             result = job.call(Run(date_of(due_ms, job.plan.zone), 1, record.token, Flag(), Flag()))
-            result = finished(result, job.loop) if inspect.isawaitable(result) else result
+            result = run_to_completion(result, job.loop) if inspect.isawaitable(result) else result
         except BaseException as error:
             with contextlib.suppress(Timeout):  # do not mask the job's own error
                 self._write(job, replace(record, state="failed", error=f"{type(error).__name__}: {text_of(error)}"))
@@ -121,7 +121,7 @@ class DrivenScheduler(Scheduler):
         self.backend.send(commands.set(job.plan.key, record.encode(), None, None), None)
 
 
-def finished(awaitable: Awaitable[Any], loop: asyncio.AbstractEventLoop | None) -> Any:
+def run_to_completion(awaitable: Awaitable[Any], loop: asyncio.AbstractEventLoop | None) -> Any:
     """Run `awaitable` to completion on `loop`, or on a new loop if `loop` is None or closed."""
 
     async def awaited() -> Any:

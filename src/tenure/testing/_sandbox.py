@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from tenure._api import commands, reads
 from tenure._api.caching.ownership import forget_owners
 from tenure._api.codec import encode, locks
-from tenure._api.databases import DATABASES
+from tenure._api.databases import DATABASE_COUNT
 from tenure._api.locks.renewals import renewals
 from tenure._api.schedules.scheduler import Schedule
 from tenure._api.views import ReadView
@@ -21,7 +21,7 @@ from tenure._process import clock
 from tenure._process.forks import PerProcess
 from tenure.config import as_seconds, refuse
 from tenure.testing._jobs import DrivenScheduler
-from tenure.testing._overrides import SETTINGS_S, override
+from tenure.testing._overrides import SETTINGS_TIMEOUT_S, override
 from tenure.testing._store import SandboxStore
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class Sandbox:
         self._backend = new_backend()
         self._scheduler = DrivenScheduler(self._backend)
         self._store = SandboxStore(self._backend, self._scheduler)
-        self._first_states: dict[LiveSettings, State] = {}
+        self._saved_settings: dict[LiveSettings, State] = {}
         self.store: Store = self._store
 
     @property
@@ -80,22 +80,22 @@ class Sandbox:
             renewals().forget(acquisition)
         if held := backend.query([b"TENURE.LOCKS"], None):  # expire the locks without changing `now`
             backend.group().advance(max(left_ms for _, _, left_ms in held) + 1)
-        for database in range(1, DATABASES):
+        for database in range(1, DATABASE_COUNT):
             if commands.outcome(backend.send(encode([b"DBSIZE"], database), None)):
                 backend.send(encode([b"FLUSHDB"], database), None)
         keys = [key for key, _ in ReadView(reads.newest_state(backend, None)).items(b"", None)]
         if keys:  # a flush would end the application's watches, so delete the keys instead
             backend.send(commands.delete(keys), None)
-        for feed, first in self._first_states.items():
+        for feed, first in self._saved_settings.items():
             # A field without a default keeps its value when its key is deleted, so it must be reset explicitly.
-            if feed.wait(SETTINGS_S) and feed.state.errors:
-                feed.fall_back_to(first, SETTINGS_S)
+            if feed.wait(SETTINGS_TIMEOUT_S) and feed.state.errors:
+                feed.fall_back_to(first, SETTINGS_TIMEOUT_S)
         self._scheduler.is_in_test = True
 
     def _remember_settings(self) -> None:
         """Save each settings object's state before its first override or reset."""
         for feed in self._store._background.feeds():
-            self._first_states.setdefault(feed, feed.state)
+            self._saved_settings.setdefault(feed, feed.state)
 
     def _end_test(self) -> None:
         """Stop the test's schedules and end its outages, so that shared fixtures can still use the store."""
@@ -135,7 +135,7 @@ class Sandbox:
             active = [job for job in self._scheduler.declared.values() if job.is_active() and not self._backend.outages]
             due = [(job.plan.timetable(at_ms), job) for job in active]
             next_ms = min([end_ms, *(due_ms for due_ms, _ in due)])
-            self._move(next_ms - at_ms)
+            self._advance_clock(next_ms - at_ms)
             at_ms = next_ms
             for due_ms, job in due:
                 if due_ms == at_ms:
@@ -155,7 +155,7 @@ class Sandbox:
             if acquisition.terms.backend is self._backend and acquisition.until
         ]
 
-    def _move(self, by_ms: int) -> None:
+    def _advance_clock(self, by_ms: int) -> None:
         backend = self._backend
         for acquisition in () if backend.outages else self._held_acquisitions():
             renewal = locks.encode(

@@ -24,7 +24,7 @@ __all__ = ["SandboxStore"]
 P = ParamSpec("P")
 R = TypeVar("R")
 
-NO_MEMBER = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"
+NO_MEMBER_ERROR = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"
 
 
 class SandboxServices(Services):
@@ -32,13 +32,13 @@ class SandboxServices(Services):
 
     def __init__(self, groups: Groups, store: object, scheduler: DrivenScheduler) -> None:
         super().__init__(groups, store)
-        self._driven = scheduler
+        self._driven_scheduler = scheduler
         self._scheduler = PerProcess(lambda: scheduler)
 
     def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
         """See `Services`."""
         schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
-        self._driven.declare(plan, schedule._call)
+        self._driven_scheduler.declare(plan, schedule._call)
         if take_part:
             schedule.start()
         return schedule
@@ -48,7 +48,7 @@ class SandboxStore(WithoutMember):
     """A store that ignores `close`, so that an application's shutdown code cannot break the next test."""
 
     _background: SandboxServices
-    _no_member = NO_MEMBER
+    _no_member = NO_MEMBER_ERROR
 
     def __init__(self, backend: Backend, scheduler: DrivenScheduler) -> None:
         self._own(backend)

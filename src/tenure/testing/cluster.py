@@ -19,7 +19,7 @@ from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._store.machine import KeyValueMachine
 from tenure.config import timeout_seconds
 from tenure.engine import NativeEngine, State
-from tenure.engine._directory.names import directory_named, holds_member
+from tenure.engine._directory.names import has_member_files, resolve_directory
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import InvalidArgument, Timeout
 from tenure.replicated import Replicated
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 __all__ = ["Cluster"]
 
 POLL_S = 0.005
-STAND_AGAIN_S = 0.1
+CAMPAIGN_RETRY_S = 0.1
 
 
 class Cluster:
@@ -80,7 +80,7 @@ class Cluster:
         if directory is None:
             self._temporary = tempfile.TemporaryDirectory(prefix="tenure-")
             directory = self._temporary.name
-        self.directory = Path(directory_named(directory, in_use=lambda parent: holds_member(parent / "1")))
+        self.directory = Path(resolve_directory(directory, in_use=lambda parent: has_member_files(parent / "1")))
         self._machine = machine
         self._config = config
         self._redis = "127.0.0.1:0" if redis else None
@@ -107,7 +107,7 @@ class Cluster:
         """Make the first member campaign immediately, and retry until every group has a leader."""
         first = self.engines[1]
         until = monotonic_s() + first.config.call_timeout_s
-        campaign_at, pause_s = 0.0, STAND_AGAIN_S
+        campaign_at, pause_s = 0.0, CAMPAIGN_RETRY_S
         while waiting := [group for group in first.groups if group.leader is None]:
             now = monotonic_s()
             if now > until:
@@ -116,7 +116,7 @@ class Cluster:
                 if any(group.state is State.CANDIDATE for group in waiting):
                     pause_s *= 2  # back off: a new campaign discards votes that are still being written to disk
                 for group in waiting:
-                    group._core.call(CAMPAIGN, None, 0, monotonic_ns() + round(STAND_AGAIN_S * 1e9))
+                    group._core.call(CAMPAIGN, None, 0, monotonic_ns() + round(CAMPAIGN_RETRY_S * 1e9))
                 campaign_at = now + pause_s
             time.sleep(POLL_S)
         self.wait_for_leader()

@@ -49,7 +49,7 @@ def registry_of(store):
 
 def test_collector_reports_service_process_and_local_member_metrics(store, monkeypatch):
     monkeypatch.setattr("tenure._observation.store_report.PROBE_S", HANG_S)
-    monkeypatch.setattr("tenure._observation.store_report.INSPECTION_S", HANG_S)
+    monkeypatch.setattr("tenure._observation.store_report.INSPECTION_TIMEOUT_S", HANG_S)
     monkeypatch.setattr("tenure.prometheus.PROBE_S", HANG_S)
     registry = registry_of(store)
     value = registry.get_sample_value
@@ -99,7 +99,7 @@ def test_collector_reports_service_process_and_local_member_metrics(store, monke
 
 def test_a_lost_lock_is_counted(store):
     with store.lock("report") as lock:
-        lock._latest().until = 1e-9  # simulate a process pause
+        lock._latest_acquisition().until = 1e-9  # simulate a process pause
     assert registry_of(store).get_sample_value("tenure_locks_lost_total", PROCESS) == 1
 
 

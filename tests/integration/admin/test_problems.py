@@ -15,7 +15,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure.admin
 from tenure._api import problems
 from tenure._process.background import background
-from tenure.admin.sentences import PROBLEMS
+from tenure.admin.sentences import PROBLEM_MESSAGES
 from tenure.cli.app import app
 
 from .endpoints import BEARER, TOKEN, ask
@@ -39,7 +39,7 @@ def status_lines(endpoint, token=None):
 
 
 def test_every_problem_kind_has_a_description():
-    assert set(PROBLEMS) == set(problems.KINDS)
+    assert set(PROBLEM_MESSAGES) == set(problems.KINDS)
 
 
 def test_transient_notice_replaces_persistent_notice_pending_removal(cluster, endpoints):
@@ -49,8 +49,8 @@ def test_transient_notice_replaces_persistent_notice_pending_removal(cluster, en
         return [one["message"] for one in listed(endpoint, BEARER)]
 
     def end_the_outage():
-        problems.board().remove(name := (backend, "settings_stale", b"a/"))
-        problems.board().show(name, "it was out of date", lasting=False)
+        problems.notice_publisher().remove(name := (backend, "settings_stale", b"a/"))
+        problems.notice_publisher().show(name, "it was out of date", lasting=False)
 
     problems.report(backend, "settings_stale", b"a/", "it is out of date", lasting=True)
     wait_until(lambda: messages() == ["it is out of date"])

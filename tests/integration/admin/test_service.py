@@ -29,7 +29,7 @@ from tenure._api.schedules import runner as schedule_runner
 from tenure._api.schedules import scheduler as schedules
 from tenure._api.schedules.records import Record
 from tenure._api.settings import catalog as settings_catalog
-from tenure._api.settings.fields import fields_of
+from tenure._api.settings.fields import describe_fields
 from tenure._observation import service as observed
 from tenure.cli.app import app
 from tenure.errors import InvalidArgument
@@ -56,7 +56,7 @@ class Shop:
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch):
     monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
-    monkeypatch.setattr(schedules, "REQUESTS_S", 0.05)
+    monkeypatch.setattr(schedules, "REQUEST_POLL_S", 0.05)
     monkeypatch.setattr(settings_catalog, "SETTLING_S", 0)
 
 
@@ -76,7 +76,7 @@ def service(member):
 @pytest.fixture(params=["member", "connect"])
 def endpoint(request, member, monkeypatch):
     monkeypatch.setattr("tenure._observation.store_report.PROBE_S", HANG_S)
-    monkeypatch.setattr("tenure._observation.store_report.INSPECTION_S", HANG_S)
+    monkeypatch.setattr("tenure._observation.store_report.INSPECTION_TIMEOUT_S", HANG_S)
     with (
         tenure.connect(member.engine.redis_address, timeout=HANG_S) as connected,
         tenure.admin.serve(member if request.param == "member" else connected, token=TOKEN) as serving,
@@ -163,7 +163,7 @@ def test_job_that_starts_during_a_page_request_is_listed_with_its_process(servic
         return read_rows(*arguments, **named)
 
     with tenure.admin.serve(service, token=TOKEN) as endpoint:
-        monkeypatch.setattr("tenure.admin.contents.ASKING_S", HANG_S)
+        monkeypatch.setattr("tenure.admin.contents.INSPECT_TIMEOUT_S", HANG_S)
         monkeypatch.setattr(observed, "schedule_rows", begin_and_read)
         try:
             (row,) = listed(endpoint, "schedules")
@@ -248,8 +248,8 @@ def test_settings_catalog_is_rewritten_only_when_a_default_changes(member, servi
     async def noted(*arguments):
         reviews.append(await review(*arguments))
 
-    reviews, review = [], settings_catalog.review
-    monkeypatch.setattr(settings_catalog, "review", noted)
+    reviews, review = [], settings_catalog.refresh_notices
+    monkeypatch.setattr(settings_catalog, "refresh_notices", noted)
     with tenure.admin.serve(member, token=TOKEN) as endpoint:
         first, second, third = declare(1), declare(1), declare(2)
     assert first == second == (first[0], "1")
@@ -280,7 +280,7 @@ def test_a_pydantic_model_is_described_without_its_secrets():
         mode=(Literal["a", 1], "a"),
         long=(str, "é" * 5000),
     )
-    fields = fields_of(model)
+    fields = describe_fields(model)
     assert fields["key"] == ("SecretStr", '"**********"', (), True)
     assert fields["page-size"] == ("int | None", None, (), False)
     assert fields["mode"] == ("choice", '"a"', ('"a"', "1"), False)
@@ -314,9 +314,11 @@ def test_number_of_reported_rate_limited_keys_is_capped(member):
     with tenure.admin.serve(member, token=TOKEN) as endpoint:
         assert not any(member.limit(f"client:{number}", 0, per=60) for number in range(1000))
         wait_until(
-            lambda: listed(endpoint, "limits")["total"] >= limit_refusals.MAX_POSTED, "the notices", ignoring=NO_ANSWER
+            lambda: listed(endpoint, "limits")["total"] >= limit_refusals.MAX_NOTICES_PER_PERIOD,
+            "the notices",
+            ignoring=NO_ANSWER,
         )
-        assert listed(endpoint, "limits")["total"] == limit_refusals.MAX_POSTED
+        assert listed(endpoint, "limits")["total"] == limit_refusals.MAX_NOTICES_PER_PERIOD
 
 
 def test_remote_store_endpoint_reports_backend_status_metrics_and_outages(member, service, monkeypatch):

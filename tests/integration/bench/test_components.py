@@ -14,10 +14,10 @@ from tenure._bench import picture, placement
 from tenure._bench.bare import BareCluster
 from tenure._bench.load import Commands, apply_all, evaluated
 from tenure._bench.processes import Remote, RemoteFailure
-from tenure._bench.results import Finding, Goal, Shape, found_in_turns
-from tenure._bench.rounds import P50, P99, Series, findings_of
+from tenure._bench.results import Finding, Goal, Shape, finding_from_rounds
+from tenure._bench.rounds import P50, P99, Series, percentile_findings
 from tenure._bench.skeleton import READ, SkeletonHost
-from tenure._bench.timing import Rounds, in_turns, median_round, percentile, processor_seconds, summarize
+from tenure._bench.timing import Rounds, alternating_rounds, median_round, percentile, processor_seconds, summarize
 from tenure._store.machine import KeyValueMachine
 
 
@@ -41,7 +41,7 @@ def test_goal_can_bound_either_the_ratio_or_the_value():
 
 
 def test_slowdown_midway_does_not_change_the_ratio():
-    finding = found_in_turns("x", "us", [(2.0, 1.0), (2.0, 1.0), (8.0, 4.0), (8.0, 4.0), (8.0, 1.0)], "y")
+    finding = finding_from_rounds("x", "us", [(2.0, 1.0), (2.0, 1.0), (8.0, 4.0), (8.0, 4.0), (8.0, 1.0)], "y")
     assert (finding.value, finding.reference, finding.ratio) == (8.0, 4.0, 2.0)
     assert finding.turns == (2.0, 2.0, 2.0, 2.0, 8.0)
 
@@ -64,7 +64,7 @@ def test_median_round_picks_the_median_ratio_and_prefers_the_earlier_round(round
 
 def test_lease_and_read_index_always_get_the_same_plot_colours():
     for names in (["lease read", "ReadIndex"], ["ReadIndex", "a", "b", "c", "d", "durable write", "lease read"]):
-        colours = {shape.name: colour for shape, colour in picture.coloured([Shape(name, [1]) for name in names])}
+        colours = {shape.name: colour for shape, colour in picture.assign_colours([Shape(name, [1]) for name in names])}
         assert (colours.pop("lease read"), colours.pop("ReadIndex")) == (picture.LEASE, picture.READ_INDEX)
         assert not {picture.LEASE, picture.READ_INDEX} & set(colours.values())
 
@@ -76,9 +76,13 @@ def test_candidates_swap_order_in_each_round():
         calls.append(name)
         return len(calls)
 
-    assert list(in_turns(3, 60.0, lambda: called("ours"), lambda: called("theirs"))) == [(2, 1), (3, 4), (6, 5)]
+    assert list(alternating_rounds(3, 60.0, lambda: called("ours"), lambda: called("theirs"))) == [
+        (2, 1),
+        (3, 4),
+        (6, 5),
+    ]
     assert calls == ["theirs", "ours", "ours", "theirs", "theirs", "ours"]
-    assert len(list(in_turns(3, -1.0, lambda: 0, lambda: 0))) == 1  # time limit exceeded
+    assert len(list(alternating_rounds(3, -1.0, lambda: 0, lambda: 0))) == 1  # time limit exceeded
 
 
 def test_cpu_time_includes_every_thread():
@@ -132,23 +136,23 @@ def test_factory_exception_is_reported():
 
 
 def test_leader_gets_a_dedicated_core_when_there_are_several():
-    assert placement.apart([3, 5, 8], 3).cores == ({3}, {5}, {8})
-    assert placement.apart([3, 5], 3).cores == ({3}, {5}, {5})
-    assert placement.apart([3], 3).cores == ({3}, {3}, {3})
-    assert placement.together([3, 5], 3).cores == ({3}, {3}, {3})
-    assert placement.anywhere([3, 5], 3).cores == ({3, 5}, {3, 5}, {3, 5})
+    assert placement.separate_cores([3, 5, 8], 3).cores == ({3}, {5}, {8})
+    assert placement.separate_cores([3, 5], 3).cores == ({3}, {5}, {5})
+    assert placement.separate_cores([3], 3).cores == ({3}, {3}, {3})
+    assert placement.single_core([3, 5], 3).cores == ({3}, {3}, {3})
+    assert placement.any_core([3, 5], 3).cores == ({3, 5}, {3, 5}, {3, 5})
 
 
 def test_placement_sets_the_cpu_affinity_of_every_thread(bare):
-    cores = placement.own_cores()
+    cores = placement.available_cores()
     try:
-        placement.apart(cores, 3).apply(bare.processes)
-        for process, expected in zip(bare.processes, placement.apart(cores, 3).cores, strict=True):
+        placement.separate_cores(cores, 3).apply(bare.processes)
+        for process, expected in zip(bare.processes, placement.separate_cores(cores, 3).cores, strict=True):
             threads = [int(thread.name) for thread in Path(f"/proc/{process}/task").iterdir()]
             assert len(threads) >= 2
             assert all(os.sched_getaffinity(thread) == expected for thread in threads)
     finally:
-        placement.anywhere(cores, 3).apply(bare.processes)
+        placement.any_core(cores, 3).apply(bare.processes)
 
 
 @pytest.fixture(scope="module")
@@ -211,7 +215,7 @@ def test_distinct_commands_have_distinct_keys(count):
 
 
 def p50_and_p99(ours, theirs):
-    return findings_of(Series("x", "reads", placement.anywhere([0], 3), "", (P50, P99)), ours, theirs)
+    return percentile_findings(Series("x", "reads", placement.any_core([0], 3), "", (P50, P99)), ours, theirs)
 
 
 def test_one_stall_per_short_round_does_not_inflate_p99():
@@ -253,4 +257,4 @@ def test_more_distinct_keys_than_the_key_space_is_rejected():
 def test_plot_marks_a_percentile_only_with_ten_samples_above_it(count, named):
     timings = range(1, count + 1)
     assert [name for name, _ in picture.marks(timings)] == named
-    assert picture.tail(timings)[-1][1] in ([1] if count == 1 else range(count - 13, count - 8))
+    assert picture.tail_points(timings)[-1][1] in ([1] if count == 1 else range(count - 13, count - 8))

@@ -50,7 +50,7 @@ def live(installed, tmp_path_factory):
 @pytest.fixture(scope="module")
 def peer(installed, tmp_path_factory):
     directory = tmp_path_factory.mktemp("etcd")
-    with etcd_cluster.three_members(directory) as members:
+    with etcd_cluster.running_cluster(directory) as members:
         yield etcd_clients.Clients(members, directory, VALUE_BYTES)
 
 
@@ -87,21 +87,21 @@ def stored(peer):
 def test_missing_programs_are_listed(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     expected = "etcd side by side: etcd and h2load (or wrk) and redis-benchmark not found"
-    assert etcd.missing() == etcd.missing_for_writes() == expected
+    assert etcd.reason_to_skip() == etcd.reason_to_skip_writes() == expected
 
 
 @pytest.mark.parametrize(
     ("version", "offered"), [("3.4.23", True), ("3.5.30", True), ("3.6.0-rc.1", False), ("3.10.0", False)]
 )
 def test_keys_api_is_unavailable_from_etcd_3_6(version, offered):
-    assert etcd_cluster.offers_keys_api(version) is offered
+    assert etcd_cluster.supports_keys_api(version) is offered
 
 
 def test_reported_writes_actually_reach_both_clusters(live, peer):
     if not peer.members.has_keys_api:
         pytest.skip(f"etcd {peer.members.version} has no keys API")
     rate, cost = etcd.compare(live, peer, SHORT_LOAD)
-    with Redis(port=live.on_leader("redis_port")) as client:
+    with Redis(port=live.call_leader("redis_port")) as client:
         assert client.info("stats")["total_commands_processed"] >= 1000
     assert rate.reference_name == f"etcd {peer.members.version}, keys API"
     assert fetch(peer, "/v2/stats/store")["setsSuccess"] > 0.5 * rate.reference  # the load runs for a second
@@ -144,8 +144,8 @@ def test_without_h2load_the_benchmark_falls_back_to_the_json_gateway(live, peer,
 
 def test_without_the_keys_api_writes_go_through_grpc(live, only, tmp_path):
     only("wrk", "h2load", "redis-benchmark", etcd_script=ETCD_WITHOUT_KEYS_API)
-    assert etcd.missing_for_writes() is None
-    with etcd_cluster.three_members(tmp_path) as members:
+    assert etcd.reason_to_skip_writes() is None
+    with etcd_cluster.running_cluster(tmp_path) as members:
         peer = etcd_clients.Clients(members, tmp_path, VALUE_BYTES)
         rate, _ = etcd.compare(live, peer, SHORT_LOAD)
         assert stored(peer)[0] == SHORT_LOAD.requests // 3
@@ -154,11 +154,11 @@ def test_without_the_keys_api_writes_go_through_grpc(live, only, tmp_path):
 
 def test_write_benchmark_is_skipped_without_the_keys_api_and_h2load(only):
     only("wrk", "redis-benchmark", etcd_script=ETCD_WITHOUT_KEYS_API)
-    assert etcd.missing() is None
-    assert "etcd 3.6.4 has no keys API, and gRPC needs h2load" in etcd.missing_for_writes()
+    assert etcd.reason_to_skip() is None
+    assert "etcd 3.6.4 has no keys API, and gRPC needs h2load" in etcd.reason_to_skip_writes()
 
 
 def test_etcd_startup_error_includes_its_output(only, tmp_path):
     only(etcd_script=ETCD_WITHOUT_KEYS_API.replace("3.6.4", "3.5.0"))
-    with pytest.raises(RuntimeError, match="status 2: flag provided but not"), etcd_cluster.three_members(tmp_path):
+    with pytest.raises(RuntimeError, match="status 2: flag provided but not"), etcd_cluster.running_cluster(tmp_path):
         pass

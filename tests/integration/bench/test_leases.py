@@ -16,7 +16,7 @@ from click.testing import CliRunner
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._bench.leases import clients, cluster, comparison
-from tenure._bench.leases.loads import Load, timed
+from tenure._bench.leases.loads import Load, time_load
 from tenure._bench.leases.member import Read, Write
 from tenure._bench.leases.relay import HOST, Relay
 from tenure._bench.leases.results import Comparison, Row, Side
@@ -140,7 +140,7 @@ def side_of(*timings, **counts):
 def run_with(monkeypatch, timeline, *arguments, misses=0):
     rows = [
         Row("get", load, delay_ms, side_of(100, misses=misses), side_of(20 * MS, rounds=1))
-        for load in (comparison.ONE_CALLER, comparison.BESIDE_WRITERS)
+        for load in (comparison.ONE_CALLER, comparison.CALLERS_WITH_WRITERS)
         for delay_ms in (0, 10)
     ]
     found = Comparison(rows, {0: 50_000, 10: 20 * MS}, 30, 60_000, timeline, skipped=[], seconds=1)
@@ -172,8 +172,8 @@ def test_inapplicable_options_are_rejected(other):
 
 def test_call_with_a_missing_extra_gives_an_install_hint(monkeypatch):
     monkeypatch.setattr(cluster, "find_spec", lambda name: None)
-    assert cluster.lacking_extra("get") is None
-    assert cluster.lacking_extra("Lua script").endswith("pip install lupa")
+    assert cluster.missing_extra_hint("get") is None
+    assert cluster.missing_extra_hint("Lua script").endswith("pip install lupa")
 
 
 def test_percentile_is_none_with_too_few_samples():
@@ -196,7 +196,7 @@ def test_ratios_are_formatted_without_scientific_notation():
 
 def test_latency_includes_time_spent_queued_behind_a_stall():
     stalls = iter([0.1])
-    timings = timed([lambda: time.sleep(next(stalls, 0))], Load("fixed", rate=100), 0.05)
+    timings = time_load([lambda: time.sleep(next(stalls, 0))], Load("fixed", rate=100), 0.05)
     assert len(timings) == 5
     assert all(timing >= (100 - 10 * number) * MS for number, timing in enumerate(timings))
 
@@ -206,14 +206,14 @@ def test_error_reply_raises_instead_of_being_timed():
     with near, far:
         far.sendall(b"-ERR no leader\r\n")
         with pytest.raises(RuntimeError, match="no leader"):
-            clients.ask(near, clients.prepared_get(0))
+            clients.run_exchange(near, clients.prepare_get(0))
 
 
 def test_every_client_times_out_without_a_quorum(tmp_path):
     """`pytest benchmarks` skips a case that times out."""
     with cluster.Cluster(tmp_path, "read_index") as members, ThreadPoolExecutor() as threads:
         members.cut_off_leader()
-        calls = [threads.submit(clients.once, one) for one in (members.write, *members.exchanges.values())]
+        calls = [threads.submit(clients.run_exchange_once, one) for one in (members.write, *members.exchanges.values())]
         assert [type(call.exception()) for call in calls] == [TimeoutError] * 4
 
 

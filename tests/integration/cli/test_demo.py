@@ -261,7 +261,7 @@ def test_election_before_the_old_lease_expires_is_flagged_as_unsafe():
 def test_failover_timeline_is_chronological():
     told = failover(
         new=2, new_term=4, elected_ns=900_000_001, first_write_ns=950_000_001, first_lease_read_ns=940_000_001
-    ).story()
+    ).list_events()
     assert [since // 1_000_000 for since, _, _ in told] == [0, 700, 900, 940, 950]
     assert "200 ms after the lease ended" in told[2][2]
 

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from tenure._configuration import unused
-from tenure._configuration.variables import MEMBER, OTHERS, SETTINGS
+from tenure._configuration.variables import CONFIG_VARIABLES, MEMBER, OTHER_VARIABLES
 
 
 @pytest.fixture(autouse=True)
@@ -13,7 +13,7 @@ def variables(tmp_path, monkeypatch):
     """`variables(url="data")` sets `TENURE_URL`."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(unused, "used", set())
-    for name in {f"TENURE_{name.upper()}" for name in (*MEMBER, *OTHERS, *SETTINGS)} & set(os.environ):
+    for name in {f"TENURE_{name.upper()}" for name in (*MEMBER, *OTHER_VARIABLES, *CONFIG_VARIABLES)} & set(os.environ):
         monkeypatch.delenv(name)
 
     def change(**values):

@@ -64,7 +64,7 @@ def test_address_in_place_of_a_directory_warns(name, warns, caplog):
 def test_kubernetes_service_variables_cause_no_warning(service, variables):
     links = ("service_host", "service_port", "service_port_redis", "port", "port_6379_tcp", "port_6379_tcp_addr")
     variables(**{service + link: "1" for link in links}, admin_port="1")
-    with doubts.collected() as messages:
+    with doubts.collect_warnings() as messages:
         check_variables()
     warnings = "\n".join(messages)
     assert "TENURE_ADMIN_PORT" in warnings

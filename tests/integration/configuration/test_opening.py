@@ -21,7 +21,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 
 import tenure
-from tenure.admin.invitation import invitation_of
+from tenure.admin.invitation import build_invitation
 from tenure.cli.app import app
 from tenure.errors import CredentialsError, InvalidArgument, Unauthorized
 
@@ -103,7 +103,7 @@ def test_environment_variables_configure_a_three_member_cluster(variables, caplo
         assert (engine.cluster, engine.member_id, engine.configuration().voters) == ("shop", 3, (1, 2))
         wanted = tenure.Config(reads="everywhere", election_timeout_s=12, tells_address=False, secret=SECRET)
         assert engine.config == wanted
-        assert "sesame" not in f"{engine.config!r} {invitation_of('shop', 'member-3', engine.config)} {caplog.text}"
+        assert "sesame" not in f"{engine.config!r} {build_invitation('shop', 'member-3', engine.config)} {caplog.text}"
         with tenure.open("private") as other:
             assert (other.engine.member_id, other.engine.config) == (1, tenure.Config())
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from tests.integration.docs.documents import ROOT
 
-from tenure._api.schedules.participation import switch
-from tenure._configuration.members import listen_flags, member_of, settings_table
+from tenure._api.schedules.participation import read_schedules_variable
+from tenure._configuration.members import listen_flags, resolve_member, settings_table
 from tenure._configuration.values import Directory, location_of
-from tenure._configuration.variables import MEMBER, OTHERS, SETTINGS
+from tenure._configuration.variables import CONFIG_VARIABLES, MEMBER, OTHER_VARIABLES
 from tenure.cli.app import app
 from tenure.engine._arguments import MemberArguments
 
@@ -32,18 +32,20 @@ def option(name, *command_lines):
 def member_argument(name):
     def read():
         given = MemberArguments(redis="127.0.0.1:1", admin="127.0.0.1:2")
-        return getattr(member_of(Directory("data", takes_variables=True), given)[1], name)
+        return getattr(resolve_member(Directory("data", takes_variables=True), given)[1], name)
 
     return read
 
 
 # For each variable: a sample value, and a function that returns the parsed result.
 VARIABLES = {
-    **dict.fromkeys((*SETTINGS, "cluster", "member_id", "redis_password_file", "admin_token_file"), ("1", table)),
+    **dict.fromkeys(
+        (*CONFIG_VARIABLES, "cluster", "member_id", "redis_password_file", "admin_token_file"), ("1", table)
+    ),
     **dict.fromkeys(("listen", "redis_listen", "admin_listen"), ("127.0.0.1:1", listen_flags)),
     "members": ("1=127.0.0.1:1,2=127.0.0.1:2", table),
     "url": ("data", lambda: location_of(None)),
-    "schedules": ("off", switch),
+    "schedules": ("off", read_schedules_variable),
     "admin": ("127.0.0.1:1 127.0.0.1:2", option("addresses", "status", "snapshot", "backup out")),
     "redis": ("127.0.0.1:1", option("addresses", "get key")),
     "ca": ("my authority.crt", option("ca", "status", "get key")),
@@ -57,7 +59,7 @@ VERBATIM = ("redis_password", "admin_token")
 def test_table_covers_every_documented_variable():
     manual = Path(ROOT, "docs/configuration.md").read_text(encoding="utf-8")
     documented = {name.lower() for name in re.findall(r"TENURE_(\w+)", manual)}
-    assert set(VARIABLES) == {*documented, *MEMBER, *OTHERS, *SETTINGS}
+    assert set(VARIABLES) == {*documented, *MEMBER, *OTHER_VARIABLES, *CONFIG_VARIABLES}
 
 
 @pytest.mark.parametrize("name", VARIABLES)

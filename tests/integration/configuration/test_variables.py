@@ -12,7 +12,7 @@ from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure._configuration import doubts
-from tenure._configuration.members import member_of
+from tenure._configuration.members import resolve_member
 from tenure._configuration.values import location_of
 from tenure.cli.app import app
 from tenure.engine._arguments import MemberArguments
@@ -24,8 +24,8 @@ FILE = 'cluster = "{}"\n[members.1]\npeer = "127.0.0.1:1"\ndirectory = "data"\n[
 
 def resolved(value=None, **given):
     """Return the resolved member arguments and any warnings."""
-    with doubts.collected() as messages:
-        _, arguments = member_of(location_of(value), MemberArguments(**given))
+    with doubts.collect_warnings() as messages:
+        _, arguments = resolve_member(location_of(value), MemberArguments(**given))
     return arguments, "\n".join(messages)
 
 
@@ -119,7 +119,7 @@ def test_remote_url_and_serve_warn_about_ignored_variables(variables, caplog):
         assert f"TENURE_{name} is ignored" in caplog.text
     caplog.clear()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("tenure.cli.serve.Signals", lambda: None)
+        patch.setattr("tenure.cli.serve.SignalQueue", lambda: None)
         patch.setattr("logging.basicConfig", lambda **_: None)
         Path("a.toml").write_text(FILE.format("shop", ""))
         assert CliRunner().invoke(app, ["serve", "a.toml", "--check"]).exit_code == 0

@@ -27,7 +27,7 @@ from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._remote.member import DEAD_S
+from tenure._remote.member import DEAD_AFTER_S
 from tenure.errors import CredentialsError, InvalidArgument, OutcomeUnknown, Timeout
 
 from .situations import fails_with
@@ -180,7 +180,7 @@ def test_lock_waiter_does_not_requeue_or_poll_while_its_member_is_healthy(member
             with member.lock("patient", ttl=3600):
                 held = pool.submit(hold_briefly, store.lock("patient"))
                 wait_until(lambda: waiting(member))
-                time.sleep(DEAD_S + 1)
+                time.sleep(DEAD_AFTER_S + 1)
             held.result(HANG_S)
         return gateway.commands.count(b"TENURE.QUEUE") == 1 and gateway.commands.count(b"DBSIZE") <= 1
 

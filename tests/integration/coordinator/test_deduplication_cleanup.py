@@ -37,7 +37,7 @@ def test_saved_result_is_freed_when_an_attached_process_exits(tmp_path, end):
 
 
 def test_saved_result_is_freed_when_a_client_closes(tmp_path, monkeypatch):
-    monkeypatch.setattr("tenure._remote.backend.LAST_WORD_S", HANG_S)
+    monkeypatch.setattr("tenure._remote.backend.END_SESSION_TIMEOUT_S", HANG_S)
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=SIX_JOBS) as store:
         for _ in range(10):
             store["job"] = JOB

@@ -212,7 +212,7 @@ def test_len_waits_for_a_replacement_member_to_catch_up(cluster, leader):
     """A store calls `move_to` like this when it reopens a failed member."""
 
     def count_after_moving(store):
-        keys._groups.sole.move_to(store.coordinator, store.engine.state_machine)
+        keys._groups.sole_backend.move_to(store.coordinator, store.engine.state_machine)
         return len(keys)
 
     keys = Coordinator(cluster.engines[2], close_engine=False).kv

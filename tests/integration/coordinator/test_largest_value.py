@@ -55,7 +55,9 @@ def test_every_kind_of_client_stores_the_largest_value(frame_bytes):
 @pytest.mark.parametrize("has_tls", [False, True])
 def test_oversized_request_error_is_reported_despite_a_disconnect_mid_send(tmp_path, monkeypatch, has_tls, is_awaited):
     """The member rejects the request from its header and disconnects while the body is still being sent."""
-    monkeypatch.setattr("tenure._remote.connection.FRESH_S", HANG_S)  # skip the check before reusing a connection
+    monkeypatch.setattr(
+        "tenure._remote.connection.LIVENESS_CHECK_AFTER_S", HANG_S
+    )  # skip the check before reusing a connection
     config, tls, value = STABLE, None, bytes(40 << 20)
     if has_tls:
         authority = Authority(tmp_path / "authority")

@@ -16,8 +16,8 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench.picture import spoken
-from tenure._bench.results import GET_HEADLINE, HEADLINE, number, ratio_text, times
+from tenure._bench.picture import format_duration
+from tenure._bench.results import GET_HEADLINE, HEADLINE, format_ratio, number, times
 
 from .documents import ROOT
 
@@ -143,14 +143,14 @@ def of_bench(findings: list[dict[str, Any]]) -> Rows:
         if one["reference"] is None:
             return [value, "", ""]
         reference = f"{number(one['reference'])} {one['unit']} ({one['reference_name']})"
-        ratio = ratio_text(one["value"] / one["reference"])
+        ratio = format_ratio(one["value"] / one["reference"])
         return [value, reference, f"{ratio} ({SAME})" if rounds_disagree(one["turns"]) else ratio]
 
     return {one["name"]: cells(one) for one in findings}
 
 
 def duration(nanoseconds: float | None) -> str:
-    return "" if nanoseconds is None else spoken(nanoseconds).replace("µ", "u")
+    return "" if nanoseconds is None else format_duration(nanoseconds).replace("µ", "u")
 
 
 def of_leases(found: dict[str, Any]) -> Rows:

@@ -24,7 +24,7 @@ from tests.integration.services.runs import run_here
 import tenure._redis.commands.compiled
 import tenure._redis.connections.local.compiled
 from tenure import errors
-from tenure._observation.families import text_of
+from tenure._observation.families import format_metrics
 from tenure._observation.metrics import process_metrics, store_metrics
 from tenure._observation.store_report import StoreReport
 from tenure._postgresql.report import COUNTERS, GAUGES
@@ -156,7 +156,7 @@ def metric_tables() -> dict[str, str]:
         run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
         store.settings("flags/", dataclasses.make_dataclass("Flags", []))
         status = StoreReport(store).status()
-        of_process = text_of([*store_metrics(status), *process_metrics(store)])
+        of_process = format_metrics([*store_metrics(status), *process_metrics(store)])
     of_member = metrics_text(full_report() | {"schedules": status["schedules"]})
     sections: dict[str, list[tuple[str, str]]] = {subject: [] for subject in SUBJECTS}
     for name, text in metric_rows(of_member):

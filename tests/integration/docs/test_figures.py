@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from benchmarks.peers import comparisons
 
-from tenure._bench.results import GET_HEADLINE, HEADLINE, found_in_turns
+from tenure._bench.results import GET_HEADLINE, HEADLINE, finding_from_rounds
 
 from . import figures
 from .documents import ROOT
@@ -78,7 +78,7 @@ def test_readme_figures_are_rounded_to_two_digits_and_compared(ours: str, theirs
 
 def test_new_results_replace_their_rows_and_unmeasured_rows_are_reported() -> None:
     page = (ROOT / figures.BENCHMARKS).read_text(encoding="utf-8")
-    finding = found_in_turns(HEADLINE, "ns", [(100, 65_000)], "ReadIndex").as_dict()
+    finding = finding_from_rounds(HEADLINE, "ns", [(100, 65_000)], "ReadIndex").as_dict()
     results = figures.of_bench([finding, finding | {"name": "kv.get(), live leader", "value": 7, "reference": None}])
     pauses = [{"kind": kind, "what": what, "p50": 4.2, "max": 1234} for kind, what in figures.FAILOVERS]
     text, kept = figures.with_rows(page, results | figures.of_failover({"rows": pauses}))
@@ -131,7 +131,7 @@ def write_peers(folder: Path, ours: list[float], faster_peer: str = "") -> None:
 def test_the_readme_names_a_winner_only_if_the_rounds_agree(copied_page, tmp_path, ours, result) -> None:
     write_peers(tmp_path, ours)
     rounds = [(value, 100) for value in ours]
-    findings = [found_in_turns(name, "calls/s", rounds, "a peer") for name in (HEADLINE, "Redis GET, 50 clients")]
+    findings = [finding_from_rounds(name, "calls/s", rounds, "a peer") for name in (HEADLINE, "Redis GET, 50 clients")]
     text, _ = figures.with_rows(copied_page.read_text("utf-8"), figures.of_bench([one.as_dict() for one in findings]))
     copied_page.write_text(text, "utf-8")
     results = {row[0]: row[-1] for row in figures.headline_rows()}
@@ -150,7 +150,7 @@ def test_readme_compares_with_the_fastest_library_except_for_read_index(tmp_path
 
 
 def test_first_readme_row_takes_both_values_from_one_get_measurement(copied_page) -> None:
-    results = figures.of_bench([found_in_turns(GET_HEADLINE, "ns", [(200, 50_000)], "ReadIndex").as_dict()])
+    results = figures.of_bench([finding_from_rounds(GET_HEADLINE, "ns", [(200, 50_000)], "ReadIndex").as_dict()])
     copied_page.write_text(figures.with_rows(copied_page.read_text("utf-8"), results)[0], "utf-8")
     assert next(figures.headline_rows())[1:] == ("200 ns", "50 µs (ReadIndex)", "250 times faster")
 

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from tenure._configuration.settings_file import KNOWN, MemberAddresses
+from tenure._configuration.settings_file import KNOWN_SETTINGS, MemberAddresses
 from tenure.config import Config
 from tenure.errors import InvalidArgument
 
@@ -22,7 +22,7 @@ def test_generated_table_is_up_to_date(name: str) -> None:
 
 def test_every_settings_file_key_is_documented() -> None:
     explained = re.findall(r"`(\w+)`", (ROOT / "docs" / "settings.md").read_text(encoding="utf-8"))
-    assert KNOWN | {field.name for field in dataclasses.fields(MemberAddresses)} <= set(explained)
+    assert KNOWN_SETTINGS | {field.name for field in dataclasses.fields(MemberAddresses)} <= set(explained)
 
 
 def test_config_rejects_values_outside_the_documented_range() -> None:

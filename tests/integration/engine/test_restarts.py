@@ -144,7 +144,7 @@ def test_last_successful_index_is_persisted_on_close_and_when_idle(clusters, tmp
     index = cluster.leading_engine().propose(b"add ada 5").index
     directory = cluster.directory / "1"
     if not is_closed:
-        wait_until(lambda: cluster.engines[1]._runner._history._stored_passed == index)
+        wait_until(lambda: cluster.engines[1]._runner._history._saved_applied_index == index)
         shutil.copytree(directory, tmp_path / "killed")
     cluster.stop_all()
     if not is_closed:

@@ -36,7 +36,7 @@ class Flags:
 
 @pytest.fixture
 def store(shop, monkeypatch):
-    monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
+    monkeypatch.setattr("tenure._remote.groups.IDENTITY_CHECK_TIMEOUT_S", HANG_S)
     with shop.connect() as connected:
         yield connected
 
@@ -174,7 +174,7 @@ def test_g3_group_rejects_locks_limits_and_settings_owned_by_another_group(shop,
 
 
 def test_g3_wrong_address_lists_are_rejected_on_the_first_call(shop, tmp_path, monkeypatch):
-    monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
+    monkeypatch.setattr("tenure._remote.groups.IDENTITY_CHECK_TIMEOUT_S", HANG_S)
     first, second, third = shop.addresses().split("+")
     name = shop.name_in(2, "wrong")
     copy = ServedGroups(tmp_path / "copy", settings={"cluster": "copy"})
@@ -199,7 +199,7 @@ def test_g3_wrong_address_lists_are_rejected_on_the_first_call(shop, tmp_path, m
 
 
 def test_g3_mismatched_stores_are_detected_once_a_second_group_responds(shop, tmp_path, monkeypatch):
-    monkeypatch.setattr("tenure._remote.groups.SURVEY_S", HANG_S)
+    monkeypatch.setattr("tenure._remote.groups.IDENTITY_CHECK_TIMEOUT_S", HANG_S)
     late = ServedGroups(tmp_path, settings={"cluster": "late"})
     addresses = "+".join([shop.address(1, "redis"), *late.addresses().split("+")[1:]])
     name = shop.name_in(0, "stranger")

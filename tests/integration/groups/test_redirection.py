@@ -32,7 +32,7 @@ ISLAND = dataclasses.replace(FAILOVER, tells_address=False, max_unit_bytes=1 << 
 # A member whose group map does not mistake a stalled peer for a dead one.
 PATIENT_MEMBER = f"""
 from tenure.cli import main, served_group
-served_group.MIN_ANSWER_S = {HANG_S}
+served_group.MIN_ANSWER_TIMEOUT_S = {HANG_S}
 main()
 """
 

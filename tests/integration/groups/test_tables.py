@@ -55,7 +55,9 @@ def test_router_can_find_the_table_name_for_every_operation():
     known = {"table_name", "request_items", "transact_items", "resource_arn", "stream_arn", "shard_iterator"}
     for target, operation in service.OPERATIONS.items():
         names = known & set(operation.decoder.type.__struct_fields__)
-        assert len(names) == (target.partition(".")[2] not in without), f"teach {routing.tables_of} about {target}"
+        assert len(names) == (target.partition(".")[2] not in without), (
+            f"teach {routing.referenced_tables} about {target}"
+        )
 
 
 @pytest.mark.parametrize("size", [1, 3, 4, 100])

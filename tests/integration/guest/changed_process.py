@@ -109,7 +109,7 @@ def check_renewed_credentials(tables, tls_ports):
 
 
 async def write_to_stopped_member(store):
-    connection.FRESH_S = HANG_S  # reuse the blocking connection without checking it first
+    connection.LIVENESS_CHECK_AFTER_S = HANG_S  # reuse the blocking connection without checking it first
     with tenure.connect(store.engine.redis_address, timeout=HANG_S) as remote:
         remote["a"] = b"1"
         await remote.aio.set("a", b"2")

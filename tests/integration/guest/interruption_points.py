@@ -79,7 +79,7 @@ class Calls:
         from tenure._api.locks import entering
 
         for most in (1, 0):
-            entering.MAX_TRYING = most
+            entering.MAX_DIRECT_ATTEMPTS = most
             with self.store.semaphore(self.name() if nested else "one", 1, ttl=600, timeout=HANG_S) as permit:
                 assert permit.token
 

@@ -15,7 +15,7 @@ HEAD = f"""
 import dataclasses, io, logging, signal, sys, threading
 from tenure._process import fork_gate
 
-fork_gate.SECTION_S = {10 * HANG_S}
+fork_gate.MAX_FORK_DELAY_S = {10 * HANG_S}
 inside, forking, lock = threading.Event(), threading.Event(), threading.Lock()
 os.register_at_fork(before=forking.set)  # it runs before tenure's hook
 
@@ -96,7 +96,7 @@ PROGRAMS = {
         change_flags()
     """,
     "a callback that waits for a section": """
-        fork_gate.SECTION_S = 0.2
+        fork_gate.MAX_FORK_DELAY_S = 0.2
         written = threading.Event()
         @tenure.feed_of(flags).on_change
         def write(before, after):
@@ -110,7 +110,7 @@ PROGRAMS = {
         assert flags.size == 2
     """,
     "a validator that hangs": """
-        fork_gate.SECTION_S = 0.2
+        fork_gate.MAX_FORK_DELAY_S = 0.2
         def validate():
             inside.set()
             threading.Event().wait()

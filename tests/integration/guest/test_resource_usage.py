@@ -72,7 +72,7 @@ def test_background_services_use_few_threads_and_descriptors(store, monkeypatch)
         assert not any(lock.lost.is_set() for lock in held)
         return during
 
-    monkeypatch.setattr(acquisitions, "RENEWALS", 30)  # renew often, to keep the test short
+    monkeypatch.setattr(acquisitions, "RENEWALS_PER_TTL", 30)  # renew often, to keep the test short
     ready = []
     store["warm"] = b""
     before = counts()

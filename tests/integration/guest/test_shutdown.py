@@ -117,7 +117,7 @@ def test_schedules_stay_active_at_exit_while_a_thread_pool_is_busy(run):
         runs = []
         store.every(0.1, name="job")(runs.append)
         def consume():
-            while not tenure._process.ending.prepare().has_begun:
+            while not tenure._process.ending.install_exit_hooks().has_begun:
                 time.sleep(0.01)
             wanted = len(runs) + 3
             while len(runs) < wanted:
@@ -181,7 +181,7 @@ def test_multiprocessing_child_keeps_locks_and_schedules_while_a_pool_is_busy(me
     said = run(f"""
         import multiprocessing
         def consume(lock, runs):
-            while not tenure._process.ending.prepare().has_begun:
+            while not tenure._process.ending.install_exit_hooks().has_begun:
                 time.sleep(0.01)
             wanted = len(runs) + 3
             while len(runs) < wanted and not lock.lost.is_set():
@@ -254,12 +254,12 @@ def test_reentrant_close_from_a_signal_handler_does_not_deadlock(tmp_path):
         def handler(frame, event, _):
             if frame.f_code.co_filename == threading.__file__:
                 if event == "line" and link not in threading.enumerate():
-                    ending.take(ending.closing)
+                    ending.run_steps(ending.closing)
                     print("closed again")
                 return handler
 
         sys.settrace(handler)
-        ending.take(ending.closing)
+        ending.run_steps(ending.closing)
         sys.settrace(None)
     """
     command = [sys.executable, "-c", textwrap.dedent(program), tmp_path / "data", str(HANG_S)]

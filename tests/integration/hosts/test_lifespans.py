@@ -83,7 +83,7 @@ def test_jobs_run_only_within_the_lifespan_and_shutdown_loses_no_run(tmp_path, h
 EMBEDDING = f"""
 import asyncio, sys, threading, time, tenure, uvicorn
 {PREPARATION}
-pkgutil.resolve_name("tenure._process.lifespans").STARTING_S = 0.3
+pkgutil.resolve_name("tenure._process.lifespans").STARTUP_WAIT_S = 0.3
 store, ran = tenure.open("data"), threading.Event()
 tick = store.every(0.1, name="tick", take_part=False)(lambda: ran.set())
 
@@ -119,7 +119,7 @@ def test_lifespan_can_wait_for_a_job_and_jobs_resume_after_the_server_stops(tmp_
 ASKING = f"""
 import asyncio, os, sys, tenure
 {PREPARATION}
-pkgutil.resolve_name("tenure._process.lifespans").STARTING_S = 3600
+pkgutil.resolve_name("tenure._process.lifespans").STARTUP_WAIT_S = 3600
 store, runs = tenure.open("data"), []
 rates = store.every(0.1, name="rates")(lambda: runs.append("rates"))
 early = store.every("@yearly", name="early")(lambda: runs.append("early"))
@@ -192,8 +192,8 @@ from tenure._process import lifespans as module
 
 walks, walk = [], module.awaiting_frames
 module.awaiting_frames = lambda *given: walks.append(None) or walk(*given)
-module.SEARCH_S = module.REST_FACTOR = 0
-module.STARTING_S = 3600
+module.SEARCH_INTERVAL_S = module.SCAN_PAUSE_FACTOR = 0
+module.STARTUP_WAIT_S = 3600
 lifespans, may_start = module.lifespans(), asyncio.Event()
 
 async def app(scope, receive, send):
@@ -219,7 +219,7 @@ async def main():
     assert not any(await is_starting())
     metrics.should_exit = shop.should_exit = True
     await asyncio.wait(tasks)
-    module.REST_FACTOR, before = 1e12, len(walks)
+    module.SCAN_PAUSE_FACTOR, before = 1e12, len(walks)
     assert not any(await is_starting()) and len(walks) == before + 1, "walks follow each other without a rest"
     print("all is well")
 

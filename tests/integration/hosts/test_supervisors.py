@@ -21,7 +21,7 @@ BEGINNING = f"""
 import asyncio, os, sys, time, tenure
 from pathlib import Path
 {LENGTHEN}
-pkgutil.resolve_name("tenure._process.supervision").SILENCE_S = float(os.environ.get("SILENCE_S", {ENDLESS_S}))
+pkgutil.resolve_name("tenure._process.supervision").STARTUP_WAIT_S = float(os.environ.get("SILENCE_S", {ENDLESS_S}))
 store = tenure.open("data", shared=True)
 is_parent = os.environ.setdefault("PARENT", str(os.getpid())) == str(os.getpid())
 starting = []
@@ -215,18 +215,18 @@ def test_sigterm_ends_an_exiting_worker_whose_main_thread_holds_a_lock(start, tm
 def test_supervisor_accepts_reports_only_from_the_same_user(monkeypatch, sender):
     monkeypatch.setattr(supervision, "IS_LINUX", "file" not in sender)
     monkeypatch.setattr(supervision, "KNOWN", supervision.KNOWN._replace(supervising=(__name__,)))
-    monkeypatch.setattr(supervision, "SILENCE_S", ENDLESS_S)
-    monkeypatch.setattr(supervision, "EXITING_S", ENDLESS_S)
-    address = supervision.address_of(os.getpid()) + "-test"
-    monkeypatch.setattr(supervision, "address_of", lambda _: address)
+    monkeypatch.setattr(supervision, "STARTUP_WAIT_S", ENDLESS_S)
+    monkeypatch.setattr(supervision, "EXIT_WAIT_S", ENDLESS_S)
+    address = supervision.supervisor_address(os.getpid()) + "-test"
+    monkeypatch.setattr(supervision, "supervisor_address", lambda _: address)
     parent = supervision.Supervisor()
     try:
         if sender == "another user":
             monkeypatch.setattr(os, "getuid", lambda: -1)
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as worker:
             for report in (b"no report", json.dumps([1, True, ["export"]]).encode()):
-                assert parent.awaits_workers()
+                assert parent.is_awaiting_workers()
                 worker.sendto(report, address)
-        assert parent.leaves_to_workers("export") != parent.awaits_workers() == (sender == "another user")
+        assert parent.is_claimed_by_worker("export") != parent.is_awaiting_workers() == (sender == "another user")
     finally:
         parent._socket.close()

@@ -73,7 +73,7 @@ class Importer(Process):
     def __init__(self, source, target, log, *, quiet_s=None):
         command = command_line("import", "--follow", source.url, target.url)
         if quiet_s is not None:
-            patch = f"from tenure.migration import following; following.QUIET_S = {quiet_s}"
+            patch = f"from tenure.migration import following; following.QUIET_PERIOD_S = {quiet_s}"
             command[1:3] = ["-c", f"{patch}; from tenure.cli import main; main()"]
         super().__init__(command, log=log, stdin=subprocess.DEVNULL)
 

@@ -19,7 +19,7 @@ from tests.harness.waiting import wait_until
 from tenure.migration import copying, decoder, server
 from tenure.migration.dump_file import DumpFile
 from tenure.migration.report import MigrationError, Report
-from tenure.migration.values import contents, now_ms
+from tenure.migration.values import normalize_value, now_ms
 
 from .data import LIBRARY, ask_all, assert_equal, fill
 from .servers import OTHER_PROGRAMS, PROGRAMS, Notes, client_of, tenure
@@ -227,7 +227,7 @@ def test_aof_base_file_is_reported_as_incomplete(start, member):
     source = start("redis-server", "--appendonly", "yes")
     source("SET later 1")
     (base,) = source.dump_file.parent.glob("*/*.base.rdb")
-    assert list(copy(base, member).refused.values()) == [copying.AOF_BASE]
+    assert list(copy(base, member).refused.values()) == [copying.AOF_BASE_MESSAGE]
 
 
 def test_copy_stops_when_the_target_is_out_of_memory(start):
@@ -272,7 +272,7 @@ def test_fuzzed_rdb_file_raises_only_migration_error(start):
         data[rng.randrange(len(data))] = rng.randrange(256)
         try:
             for entry in DumpFile(io.BytesIO(data + bytes(8)), "dump", 0).entries(Notes(), "reading"):
-                contents(entry.value)
+                normalize_value(entry.value)
         except MigrationError:
             refused += 1
     assert refused > 100

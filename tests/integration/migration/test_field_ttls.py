@@ -44,7 +44,7 @@ def test_file_import_keeps_field_ttls_unless_asked_to_drop_them(member, tmp_path
     fill(member)
     file = tmp_path / "dump.rdb"
     assert copying.copy_to_file(member.url, file, notes := Notes(), replace=False, check=True) == Report(3)
-    assert copying.NEWER_FILE in notes
+    assert copying.NEWER_FILE_WARNING in notes
     member("FLUSHALL")
     assert (copy(file, member), dates(member)) == (Report(3), EXPECTED)
     member("HPERSIST small FIELDS 1 ends")
@@ -58,7 +58,7 @@ def test_export_to_an_older_server_requires_drop_field_ttls(start, member, tmp_p
     if target.knows("HEXPIRE"):
         pytest.skip("this server is newer")
     member("HSETEX hash EX 7200 FIELDS 1 f v")
-    assert copy(member.url, target).refused == {"b'hash'": copying.FIELD_TTLS}
+    assert copy(member.url, target).refused == {"b'hash'": copying.FIELD_TTLS_ERROR}
     assert target("DBSIZE") == 0
     command("export", "--drop-field-ttls", member.url, target.url)
     assert target("HGET hash f") == b"v"

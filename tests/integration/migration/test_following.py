@@ -21,7 +21,7 @@ from tenure.migration.replay import Checkpoint, Replay
 from tenure.migration.replica import CommandParser, Spool
 from tenure.migration.report import MigrationError
 from tenure.migration.server import Server
-from tenure.migration.unfinished import CHECKPOINT
+from tenure.migration.unfinished import CHECKPOINT_KEY
 
 from .data import assert_equal, fill, writing
 from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, client_of, command_line, tenure
@@ -141,7 +141,7 @@ def test_existing_target_keys_are_deleted_only_with_replace(start, member):
     with pytest.raises(MigrationError, match="needs an empty target"):
         follow(source, member, replace=True)
     for stored in (following.COPYING, Checkpoint("0" * 40, 5, 0).encode()):
-        member("SET", CHECKPOINT, stored)
+        member("SET", CHECKPOINT_KEY, stored)
         with pytest.raises(MigrationError, match="add --replace"):
             follow(source, member)
     assert member("GET ours") == b"1"
@@ -300,7 +300,7 @@ def test_newer_commands_and_field_ttls_are_replayed(start, member, program):
 @pytest.fixture
 def replay(member):
     checkpoint = Checkpoint("history", 0, 0)
-    member("SET", CHECKPOINT, checkpoint.encode())
+    member("SET", CHECKPOINT_KEY, checkpoint.encode())
     with contextlib.closing(Server(member.url)) as target:
         yield Replay(target, checkpoint, Notes(), exact=True)
 
@@ -332,11 +332,11 @@ def test_transaction_received_byte_by_byte_is_applied_atomically(replay, member)
     for byte in data:
         assert member("GET a") is None
         replay.apply(parser.feed(bytes([byte])))
-    assert member("MGET a b", CHECKPOINT) == [b"1", None, b"history %d 3" % len(data)]
+    assert member("MGET a b", CHECKPOINT_KEY) == [b"1", None, b"history %d 3" % len(data)]
 
 
 def test_concurrent_import_is_detected(replay, member):
-    member("SET", CHECKPOINT, "history 999 0")
+    member("SET", CHECKPOINT_KEY, "history 999 0")
     with pytest.raises(MigrationError, match="another import"):
         replay.apply(CommandParser(0).feed(stream("INCR count")))
     assert member("GET count") is None

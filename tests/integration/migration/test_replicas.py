@@ -82,5 +82,5 @@ def test_copy_reports_an_unresponsive_primary(primary, replica, member, monkeypa
     primary("CONFIG SET repl-ping-replica-period 100000")
     primary("SET stock new")
     wait_until(lambda: replica("GET stock") == b"new")
-    monkeypatch.setattr(copying, "PRIMARY_S", 0.3)
+    monkeypatch.setattr(copying, "PRIMARY_WAIT_S", 0.3)
     assert list(copy(replica.url, member).refused) == ["the primary's latest writes"]

@@ -11,7 +11,7 @@ from tenure.migration import comparison, early_ttls, following
 from tenure.migration.connection import Connection
 from tenure.migration.replay import Replay
 from tenure.migration.report import Report
-from tenure.migration.unfinished import CHECKPOINT
+from tenure.migration.unfinished import CHECKPOINT_KEY
 
 from .data import LIBRARY, assert_equal, fill
 from .servers import OTHER_PROGRAMS, PROGRAMS, Client, Notes
@@ -22,8 +22,8 @@ ABOUT_KEYS = (b"SCAN", b"DUMP", b"EXISTS", b"PEXPIRETIME", b"PEXPIREAT", b"RESTO
 
 @pytest.fixture(autouse=True)
 def _short_waits(monkeypatch):
-    monkeypatch.setattr(following, "QUIET_S", 0.02)
-    monkeypatch.setattr(following, "POLL_S", 0.01)
+    monkeypatch.setattr(following, "QUIET_PERIOD_S", 0.02)
+    monkeypatch.setattr(following, "POLL_TIMEOUT_S", 0.01)
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def sent(monkeypatch):
     counts, run = collections.Counter(), Connection.run
 
     def counting(connection, commands):
-        counts.update(one[0] for one in commands if one[0] in ABOUT_KEYS and CHECKPOINT not in one)
+        counts.update(one[0] for one in commands if one[0] in ABOUT_KEYS and CHECKPOINT_KEY not in one)
         return run(connection, commands)
 
     monkeypatch.setattr(Connection, "run", counting)
@@ -77,7 +77,7 @@ def test_switchover_cost_is_independent_of_untouched_keys(start, member, sent, w
 
 
 def test_idle_keys_are_compared_before_switchover(start, member, sent, monkeypatch):
-    monkeypatch.setattr(comparison, "REST_S", 0.01)
+    monkeypatch.setattr(comparison, "MIN_UNCHANGED_S", 0.01)
     source = start()
 
     def write():
@@ -88,7 +88,7 @@ def test_idle_keys_are_compared_before_switchover(start, member, sent, monkeypat
 
 
 def test_frequently_changing_large_key_is_reread_only_once(start, member, sent, monkeypatch):
-    monkeypatch.setattr(comparison, "REST_S", 0.0)
+    monkeypatch.setattr(comparison, "MIN_UNCHANGED_S", 0.0)
     source = start()
     source("RPUSH large", bytes(2 << 20))
     rounds = [lambda: source("RPUSH large 1"), lambda: None, lambda: None] * 3
@@ -173,7 +173,7 @@ def test_all_keys_are_rechecked_when_changed_keys_are_unknown(start, member, cau
 
 
 def test_full_recomparison_runs_before_switchover(start, member, sent, monkeypatch):
-    monkeypatch.setattr(comparison, "SWEEP_AGAIN_S", 0.01)
+    monkeypatch.setattr(comparison, "RESWEEP_DELAY_S", 0.01)
     source, notes = start(), Notes()
     source("SET kept 1")
     steps = (lambda: source("SWAPDB 0 3"), lambda: "all keys have been compared again" in notes, sent.clear)

@@ -212,7 +212,7 @@ def test_copy_retries_after_throttling(clients, standing_in):
 
 
 def test_persistent_throttling_suggests_raising_capacity(standing_in, monkeypatch):
-    monkeypatch.setattr(tables, "THROTTLED_S", 0.1)
+    monkeypatch.setattr(tables, "THROTTLE_TIMEOUT_S", 0.1)
     with pytest.raises(MigrationError, match="raise the table's capacity"):
         standing_in(lambda _: refusal("ThrottlingException"))
 

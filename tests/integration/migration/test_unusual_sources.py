@@ -31,7 +31,7 @@ def dump_of(folder, version, *records):
 
 
 def record(type, key, body):
-    return bytes([type]) + encoder.string(key) + body
+    return bytes([type]) + encoder.encode_string(key) + body
 
 
 def zipmap(pairs, unused=0):
@@ -39,14 +39,14 @@ def zipmap(pairs, unused=0):
         return bytes([len(data)]) if len(data) < 254 else b"\xfe" + struct.pack("<I", len(data))
 
     entries = (size(one) + one + size(other) + bytes([unused]) + other + b"\xff" * unused for one, other in pairs)
-    return encoder.string(bytes([min(len(pairs), 254)]) + b"".join(entries) + b"\xff")
+    return encoder.encode_string(bytes([min(len(pairs), 254)]) + b"".join(entries) + b"\xff")
 
 
 def ziplist(*elements):
     sizes = [0, *(len(one) + 2 for one in elements)]
     body = b"".join(bytes([before, len(one)]) + one for before, one in zip(sizes, elements, strict=False))
     header = struct.pack("<IIH", len(body) + 11, len(body) + 10 - sizes[-1], len(elements))
-    return encoder.string(header + body + b"\xff")
+    return encoder.encode_string(header + body + b"\xff")
 
 
 def test_legacy_encodings_are_decoded_as_redis_does(start, member, tmp_path):
@@ -71,12 +71,12 @@ def test_legacy_encodings_are_decoded_as_redis_does(start, member, tmp_path):
 @pytest.mark.parametrize("program", [None, *OTHER_PROGRAMS])
 def test_field_ttls_in_release_candidate_format_are_imported(start, member, program, tmp_path):
     fields = ((b"lasts", 0), (b"ends", now_ms() + 7_200_000), (b"gone", 1000))
-    large = b"".join(encoder.length(date) + encoder.string(name) + b"\x01v" for name, date in fields)
+    large = b"".join(encoder.encode_length(date) + encoder.encode_string(name) + b"\x01v" for name, date in fields)
     elements = b"".join(
         bytes([0x80 | len(name)]) + name + bytes([len(name) + 1]) + b"\x81v\x02\xf4" + struct.pack("<qB", date, 9)
         for name, date in (fields[2], fields[1], fields[0])
     )
-    small = encoder.string(struct.pack("<IH", len(elements) + 7, 9) + elements + b"\xff")
+    small = encoder.encode_string(struct.pack("<IH", len(elements) + 7, 9) + elements + b"\xff")
     file = dump_of(tmp_path, 12, record(22, b"large", b"\x03" + large), record(23, b"small", small))
     assert copy(file, member) == Report(2)
     for key in ("large", "small"):

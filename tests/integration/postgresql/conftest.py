@@ -18,7 +18,7 @@ def _long_time_limits():
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tenure._api.locks.acquisitions.GRACE_S", HANG_S)
-        patch.setattr(asking, "OPENING_S", HANG_S)
+        patch.setattr(asking, "OPEN_TIMEOUT_S", HANG_S)
         patch.setattr(session, "RENEWAL_S", ENDLESS_S)
         patch.setattr(session, "SILENCE_S", ENDLESS_S)
         yield

@@ -23,10 +23,10 @@ from tenure._postgresql import author, clock
 )
 def test_p07_forward_clock_jump_does_not_expire_locks(site, monkeypatch, broken, rival, step_s):
     if broken:
-        monkeypatch.setattr(clock.GroupTime, "_step_ms", lambda *_: 0)
+        monkeypatch.setattr(clock.GroupTime, "_estimate_jump_ms", lambda *_: 0)
     other = None if rival == "new" else site.open()
     if rival == "unused":
-        time.sleep(2)  # longer than `RECENT_MS`
+        time.sleep(2)  # longer than `JUMP_DETECTION_WINDOW_MS`
     network = site.network()
     began, ttl_s = time.monotonic(), step_s / 2
     site.open(network).lock("door", ttl=ttl_s).acquire()
@@ -74,7 +74,7 @@ def test_p08_long_delayed_row_is_rejected(site, broken):
 def test_p08_lock_expiry_includes_the_clock_safety_margin(site):
     with site.open().lock("door", ttl=3600):
         (ledger, driver) = (copy := site.open()._backend.instance.copy).ledger, copy.driver
-        assert driver.due_ms - ledger.last.time_ms >= 3600_000 + clock.SLACK_MS + clock.STEP_MS
+        assert driver.due_ms - ledger.last.time_ms >= 3600_000 + clock.SLACK_MS + clock.MIN_DETECTED_JUMP_MS
 
 
 def test_p08_wall_clock_expires_leases_and_locks_if_the_lease_clock_stops(site, tmp_path, broken):

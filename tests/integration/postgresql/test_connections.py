@@ -35,7 +35,7 @@ def named(site, url=None):
 def test_statements_blocked_by_a_table_lock_do_not_pile_up(site, monkeypatch):
     store = site.open(named(site))
     monkeypatch.setattr(session, "SILENCE_S", 0.1)
-    monkeypatch.setattr(session, "MAX_FACTOR", 2)
+    monkeypatch.setattr(session, "MAX_TIMEOUT_FACTOR", 2)
     with psycopg.connect(site.server.url) as maintenance:
         maintenance.execute(f"LOCK {site.schema}.log")
         wait_until(lambda: error_of(store.get, "key") and counts(store)["failures"] >= 5)
@@ -104,7 +104,7 @@ def test_default_connect_timeout_backs_off_and_an_explicit_one_is_honoured(site,
 def test_connection_limit_error_is_diagnosed_only_once(site, monkeypatch):
     logins, diagnose = [], address.diagnose
     monkeypatch.setattr(address, "diagnose", lambda *given: logins.append(1) or diagnose(*given))
-    monkeypatch.setattr(address, "CONNECT_S", ENDLESS_S)
+    monkeypatch.setattr(address, "CONNECT_TIMEOUT_S", ENDLESS_S)
     site.sql(f"CREATE ROLE {site.name} LOGIN CONNECTION LIMIT 0")
     target = address.Address(url_of(site.server.port, site.name), site.name)
     for _ in range(3):
@@ -116,10 +116,10 @@ def test_connection_limit_error_is_diagnosed_only_once(site, monkeypatch):
 def test_old_connection_is_used_until_its_replacement_is_ready(site, monkeypatch):
     network = site.network()
     store = site.open(named(site, network.url))
-    monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
+    monkeypatch.setattr(session, "RECONNECT_DELAY_S", 0.01)
     network.targets = ()
     for number in range(1, 30):
-        store._backend.instance.tables.session.renew_soon()
+        store._backend.instance.tables.session.reconnect_soon()
         assert store.increment("key") == number
     assert (connections(store), counts(store)["failures"]) == (1, 0)
     network.targets = (site.server.port,)
@@ -147,7 +147,7 @@ def test_maintenance_never_writes_through_an_unverified_connection(site, monkeyp
 
 
 def test_instance_reconnects_after_a_read_only_error(site, monkeypatch):
-    monkeypatch.setattr(session, "NEXT_ATTEMPT_S", 0.01)
+    monkeypatch.setattr(session, "RECONNECT_DELAY_S", 0.01)
     site.open()
     options = ["-c default_transaction_read_only=on"]  # first connection only
 
@@ -197,7 +197,7 @@ def test_pg_stat_statements_stays_bounded_and_contains_no_values(stack, monkeypa
     site = Site(stack.enter_context(Server(**{"pg_stat_statements.track": "all"})), stack)
     store = site.open()
     store["key"] = SECRET
-    monkeypatch.setattr(tables, "RECENT_S", 0)  # simulate a second of idleness
+    monkeypatch.setattr(tables, "SCHEMA_CHECK_TTL_S", 0)  # simulate a second of idleness
 
     def texts_after(sizes):
         for size in sizes:
@@ -228,7 +228,7 @@ def test_failed_writes_leak_no_values_into_the_server_log(site, monkeypatch):
             lambda: instance.tables.add_piece(tables.Snapshot(1, b"", 1, 0, b""), SECRET)
         )
     store.get("key")
-    monkeypatch.setattr(tables, "RECENT_S", 0)
+    monkeypatch.setattr(tables, "SCHEMA_CHECK_TTL_S", 0)
     site.sql("DROP SCHEMA @ CASCADE")
     await_timeout("schema has disappeared", store.set, "key", SECRET, may_be_sent=True)
     log = site.server.log.read_bytes()

@@ -42,7 +42,7 @@ def without_jump(monkeypatch):
         return servers.next_epoch(copy, *arguments)._replace(version=copy.driver.version + 1)
 
     monkeypatch.setattr(author, "next_epoch", next_epoch)
-    monkeypatch.setattr(author.Author, "_seamless_epoch", lambda *_: None)
+    monkeypatch.setattr(author.Author, "_offer_seamless_epoch", lambda *_: None)
 
 
 def test_p12_lossy_failover_reuses_no_token_and_logs_an_error(own_site, monkeypatch, caplog, broken):
@@ -136,7 +136,7 @@ def test_p11_write_after_a_failover_waits_for_possible_leases_to_expire(own_site
 @pytest.mark.parametrize("has_met_it", [True, False])
 def test_p14_an_instance_does_not_return_to_a_replaced_primary(own_site, monkeypatch, broken, has_met_it):
     if broken:
-        monkeypatch.setattr(servers.Servers, "check", lambda *_: asyncio.sleep(0))
+        monkeypatch.setattr(servers.ServerTracker, "check", lambda *_: asyncio.sleep(0))
     name = own_site.network()
     own_site.open()["key"] = b"old"
     store = own_site.open(name) if has_met_it else None

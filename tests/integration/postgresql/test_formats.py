@@ -13,7 +13,7 @@ from tests.harness.timing import STABLE
 from tests.integration.postgresql.sites import ENDLESS_S
 
 import tenure
-from tenure._postgresql.requests import lock_request, read_before
+from tenure._postgresql.requests import parse_lock_request, read_before
 from tenure._postgresql.rows import Answer, Epoch, Post, Prefix, Row, Server, State, Unknown
 from tenure._store import locks
 
@@ -72,7 +72,7 @@ def test_decoding_corrupt_bytes_raises_no_unexpected_error(at, gone, put):
         assert isinstance(Row.decode(whole[:at] + put + whole[at + gone :]), Row)
     for language in (b"\2", b"\3", b"\4\1"):
         assert read_before(language + put, 0) is False
-        assert (found := lock_request(language + put)) is None or found.topic > 0
+        assert (found := parse_lock_request(language + put)) is None or found.topic > 0
 
 
 @quickly
@@ -84,10 +84,10 @@ def test_decoding_corrupt_bytes_raises_no_unexpected_error(at, gone, put):
     some.binary(max_size=5),
 )
 def test_adjusting_a_lock_request_changes_only_its_durations(name, holder, ttl_ms, timeout_ms, note):
-    from tenure._api.repetitions import as_repetition
+    from tenure._api.repetitions import mark_as_retry
 
-    for mark in (bytes, as_repetition):
-        adjusted = lock_request(mark(locks.encode(locks.TAKE, name, holder, ttl_ms, timeout_ms, note))).adjusted(
+    for mark in (bytes, mark_as_retry):
+        adjusted = parse_lock_request(mark(locks.encode(locks.TAKE, name, holder, ttl_ms, timeout_ms, note))).adjusted(
             500, 200
         )
         assert adjusted == mark(locks.encode(locks.TAKE, name, holder, ttl_ms + 500, max(0, timeout_ms - 200), note))

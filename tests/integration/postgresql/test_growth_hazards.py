@@ -139,7 +139,7 @@ def test_p16_long_transaction_does_not_make_polls_more_expensive(site, broken):
 
     def pages_of_a_poll():
         ledger = store._backend.instance.copy.ledger
-        poll = f"SELECT {site.schema}.tail_1({ledger.number}, '{tables.text_of(ledger.hash).decode()}')"
+        poll = f"SELECT {site.schema}.tail_1({ledger.number}, '{tables.encode_base64(ledger.hash).decode()}')"
         with psycopg.connect(site.server.url, autocommit=True) as connection:
             connection.execute(poll)
             plan = connection.execute(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {poll}").fetchone()[0][0]["Plan"]

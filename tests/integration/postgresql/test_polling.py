@@ -24,7 +24,7 @@ class Flags:
 def test_idle_process_sends_no_queries_with_a_long_poll_interval(site, monkeypatch):
     """Every timer that could query the database is shortened."""
     for name in (
-        "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUESTS_S",
+        "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUEST_POLL_S",
         "schedules.runner.MAX_SLEEP_S", "schedules.runner.SETTLING_S",
         "settings.catalog.REVIEW_S", "settings.catalog.SETTLING_S",
     ):  # fmt: skip

@@ -59,7 +59,7 @@ def test_startup_waits_for_a_data_only_restore_to_finish(site, emptying):
 
 
 def test_semaphore_honours_the_failover_pause_after_a_mid_acquire_restore(site, monkeypatch):
-    store, look_promptly = site.open(failover_pause_s=ENDLESS_S), Attempt._look_promptly
+    store, look_promptly = site.open(failover_pause_s=ENDLESS_S), Attempt._list_until_fresh
 
     def list_after_a_restore(attempt):
         with operations.pg_restore(site.server, site.schema):
@@ -67,7 +67,7 @@ def test_semaphore_honours_the_failover_pause_after_a_mid_acquire_restore(site, 
         assert store.get("key") is None
         return look_promptly(attempt)
 
-    monkeypatch.setattr(Attempt, "_look_promptly", list_after_a_restore)
+    monkeypatch.setattr(Attempt, "_list_until_fresh", list_after_a_restore)
     with pytest.raises(Timeout, match="failover_pause_s"):
         store.semaphore("pool", 1, ttl=ENDLESS_S).acquire(timeout=0)
 

@@ -18,12 +18,12 @@ from tenure._postgresql import address, author, session, tables  # noqa: E402
 
 
 def failed_renewals(store):
-    return store._backend.instance.tables.session._failed_renewals
+    return store._backend.instance.tables.session._failed_reconnects
 
 
 def renew(store):
     """Trigger a connection renewal."""
-    store._backend.instance.tables.session._renew_at = 0
+    store._backend.instance.tables.session._reconnect_at = 0
     store.get("key")
 
 
@@ -52,13 +52,13 @@ def test_connection_to_an_unsuitable_server_does_not_replace_a_working_one(own_s
         url = stack.enter_context(bouncer(primary, size=1))
         stack.enter_context(psycopg.connect(url)).execute("SELECT 1")  # its transaction stays open
         port = int(psycopg.conninfo.conninfo_to_dict(url)["port"])
-        row_on = session.Session._row_on
+        row_on = session.Session._fetch_row
 
         def impatient_with_new_ones(self, connection, text, growth):
             monkeypatch.setattr(session, "SILENCE_S", ENDLESS_S if connection is self._connection else 0.2)
             return row_on(self, connection, text, growth)
 
-        monkeypatch.setattr(session.Session, "_row_on", impatient_with_new_ones)
+        monkeypatch.setattr(session.Session, "_fetch_row", impatient_with_new_ones)
     elif unfit == "former primary":
         port = own_site.server.port
     else:
@@ -95,20 +95,20 @@ def test_slow_connection_attempt_does_not_block_quick_retries(site, monkeypatch)
             raise psycopg.errors.ConnectionTimeout
         return connect(**parameters)
 
-    monkeypatch.setattr(session, "BRIEF_EVERY_S", 0.05)
+    monkeypatch.setattr(session, "BRIEF_ATTEMPT_INTERVAL_S", 0.05)
     monkeypatch.setattr(session.GrowingTimeout, "factor", 16)
     monkeypatch.setattr(psycopg, "connect", connect_or_hang)
     try:
         network.hang_up()
         assert store.get("key") is None
-        assert attempts == [16 * address.CONNECT_S, *[address.CONNECT_S] * 3]
+        assert attempts == [16 * address.CONNECT_TIMEOUT_S, *[address.CONNECT_TIMEOUT_S] * 3]
     finally:
         is_over.set()
 
 
 def test_tokens_keep_increasing_after_a_migration_is_rolled_back(own_site, monkeypatch, broken):
     if broken:
-        monkeypatch.setattr(author.Author, "_seamless_epoch", lambda *_: None)
+        monkeypatch.setattr(author.Author, "_offer_seamless_epoch", lambda *_: None)
     with own_site.open() as store:
         token_of(store, "door")
     with own_site.open(moved(own_site), failover_pause_s=0) as store:
@@ -119,7 +119,7 @@ def test_tokens_keep_increasing_after_a_migration_is_rolled_back(own_site, monke
 
 
 def test_tokens_keep_increasing_on_an_instance_that_was_idle_during_a_migration(own_site, monkeypatch):
-    monkeypatch.setattr("tenure._postgresql.instance.ABSENCE_S", 0)
+    monkeypatch.setattr("tenure._postgresql.instance.MAX_SILENCE_S", 0)
     idle = own_site.open()
     token_of(idle, "door")
     with own_site.open(moved(own_site), failover_pause_s=0) as store:
@@ -182,7 +182,7 @@ def test_renamed_schema_opens_as_a_separate_store_only_for_its_owner(site, is_ow
 
 
 def test_open_rejects_an_old_server_version(site, monkeypatch):
-    monkeypatch.setattr(address, "OLDEST_SERVER", 10**7)
+    monkeypatch.setattr(address, "MIN_SERVER_VERSION", 10**7)
     with pytest.raises(InvalidArgument, match=r"not supported \(version \d+ lacks .*PostgreSQL 12 or later"):
         site.open()
 
@@ -198,7 +198,7 @@ def test_open_rejects_a_server_without_a_required_feature(site, monkeypatch, pre
 
 
 def test_listing_does_not_write_for_expired_keys_outside_its_range(site, monkeypatch):
-    monkeypatch.setattr(author, "OVERDUE_MS", ENDLESS_S * 1000)
+    monkeypatch.setattr(author, "EXPIRY_GRACE_MS", ENDLESS_S * 1000)
     store = site.open()
     store["flags/a"] = b"1"
     store.set("sessions/ada", b"", ex=0.05)

@@ -20,7 +20,7 @@ from tenure._postgresql import switchover, tables
 
 @pytest.fixture(autouse=True)
 def _eager_searches(monkeypatch):
-    monkeypatch.setattr(switchover, "WAIT_S", HANG_S)
+    monkeypatch.setattr(switchover, "FIRST_SEARCH_WAIT_S", HANG_S)
     monkeypatch.setattr(switchover, "FIRST_PAUSE_S", 0.05)
 
 
@@ -108,7 +108,7 @@ def test_unresponsive_host_does_not_block_reads(site, stack, monkeypatch):
     site.sql(
         f"CREATE ROLE {site.name} LOGIN IN ROLE app; ALTER ROLE {site.name} SET default_transaction_read_only = on"
     )
-    monkeypatch.setattr(switchover, "WAIT_S", 0.05)
+    monkeypatch.setattr(switchover, "FIRST_SEARCH_WAIT_S", 0.05)
     silent = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
     silent.settimeout(HANG_S)
     url = url_of_all(site.server, SimpleNamespace(port=silent.getsockname()[1]), user=site.name)

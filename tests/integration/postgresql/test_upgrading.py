@@ -61,5 +61,5 @@ def test_a_dump_from_before_the_upgrade_can_be_restored(site, first, restore):
 
 
 def test_posted_requests_use_the_new_format_only_when_required():
-    requests = commands.increment("key", 1), commands.mark_evictable(1, b"NO")
+    requests = commands.increment("key", 1), commands.mark_evictable_request(1, b"NO")
     assert [Post(1, 2, 3, 4, 5, one).encode()[:2] for one in requests] == [b"\0\1", b"\0\2"]

@@ -140,12 +140,16 @@ def test_p06_older_release_ignores_posts_from_a_newer_release(site, monkeypatch,
     store = site.open()
     site.prolong_posts(monkeypatch)
     ledger = store._backend.instance.copy.ledger
-    for number, release in enumerate((rows.RELEASE, rows.RELEASE + 1), 100):
-        request = commands.increment("known", 1) if release == rows.RELEASE else commands.encode([b"NEW.COMMAND"])
+    for number, release in enumerate((rows.REQUEST_FORMAT_VERSION, rows.REQUEST_FORMAT_VERSION + 1), 100):
+        request = (
+            commands.increment("known", 1)
+            if release == rows.REQUEST_FORMAT_VERSION
+            else commands.encode([b"NEW.COMMAND"])
+        )
         post = rows.Post(number, ledger.epoch.version, ledger.number, 0, 1 << 60, request)
         add_post(site, release.to_bytes(2) + post.encode()[2:])
     if broken:
-        monkeypatch.setattr(rows, "RELEASE", rows.RELEASE + 1)
+        monkeypatch.setattr(rows, "REQUEST_FORMAT_VERSION", rows.REQUEST_FORMAT_VERSION + 1)
     assert [store.increment("own") for _ in range(3)] == [1, 2, 3]
     answered = {
         one for (body,) in site.sql("SELECT body FROM @.log WHERE n > 0") for one in rows.Row.decode(body).answers
@@ -158,9 +162,9 @@ def test_p06_older_release_ignores_posts_from_a_newer_release(site, monkeypatch,
     ("later", "named"),
     [
         (lambda body: b"\2" + body[1:], "a row in format 2"),
-        (lambda body: body + rows.RECORD.pack(99, 0), "a record of kind 99"),
-        (lambda body: body + rows.RECORD.pack(rows.Record.EFFECTS, 3) + b"\1\1\x7f", "unknown kind of effect"),
-        (lambda body: body + rows.RECORD.pack(200, 3) + b"new", None),
+        (lambda body: body + rows.RECORD_HEADER.pack(99, 0), "a record of kind 99"),
+        (lambda body: body + rows.RECORD_HEADER.pack(rows.Record.EFFECTS, 3) + b"\1\1\x7f", "unknown kind of effect"),
+        (lambda body: body + rows.RECORD_HEADER.pack(200, 3) + b"new", None),
     ],
 )
 def test_unknown_mandatory_record_raises_newer_format(site, later, named):
@@ -168,7 +172,7 @@ def test_unknown_mandatory_record_raises_newer_format(site, later, named):
     store["key"] = b"1"
     ledger = store._backend.instance.copy.ledger
     body = later(rows.Row(ledger.last.time_ms, ledger.last.skew_ms, ledger.last.ahead_ms).encode())
-    site.sql("INSERT INTO @.log VALUES (%s, %s, %s)", ledger.number + 1, rows.chained(ledger.hash, body), body)
+    site.sql("INSERT INTO @.log VALUES (%s, %s, %s)", ledger.number + 1, rows.chain_hash(ledger.hash, body), body)
     if named is None:
         assert store.increment("key") == 2
         return
@@ -231,7 +235,7 @@ def test_p20_inherited_lease_wait_allows_for_a_clock_jump(monkeypatch, passed_ms
     summary = rows.Row(5000, 0, 0, prefixes=closing, kinds=KINDS, seen_ms={b"flags/": 5000})
     replica, time = copy.Copy(KeyValueMachine(), ()), clock.GroupTime()
     asyncio.run(replica.load(1, b"", summary.encode(), None))
-    time.note_round_trip(instant := clock.now(), instant)
+    time.record_round_trip(instant := clock.now(), instant)
     draft = drafts.Draft(replica, rows.Row(5000 + passed_ms, 0, 0), 0, time)
     draft.fill([rows.Post(7, 0, 1, 0, 10_000, commands.increment("flags/a", 1))], collects=False)
     assert (7 in draft.held, 7 in draft.row.answers) == (waits, not waits)
@@ -241,7 +245,7 @@ def test_p17_thirty_readers_do_not_starve_a_writer(site, monkeypatch, broken):
     writer, readers = site.open(), [site.open(read_mostly=["flags/"]) for _ in range(30)]
     await_lease(readers[-1], "flags/a")
     if broken:
-        monkeypatch.setattr(leases, "ABANDONED", 0)
+        monkeypatch.setattr(leases, "ABANDONED_AFTER_LEASES", 0)
     stop = threading.Event()
 
     def read():

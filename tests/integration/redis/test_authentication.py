@@ -337,7 +337,7 @@ def test_unverified_client_cannot_leak_key_names_through_tracking_redirect(scene
         assert rest_of(revoked) == b""
 
 
-def test_switching_users_does_not_inherit_an_unverified_subscription(scene):
+def test_subscriber_with_revoked_password_is_disconnected_despite_switching_users(scene):
     scene.change("ACL SETUSER guest on >guest &* +ping")
     scene.members.local.converge()
     scene.cut()

@@ -10,7 +10,7 @@ import pytest
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from tenure._api.repetitions import as_repetition
+from tenure._api.repetitions import mark_as_retry
 from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction
@@ -152,7 +152,7 @@ def test_retried_script_returns_its_result_after_an_internal_restart(pair: Pair)
 def test_closing_duplicate_request_connection_does_not_release_the_lock(pair: Pair) -> None:
     """A lock granted to a closed connection is normally released, but this client has acquired it by retrying."""
     take = locks.encode(locks.TAKE, b"job", 5, ENDLESS_S * 1000)
-    assert locks.decode(pair.direct.call("TENURE.TAKE", as_repetition(take)))
+    assert locks.decode(pair.direct.call("TENURE.TAKE", mark_as_retry(take)))
     before, clients = pair.sent(), pair.follower.counts()["clients"]
     with Wire(pair.follower.port).confirmed() as late:
         pair.network.cut(pair.answers)

@@ -213,7 +213,7 @@ def test_class_attribute_that_becomes_state_is_logged_once_per_start(load, tmp_p
 
 
 def test_class_attribute_that_is_slow_to_compare_is_logged_once(load, tmp_path, caplog, monkeypatch):
-    monkeypatch.setattr(_class_attributes, "SLOW_S", 0)
+    monkeypatch.setattr(_class_attributes, "SLOW_COMPARISON_S", 0)
     cls = load(("class Bank", "@local('LIMIT')\nclass Bank")).Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         for _ in range(2):

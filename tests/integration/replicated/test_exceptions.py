@@ -148,7 +148,7 @@ def test_exception_declarations_are_ignored_until_all_members_support_them(monke
     with LocalCluster(3, machine=Strict) as cluster:
         cluster.stop(3)
         with monkeypatch.context() as patch:
-            patch.setattr(_machine, "KNOWS_RAISES", "<nothing>")
+            patch.setattr(_machine, "RAISES_FEATURE", "<nothing>")
             cluster.start(3)
             cluster.replicas[3].read(left)
         with pytest.raises(CommandFailed, match="upgrade all members"):
@@ -164,7 +164,7 @@ def test_simulator_treats_declared_exceptions_as_results():
 
 
 def test_undeclared_exception_error_suggests_declaring_it(three, call, monkeypatch):
-    monkeypatch.setattr(applying, "GRACE_S", 3600)  # only custom state machines wait for this
+    monkeypatch.setattr(applying, "READER_GRACE_S", 3600)  # only custom state machines wait for this
     for member in three.replicas.values():
         with pytest.raises(CommandFailed, match=r"Stock.spoil raised KeyError: 'hat'\. .*@command\(raises=KeyError\)"):
             call(member, Stock.spoil)

@@ -6,7 +6,7 @@ import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 
-from tenure.engine._runtime.fingerprint import Reach
+from tenure.engine._runtime.fingerprint import ReachableCode
 from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, local
 from tenure.replicated._machine import ReplicatedMachine
@@ -118,7 +118,7 @@ def test_local_decorator_applies_to_helper_classes(deploy, tmp_path, caplog, is_
 def test_a_local_constant_stays_in_the_fingerprint(deploy):
     def fingerprint(*changes):
         machine = ReplicatedMachine(deploy(PROGRAM, *changes).Shop())
-        return Reach(machine.owner, machine.local_names).fingerprint
+        return ReachableCode(machine.owner, machine.local_names).fingerprint
 
     rate = ('"TAX"', '"TAX", "RATE"')
     assert fingerprint() == fingerprint(rate) == fingerprint(NOT_LOCAL)

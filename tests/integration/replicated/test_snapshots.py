@@ -140,7 +140,7 @@ def test_failed_snapshot_is_retried_with_exponential_backoff(tmp_path, monkeypat
                 self.edge.checked(index, is_sound, rest_ns // 1000)
 
         monkeypatch.setattr(taker, "_edge", Recording())
-        monkeypatch.setattr(snapshot_taking, "REST_FACTOR", 0)
+        monkeypatch.setattr(snapshot_taking, "SNAPSHOT_PAUSE_FACTOR", 0)
         member.call(Maker.make, "Node()")
         with pytest.raises(InvalidArgument):
             member.engine.take_snapshot()
@@ -302,7 +302,7 @@ def test_take_snapshot_raises_if_snapshots_are_disabled(tmp_path):
 @pytest.mark.parametrize("variable", [False, True])
 @pytest.mark.parametrize("is_given", [False, True])
 def test_snapshots_are_throttled_by_cost_unless_snapshot_every_is_set(tmp_path, monkeypatch, is_given, variable):
-    monkeypatch.setattr(snapshot_taking, "REST_FACTOR", 1e9)
+    monkeypatch.setattr(snapshot_taking, "SNAPSHOT_PAUSE_FACTOR", 1e9)
     if variable:
         monkeypatch.setenv("TENURE_URL", str(tmp_path))
         monkeypatch.setenv("TENURE_APPLY_LIMIT_S", "20")
@@ -370,7 +370,7 @@ def test_shutdown_snapshot_is_abandoned_if_the_timeout_expires_while_writing(tmp
 
     def sync_until_time_is_up(descriptor):
         sizes.extend(path.stat().st_size for path in closing_files(tmp_path))
-        member.engine._lifecycle._at_once = bool(sizes)
+        member.engine._lifecycle._is_forced = bool(sizes)
         fsync(descriptor)
 
     monkeypatch.setattr(pieces_file, "BLOCK_BYTES", 100)
@@ -389,7 +389,7 @@ def test_close_stops_pickling_a_large_class_attribute_at_the_timeout(tmp_path, m
         def __reduce__(self):
             pickled.append(self)
             if closing:
-                member.engine._lifecycle._at_once = True  # simulate the timeout expiring
+                member.engine._lifecycle._is_forced = True  # simulate the timeout expiring
             return bytes, (bytes(100_000),)
 
     closing = False

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import reads
 from tenure._api.locks import Lock
-from tenure._api.schedules.jobs import Run, failure_text, span_of
+from tenure._api.schedules.jobs import Run, failure_text, start_run_span
 from tenure._api.schedules.records import Record, replace_record
 from tenure._api.schedules.timetables import date_of
 from tenure._process.background import background
@@ -47,7 +47,7 @@ def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
 
     with Lock(backend, plan.key, plan.ttl, None) as lock:
         while True:  # retry, because initial records and timetable changes are written without the lock
-            seen = reads.read(backend, reads.VALUE, [plan.key], None)
+            seen = reads.read(backend, reads.READ_VALUE, [plan.key], None)
             now_ms, began = backend.date_ms(), now_s()
             last = Record(now_ms, "new") if seen is None else Record.decode(plan.key, seen)
             record = plan.record(replace(last.following(max(now_ms, last.due_ms + 1)), token=lock.token))
@@ -55,7 +55,7 @@ def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
                 break
         run, error = Run(date_of(record.due_ms, plan.zone), 1, lock.token, lock.lost, Flag()), None
         try:
-            with span_of(plan.name, run):
+            with start_run_span(plan.name, run):
                 yield run
         except BaseException as raised:
             error = failure_text(raised)

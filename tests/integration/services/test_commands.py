@@ -18,7 +18,7 @@ from tests.integration.cli import processes
 import tenure
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.limits.credit import RESERVATION
+from tenure._api.limits.credit import RESERVATION_PREFIX
 from tenure.cli import keys
 from tenure.cli.app import app
 
@@ -40,7 +40,7 @@ def test_set_and_get_round_trip_text_and_binary_values(cluster, run):
 
 def test_set_and_delete_warn_if_a_running_process_rejects_the_setting(connect, run, monkeypatch):
     def notices():
-        return [one for one in problems.listed(store._backend) if one.kind == "setting_invalid"]
+        return [one for one in problems.list_problems(store._backend) if one.kind == "setting_invalid"]
 
     def after_the_reaction(*arguments):
         errors = tenure.feed_of(settings).errors
@@ -49,7 +49,7 @@ def test_set_and_delete_warn_if_a_running_process_rejects_the_setting(connect, r
 
     store, warn_of_rejection = connect(), keys.warn_of_rejection
     monkeypatch.setattr(keys, "warn_of_rejection", after_the_reaction)
-    monkeypatch.setattr(keys, "LISTING_S", HANG_S)
+    monkeypatch.setattr(keys, "LISTING_TIMEOUT_S", HANG_S)
     store.json["shop/size"] = 1
     settings = store.settings("shop/", dataclasses.make_dataclass("Shop", [("size", int)]))
     for command, is_rejected in [
@@ -132,7 +132,7 @@ def test_keys_command_matches_prefix_literally_and_escapes_output(cluster, run):
 
 
 def test_locks_command_lists_locks_and_roles_but_hides_internal_locks(cluster, run):
-    cluster.leader._backend.send(locks.encode(locks.TAKE, RESERVATION + b"of a rate limit", 1, 100_000), None)
+    cluster.leader._backend.send(locks.encode(locks.TAKE, RESERVATION_PREFIX + b"of a rate limit", 1, 100_000), None)
     begun, store = datetime.now(UTC) - timedelta(seconds=2), cluster.leader
     with store.lock("nightly", ttl=100) as lock, store.elected("chief", ttl=100) as role, store.lock(b"\0own"):
         rows = [json.loads(line) for line in run("locks", "--json").output.splitlines()]

@@ -25,7 +25,7 @@ from tenure._api.limits import credit as limit_credit
 from tenure._api.limits import limiter as limits
 from tenure._api.limits import sender as limit_sender
 from tenure._api.limits import windows as limit_windows
-from tenure._api.limits.credit import ALL_UNITS, MAX_UNITS, RESERVATION, Grant
+from tenure._api.limits.credit import MAX_UNITS_PER_PROCESS, RESERVATION_PREFIX, TOTAL_UNITS, Grant
 from tenure._api.limits.limiter import Limiter
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -49,7 +49,7 @@ def with_credit(store):
 
 
 def reservations_in(store):
-    return [name for name, *_ in store._backend.query([b"TENURE.LOCKS"], None) if name.startswith(RESERVATION)]
+    return [name for name, *_ in store._backend.query([b"TENURE.LOCKS"], None) if name.startswith(RESERVATION_PREFIX)]
 
 
 def writes_of(store, counter=COUNTER):
@@ -125,7 +125,7 @@ def test_repeated_rejections_cause_no_writes(store, limit):
 
 def test_credit_is_shared_equally_and_released(connect, monkeypatch):
     monkeypatch.setattr(limit_credit, "REVIEW_S", 0.05)
-    monkeypatch.setattr(limit_credit, "LISTED_PER_S", 1000)
+    monkeypatch.setattr(limit_credit, "LOCKS_LISTED_PER_S", 1000)
     stores = [with_credit(connect()) for _ in range(5)]
 
     async def all_units():  # runs on the background thread, for a consistent view
@@ -133,14 +133,16 @@ def test_credit_is_shared_equally_and_released(connect, monkeypatch):
 
     def is_equal():
         units = background().run(all_units)
-        assert sum(units) <= ALL_UNITS
-        return all(ALL_UNITS // 5 * 3 // 4 <= one <= ALL_UNITS // 5 for one in units)
+        assert sum(units) <= TOTAL_UNITS
+        return all(TOTAL_UNITS // 5 * 3 // 4 <= one <= TOTAL_UNITS // 5 for one in units)
 
     wait_until(is_equal, "each has a fifth")
     for store in stores[1:]:
         store.close()
-    wait_until(lambda: units_of(stores[0]) >= MAX_UNITS * 3 // 4, "the last one has about a tenth of a limit")
-    monkeypatch.setattr(limit_credit, "IDLE_S", 0.1)
+    wait_until(
+        lambda: units_of(stores[0]) >= MAX_UNITS_PER_PROCESS * 3 // 4, "the last one has about a tenth of a limit"
+    )
+    monkeypatch.setattr(limit_credit, "IDLE_TIMEOUT_S", 0.1)
     wait_until(lambda: not reservations_in(stores[0]), "the idle process releases its credit")
     assert units_of(stores[0]) == 0
 
@@ -159,7 +161,7 @@ def test_credit_is_renewed_and_lost_credit_is_not_spent(connect, monkeypatch):
 def test_credit_works_with_members_that_lack_the_holders_command(connect, monkeypatch):
     monkeypatch.setattr(limit_credit, "holders_command", lambda first, end: [b"TENURE.UNKNOWN"])
     with connect().lock("another lock"):
-        assert units_of(with_credit(connect())) == MAX_UNITS
+        assert units_of(with_credit(connect())) == MAX_UNITS_PER_PROCESS
 
 
 def test_new_credit_is_not_spent_on_a_full_window(store):
@@ -213,7 +215,7 @@ def test_peek_consumes_nothing_and_includes_local_requests(store):
 
 @pytest.mark.parametrize(("limit", "sliding"), [(2, False), (30, False), (2, True)])
 def test_a_reset_unblocks_every_process(cluster, connect, monkeypatch, limit, sliding):
-    monkeypatch.setattr(limits, "MIN_WAIT_S", HANG_S)  # otherwise a slow read returns the cached rejection
+    monkeypatch.setattr(limits, "MIN_OUTAGE_TIMEOUT_S", HANG_S)  # otherwise a slow read returns the cached rejection
     key = f"{limit} {sliding}"
     stores = [connect(), connect(), cluster.followers[0]]
     for store in stores:
@@ -223,7 +225,7 @@ def test_a_reset_unblocks_every_process(cluster, connect, monkeypatch, limit, sl
     stores[0].reset_limit(key, per=1000 * HOUR)
     assert stores[0].peek_limit(key, limit, per=1000 * HOUR, sliding=sliding).remaining == limit
     cluster.converge()
-    time.sleep(limits.FRESH_S + 0.1)
+    time.sleep(limits.MAX_COUNT_AGE_S + 0.1)
     for store in stores[1:]:
         assert store.limit(key, limit, per=1000 * HOUR, sliding=sliding)
 
@@ -284,7 +286,7 @@ def test_counts_far_below_the_limit_are_flushed_less_often(cluster, connect):
 
 @pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", None), ("größe", None), ("k", False)])
 def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
-    monkeypatch.setattr("tenure._api.limits.refusals.MAX_POSTED", 0)
+    monkeypatch.setattr("tenure._api.limits.refusals.MAX_NOTICES_PER_PERIOD", 0)
 
     class Idle:
         traits = Traits()
@@ -296,7 +298,7 @@ def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
         limiter._sender.hurry = lambda window: calls.append("hurry")
         window = limiter._window((commands.key_bytes(key), 60, False), now := now_s())
         window.others, window.end, window.is_end_known, window.seen_at = others, now + left_s, True, now - age_s
-        window.grant = Grant(MAX_UNITS, 0, now + 100 - age_s, 0)
+        window.grant = Grant(MAX_UNITS_PER_PROCESS, 0, now + 100 - age_s, 0)
         window.passed.add(unconfirmed, 100)
         window.has_refused = True
         decision = getattr(limiter, call)(key, limit, 60, cost, False, exact)
@@ -488,7 +490,7 @@ def test_counter_contention_times_out_instead_of_being_treated_as_an_outage(conn
             yield commands.persist("other")
 
     store = connect()
-    monkeypatch.setattr(limit_counters, "count_carefully", lose_every_race)
+    monkeypatch.setattr(limit_counters, "count_by_compare_and_set", lose_every_race)
     assert store.limit("warm", 5, per=HOUR)
     # Postdate each reply, so that a stall on the test machine does not look like an outage.
     monkeypatch.setattr(limit_sender, "now_s", lambda: now_s() + HANG_S / 2)

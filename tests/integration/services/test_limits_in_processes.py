@@ -6,7 +6,7 @@ import pytest
 from tests.harness.speed import fast_enough
 from tests.harness.waiting import HANG_S
 
-from tenure._api.limits.credit import RESERVATION
+from tenure._api.limits.credit import RESERVATION_PREFIX
 
 from .programs import run_program
 
@@ -110,7 +110,9 @@ def test_exit_flushes_counts_and_releases_credit(cluster, addresses):
     assert printed_by(addresses, body) == 77
     assert cluster.leader["tenure:limit:3600000:k"] == b"77"
     assert [
-        name for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None) if name.startswith(RESERVATION)
+        name
+        for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None)
+        if name.startswith(RESERVATION_PREFIX)
     ] == []
 
 

@@ -18,7 +18,7 @@ from tests.integration.sharing.workers import Worker
 import tenure
 from tenure._api.codec import locks
 from tenure._api.locks import acquisitions, faces, renewals
-from tenure._api.repetitions import as_repetition
+from tenure._api.repetitions import mark_as_retry
 from tenure._api.services import calls
 from tenure._process import clock
 from tenure.errors import LockHeld, OutcomeUnknown, Timeout
@@ -111,16 +111,16 @@ def test_lock_expiry_dequeues_only_retryable_waiters_from_the_same_process(tmp_p
 
     with tenure.open(tmp_path, config=STABLE) as store, ThreadPoolExecutor(3) as pool:
         send, answers = store._backend.send, []
-        own = as_repetition(take(2, b"1@a\n")) if is_repeated else take(2, b"1@a\n")
+        own = mark_as_retry(take(2, b"1@a\n")) if is_repeated else take(2, b"1@a\n")
         send(take(1, b"1@a\n"), HANG_S)
         for request in (own, take(3, b"1@a"), take(4, b"2@a\n")):
             answers.append(pool.submit(send, request, HANG_S))
             wait_until(lambda: store.engine.status().counters["waiting"] == len(answers))
         send(locks.encode(locks.KEEP, b"till", 1, 1), HANG_S)
-        assert answers[0].result() == acquisitions.DISMISSED
+        assert answers[0].result() == acquisitions.DISMISSED_ANSWER
         assert locks.decode(answers[1].result())
         if is_repeated:
-            assert send(own, HANG_S) == acquisitions.DISMISSED
+            assert send(own, HANG_S) == acquisitions.DISMISSED_ANSWER
         send(locks.encode(locks.GIVE_BACK, b"till", 3), HANG_S)
         assert locks.decode(answers[2].result())
 
@@ -166,7 +166,7 @@ def test_deduplicated_reply_is_not_mistaken_for_a_renewal(store, is_async, monke
         kind = locks.kind_of(request)
         if kind == locks.TAKE and not waited[0]:
             waited[0] = 2000
-            return as_repetition(request)
+            return mark_as_retry(request)
         if kind == locks.KEEP and not tokens:
             send(locks.encode(locks.GIVE_BACK, b"till", holder_in(request)), HANG_S)  # simulate expiry
             tokens.append(locks.decode(send(locks.encode(locks.TAKE, b"till", 1, 1), HANG_S)))
@@ -217,7 +217,7 @@ def test_close_releases_a_role_despite_transient_timeouts(tmp_path, monkeypatch)
 
     failures = []
     monkeypatch.setattr(calls, "BLOCKS_S", 0.05)
-    monkeypatch.setattr(renewals, "RELEASES_S", HANG_S)
+    monkeypatch.setattr(renewals, "RELEASES_WAIT_S", HANG_S)
     with tenure.open(tmp_path, shared=True, config=STABLE) as other:
         store = tenure.open(tmp_path, shared=True, config=STABLE)
         store.elected("chief", ttl=ENDLESS_S).acquire()
@@ -227,7 +227,7 @@ def test_close_releases_a_role_despite_transient_timeouts(tmp_path, monkeypatch)
 
 
 def test_close_honors_its_timeout_during_an_outage_and_logs_unreleased_roles(caplog, monkeypatch):
-    monkeypatch.setattr(renewals, "RELEASES_S", ENDLESS_S)
+    monkeypatch.setattr(renewals, "RELEASES_WAIT_S", ENDLESS_S)
     with LocalCluster(1, redis=True) as cluster:
         store = tenure.connect(cluster.leader.engine.redis_address)
         store.elected("chief", ttl=ENDLESS_S).acquire()
@@ -262,7 +262,7 @@ def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
     program = """
         import contextlib, logging, resource
         from tenure._api.locks import acquisitions, renewals
-        acquisitions.RENEWALS, records = 6000, []
+        acquisitions.RENEWALS_PER_TTL, records = 6000, []
         logging.getLogger("tenure.background").addFilter(records.append)
         store.get("the connection is open"), renewals.renewals()
         resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))

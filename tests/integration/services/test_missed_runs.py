@@ -28,7 +28,7 @@ def prompt(monkeypatch, long_timeouts):
 
 
 def is_shown(store, kind, name):
-    return any((one.kind, one.subject) == (kind, name.encode()) for one in problems.listed(store._backend))
+    return any((one.kind, one.subject) == (kind, name.encode()) for one in problems.list_problems(store._backend))
 
 
 @pytest.mark.parametrize("catch_up", [True, False])

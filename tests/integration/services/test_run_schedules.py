@@ -15,8 +15,8 @@ from tests.integration.cli.processes import environment
 from tests.integration.frameworks.instances import Processes, three_members
 
 import tenure
-from tenure._configuration.empty_members import EmptyMember, Guard
-from tenure.engine._membership.status import STRANGER, Handshake, Other, Report, Situation, notices_of
+from tenure._configuration.empty_members import EmptyMember, EmptyMemberGuard
+from tenure.engine._membership.status import PROBE_ID, Handshake, Other, Report, Situation, notices_of
 
 MODULE = """
 import os, time, tenure
@@ -97,7 +97,7 @@ def test_exits_with_an_error_if_there_is_nothing_to_run(start, arguments, code, 
 
 OF_A_MEMBER = """
 import os, tenure, tenure._configuration.empty_members as guard, tenure.engine._probe as probe
-guard.SERVER_S, probe.ANSWERS_S = float(os.environ.get("SERVER_S", 0)), float(os.environ["ANSWERS_S"])
+guard.SERVER_S, probe.REPLY_TIMEOUT_S = float(os.environ.get("SERVER_S", 0)), float(os.environ["ANSWERS_S"])
 store = tenure.open(shared=True)
 store.every(0.1, name="tick")(lambda: None)
 """
@@ -169,7 +169,7 @@ def test_guard_stops_a_member_that_got_a_new_id_between_checks(group):
     (mark := group.folder / "empty-1" / "tentative").touch()
     probe = contextlib.ExitStack()
     probe.sees_group = lambda: True
-    (guard := Guard(print))._watch(EmptyMember(str(mark.parent), 1), store, probe)
+    (guard := EmptyMemberGuard(print))._watch(EmptyMember(str(mark.parent), 1), store, probe)
     assert "--start-member" in str(guard.refusal)
     assert mark.exists()
 
@@ -185,7 +185,7 @@ def test_can_bootstrap_a_group_and_restart_from_its_data(group, servers):
     prints(group.command(), "Running the schedules")
 
 
-@pytest.mark.parametrize(("id", "codes"), [(STRANGER, []), (7, ["refuses"])])
+@pytest.mark.parametrize(("id", "codes"), [(PROBE_ID, []), (7, ["refuses"])])
 def test_probe_connection_causes_no_unknown_member_notice(id, codes):
     refused = Other(1, 0, Handshake.MEMBER, 0, False, 0, False, False, 0, False)
     assert [one.code for one in notices_of(Report(Situation.BELONGS, (), {id: refused}), 2, None)] == codes

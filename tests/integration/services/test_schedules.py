@@ -19,7 +19,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api import problems
 from tenure._api.schedules import runner as schedule_runner
-from tenure._api.schedules.jobs import caller_of
+from tenure._api.schedules.jobs import adapt_job_function
 from tenure._api.schedules.records import Record
 from tenure._process import background
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
@@ -91,7 +91,7 @@ def test_rescheduling_to_a_later_hour_does_not_rerun_the_job_that_day(connect, i
     runs, schedule = collect(store, f"{later:%H:%M}" if is_old else f"{now.minute} {ran.hour},{later.hour} * * *")
     wait_until(lambda: store.json[KEY]["since_ms"], "the new timetable is recorded")
     assert schedule.next_run() == (later if is_old else ran) + timedelta(days=1)
-    schedule.run_now()  # a missed run would come first
+    schedule.run_now()  # a run that was wrongly caught up would arrive before this one
     assert runs.get(timeout=HANG_S).due >= now
 
 
@@ -125,7 +125,9 @@ def test_failure_to_start_a_thread_is_reported_and_uses_no_attempt(connect, monk
         raise RuntimeError("can't start new thread")
 
     def is_reported():
-        return any(one.kind == "schedule_blocked" and "new thread" in one.message for one in problems.listed(backend))
+        return any(
+            one.kind == "schedule_blocked" and "new thread" in one.message for one in problems.list_problems(backend)
+        )
 
     store = connect()
     backend = store._backend
@@ -295,11 +297,11 @@ def test_optional_parameter_receives_the_run_only_if_name_or_annotation_matches(
     def by_text(*, this: "tenure.Run | None" = None):
         return this
 
-    assert caller_of(lambda run=None: run)("run") == "run"
-    assert caller_of(lambda size=5: size)("run") == 5
-    assert caller_of(lambda anything, size=5: (anything, size))("run") == ("run", 5)
-    assert caller_of(by_annotation)("run") == (5, "run")
-    assert caller_of(by_text)("run") == "run"
+    assert adapt_job_function(lambda run=None: run)("run") == "run"
+    assert adapt_job_function(lambda size=5: size)("run") == 5
+    assert adapt_job_function(lambda anything, size=5: (anything, size))("run") == ("run", 5)
+    assert adapt_job_function(by_annotation)("run") == (5, "run")
+    assert adapt_job_function(by_text)("run") == "run"
 
 
 def test_cancelled_error_raised_inside_a_job_counts_as_a_failure(connect):
@@ -340,7 +342,9 @@ def test_schedule_continues_after_a_run_exceeds_its_time_limit(tmp_path, caplog,
         assert first.stopping.is_set()
         assert first.lost.is_set()
         assert not is_async or cancelled.wait(HANG_S)
-        wait_until(lambda: [one.kind for one in problems.listed(store._backend)] == ["job_overdue"], "the notice")
+        wait_until(
+            lambda: [one.kind for one in problems.list_problems(store._backend)] == ["job_overdue"], "the notice"
+        )
         job.run_now()
         assert runs.get(timeout=HANG_S).token > first.token
         released.set()

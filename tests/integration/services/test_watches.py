@@ -60,11 +60,11 @@ def test_closing_or_dropping_the_last_watch_ends_the_reader(store):
         assert waiting.result(HANG_S) == []
     dropped = None
     collect_garbage()
-    wait_until(lambda: store._backend not in watchers.everyone(), "the reader ends")
+    wait_until(lambda: store._backend not in watchers.watchers_by_backend(), "the reader ends")
 
 
 def test_watches_miss_no_change_from_any_cursor_even_with_full_queues(store, monkeypatch):
-    monkeypatch.setattr(watchers, "QUEUE_BYTES", 2000)
+    monkeypatch.setattr(watchers, "MAX_QUEUE_BYTES", 2000)
     chance, written, watches = random.Random(1), [], []
     versions = [store.snapshot().version]
     for number in range(60):
@@ -97,7 +97,7 @@ def test_oversized_write_raises_compacted_only_in_matching_watches(store):
 @pytest.fixture(params=["open", "shared"])
 def replica(request, tmp_path, monkeypatch):
     """A local store whose change reader never polls, so it runs only when woken."""
-    monkeypatch.setattr(journals, "SLEEP_S", 10 * HANG_S)
+    monkeypatch.setattr(journals, "STOP_CHECK_INTERVAL_S", 10 * HANG_S)
     with tenure.open(tmp_path / "data", shared=request.param == "shared", config=STABLE) as opened:
         yield opened
 
@@ -145,18 +145,20 @@ def test_short_lived_watches_miss_no_wakeup_under_concurrent_writes(replica):
 
 
 def test_closing_a_watch_does_not_unsubscribe_another_store_on_the_same_member(tmp_path, monkeypatch):
-    monkeypatch.setattr(journals, "SLEEP_S", 10 * HANG_S)
+    monkeypatch.setattr(journals, "STOP_CHECK_INTERVAL_S", 10 * HANG_S)
     with tenure.open(tmp_path, config=STABLE) as store:
         other = Coordinator(store.engine, close_engine=False).kv
         with live(store.watch("a/")) as changes:
             live(other.watch("a/")).close()
-            wait_until(lambda: len(watchers.everyone().keys() & {*other._groups.backends}) == 0, "the other ends")
+            wait_until(
+                lambda: len(watchers.watchers_by_backend().keys() & {*other._groups.backends}) == 0, "the other ends"
+            )
             store["a/flag"] = b""
             assert changes.next(HANG_S).key == b"a/flag"
 
 
 def test_idle_reader_handles_queue_overflow_and_compaction(replica, monkeypatch):
-    monkeypatch.setattr(watchers, "QUEUE_BYTES", 2000)
+    monkeypatch.setattr(watchers, "MAX_QUEUE_BYTES", 2000)
     with live(replica.watch("a/")) as changes:
         for _ in range(30):
             replica.increment("a/count")
@@ -172,7 +174,7 @@ def test_idle_reader_handles_queue_overflow_and_compaction(replica, monkeypatch)
 
 def test_spurious_wakeups_from_a_busy_key_are_rate_limited(replica, monkeypatch):
     pauses, shared = [], "x" * 70  # the filter compares only the start of a prefix
-    monkeypatch.setattr(journals, "PAUSE_S", HANG_S)
+    monkeypatch.setattr(journals, "WAKEUP_THROTTLE_S", HANG_S)
     monkeypatch.setattr(journals, "sleep", pauses.append)
     with live(replica.watch(shared + "watched")) as changes:
         wait_until(lambda: replica.increment(shared + "other") and pauses, "the reader pauses")
@@ -189,11 +191,11 @@ def test_helper_thread_takes_over_only_while_background_loop_is_idle():
         return True
 
     async def work():
-        helper = threading.Thread(target=lambda: outcomes.append(owner.stand_in(finaliser)))
+        helper = threading.Thread(target=lambda: outcomes.append(owner.call_exclusively(finaliser)))
         helper.start()
         helper.join()
         while outcomes[-1] is None:
-            outcomes.append(await owner.aside(owner.stand_in, finaliser))
+            outcomes.append(await owner.aside(owner.call_exclusively, finaliser))
 
     owner.run(work, HANG_S)
     assert (outcomes[0], outcomes[-1]) == (None, True)
@@ -203,7 +205,7 @@ def test_helper_thread_does_not_take_over_between_task_steps():
     owner, outcomes = background(), []
 
     async def work():
-        helper = threading.Thread(target=lambda: outcomes.append(owner.stand_in(lambda: True)))
+        helper = threading.Thread(target=lambda: outcomes.append(owner.call_exclusively(lambda: True)))
         helper.start()
         while helper.is_alive():  # noqa: ASYNC110 - the loop must never sleep
             await asyncio.sleep(0)
@@ -218,12 +220,12 @@ def test_helper_thread_yields_to_a_waiting_background_thread():
 
     def until_the_thread_waits(ran):
         owner.post(ran.append, True)
-        return wait_until(owner._awake.locked, "the thread waits for its turn")
+        return wait_until(owner._priority_lock.locked, "the thread waits for its turn")
 
     def helper():
         ran = []
-        wait_until(lambda: owner.stand_in(until_the_thread_waits, ran), "the helper stands in")
-        return owner.stand_in(lambda: bool(ran))
+        wait_until(lambda: owner.call_exclusively(until_the_thread_waits, ran), "the helper stands in")
+        return owner.call_exclusively(lambda: bool(ran))
 
     outcomes = [owner.run(lambda: owner.aside(helper), HANG_S) for _ in range(20)]
     assert outcomes.count(False) <= 3  # a timer may have woken the thread just before the post
@@ -236,7 +238,9 @@ def test_finalizer_can_log_on_a_helper_thread(caplog):
         problems.log(logging.getLogger("tenure.test"), logging.WARNING, "from a finaliser")
         return True
 
-    wait_until(lambda: owner.run(lambda: owner.aside(owner.stand_in, finaliser), HANG_S), "the helper stands in")
+    wait_until(
+        lambda: owner.run(lambda: owner.aside(owner.call_exclusively, finaliser), HANG_S), "the helper stands in"
+    )
     wait_until(lambda: "from a finaliser" in caplog.messages, "the record is written")
 
 
@@ -279,7 +283,7 @@ def test_watch_sees_small_write_batched_with_an_oversized_one(store):
 
 
 def test_watch_on_idle_keys_survives_a_restart_from_a_snapshot(tmp_path, monkeypatch):
-    monkeypatch.setattr(journals, "WAIT_S", 60)  # keep polls from timing out
+    monkeypatch.setattr(journals, "LONG_POLL_TIMEOUT_S", 60)  # keep polls from timing out
     address = free_addresses([1])[1]
     with tenure.connect(address, timeout=HANG_S) as store:
         with tenure.open(tmp_path, redis=address, config=STABLE) as member:
@@ -290,7 +294,7 @@ def test_watch_on_idle_keys_survives_a_restart_from_a_snapshot(tmp_path, monkeyp
             member.increment("busy")
             version = member.snapshot().version
             member.engine.take_snapshot()
-            wait_until(lambda: common.handed_out[0] >= version, "its cursor reaches the snapshot")
+            wait_until(lambda: common.delivered_position[0] >= version, "its cursor reaches the snapshot")
         with tenure.open(tmp_path, redis=address, config=STABLE) as member:
             member["quiet/flag"] = b"second"
             assert changes.next(HANG_S).value == b"second"

@@ -288,7 +288,7 @@ def test_repeated_attaching_leaks_no_descriptors(holder, directory):
 def test_malformed_frame_closes_only_its_connection(store):
     for kind in (0, 1, 99):  # a call without a request is malformed, too
         with store._backend.attachment(None)._connect() as connection:
-            connection.sendall(channels.REQUEST.pack(0, kind, 1))
+            connection.sendall(channels.REQUEST_HEADER.pack(0, kind, 1))
             assert connection.recv(1) == b""
     assert store.increment("n") == 1
 

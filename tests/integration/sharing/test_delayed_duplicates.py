@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.waiting import HANG_S
 
-from tenure._shared.channels import REPLY, AsyncChannel, Channel
+from tenure._shared.channels import REPLY_HEADER, AsyncChannel, Channel
 
 
 def delete_in_a_thread(store, attachment, connection):
@@ -39,5 +39,5 @@ def test_delayed_duplicate_of_a_no_op_delete_has_no_effect(holder, store, delete
     with attachment._connect() as connection:
         connection.settimeout(HANG_S)
         connection.sendall(first_copy)
-        assert len(connection.recv(1 << 16)) >= REPLY.size
+        assert len(connection.recv(1 << 16)) >= REPLY_HEADER.size
     assert store.get("k") == b"new"

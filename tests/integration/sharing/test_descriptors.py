@@ -170,7 +170,7 @@ def test_attach_reports_descriptor_exhaustion_and_succeeds_later(holder, directo
     limit(holder)
     holder.do("taken = []")
     with monkeypatch.context() as patch:
-        patch.setattr(socket_backend, "OPEN_S", 1.5)
+        patch.setattr(socket_backend, "OPEN_TIMEOUT_S", 1.5)
         wait_until(says_so, "the holder's reason arrives before the timeout")
     holder.order(f"time.sleep(0.1)\n{RELEASE_ALL}")  # so the first attempts are usually rejected
     with tenure.open(directory, shared=True) as store:

@@ -57,7 +57,7 @@ def test_new_settings_apply_after_the_last_old_process_exits(worker, directory, 
     for one in old:
         one.do(f"store = tenure.open(directory, shared=True, {given})")
     bystander = worker()
-    bystander.do("from tenure._shared import link; link.YIELD_S = HANG_S; " + OPEN)
+    bystander.do("from tenure._shared import link; link.TAKEOVER_DELAY_S = HANG_S; " + OPEN)
     with tenure.open(directory, shared=True, config=SMALL) as store:
         assert "max_unit_bytes is 1000 here" in caplog.text
         changes = store.watch("n")
@@ -207,7 +207,7 @@ def test_on_sigterm_another_service_starts_the_next_keeper(holder, worker, direc
     ending.do(OPEN)
     holder.finish()
     former = ending.do("store.increment('n'); store.holder_pid")
-    ending.do("from tenure._shared import link; link.YIELD_S = HANG_S")
+    ending.do("from tenure._shared import link; link.TAKEOVER_DELAY_S = HANG_S")
     monkeypatch.setattr(link, "this_service", lambda: "another service")
     with tenure.open(directory, shared=True) as store:
         os.kill(former, signal.SIGTERM)

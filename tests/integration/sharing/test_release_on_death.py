@@ -80,7 +80,7 @@ def test_released_or_failed_acquisition_is_unregistered(victim):
 
 
 def test_h54_disconnected_or_frozen_process_keeps_its_locks(holder, store, victim):
-    holder.do("from tenure._shared import deaths; deaths.EXIT_S = 0.05")
+    holder.do("from tenure._shared import deaths; deaths.EXIT_TIMEOUT_S = 0.05")
     guests = "len(store._backend.link()._holder._guests)"
     victim.do(TAKE)
     victim.do("link = store._backend.link(); link._try_to_attach = lambda: time.sleep(0.1)")
@@ -157,7 +157,7 @@ def test_keeper_releases_the_last_workers_locks_before_exiting(holder, victim, d
 
 
 def test_h58_release_on_death_only_warns_if_the_holder_lacks_support(holder, directory, monkeypatch, caplog):
-    monkeypatch.setattr(deaths, "FEATURE", "a feature that this holder lacks")
+    monkeypatch.setattr(deaths, "RELEASE_ON_DEATH_FEATURE", "a feature that this holder lacks")
     monkeypatch.setattr(release_sender, "send", lambda *_, **__: pytest.fail("a message was sent"))
     with tenure.open(directory, shared=True) as store, store.lock("job", release_on_death=True):
         assert is_held(store)

@@ -126,7 +126,7 @@ def test_keeper_inherits_settings_and_survives_parent_exit_and_sigterm(worker, d
 
 
 def test_new_process_defers_takeover_to_an_already_attached_one(holder, worker, directory, monkeypatch):
-    monkeypatch.setattr(link, "YIELD_S", ENDLESS_S)
+    monkeypatch.setattr(link, "TAKEOVER_DELAY_S", ENDLESS_S)
     attached = worker()
     attached.do(OPEN)
     attached.freeze()
@@ -138,7 +138,7 @@ def test_new_process_defers_takeover_to_an_already_attached_one(holder, worker, 
 
 
 def test_new_process_takes_over_if_attached_processes_are_frozen(holder, worker, directory, monkeypatch):
-    monkeypatch.setattr(link, "YIELD_S", 0.1)
+    monkeypatch.setattr(link, "TAKEOVER_DELAY_S", 0.1)
     attached = worker()
     attached.do(OPEN)
     attached.freeze()

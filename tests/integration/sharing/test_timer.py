@@ -18,7 +18,16 @@ from tests.harness.waiting import HANG_S
 
 from tenure._host.attached.local_front import FENCE, GIVE_UP
 from tenure._shared import channels
-from tenure._shared.channels import GRACE_S, LOST, READ_BYTES, REPLY, REQUEST, AsyncChannel, Channel, CommonChannel
+from tenure._shared.channels import (
+    GRACE_S,
+    LOST_REPLY,
+    READ_CHUNK_BYTES,
+    REPLY_HEADER,
+    REQUEST_HEADER,
+    AsyncChannel,
+    Channel,
+    CommonChannel,
+)
 
 
 class Holder:
@@ -37,7 +46,7 @@ class Holder:
 
     def next_request(self):
         """Return the next request's kind and tag."""
-        return REQUEST.unpack(self.run(self.loop.sock_recv(self.socket, REQUEST.size)))[1:]
+        return REQUEST_HEADER.unpack(self.run(self.loop.sock_recv(self.socket, REQUEST_HEADER.size)))[1:]
 
     def take_call(self, deadline, is_closed=lambda: False):
         task = self.loop.create_task(self.channel.ask(FENCE, b"", deadline, is_closed))
@@ -47,10 +56,10 @@ class Holder:
     def search_at(self, now_s):
         """Run only the timer callback, as if in the middle of a long event loop iteration."""
         self.now_s = now_s
-        self.channel._check(self.channel._next_search)
+        self.channel._check(self.channel._next_scan_number)
 
     def answer(self, tag, task):
-        self.socket.send(REPLY.pack(0, 0, tag, 7, 1))
+        self.socket.send(REPLY_HEADER.pack(0, 0, tag, 7, 1))
         assert self.run(task) == (0, 7, 1, b"")
 
 
@@ -64,7 +73,7 @@ def holder(request, monkeypatch):
 
 
 def test_calls_that_finish_in_time_reuse_the_timer(holder, monkeypatch):
-    monkeypatch.setattr(channels, "STEP_S", 10 * HANG_S)
+    monkeypatch.setattr(channels, "MAX_WAIT_STEP_S", 10 * HANG_S)
     holder.answer(1, holder.take_call(math.inf))
     holder.channel._loop = watched = mock.Mock(wraps=holder.loop)
     for tag in range(2, 20):
@@ -73,12 +82,12 @@ def test_calls_that_finish_in_time_reuse_the_timer(holder, monkeypatch):
 
 
 def test_earlier_deadline_reschedules_the_timer_and_times_out_only_its_call(holder, monkeypatch):
-    monkeypatch.setattr(channels, "STEP_S", 10 * HANG_S)
+    monkeypatch.setattr(channels, "MAX_WAIT_STEP_S", 10 * HANG_S)
     patient, hasty = holder.take_call(math.inf), holder.take_call(0.01)
     holder.now_s = 0.01
     assert holder.next_request() == (GIVE_UP, 2)
     holder.now_s += GRACE_S
-    assert holder.run(hasty) == LOST
+    assert holder.run(hasty) == LOST_REPLY
     holder.answer(1, patient)
 
 
@@ -92,16 +101,18 @@ def test_call_cancelled_by_close_accepts_a_reply_within_the_grace_period(holder)
 def test_timer_sends_cancellation_without_waiting_for_the_next_loop_iteration(holder):
     late, other = holder.take_call(1.0), holder.take_call(math.inf)
     holder.search_at(1.0)
-    assert holder.socket.recv(REQUEST.size) == REQUEST.pack(0, GIVE_UP, 1)
+    assert holder.socket.recv(REQUEST_HEADER.size) == REQUEST_HEADER.pack(0, GIVE_UP, 1)
     holder.answer(1, late)
     holder.answer(2, other)
 
 
-@pytest.mark.parametrize("bytes_ahead", [0, 2 * READ_BYTES])
+@pytest.mark.parametrize("bytes_ahead", [0, 2 * READ_CHUNK_BYTES])
 def test_buffered_replies_are_read_before_the_grace_period_expires(holder, bytes_ahead):
     late, other = holder.take_call(1.0), holder.take_call(math.inf)
     holder.search_at(1.0)
-    holder.socket.sendall(REPLY.pack(bytes_ahead, 0, 2, 7, 1) + bytes(bytes_ahead) + REPLY.pack(0, 0, 1, 7, 1))
+    holder.socket.sendall(
+        REPLY_HEADER.pack(bytes_ahead, 0, 2, 7, 1) + bytes(bytes_ahead) + REPLY_HEADER.pack(0, 0, 1, 7, 1)
+    )
     holder.search_at(2.0)
     assert holder.run(late) == (0, 7, 1, b"")
     assert holder.run(other) == (0, 7, 1, bytes(bytes_ahead))
@@ -122,9 +133,9 @@ def test_slow_deadline_scan_does_not_use_up_the_grace_period(holder):
 def test_thread_stalled_past_its_grace_period_still_receives_the_reply(monkeypatch):
     def now_s():
         with contextlib.suppress(BlockingIOError):
-            received.append(far.recv(REQUEST.size, socket.MSG_DONTWAIT))
-            if received[-1] == REQUEST.pack(0, GIVE_UP, 1):
-                far.send(REPLY.pack(0, 0, 1, 7, 1))
+            received.append(far.recv(REQUEST_HEADER.size, socket.MSG_DONTWAIT))
+            if received[-1] == REQUEST_HEADER.pack(0, GIVE_UP, 1):
+                far.send(REPLY_HEADER.pack(0, 0, 1, 7, 1))
         return len(received)  # a second passes after each request
 
     received = []
@@ -142,17 +153,20 @@ def test_multiplexed_channel_flushes_and_reads_before_the_grace_period_expires(m
         def _write(self, output):
             super()._write(output)
             with contextlib.suppress(BlockingIOError):
-                if far.recv(READ_BYTES, socket.MSG_DONTWAIT).endswith(REQUEST.pack(0, GIVE_UP, 1)) and answers:
-                    far.sendall(REPLY.pack(len(answer), 0, 1, 7, 1) + answer)
+                if (
+                    far.recv(READ_CHUNK_BYTES, socket.MSG_DONTWAIT).endswith(REQUEST_HEADER.pack(0, GIVE_UP, 1))
+                    and answers
+                ):
+                    far.sendall(REPLY_HEADER.pack(len(answer), 0, 1, 7, 1) + answer)
 
-    monkeypatch.setattr(channels, "STEP_S", 0)
+    monkeypatch.setattr(channels, "MAX_WAIT_STEP_S", 0)
     monkeypatch.setattr(channels, "GRACE_S", 0)
-    monkeypatch.setattr(channels, "STUCK_S", 3600)
-    answer = bytes(2 * READ_BYTES)
+    monkeypatch.setattr(channels, "IO_THREAD_GRACE_S", 3600)
+    answer = bytes(2 * READ_CHUNK_BYTES)
     near, far = socket.socketpair()
     with far:
         reply = AnsweredChannel(near).ask(FENCE, b"", math.inf, lambda: True)
-    assert reply == ((0, 7, 1, answer) if answers else LOST)
+    assert reply == ((0, 7, 1, answer) if answers else LOST_REPLY)
 
 
 def test_slow_deadline_scans_do_not_accumulate_timers(holder):
@@ -173,7 +187,7 @@ def test_call_times_out_after_keyboard_interrupt_in_the_timer_callback(holder, m
     check, interruptions = holder.channel._check, []
 
     def interrupted_check(search):
-        if search == holder.channel._next_search and interruptions:
+        if search == holder.channel._next_scan_number and interruptions:
             raise interruptions.pop()
         check(search)
 
@@ -185,7 +199,7 @@ def test_call_times_out_after_keyboard_interrupt_in_the_timer_callback(holder, m
     holder.now_s = 0.1
     assert holder.next_request() == (GIVE_UP, 1)
     holder.now_s += GRACE_S
-    assert holder.run(call) == LOST
+    assert holder.run(call) == LOST_REPLY
 
 
 def test_call_does_not_reuse_a_timer_set_under_frozen_time(holder):

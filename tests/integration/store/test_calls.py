@@ -370,9 +370,9 @@ def test_revoked_holder_loses_the_lock_at_its_next_renewal(store, plain, take):
         assert [operator.revoke(held.token + step) for step in (1, 0, 0)] == [False, True, True]
         with pytest.raises(tenure.errors.LockHeld), getattr(store, take)(*arguments, timeout=0):
             pass
-        acquisition = held._acquisition if take == "semaphore" else held._latest()
+        acquisition = held._acquisition if take == "semaphore" else held._latest_acquisition()
         acquisition.renew_at = 0  # force a renewal now
-        renewals().look_soon()
+        renewals().request_scan()
         assert held.lost.wait(HANG_S)
     assert not operator.revoke(held.token)
 

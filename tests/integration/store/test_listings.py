@@ -18,7 +18,7 @@ import tenure
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import encode
 from tenure._api.reads import PinningBackend
-from tenure._remote.backend import Remote
+from tenure._remote.backend import RemoteBackend
 from tenure.testing import Sandbox
 
 TAG = b"{a}"  # keeps a transaction in one group
@@ -50,7 +50,7 @@ def check_listing(source, model, *, prefix, start, stop, reverse, limit):
 
 def add_collection(store, key):
     backend, command = store._groups.owner_of(key), (b"SADD", key, b"member")
-    if isinstance(backend, Remote):
+    if isinstance(backend, RemoteBackend):
         backend.query(command, HANG_S)  # sent as a plain Redis command
     else:
         backend.send(encode(command), HANG_S)
@@ -178,6 +178,8 @@ def test_limited_listing_over_a_connection_skips_collections_in_few_round_trips(
             add_collection(store, b"a%d" % number)
         store.set_many({"b": b"1", "c": b"2"})
         for source in (store, Awaited(store.aio, runner.get_loop())):
-            with mock.patch.object(CheckedState, "_page_of", autospec=True, side_effect=CheckedState._page_of) as pages:
+            with mock.patch.object(
+                CheckedState, "_parse_page", autospec=True, side_effect=CheckedState._parse_page
+            ) as pages:
                 assert list(source.items(limit=1)) == [(b"b", b"1")]
             assert pages.call_count == 4

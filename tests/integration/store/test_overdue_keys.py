@@ -72,7 +72,7 @@ def clients(tmp_path_factory):
 
 
 def committed_state(clients):
-    return pin(clients.store._groups.sole.view())
+    return pin(clients.store._groups.sole_backend.view())
 
 
 def add_overdue_key(clients, database):

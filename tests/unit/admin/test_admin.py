@@ -17,7 +17,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status
 from tenure.admin import server as server_module
 from tenure.admin.client import split_address
-from tenure.admin.latency import KEPT, Ring
+from tenure.admin.latency import MAX_SAMPLES, LatencyRing
 from tenure.admin.report import MemberReport, metrics_text
 from tenure.admin.sentences import unreachable_lines
 from tenure.coordinator import Coordinator
@@ -161,17 +161,17 @@ def test_closed_member_reports_tenure_up_0():
 
 
 def test_idle_connections_do_not_starve_other_clients(monkeypatch):
-    monkeypatch.setattr(server_module, "REQUEST_S", 0.3)
+    monkeypatch.setattr(server_module, "REQUEST_TIMEOUT_S", 0.3)
     monkeypatch.setattr(server_module.AdminHandler, "timeout", 0.3)
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
-        silent = [socket.create_connection((running.host, running.port)) for _ in range(server_module.AT_A_TIME)]
+        silent = [socket.create_connection((running.host, running.port)) for _ in range(server_module.MAX_CONCURRENT)]
         assert fetch(running, "/status")[0] == 200
         for one in silent:
             one.close()
 
 
 def test_client_sending_one_byte_at_a_time_is_disconnected(monkeypatch):
-    monkeypatch.setattr(server_module, "REQUEST_S", 0.3)
+    monkeypatch.setattr(server_module, "REQUEST_TIMEOUT_S", 0.3)
     with (
         AdminServer(FixedReport(), "127.0.0.1", 0) as running,
         socket.create_connection((running.host, running.port), timeout=HANG_S) as slow,
@@ -183,13 +183,13 @@ def test_client_sending_one_byte_at_a_time_is_disconnected(monkeypatch):
 @pytest.fixture
 def endless_requests(monkeypatch):
     """Disable request timeouts, so that waiting for an idle client would hang the test."""
-    monkeypatch.setattr(server_module, "REQUEST_S", 3600)
+    monkeypatch.setattr(server_module, "REQUEST_TIMEOUT_S", 3600)
     monkeypatch.setattr(server_module.AdminHandler, "timeout", 3600)
 
 
 def connect_silently(stack: contextlib.ExitStack, server: AdminServer) -> None:
     """Open more connections than the server has slots."""
-    for _ in range(2 * server_module.AT_A_TIME):
+    for _ in range(2 * server_module.MAX_CONCURRENT):
         stack.enter_context(socket.create_connection((server.host, server.port)))
     assert fetch(server, "/health")[0] == 200  # connections are accepted in order
 
@@ -211,7 +211,7 @@ def test_timer_start_failure_frees_the_request_slot(monkeypatch):
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
         with monkeypatch.context() as limited:
             limited.setattr(server_module.threading, "Timer", NoThread)
-            for _ in range(server_module.AT_A_TIME + 1):
+            for _ in range(server_module.MAX_CONCURRENT + 1):
                 with (
                     socket.create_connection((running.host, running.port), timeout=HANG_S) as client,
                     suppress(OSError),
@@ -263,7 +263,7 @@ def test_split_address_rejects_malformed_input(text):
 
 
 def test_ring_buffer_keeps_the_latest_samples():
-    ring = Ring(kept=100)
+    ring = LatencyRing(kept=100)
     assert ring.summary() == {"count": 0}
     for value in range(1, 1001):
         ring.record(value)
@@ -276,7 +276,7 @@ def test_percentiles_work_with_one_or_two_samples():
     assert latencies.summary() == {"read": {"count": 1, "p50_ns": 5, "p99_ns": 5}}
     latencies["read"].record(9)
     assert latencies.summary() == {"read": {"count": 2, "p50_ns": 5, "p99_ns": 9}}
-    assert KEPT >= 1000  # enough samples for a meaningful p99
+    assert MAX_SAMPLES >= 1000  # enough samples for a meaningful p99
 
 
 def test_status_succeeds_if_the_member_closes_mid_request(tmp_path):

@@ -12,7 +12,7 @@ import pytest
 from tests.harness.waiting import wait_until
 
 from tenure.cli.demo.redis import RedisClients, RedisConnection, RedisError
-from tenure.cli.exercise import COUNTER, Exerciser
+from tenure.cli.exercise import COUNTER_KEY, Exerciser
 from tenure.engine.protocol import State
 from tenure.errors import OutcomeUnknown, Timeout
 
@@ -113,7 +113,7 @@ class FakeGroup:
         self.kv = SimpleNamespace(increment=self.increment)
 
     def increment(self, key: bytes, *, timeout: float) -> int:
-        assert key == COUNTER
+        assert key == COUNTER_KEY
         if self.increment_error is not None:
             raise self.increment_error
         self.value += 1

@@ -152,7 +152,7 @@ def test_removed_member_does_not_inherit_a_peer_address(directory):
 def test_a_lone_member_with_a_damaged_identity_keeps_its_address(directory):
     members_file.write(directory, ALONE)
     (directory / "identity").write_bytes(bytes((directory / "identity").stat().st_size))
-    assert recovery.lone_address(directory, 2) == ALONE.addresses[2]
+    assert recovery.sole_member_address(directory, 2) == ALONE.addresses[2]
 
 
 def test_resuming_recovery_of_a_sole_member_needs_no_address(directory, monkeypatch):

@@ -7,7 +7,7 @@ import sys
 
 from tests.harness.waiting import HANG_S
 
-BEGIN = "import signal, threading; from tenure.cli.serve import Signals; signals = Signals()\n"
+BEGIN = "import signal, threading; from tenure.cli.serve import SignalQueue; signals = SignalQueue()\n"
 
 
 def run(program):

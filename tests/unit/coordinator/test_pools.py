@@ -6,7 +6,7 @@ import weakref
 import pytest
 from tests.harness.waiting import collect_garbage
 
-from tenure._remote.pools import Links
+from tenure._remote.pools import LinkPool
 
 
 class Abandoned:
@@ -23,7 +23,7 @@ class Abandoned:
 @pytest.mark.parametrize("allocations", range(1, 10))
 def test_links_can_be_garbage_collected_during_iteration(allocations):
     """Python 3.11 can run the GC inside `dict.copy` if the dict free list is empty, corrupting the copy's size."""
-    pool, thresholds = Links(), gc.get_threshold()
+    pool, thresholds = LinkPool(), gc.get_threshold()
     gc.collect(0)
     gc.disable()
     try:

@@ -7,13 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tenure._api.schedules.plans import Plan
-from tenure._api.schedules.timetables import date_of, instant_of, latest_due, timetable_of, zone_of
+from tenure._api.schedules.timetables import date_of, datetime_to_ms, latest_due, timetable_of, zone_of
 
 BERLIN = zone_of("Europe/Berlin")
 
 
 def at(text):
-    return instant_of(datetime.fromisoformat(text))
+    return datetime_to_ms(datetime.fromisoformat(text))
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,7 @@
-"""`ExitOfBlock` recognizes a `with` statement by the opcode that looks up `__exit__`.
+"""`ExitDescriptor` recognizes a `with` statement by the opcode that looks up `__exit__`.
 
 If a new Python changes that opcode, locks still seem to work, but are renewed forever if a signal interrupts
-`__exit__`. If these tests fail, add the new opcode to `LOOKS_UP_EXIT`.
+`__exit__`. If these tests fail, add the new opcode to `EXIT_LOOKUP_OPCODES`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import weakref
 
-from tenure._api.locks.blocks import ExitOfBlock
+from tenure._api.locks.blocks import ExitDescriptor
 
 RUNS = 200  # enough for the interpreter to specialize the bytecode
 
@@ -33,7 +33,7 @@ class Recorder:
         """Return whether the interpreter has looked up `__exit__` and still references it."""
         return bool(self.exits) and self.exits[-1].is_open()
 
-    @ExitOfBlock
+    @ExitDescriptor
     def __exit__(self, *error):
         pass
 
@@ -45,7 +45,7 @@ class AsyncRecorder(Recorder):
     async def __aenter__(self):
         return self.__enter__()
 
-    @ExitOfBlock
+    @ExitDescriptor
     async def __aexit__(self, *error):
         pass
 
@@ -54,7 +54,7 @@ def test_with_statement_is_recognized_by_its_opcode():
     recorder = Recorder()
     for _ in range(RUNS):
         with recorder as is_open:
-            assert is_open, "this Python compiles `with` differently: update LOOKS_UP_EXIT"
+            assert is_open, "this Python compiles `with` differently: update EXIT_LOOKUP_OPCODES"
         assert not recorder.exits[-1].is_open()
     assert recorder.recognized == RUNS
 
@@ -65,7 +65,7 @@ def test_async_with_statement_is_recognized_by_its_opcode():
     async def enter_repeatedly():
         for _ in range(RUNS):
             async with recorder as is_open:
-                assert is_open, "this Python compiles `async with` differently: update LOOKS_UP_EXIT"
+                assert is_open, "this Python compiles `async with` differently: update EXIT_LOOKUP_OPCODES"
             assert not recorder.exits[-1].is_open()
 
     asyncio.run(enter_repeatedly())

@@ -22,46 +22,46 @@ def in_order(one, other, first: bytes, second: bytes) -> bool:
 
 @given(texts, texts)
 def test_strings_are_sorted_by_utf8_bytes(one, other):
-    assert in_order(one.encode(), other.encode(), keys.encoded("S", one), keys.encoded("S", other))
+    assert in_order(one.encode(), other.encode(), keys.encode_attribute("S", one), keys.encode_attribute("S", other))
 
 
 @given(binaries, binaries)
 def test_binaries_are_sorted_by_unsigned_bytes(one, other):
-    first, second = (keys.encoded("B", b64encode(binary).decode()) for binary in (one, other))
+    first, second = (keys.encode_attribute("B", b64encode(binary).decode()) for binary in (one, other))
     assert in_order(one, other, first, second)
 
 
 @given(decimals, decimals)
 def test_numbers_are_sorted_by_value(one, other):
-    first, second = (keys.encoded("N", numbers.canonical(str(number))) for number in (one, other))
+    first, second = (keys.encode_attribute("N", numbers.canonical_number(str(number))) for number in (one, other))
     assert in_order(one, other, first, second)
 
 
 @given(decimals, decimals, tails, tails)
 def test_suffix_does_not_affect_the_order_of_numbers(one, other, tail, other_tail):
     if one < other:
-        first, second = (keys.encoded("N", numbers.canonical(str(number))) for number in (one, other))
+        first, second = (keys.encode_attribute("N", numbers.canonical_number(str(number))) for number in (one, other))
         assert first + tail < second + other_tail
 
 
 @given(texts, texts, tails, tails)
 def test_suffix_does_not_affect_the_order_of_strings(one, other, tail, other_tail):
     if one.encode() < other.encode():
-        assert keys.encoded("S", one) + tail < keys.encoded("S", other) + other_tail
+        assert keys.encode_attribute("S", one) + tail < keys.encode_attribute("S", other) + other_tail
 
 
 @given(binaries, binaries, tails)
 def test_prefix_range_contains_exactly_the_binaries_with_that_prefix(one, other, tail):
-    opening = keys.opening("B", b64encode(one).decode())
-    key = keys.encoded("B", b64encode(other).decode()) + tail
-    end = keys.after(opening)
+    opening = keys.encode_prefix("B", b64encode(one).decode())
+    key = keys.encode_attribute("B", b64encode(other).decode()) + tail
+    end = keys.prefix_end(opening)
     if opening:
         assert (opening <= key and (end is None or key < end)) == other.startswith(one)
 
 
 @given(st.binary(max_size=5), st.binary(max_size=5))
 def test_prefix_upper_bound_exceeds_every_key_with_that_prefix(prefix, tail):
-    end = keys.after(prefix)
+    end = keys.prefix_end(prefix)
     if end is None:
         assert not prefix.strip(b"\xff")
     else:

@@ -12,14 +12,14 @@ def test_large_items_expire_in_several_steps(db, monkeypatch):
     maintenance = Maintenance(db.space, clock=lambda: 1_800_000_001)
     left = []
     for most in (4500, 500, 500, 20_000):
-        monkeypatch.setattr("tenure.adapters.dynamodb.maintenance.STEP_BYTES", most)
+        monkeypatch.setattr("tenure.adapters.dynamodb.maintenance.EXPIRY_BATCH_BYTES", most)
         db.run(maintenance.round())
         left.append(db("Scan", TableName="things")["Count"])
     assert left == [5, 4, 3, 0]
 
 
 def test_an_index_with_long_keys_is_backfilled_in_several_steps(db, monkeypatch):
-    monkeypatch.setattr(indexing, "STEP_BYTES", 5000)
+    monkeypatch.setattr(indexing, "BATCH_BYTES", 5000)
     db.table()
     for number in range(20):
         db.put(p=f"k{number}", g="x" * 1000)
@@ -49,14 +49,14 @@ def test_failed_backfill_does_not_block_other_tables(db, monkeypatch):
             AttributeDefinitions=[{"AttributeName": "g", "AttributeType": "S"}],
             GlobalSecondaryIndexUpdates=[{"Create": {**index, "Projection": {"ProjectionType": "ALL"}}}],
         )
-    enter = indexing.enter
+    enter = indexing.index_batch
 
     def failing(writer, table, after):
         if table.name == "aside":
             raise OverflowError("an item that nobody thought of")
         return enter(writer, table, after)
 
-    monkeypatch.setattr(indexing, "enter", failing)
+    monkeypatch.setattr(indexing, "index_batch", failing)
     maintenance = Maintenance(db.space)
     while db.run(maintenance.round()):
         pass

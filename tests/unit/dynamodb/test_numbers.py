@@ -36,7 +36,7 @@ exact = st.builds(
     ],
 )
 def test_number_is_normalized_to_canonical_form(written, kept):
-    assert numbers.canonical(written) == kept
+    assert numbers.canonical_number(written) == kept
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_number_is_normalized_to_canonical_form(written, kept):
 )
 def test_non_numeric_string_is_rejected(text):
     with pytest.raises(ApiError, match="cannot be converted to a numeric value"):
-        numbers.canonical(text)
+        numbers.canonical_number(text)
 
 
 @pytest.mark.parametrize(
@@ -61,19 +61,19 @@ def test_non_numeric_string_is_rejected(text):
 )
 def test_a_number_out_of_range_is_refused(text, problem):
     with pytest.raises(ApiError, match=problem):
-        numbers.canonical(text)
+        numbers.canonical_number(text)
 
 
 def test_largest_and_smallest_numbers_are_accepted():
-    assert Decimal(numbers.canonical("9." + "9" * 37 + "E125")) == Decimal("9." + "9" * 37 + "E125")
-    assert Decimal(numbers.canonical("1E-130")) == Decimal("1E-130")
+    assert Decimal(numbers.canonical_number("9." + "9" * 37 + "E125")) == Decimal("9." + "9" * 37 + "E125")
+    assert Decimal(numbers.canonical_number("1E-130")) == Decimal("1E-130")
 
 
 @given(exact)
 def test_equal_numbers_have_the_same_canonical_form(number):
-    text = numbers.canonical(str(number))
+    text = numbers.canonical_number(str(number))
     assert Decimal(text) == number
-    assert numbers.canonical(f"{number:E}") == text == numbers.canonical(text)
+    assert numbers.canonical_number(f"{number:E}") == text == numbers.canonical_number(text)
 
 
 def test_addition_is_exact_or_raises_overflow():
@@ -82,7 +82,7 @@ def test_addition_is_exact_or_raises_overflow():
     with pytest.raises(ApiError, match="overflow"):
         numbers.add("1" + "0" * 40, "1")
     with pytest.raises(ApiError, match="overflow"):
-        numbers.add(numbers.canonical("9.9E125"), numbers.canonical("9.9E125"))
+        numbers.add(numbers.canonical_number("9.9E125"), numbers.canonical_number("9.9E125"))
 
 
 @pytest.mark.parametrize(

@@ -189,7 +189,7 @@ def kept_bytes(db) -> int:
 
 
 def test_similar_stored_responses_share_storage(table):
-    table.service.parts = deduplication.Parts(whole=0)
+    table.service.parts = deduplication.StoredParts(whole=0)
     item = {"p": "count", "a": "x" * 100_000, "m": {"M": {"deep": {"L": [{"S": "é" * 500}]}}}}
     table.put(**item)
     answers = [table("UpdateItem", b"id-%d" % number, **large()) for number in range(100)]
@@ -206,7 +206,7 @@ def test_similar_stored_responses_share_storage(table):
 @pytest.mark.parametrize("operation", ["PutItem", "DeleteItem"])
 @pytest.mark.parametrize("whole", [0, 1_000_000])
 def test_retry_returns_the_same_old_item(table, operation, whole):
-    table.service.parts = deduplication.Parts(whole=whole)
+    table.service.parts = deduplication.StoredParts(whole=whole)
     item = values({"p": "k", "a": "x" * 5000, "n": 1})
     table("PutItem", TableName="things", Item=item)
     given = {"Item": values({"p": "k"})} if operation == "PutItem" else {"Key": values({"p": "k"})}
@@ -217,7 +217,7 @@ def test_retry_returns_the_same_old_item(table, operation, whole):
 
 
 def test_retry_after_its_response_was_evicted_fails_without_reapplying(table):
-    table.service.parts = deduplication.Parts(100_000, whole=0)
+    table.service.parts = deduplication.StoredParts(100_000, whole=0)
     for number in range(50):
         changed = {"UpdateExpression": "SET a = :a ADD n :one"}
         changed["ExpressionAttributeValues"] = {":one": {"N": "1"}, ":a": {"S": f"{number:04}" * 2500}}
@@ -231,7 +231,7 @@ def test_retry_after_its_response_was_evicted_fails_without_reapplying(table):
 
 
 def test_first_few_large_responses_are_stored_in_the_legacy_format(table):
-    table.service.parts = deduplication.Parts(whole=25_000)
+    table.service.parts = deduplication.StoredParts(whole=25_000)
     table.put(p="count", a="x" * 10_000)
     for number in range(10):
         table("UpdateItem", b"id-%d" % number, **large())

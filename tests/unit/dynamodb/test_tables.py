@@ -7,7 +7,7 @@ import pytest
 from tests.harness.dynamo import invalid, refused
 
 from tenure.adapters.dynamodb.maintenance import Maintenance
-from tenure.adapters.dynamodb.schema import TABLES
+from tenure.adapters.dynamodb.schema import TABLE_PREFIX
 
 KEY = [{"AttributeName": "p", "KeyType": "HASH"}]
 BOTH = [*KEY, {"AttributeName": "s", "KeyType": "RANGE"}]
@@ -253,9 +253,9 @@ Former = msgspec.defstruct(
 def test_table_record_survives_a_rewrite_by_an_earlier_version(table):
     before = described(table)
     described(table, "UpdateContinuousBackups", PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
-    record = table.run(table.space.read(lambda reader: reader.get(TABLES + b"things")))
+    record = table.run(table.space.read(lambda reader: reader.get(TABLE_PREFIX + b"things")))
     rewritten = msgspec.json.encode(msgspec.json.decode(record, type=Former))
-    table.run(table.space.write(lambda writer: writer.put(TABLES + b"things", rewritten)))
+    table.run(table.space.write(lambda writer: writer.put(TABLE_PREFIX + b"things", rewritten)))
     assert described(table) == before
     assert table("DescribeContinuousBackups", TableName="things")
 

@@ -286,7 +286,7 @@ def test_restore_loads_the_requested_snapshot_or_the_initial_state(monkeypatch):
     assert slept == []
     assert run(machine, (RESTORE, (0, 0, True))) == [("applied", 0, [])]
     assert machine.held == b"the first"
-    assert slept == [applying.GRACE_S], "a reader that passed the fence before has time to read"
+    assert slept == [applying.READER_GRACE_S], "a reader that passed the fence before has time to read"
 
 
 def test_failed_restore_stops_the_member(caplog):
@@ -305,7 +305,7 @@ class Hashed(Machine):
 
 
 def test_state_is_hashed_at_the_same_indexes_regardless_of_batching():
-    every = applying.HASH_EVERY
+    every = applying.HASH_INTERVAL_ENTRIES
     commands = [b"x"] * (2 * every + 5)
     hashed = set()
     for size in (1000, every, 3 * every):

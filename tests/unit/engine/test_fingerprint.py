@@ -10,7 +10,7 @@ import types
 import pytest
 
 from tenure import machine
-from tenure.engine._runtime.fingerprint import Reach
+from tenure.engine._runtime.fingerprint import ReachableCode
 from tenure.replicated._local import local_names
 
 RULES = """
@@ -81,7 +81,7 @@ def fingerprint_of(monkeypatch, old="", new=""):
     for name, source in (("shop_rules", RULES), ("shop_program", PROGRAM)):
         monkeypatch.setitem(sys.modules, name, module := types.ModuleType(name))
         exec(source.replace(old, new), vars(module))
-    return Reach(module.Shop()).fingerprint
+    return ReachableCode(module.Shop()).fingerprint
 
 
 @pytest.mark.parametrize(
@@ -103,12 +103,12 @@ def test_fingerprint_includes_functions_in_instance_attributes():
         def __init__(self, rule):
             self.rule = rule
 
-    assert Reach(Machine(lambda: 1)).fingerprint != Reach(Machine(lambda: 2)).fingerprint
+    assert ReachableCode(Machine(lambda: 1)).fingerprint != ReachableCode(Machine(lambda: 2)).fingerprint
 
 
 @pytest.mark.system
 def test_fingerprint_is_independent_of_hash_seed_path_and_entry_point(tmp_path):
-    show = "from tenure.engine._runtime.fingerprint import Reach; print(Reach(Shop()).fingerprint)"
+    show = "from tenure.engine._runtime.fingerprint import ReachableCode; print(ReachableCode(Shop()).fingerprint)"
     printed = set()
     for seed, start in enumerate((["program.py"], ["-c", "import program"], ["-m", "program"])):
         (folder := tmp_path / str(seed)).mkdir()
@@ -170,7 +170,7 @@ RECORDED = {
 def test_fingerprints_of_user_classes_are_stable_across_releases(monkeypatch, name):
     monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
     exec(PROGRAMS[name], vars(module))
-    assert Reach(module.Shop(), lambda cls: local_names(cls, module.Shop)).fingerprint == RECORDED[name]
+    assert ReachableCode(module.Shop(), lambda cls: local_names(cls, module.Shop)).fingerprint == RECORDED[name]
 
 
 @pytest.mark.parametrize("function", ["tenure.connect", "tenure.feed_of", "tenure.replicated.workload"])
@@ -178,6 +178,6 @@ def test_editing_a_tenure_function_does_not_change_the_fingerprint(monkeypatch, 
     source, _, name = function.rpartition(".")
     monkeypatch.setitem(sys.modules, "shop_program", module := types.ModuleType("shop_program"))
     exec(NAMES_A_FUNCTION.format(module=source, name=name), vars(module))
-    before, code = Reach(module.Shop()).fingerprint, getattr(module, name).__code__
+    before, code = ReachableCode(module.Shop()).fingerprint, getattr(module, name).__code__
     monkeypatch.setattr(getattr(module, name), "__code__", code.replace(co_consts=(*code.co_consts, "edited")))
-    assert Reach(module.Shop()).fingerprint == before
+    assert ReachableCode(module.Shop()).fingerprint == before

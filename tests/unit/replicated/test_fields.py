@@ -15,7 +15,7 @@ import pytest
 
 from tenure.replicated import _unpickling
 from tenure.replicated._loading import loads
-from tenure.replicated._machine import CallForm
+from tenure.replicated._machine import CallEncoder
 from tenure.replicated._pickling import dumps
 
 FORMS = {"plain": {}, "frozen": {"frozen": True}, "slots": {"slots": True}, "both": {"frozen": True, "slots": True}}
@@ -58,7 +58,7 @@ def test_field_can_be_added_to_an_empty_class(define):
 
 
 def test_the_arguments_of_a_logged_call_are_converted_too(define):
-    call = CallForm("add").encode((define("both", "name", "cents")(name="hat", cents=30),), {})
+    call = CallEncoder("add").encode((define("both", "name", "cents")(name="hat", cents=30),), {})
     later = define("both", ("size", 1), "name", "cents")
     assert loads(call) == ("add", (later(name="hat", cents=30),), {})
 
@@ -268,6 +268,6 @@ def test_tuple_state_from_old_attrs_versions_still_loads(written):
 def test_unchanged_classes_are_not_converted(written, monkeypatch, library):
     monkeypatch.setattr(_unpickling, "ConvertingUnpickler", None)
     item = written(LIBRARIES[library][0], "name: str")(name="hat")
-    assert loads(CallForm("add").encode((item,), {}))[1] == (item,) == (loads(dumps(item)),)
+    assert loads(CallEncoder("add").encode((item,), {}))[1] == (item,) == (loads(dumps(item)),)
     assert loads(dumps([type(item)], owner := object()), owner) == [type(item)]
     assert loads(dumps(item, owner), owner) == item

@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 
 from tenure.errors import Refused
 from tenure.replicated._answers import AnswerTable
-from tenure.replicated._checks import FIRST_NUMBER, contradicts, next_number
-from tenure.replicated._outcomes import CANCELLED, FORGOTTEN, encode_exception, encode_refusal
+from tenure.replicated._checks import FIRST_NUMBER, has_answer_mismatch, next_number
+from tenure.replicated._outcomes import CANCELLED_ANSWER, FORGOTTEN, encode_exception, encode_refusal
 from tenure.replicated._pickling import dumps
 
 REFUSED, RAISED = encode_refusal(Refused("no")), encode_exception(KeyError("no"))
 
 
 def is_reported(callers, own):
-    return contradicts(next_number(FIRST_NUMBER, callers), FIRST_NUMBER, own)
+    return has_answer_mismatch(next_number(FIRST_NUMBER, callers), FIRST_NUMBER, own)
 
 
 @pytest.mark.parametrize("own", [None, True, 2, 300, -1, 1 << 70, 0.5, "hat", "\x93", b"\x93", "x" * 200])
@@ -48,7 +48,7 @@ def test_mismatch_between_result_refusal_and_exception_is_always_reported():
         (encode_refusal(Refused("at 0x7f00")), REFUSED),
         (dumps(1), FORGOTTEN),
         (FORGOTTEN, dumps(1)),
-        (dumps(1), CANCELLED),
+        (dumps(1), CANCELLED_ANSWER),
         (b"", dumps(1)),
     ],
 )
@@ -63,8 +63,8 @@ def test_result_check_does_not_unpickle_classes():
 
 def test_result_check_skips_non_consecutive_and_legacy_requests():
     after_a_gap = next_number(next_number(FIRST_NUMBER, b""), dumps(1))
-    assert not contradicts(after_a_gap, FIRST_NUMBER, dumps(2))
-    assert not contradicts((1 << 24) + 1, 5, dumps(2))
+    assert not has_answer_mismatch(after_a_gap, FIRST_NUMBER, dumps(2))
+    assert not has_answer_mismatch((1 << 24) + 1, 5, dumps(2))
 
 
 @given(st.lists(st.binary(max_size=300)))

@@ -16,8 +16,8 @@ from tenure.machine import Command
 from tenure.replicated import _answers, command
 from tenure.replicated._answers import FORGOTTEN, AnswerTable
 from tenure.replicated._commands import commands_of
-from tenure.replicated._machine import CALL, HEAD, CallForm, ReplicatedMachine
-from tenure.replicated._outcomes import result_of
+from tenure.replicated._machine import CALL, COMMAND_HEADER, CallEncoder, ReplicatedMachine
+from tenure.replicated._outcomes import decode_result
 
 numbers = itertools.count(1)
 
@@ -44,7 +44,9 @@ def apply(data, *machines):
 
 
 def run(statement, *machines):
-    return apply(HEAD.pack(CALL, 1, next(numbers), 0) + CallForm("run").encode((statement,), {}), *machines)
+    return apply(
+        COMMAND_HEADER.pack(CALL, 1, next(numbers), 0) + CallEncoder("run").encode((statement,), {}), *machines
+    )
 
 
 def restored(source, target):
@@ -150,7 +152,7 @@ class FrozenSlots(Refused):
 def refusal_of(expression):
     (answer,) = run(f"raise {expression}", machine())
     with pytest.raises(Refused) as caught:
-        result_of(answer)
+        decode_result(answer)
     return caught.value
 
 
@@ -178,12 +180,12 @@ def test_returned_refusal_is_not_raised():
             return Declined(statement)
 
     (answer,) = run("no", machine(Returning))
-    assert type(result_of(answer)) is Declined
+    assert type(decode_result(answer)) is Declined
 
 
 def test_unloadable_result_raises_outcome_unknown():
     with pytest.raises(OutcomeUnknown, match="took effect"):
-        result_of(b"\x80\x05cno_such_module\nName\n.")
+        decode_result(b"\x80\x05cno_such_module\nName\n.")
 
 
 @dataclasses.dataclass(slots=True)

@@ -12,28 +12,28 @@ import weakref
 from types import FunctionType
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.caching.keys import form_of, hides_state
+from tenure._api.caching.keys import form_of, has_hidden_state
 from tenure._process.signals import is_from_signal_handler
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
 
-__all__ = ["Captures", "values_of"]
+__all__ = ["Captures", "captured_values"]
 
 OWN_STORE = object()  # a placeholder for the cache's own store, so that capturing the store never causes a mismatch
-MAX_ITEMS = 10_000  # size limit for comparing by content, which takes a few microseconds per item
-ITEM_CHARACTERS = 128  # this many characters count as one item towards `MAX_ITEMS`
+MAX_COMPARED_ITEMS = 10_000  # size limit for comparing by content, which takes a few microseconds per item
+CHARACTERS_PER_ITEM = 128  # this many characters count as one item towards `MAX_COMPARED_ITEMS`
 
 
 def has_comparable_content(value: object) -> bool:
     """Whether `value` can be compared by content: it is small, and no dataclass in it has state outside its fields."""
-    budget, pending = MAX_ITEMS, [value]
+    budget, pending = MAX_COMPARED_ITEMS, [value]
     while pending:
         parts: Collection[object] = ()
         if isinstance(item := pending.pop(), str | bytes):
-            budget -= len(item) // ITEM_CHARACTERS
+            budget -= len(item) // CHARACTERS_PER_ITEM
         elif dataclasses.is_dataclass(item) and not isinstance(item, type):
-            if hides_state(item):
+            if has_hidden_state(item):
                 return False
             parts = [getattr(item, field.name) for field in dataclasses.fields(item)]
         elif isinstance(item, list | tuple | set | frozenset | dict):
@@ -46,7 +46,7 @@ def has_comparable_content(value: object) -> bool:
     return True
 
 
-def content_of(value: object) -> bytes | None:
+def content_digest(value: object) -> bytes | None:
     """Return a digest of `value`.
 
     Returns b"" if the value must be compared with `==` instead, or None if it must be compared by identity.
@@ -62,7 +62,7 @@ def content_of(value: object) -> bytes | None:
     return content
 
 
-def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
+def walk_captures(function: Any, seen: set[object]) -> Iterator[object]:
     """Yield the values that a function has captured. For a captured function, yield its code and recurse."""
     is_outermost = not seen
     seen.add(function)
@@ -73,7 +73,7 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
     if "<locals>" in function.__code__.co_qualname:
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
         # Skip the outermost function's defaults that have a digest, since they are already part of the cache key.
-        values += (default for default in defaults if not is_outermost or not content_of(default))
+        values += (default for default in defaults if not is_outermost or not content_digest(default))
     for value in values:
         inner = value
         if type(value) is FunctionType and hasattr(value, "invalidate_all"):
@@ -83,35 +83,35 @@ def captured_by(function: Any, seen: set[object]) -> Iterator[object]:
             continue
         yield inner.__code__
         if inner not in seen:
-            yield from captured_by(inner, seen)
+            yield from walk_captures(inner, seen)
 
 
-def values_of(function: Callable[..., object], store: Any) -> list[object]:
+def captured_values(function: Callable[..., object], store: Any) -> list[object]:
     """Return the values that a function has captured, replacing the cache's own store with a placeholder."""
-    values = list(captured_by(function, set()))
+    values = list(walk_captures(function, set()))
     aio = store._find_aio and store._find_aio()
     return [OWN_STORE if value is store or (value is aio and aio is not None) else value for value in values]
 
 
-class Captured:
+class CapturedValue:
     """Records one captured value, by weak reference if possible so that objects such as stores can be freed."""
 
     def __init__(self, value: object) -> None:
         kind: Any = type(value)
-        self._kind, self._content = kind, content_of(value)
+        self._kind, self._content = kind, content_digest(value)
         has_equality = kind.__hash__ is not None and kind.__eq__ is not object.__eq__  # for example, `Path`
         self._has_equality = has_equality and self._content is not None
-        self._get: Callable[[], object] = lambda: value
+        self._get_value: Callable[[], object] = lambda: value
         if not self._has_equality:
             with contextlib.suppress(TypeError):
-                self._get = weakref.ref(value)
+                self._get_value = weakref.ref(value)
 
     def matches(self, value: object) -> bool:
         if type(value) is not self._kind:
             return False
-        if value is (recorded := self._get()):
+        if value is (recorded := self._get_value()):
             return True
-        if self._content is None or self._content != content_of(value):
+        if self._content is None or self._content != content_digest(value):
             return False
         with contextlib.suppress(Exception):
             return bool(self._content) or (self._has_equality and (recorded == value) is True)
@@ -119,11 +119,11 @@ class Captured:
 
 
 class Captures:
-    """Records the result of `values_of` for one closure."""
+    """Records the result of `captured_values` for one closure."""
 
     def __init__(self, values: list[object]) -> None:
-        self._values = [Captured(value) for value in values]
+        self._values = [CapturedValue(value) for value in values]
 
     def match(self, values: list[object]) -> bool:
         """Whether another closure's `values` match the recorded ones. False if in doubt."""
-        return len(self._values) == len(values) and all(map(Captured.matches, self._values, values))
+        return len(self._values) == len(values) and all(map(CapturedValue.matches, self._values, values))

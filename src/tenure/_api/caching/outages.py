@@ -1,4 +1,4 @@
-"""`Outage`: a thread-safe, per-process circuit breaker that stops caches from waiting for an unresponsive store.
+"""A thread-safe, per-process circuit breaker that stops caches from waiting for an unresponsive store.
 
 The breaker opens when a call fails after a noticeable wait. Later calls then fail immediately, until a probe on
 tenure's background thread gets a response. Fast failures do not open the breaker, since they do not hold up callers.
@@ -27,16 +27,16 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
 
-__all__ = ["Outage", "is_outage", "logger", "outage_of", "warn_once", "warned"]
+__all__ = ["CircuitBreaker", "get_circuit_breaker", "is_outage", "logger", "warn_once", "warned"]
 
 logger = get_logger("tenure.cache")
 
-WAITED_S = 0.25  # the breaker opens if a failed call took this long, or used half of its timeout
+SLOW_FAILURE_S = 0.25  # the breaker opens if a failed call took this long, or used half of its timeout
 PROBE_TIMEOUT_S = 2.0
 PROBE_PAUSE_S = 0.25
-UNPROBED_SKIP_S = 5.0  # how long to skip calls if no thread can run probes, as in uWSGI without threads
+COOLDOWN_WITHOUT_PROBE_S = 5.0  # how long to skip calls if no thread can run probes, as in uWSGI without threads
 PROBE_KEY = b"tenure:cached:probe"
-SKIPPED = "the request was not sent because the store is not responding: try again later"
+REQUEST_SKIPPED_ERROR = "the request was not sent because the store is not responding: try again later"
 
 warned: set[tuple[object, ...]] = set()
 
@@ -55,19 +55,19 @@ def is_outage(error: TenureError, backend: Backend | None = None) -> bool:
     return not isinstance(error, InvalidArgument | StoreFull | SpansGroups | ForkedProcess)
 
 
-class Outage:
-    """The circuit breaker for one backend (see `outage_of`). It holds a reference to the backend only while probing."""
+class CircuitBreaker:
+    """The circuit breaker for one backend (see `get_circuit_breaker`). It references the backend only while probing."""
 
     def __init__(self) -> None:
         # When the outage began. Kept in a dict so that `setdefault` can atomically pick one caller to log it.
-        self._began: dict[None, float] = {}
+        self._outage_began: dict[None, float] = {}
         self._skips_reads = self._skips_writes = False
         self._waited_at = 0.0
         self._has_lost_writes = False
         self._probe: asyncio.Task[None] | None = None
         self._probe_checked_at = 0.0
 
-    def skips_reads(self) -> bool:
+    def is_open_for_reads(self) -> bool:
         """Whether the breaker is open for reads, in which case `guard` may fail them immediately."""
         return self._skips_reads
 
@@ -76,18 +76,18 @@ class Outage:
         """Guard a call to the store and record any failure. Raises `Timeout` immediately while the breaker is open."""
         began = now_s()
         skips = self._skips_writes if writes else self._skips_reads
-        if skips and (may_keep_threads() or began < self._waited_at + UNPROBED_SKIP_S):
+        if skips and (may_keep_threads() or began < self._waited_at + COOLDOWN_WITHOUT_PROBE_S):
             data.backend.check()
             self._count_failure(data, writes=writes)
-            raise Timeout(SKIPPED)
+            raise Timeout(REQUEST_SKIPPED_ERROR)
         try:
             yield
         except TenureError as error:
             if is_outage(error, data.backend):
-                if now_s() - began >= min(WAITED_S, (data.timeout_s or WAITED_S) / 2):
+                if now_s() - began >= min(SLOW_FAILURE_S, (data.timeout_s or SLOW_FAILURE_S) / 2):
                     self._waited_at = now_s()
                     self._skips_reads = self._skips_writes = True
-                if self._began.setdefault(None, began) is began:
+                if self._outage_began.setdefault(None, began) is began:
                     count(activity_of(data.backend).cache_outages)
                     logger.warning(
                         "the store is not answering, so cache reads will miss and cache writes will be dropped: %s",
@@ -97,7 +97,7 @@ class Outage:
                 self._count_failure(data, writes=writes)
             raise
         # Probing stops while the store is read-only. Now that a write has succeeded, probe again to end the outage.
-        if writes and self._began:
+        if writes and self._outage_began:
             self._probe_soon(data)
 
     def _count_failure(self, data: Database, *, writes: bool) -> None:
@@ -131,7 +131,7 @@ class Outage:
             await asyncio.sleep(PROBE_PAUSE_S)
         has_lost_writes, self._has_lost_writes = self._has_lost_writes, False
         self._skips_reads = self._skips_writes = False
-        if (began := self._began.pop(None, None)) is not None:
+        if (began := self._outage_began.pop(None, None)) is not None:
             remark = "; some cache writes failed, so old values may be served until they expire" * has_lost_writes
             level = logging.WARNING if has_lost_writes else logging.INFO
             problems.log(logger, level, "the store is answering again after %.1f s%s", now_s() - began, remark)
@@ -153,10 +153,10 @@ class Outage:
         return None
 
 
-outages: PerProcess[WeakKeyDictionary[Backend, Outage]] = PerProcess(WeakKeyDictionary)
+outages: PerProcess[WeakKeyDictionary[Backend, CircuitBreaker]] = PerProcess(WeakKeyDictionary)
 
 
-def outage_of(backend: Backend) -> Outage:
+def get_circuit_breaker(backend: Backend) -> CircuitBreaker:
     """Return the circuit breaker for `backend`. All caches in this process that use the backend share it."""
     by_backend = outages.get()
-    return by_backend.get(backend) or by_backend.setdefault(backend, Outage())
+    return by_backend.get(backend) or by_backend.setdefault(backend, CircuitBreaker())

@@ -1,4 +1,4 @@
-"""`Ownership`: keeps functions that have the same default name from getting each other's results. Thread-safe.
+"""`NameOwnership`: keeps functions that have the same default name from getting each other's results. Thread-safe.
 
 Cache keys include neither a function's code nor its captured values, so two functions with the same name would collide.
 Within a process, only the first definition of a name in a file may use the cache. If several closures share a name,
@@ -14,19 +14,19 @@ import inspect
 import weakref
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure._api.caching.closures import Captures, values_of
+from tenure._api.caching.closures import Captures, captured_values
 from tenure._api.caching.outages import warn_once, warned
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Ownership", "forget_owners"]
+__all__ = ["NameOwnership", "forget_owners"]
 
-OTHER_VALUES = (
+OTHER_CLOSURE_WARNING = (
     "%s is not cached, since it would get the results of an earlier closure that has the same name but different "
     "captured values: pass these values as arguments, or give each closure its own `name`"
 )
-OTHER_LINE = (
+OTHER_DEFINITION_WARNING = (
     "%s on line %d is not cached, because the function on line %d has the same name: rename it, or give it a `name`"
 )
 
@@ -49,13 +49,13 @@ class Load(NamedTuple):
 
 
 loads: dict[tuple[str, str, int], Load] = {}  # the latest load for each (file, key prefix, database)
-firsts: dict[tuple[str, int], dict[Scope, Captures]] = {}  # the first closure called, by name and database
+first_closures: dict[tuple[str, int], dict[Scope, Captures]] = {}  # the first closure called, by name and database
 
 
 def forget_owners() -> None:
     """Reset the ownership of all names, since a test suite may rebuild its application for each test."""
     loads.clear()
-    firsts.clear()
+    first_closures.clear()
     warned.clear()
 
 
@@ -68,7 +68,7 @@ def may_overlap(one: Scope, other: Scope) -> bool:
     return one[: len(other)] == other[: len(one)]
 
 
-class Ownership:
+class NameOwnership:
     """Decides whether a function without an explicit `name` may use the cache entries under its default name."""
 
     def __init__(self, function: Callable[..., object], name: str, serializer: str, store: Any, database: int) -> None:
@@ -77,9 +77,9 @@ class Ownership:
         self._line = 0
         self._earlier: list[tuple[int, weakref.ref[Any]]] = []  # (line, store) of earlier functions with this name
         if inspect.isfunction(inner := inspect.unwrap(function)):
-            self._note_definition(inner, (inner.__code__.co_filename, f"{name}:{serializer}", database))
+            self._record_definition(inner, (inner.__code__.co_filename, f"{name}:{serializer}", database))
 
-    def _note_definition(self, function: Any, key: tuple[str, str, int]) -> None:
+    def _record_definition(self, function: Any, key: tuple[str, str, int]) -> None:
         self._line, variables = function.__code__.co_firstlineno, function.__globals__
         load = loads.get(key)
         if load is None or load.variables != id(variables) or load.spec is not variables.get("__spec__"):
@@ -93,20 +93,20 @@ class Ownership:
     def owns_name(self) -> bool:
         """Return whether this function owns its name. If not, log a warning that suggests a fix."""
         if self._owns_name is None:
-            self._owns_name = self._is_first_definition() and self._is_like_first_closure()
+            self._owns_name = self._is_first_definition() and self._matches_first_closure()
         return self._owns_name
 
     def _is_first_definition(self) -> bool:
         for line, reference in self._earlier:
             if (store := reference()) is None or may_overlap(scope_of(store), scope_of(self._store)):
-                warn_once(OTHER_LINE, self._name, self._line, line)
+                warn_once(OTHER_DEFINITION_WARNING, self._name, self._line, line)
                 return False
         return True
 
-    def _is_like_first_closure(self) -> bool:
-        if not (values := values_of(self._function, self._store)):
+    def _matches_first_closure(self) -> bool:
+        if not (values := captured_values(self._function, self._store)):
             return True
-        scope, known, own = scope_of(self._store), firsts.setdefault((self._name, self._database), {}), None
+        scope, known, own = scope_of(self._store), first_closures.setdefault((self._name, self._database), {}), None
         if scope not in known:
             known.setdefault(scope, own := Captures(values))  # register before comparing, in case threads race
         for other, captures in list(known.items()):
@@ -115,6 +115,6 @@ class Ownership:
             if may_overlap(scope, other) and not captures.match(values):
                 if own is not None and known.get(scope) is own:
                     del known[scope]
-                warn_once(OTHER_VALUES, self._name)
+                warn_once(OTHER_CLOSURE_WARNING, self._name)
                 return False
         return True

@@ -1,4 +1,4 @@
-"""`Poll`: coalesces the requests of callers in one process that wait for the same cache entry. Thread-safe.
+"""`SharedPoll`: coalesces the requests of callers in one process that wait for the same cache entry. Thread-safe.
 
 One waiter polls the entry, and the others read it only after that waiter has seen a change. Waiters share hints but
 never results, so no lock is needed: a race just costs an extra request or pause. No waiter relies on another to make
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
     from tenure._api.databases import Database
 
-__all__ = ["Poll", "poll_of"]
+__all__ = ["SharedPoll", "get_shared_poll"]
 
-CLAIMING_S = 0.25  # how long a pending attempt to take the claim stops other waiters from trying
+CLAIM_ATTEMPT_S = 0.25  # how long a pending attempt to take the claim stops other waiters from trying
 
 
-class Poll:
+class SharedPoll:
     """State shared by all callers that are waiting for one entry.
 
     Attributes:
@@ -36,10 +36,10 @@ class Poll:
     def __init__(self) -> None:
         self.seen: object = None
         self._read_at = self._claiming_until = 0.0
-        self._refused_in: object = None  # the entry's state the last time a claim attempt raised an error
+        self._claim_failed_state: object = None  # the entry's state the last time a claim attempt raised an error
 
     @contextlib.contextmanager
-    def waiting(self) -> Iterator[Poll]:
+    def waiting(self) -> Iterator[SharedPoll]:
         """Wrap a caller's wait. On exit, make the other waiters reread the entry, unless the caller was cancelled."""
         try:
             yield self
@@ -50,30 +50,30 @@ class Poll:
 
     def should_read(self, seen: object, pause_s: float) -> bool:
         """Whether a waiter that last saw the state `seen` must read the entry itself after its pause."""
-        if seen == self.seen and seen != self._refused_in and now_s() < self._read_at + pause_s:
+        if seen == self.seen and seen != self._claim_failed_state and now_s() < self._read_at + pause_s:
             return False
         self._read_at = now_s()
         return True
 
     async def try_claim(self, seen: object, take: Callable[[], Awaitable[bool]]) -> bool:
         """Return `await take()`, or return False immediately if another waiter is already trying to take the claim."""
-        if seen != self._refused_in and now_s() < self._claiming_until:
+        if seen != self._claim_failed_state and now_s() < self._claiming_until:
             return False
-        self._claiming_until = now_s() + CLAIMING_S
+        self._claiming_until = now_s() + CLAIM_ATTEMPT_S
         try:
             is_taken = await take()
         except Exception:
-            self._refused_in = seen
+            self._claim_failed_state = seen
             raise
         finally:
             self._claiming_until = 0.0
-        self._refused_in = None
+        self._claim_failed_state = None
         return is_taken
 
 
-polls: WeakValueDictionary[tuple[int, int, bytes], Poll] = WeakValueDictionary()
+polls: WeakValueDictionary[tuple[int, int, bytes], SharedPoll] = WeakValueDictionary()
 
 
-def poll_of(data: Database, key: bytes) -> Poll:
-    """Return the `Poll` for an entry. A `Poll` is discarded once no waiter references it."""
-    return polls.setdefault((id(data.backend), data.number, key), Poll())
+def get_shared_poll(data: Database, key: bytes) -> SharedPoll:
+    """Return the `SharedPoll` for an entry. A `SharedPoll` is discarded once no waiter references it."""
+    return polls.setdefault((id(data.backend), data.number, key), SharedPoll())

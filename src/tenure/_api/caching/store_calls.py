@@ -41,7 +41,7 @@ class AsyncCalls:
         return await self.data.commit_async(version, exists, writes)
 
     async def has_only(self, prefix: bytes) -> bool:
-        return await self.data.has_only_async(prefix)
+        return await self.data.all_keys_start_with_async(prefix)
 
     async def mark(self, database: int, evictable: bool | None) -> None:
         await eviction_marks.mark_async(self.data.backend, database, evictable, self.data.timeout_s)

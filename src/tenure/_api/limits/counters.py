@@ -1,16 +1,16 @@
 """Reads and updates rate-limit counters, using only commands that older releases also support.
 
 A *window* is one period of a limit, and has a counter in the Raft group. A `Window` is this process's view of it. A
-`Question` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit that the
-process may allow before the group has counted those requests.
+`PendingDecision` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit
+that the process may allow before the group has counted those requests.
 
 Each *procedure* is a generator that yields its reads and writes, so the blocking and asyncio APIs can share it. Only
 one procedure works on a window at a time.
 
 Incrementing a counter needs no read and never conflicts, but it also counts requests that are then refused. This is
 harmless if the window is already full. Where an increment would waste capacity that later requests could use,
-`count_carefully` reads the counter first and updates it with compare-and-set. Counters are never decremented, because
-the decrement could land in the next window.
+`count_by_compare_and_set` reads the counter first and updates it with compare-and-set. Counters are never
+decremented, because the decrement could land in the next window.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from tenure._api import commands, spans
 from tenure._api.codec import encode
-from tenure._api.commands import left_of, outcome
+from tenure._api.commands import outcome, seconds_until
 from tenure._api.limits.credit import NO_GRANT
-from tenure._api.limits.windows import MAX_TOTAL, Decision, Question, Window, counter_of
-from tenure._api.reads import TTL_MS, VALUES, read, read_async
+from tenure._api.limits.windows import MAX_TOTAL, Decision, PendingDecision, Window, counter_key_and_ttl
+from tenure._api.reads import READ_TTL_MS, READ_VALUES, read, read_async
 from tenure._process.clock import now_s
 from tenure.errors import TenureError
 
@@ -37,30 +37,30 @@ if TYPE_CHECKING:
 __all__ = [
     "Batch",
     "Steps",
-    "count_alone",
-    "count_carefully",
-    "count_together",
-    "fitting",
-    "look",
-    "needs_care",
-    "number_in",
+    "count_batch",
+    "count_by_compare_and_set",
+    "count_on_leader",
+    "needs_compare_and_set",
+    "parse_count",
     "peek",
-    "perform",
-    "perform_async",
+    "questions_within_limit",
+    "refresh_windows",
     "reset",
+    "run_steps",
+    "run_steps_async",
 ]
 
 T = TypeVar("T")
 
 Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yields a write or a read
-Batch: TypeAlias = "dict[Window, list[Question]]"
+Batch: TypeAlias = "dict[Window, list[PendingDecision]]"
 
-SMALL_PART = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
+SMALL_COST_DIVISOR = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
 # Only large, busy rate limits cause this many conflicts. A small limit is exhausted before that can happen.
 MAX_CONFLICTS = 12
 
 
-def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
+def run_steps(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
     """Send the requests of a procedure, and return its result."""
     reply = None
     while True:
@@ -69,12 +69,12 @@ def perform(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
         except StopIteration as end:
             result: T = end.value
             return result
-        left_s = left_of(deadline)
+        left_s = seconds_until(deadline)
         reply = outcome(spans.send(backend, step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
 
 
-async def perform_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
-    """The asyncio version of `perform`."""
+async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
+    """The asyncio version of `run_steps`."""
     reply = None
     while True:
         try:
@@ -83,23 +83,23 @@ async def perform_async(backend: Backend, steps: Steps[T], deadline: float | Non
             result: T = end.value
             return result
         if isinstance(step, bytes):
-            reply = outcome(await spans.send_async(backend, step, left_of(deadline)))
+            reply = outcome(await spans.send_async(backend, step, seconds_until(deadline)))
         else:
-            reply = await read_async(backend, *step, left_of(deadline))
+            reply = await read_async(backend, *step, seconds_until(deadline))
 
 
 # ----------------------------------------------------------------------------------------- procedures for a single call
 
 
-def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
+def count_on_leader(name: Name, limit: int, cost: int) -> Steps[Decision]:
     """Count and decide one request on the leader, without using any locally cached state."""
     if cost == 1 and not name[2]:
-        counter, per_ms = counter_of(*name[:2])
-        count, left_ms = commands.counted((yield commands.count([(counter, 1, per_ms)]))[0])
+        counter, per_ms = counter_key_and_ttl(*name[:2])
+        count, left_ms = commands.decode_counter((yield commands.count([(counter, 1, per_ms)]))[0])
         return Decision(count <= limit, max(0, limit - count), 0.0 if count < limit else (left_ms + 1) / 1000)
     window = Window(name, now_s())
-    question = Question(window, limit, cost)
-    yield from count_carefully(window, [question], NO_GRANT)
+    question = PendingDecision(window, limit, cost)
+    yield from count_by_compare_and_set(window, [question], NO_GRANT)
     if isinstance(question.outcome, Exception):
         raise question.outcome
     return window.refusal(limit, cost, now_s()) if question.outcome is None else question.outcome
@@ -108,7 +108,7 @@ def count_alone(name: Name, limit: int, cost: int) -> Steps[Decision]:
 def peek(name: Name, limit: int, cost: int) -> Steps[Decision]:
     """Read a limit's count, and return the decision that a request would get. Nothing is counted."""
     window = Window(name, now_s())
-    yield from survey(window, NO_GRANT)
+    yield from refresh_count_and_end(window, NO_GRANT)
     remaining = limit - window.used(now := now_s())
     return Decision(True, remaining, 0.0) if cost <= remaining else window.refusal(limit, cost, now)
 
@@ -121,13 +121,13 @@ def reset(names: list[Name]) -> Steps[None]:
 # ----------------------------------------------------------------------------------- procedures for a process's windows
 
 
-def needs_care(question: Question, now: float) -> bool:
-    """Whether a request must be counted by `count_carefully` instead of a plain increment.
+def needs_compare_and_set(question: PendingDecision, now: float) -> bool:
+    """Whether a request must be counted by `count_by_compare_and_set` instead of a plain increment.
 
     An increment also counts a refused request, which can waste capacity that later requests could use.
     """
     window = question.window
-    is_large = question.cost * SMALL_PART > question.limit
+    is_large = question.cost * SMALL_COST_DIVISOR > question.limit
     # A sliding window frees capacity continuously, so counting a refused request takes capacity from a later one.
     if window.slides:
         is_stale = not window.seen_at or now - window.seen_at > window.name[1] / 20
@@ -135,7 +135,7 @@ def needs_care(question: Question, now: float) -> bool:
     return is_large and question.cost > 1
 
 
-def fitting(window: Window, questions: list[Question], now: float) -> list[Question]:
+def questions_within_limit(window: Window, questions: list[PendingDecision], now: float) -> list[PendingDecision]:
     """Return the unanswered questions that together fit within the limit, based on the last known count."""
     used, chosen = window.used(now), []
     for question in questions:
@@ -145,7 +145,7 @@ def fitting(window: Window, questions: list[Question], now: float) -> list[Quest
     return chosen
 
 
-def count_together(batch: Batch, grant: Grant) -> Steps[None]:
+def count_batch(batch: Batch, grant: Grant) -> Steps[None]:
     """Add to the counters of many windows in one write, and answer the questions that were counted.
 
     Each counter is increased by the cost of the locally allowed requests that have not been reported yet, plus the cost
@@ -154,9 +154,9 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
     asked_at = now_s()
     parts, additions = [], []
     for window, questions in batch.items():
-        sent, counted = window.unconfirmed(), questions and fitting(window, questions, asked_at)
+        sent, counted = window.unconfirmed(), questions and questions_within_limit(window, questions, asked_at)
         parts.append((window, sent, counted))
-        additions.append((window.counters[0], sent + cost_of(counted) if counted else sent, window.ttl_ms))
+        additions.append((window.counters[0], sent + total_cost(counted) if counted else sent, window.ttl_ms))
         if window.slides:  # also read the previous window's counter, since other processes may report late
             additions.append((window.counters[1], 0, window.ttl_ms // 2))
     answers = iter((yield commands.count(additions)))
@@ -164,43 +164,44 @@ def count_together(batch: Batch, grant: Grant) -> Steps[None]:
     for window, sent, counted in parts:
         answer, previous = next(answers), next(answers) if window.slides else (0, 0)
         try:
-            count, left_ms = commands.counted(answer)
-            window.previous = commands.counted(previous)[0]
+            count, left_ms = commands.decode_counter(answer)
+            window.previous = commands.decode_counter(previous)[0]
         except TenureError as error:  # a client has stored something else under the counter's key
             for question in batch[window]:
                 question.answer(error)
         else:
-            window.learn_end(left_ms, asked_at, now)
-            confirm(window, count, sent, counted, grant, now)
+            window.set_end_from_ttl(left_ms, asked_at, now)
+            confirm_count(window, count, sent, counted, grant, now)
 
 
-def count_carefully(window: Window, questions: list[Question], grant: Grant) -> Steps[None]:
+def count_by_compare_and_set(window: Window, questions: list[PendingDecision], grant: Grant) -> Steps[None]:
     """Read a window's counter, then use compare-and-set to count only the questions that fit within the limit.
 
-    Falls back to `count_together` if the count is well below the limit, or after `MAX_CONFLICTS` conflicts. Reading
+    Falls back to `count_batch` if the count is well below the limit, or after `MAX_CONFLICTS` conflicts. Reading
     an existing counter also reveals when the window ends.
     """
     if window.unconfirmed():
-        yield from count_together({window: []}, grant)
+        yield from count_batch({window: []}, grant)
     for _ in range(MAX_CONFLICTS):
-        stored = yield from survey(window, grant)
-        if not (counted := fitting(window, questions, asked_at := now_s())):
+        stored = yield from refresh_count_and_end(window, grant)
+        if not (counted := questions_within_limit(window, questions, asked_at := now_s())):
             return
-        if not any(needs_care(question, asked_at) for question in counted):  # far from the limit: avoid conflicts
+        # Far from the limit: avoid conflicts.
+        if not any(needs_compare_and_set(question, asked_at) for question in counted):
             break
-        count = number_in(stored) + cost_of(counted)
+        count = parse_count(stored) + total_cost(counted)
         condition = (b"NX", b"PX", b"%d" % window.ttl_ms) if stored is None else (b"IFEQ", stored, b"KEEPTTL")
         if (yield encode((b"SET", window.counters[0], b"%d" % count, *condition))):
             if stored is None:
-                window.learn_end(window.ttl_ms, asked_at, now_s())
-            confirm(window, count, 0, counted, grant, now_s())
+                window.set_end_from_ttl(window.ttl_ms, asked_at, now_s())
+            confirm_count(window, count, 0, counted, grant, now_s())
             return
-    yield from count_together({window: questions}, grant)
+    yield from count_batch({window: questions}, grant)
 
 
-def look(batch: Batch, grant: Grant) -> Steps[None]:
+def refresh_windows(batch: Batch, grant: Grant) -> Steps[None]:
     """Read the counters of many windows in one request, and update the windows."""
-    values = iter((yield VALUES, [counter for window in batch for counter in window.counters]))
+    values = iter((yield READ_VALUES, [counter for window in batch for counter in window.counters]))
     for window, questions in batch.items():
         stored = [next(values) for _ in window.counters]
         try:
@@ -210,39 +211,41 @@ def look(batch: Batch, grant: Grant) -> Steps[None]:
                 question.answer(error)
 
 
-def survey(window: Window, grant: Grant) -> Steps[bytes | None]:
+def refresh_count_and_end(window: Window, grant: Grant) -> Steps[bytes | None]:
     """Refresh a window's count, and fetch its end time if that is unknown. Returns the counter's stored value."""
-    stored: list[bytes | None] = yield VALUES, list(window.counters)
+    stored: list[bytes | None] = yield READ_VALUES, list(window.counters)
     update_window(window, stored, grant)
     if stored[0] is not None and not window.is_end_known:
         asked_at = now_s()
-        left_ms = (yield TTL_MS, [window.counters[0]]) or 0
-        window.learn_end(window.ttl_ms if left_ms < 0 else left_ms, asked_at, now_s())
+        left_ms = (yield READ_TTL_MS, [window.counters[0]]) or 0
+        window.set_end_from_ttl(window.ttl_ms if left_ms < 0 else left_ms, asked_at, now_s())
     return stored[0]
 
 
 def update_window(window: Window, stored: list[bytes | None], grant: Grant) -> None:
     """Update a window from `stored`, the stored values of its counters."""
-    count, now = number_in(stored[0]), now_s()
+    count, now = parse_count(stored[0]), now_s()
     if window.slides:
-        window.previous = number_in(stored[1])
+        window.previous = parse_count(stored[1])
     elif count < window.others + window.confirmed:  # the counter was reset, or has expired
         window.is_end_known = False
-    confirm(window, count, 0, [], grant, now)
+    confirm_count(window, count, 0, [], grant, now)
 
 
-def confirm(window: Window, count: int, sent: int, counted: list[Question], grant: Grant, now: float) -> None:
+def confirm_count(
+    window: Window, count: int, sent: int, counted: list[PendingDecision], grant: Grant, now: float
+) -> None:
     """Update a window from the group's `count`, and answer the questions in `counted`.
 
     `count` already includes the cost of those questions. It also includes `sent`, the cost of the locally allowed
     requests that this process has just reported.
     """
     confirmed = window.confirmed + sent
-    window.others = count - confirmed - (cost_of(counted) if counted else 0)
+    window.others = count - confirmed - (total_cost(counted) if counted else 0)
     window.confirmed, window.grant, window.seen_at = confirmed, grant, now
     for question in counted:
         # The caller stopped waiting and allowed this request locally. Avoid counting it a second time.
-        if question.has_passed and window.unconfirmed() >= question.cost:
+        if question.was_allowed_locally and window.unconfirmed() >= question.cost:
             window.confirmed += question.cost
             continue
         if (decision := window.take(question.limit, question.cost, MAX_TOTAL, now)) is not None:
@@ -253,11 +256,11 @@ def confirm(window: Window, count: int, sent: int, counted: list[Question], gran
         question.answer(decision)
 
 
-def cost_of(questions: list[Question]) -> int:
+def total_cost(questions: list[PendingDecision]) -> int:
     return sum(question.cost for question in questions)
 
 
-def number_in(value: bytes | None) -> int:
+def parse_count(value: bytes | None) -> int:
     """Parse a counter's stored value. A missing key counts as 0, and a non-integer raises `InvalidArgument`."""
     try:
         return 0 if value is None else int(value)

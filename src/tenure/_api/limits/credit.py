@@ -36,23 +36,23 @@ if TYPE_CHECKING:
 
     from tenure._api.backend import Backend
 
-__all__ = ["NO_GRANT", "RESERVATION", "UNIT_BITS", "Credit", "Grant"]
+__all__ = ["NO_GRANT", "RESERVATION_PREFIX", "UNIT_BITS", "Credit", "Grant"]
 
 logger = get_logger("tenure.limits")
 
-RESERVATION = b"\0credit:"  # lock name prefix, followed by ids for the process and holder, and the units
+RESERVATION_PREFIX = b"\0credit:"  # lock name prefix, followed by ids for the process and holder, and the units
 UNIT_BITS = 14  # one unit is limit / 2**UNIT_BITS
-ALL_UNITS = (1 << UNIT_BITS) // 4
-MAX_UNITS = (1 << UNIT_BITS) // 10 + 1  # one process gets at most a tenth of a limit
+TOTAL_UNITS = (1 << UNIT_BITS) // 4
+MAX_UNITS_PER_PROCESS = (1 << UNIT_BITS) // 10 + 1  # one process gets at most a tenth of a limit
 TTL_S = 30.0
-USABLE_S = 25.0  # the rest of the TTL allows for sending the final counts, and for clock drift
+USABLE_TTL_S = 25.0  # the rest of the TTL allows for sending the final counts, and for clock drift
 RENEW_S = 8.0  # the renewal interval, and the longest time between two reviews
 REVIEW_S = 1.0  # the shortest time between two reviews
-LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
-IDLE_S = 30.0  # credit is released after this long without requests
+LOCKS_LISTED_PER_S = 16  # reviews are paced to list about this many locks a second, to avoid flooding the group
+IDLE_TIMEOUT_S = 30.0  # credit is released after this long without requests
 # How many unused reservations to track. If retries during an outage create more, the extra ones are left to expire.
 MAX_RESERVATIONS = 2
-NO_CREDIT = "cannot reserve a local share of the rate limits, so every request goes to the group: %s"
+NO_CREDIT_WARNING = "cannot reserve a local share of the rate limits, so every request goes to the group: %s"
 GRACE_S = 0.05  # after a grant is lowered, how long to wait for callers that still use the old amount
 
 
@@ -99,7 +99,7 @@ class Credit:
         """`send_counts` reports all locally allowed requests to the group and returns whether it succeeded."""
         self._backend = backend
         self._send_counts = send_counts
-        self._prefix = b"%b%b:" % (RESERVATION, os.urandom(8).hex().encode())
+        self._prefix = b"%b%b:" % (RESERVATION_PREFIX, os.urandom(8).hex().encode())
         # Every reservation that this process may still hold in the group. The last one is in use.
         self._reservations: list[Reservation] = []
         self._renewed_at = 0.0
@@ -111,15 +111,15 @@ class Credit:
     # ------------------------------------------------------------------------------------------ called from any thread
 
     def want(self, now: float) -> None:
-        """Record a request that could use credit. Two such requests within `IDLE_S` make the process reserve credit.
+        """Record a request that could use credit. Two such requests within `IDLE_TIMEOUT_S` trigger a reservation.
 
         One request is not enough, because a short-lived process might exit without releasing its reservation.
         """
         last, self._wanted_at = self._wanted_at, now
-        if self._task is None and last and now - last < IDLE_S:
+        if self._task is None and last and now - last < IDLE_TIMEOUT_S:
             background().post(self._start)
 
-    def held_since(self, instant: float) -> Grant:
+    def grant_held_since(self, instant: float) -> Grant:
         """Return the largest grant that began at or before `instant`, or `NO_GRANT` if there is none."""
         for grant in reversed(self.grants):
             if grant.since <= instant:
@@ -137,27 +137,27 @@ class Credit:
 
     def _start(self) -> None:
         if self._task is None and not self._is_closed:
-            self._task = background().spawn(self._keep())
+            self._task = background().spawn(self._maintain_reservation())
 
-    async def _keep(self) -> None:
+    async def _maintain_reservation(self) -> None:
         try:
             has_failed = False
-            while now_s() - self._wanted_at < IDLE_S:
+            while now_s() - self._wanted_at < IDLE_TIMEOUT_S:
                 try:
-                    pause_s, has_failed = await self._review(), False
+                    pause_s, has_failed = await self._review_reservation(), False
                 except Closed:
                     return
                 except TenureError as error:
                     if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # `Sender` reports timeouts
-                        problems.log(logger, logging.WARNING, NO_CREDIT, error)
+                        problems.log(logger, logging.WARNING, NO_CREDIT_WARNING, error)
                     pause_s, has_failed = REVIEW_S, True
                 await asyncio.sleep(pause_s)
             await self._release()
         finally:
-            self._lower(0)
+            self._lower_grants(0)
             self._task = None
 
-    async def _review(self) -> float:
+    async def _review_reservation(self) -> float:
         """Renew this process's reservation, and adjust it towards an equal share of the total credit.
 
         Returns the seconds until the next review.
@@ -166,38 +166,44 @@ class Credit:
             await self._renew()
         if not self._renewed_at:
             await self._reserve(0)
-        free, fair, listed = await self._list()
+        free, fair, listed = await self._list_reservations()
         reserved = self._reservations[-1].units
         if reserved > fair:
-            self._lower(fair)
+            self._lower_grants(fair)
             await asyncio.sleep(GRACE_S)
             if await self._send_counts():
                 await self._reserve(fair)
         elif min(free, fair) > reserved * 5 // 4:  # workers come and go, and a small gain is not worth two writes
             await self._reserve(min(free, fair))
-            free, fair, listed = await self._list()
+            free, fair, listed = await self._list_reservations()
         if (units := min(free, fair, self._reservations[-1].units)) > self.grants[-1].units:
             view = await self._backend.fence_async(None)
-            grant = Grant(units, now_s(), self._renewed_at + USABLE_S, 0 if view is None else view.version)
+            grant = Grant(units, now_s(), self._renewed_at + USABLE_TTL_S, 0 if view is None else view.version)
             self.grants = (*self.grants, grant)
-        return min(RENEW_S, max(REVIEW_S, listed / LISTED_PER_S))
+        return min(RENEW_S, max(REVIEW_S, listed / LOCKS_LISTED_PER_S))
 
-    async def _list(self) -> tuple[int, int, int]:
+    async def _list_reservations(self) -> tuple[int, int, int]:
         """List the reservations of all processes.
 
         Returns (units not reserved by other processes, units in an equal share, number of locks listed).
         """
         try:
-            held = await self._backend.query_async(holders_command(RESERVATION, RESERVATION[:-1] + b";"), None)
+            held = await self._backend.query_async(
+                holders_command(RESERVATION_PREFIX, RESERVATION_PREFIX[:-1] + b";"), None
+            )
         except InvalidArgument:  # members on the older version 3757888 cannot list a range of locks
             held = await self._backend.query_async([b"TENURE.LOCKS"], None)
         others: dict[bytes, int] = {}
         for name, *_ in held:
-            if name.startswith(RESERVATION) and not name.startswith(self._prefix):
+            if name.startswith(RESERVATION_PREFIX) and not name.startswith(self._prefix):
                 process, units = name[: len(self._prefix)], name.rpartition(b":")[2]
                 if units.isdigit():
                     others[process] = max(others.get(process, 0), int(units))
-        return ALL_UNITS - sum(others.values()), min(MAX_UNITS, ALL_UNITS // (len(others) + 1)), len(held)
+        return (
+            TOTAL_UNITS - sum(others.values()),
+            min(MAX_UNITS_PER_PROCESS, TOTAL_UNITS // (len(others) + 1)),
+            len(held),
+        )
 
     async def _reserve(self, units: int) -> None:
         """Replace this process's reservation with one for `units`, taking the new lock before releasing the old."""
@@ -207,22 +213,22 @@ class Credit:
         del self._reservations[MAX_RESERVATIONS:-1]
         if not await self._send(locks.TAKE, reservation):
             raise Timeout("the reservation was cancelled because its connection was lost")
-        if now_s() >= self._renewed_at + USABLE_S:  # the previous reservation may already have expired
-            self._lower(0)
+        if now_s() >= self._renewed_at + USABLE_TTL_S:  # the previous reservation may already have expired
+            self._lower_grants(0)
         self._reservations.append(self._reservations.pop(0))
-        self._extend(asked_at)
+        self._extend_grants(asked_at)
         await self._drop_reservations(keep=1)
 
     async def _renew(self) -> None:
         asked_at = now_s()
         if await self._send(locks.KEEP, self._reservations[-1]):
-            self._extend(asked_at)
+            self._extend_grants(asked_at)
         else:
-            self._lower(0)
+            self._lower_grants(0)
             self._renewed_at = 0.0
 
     async def _release(self) -> None:
-        self._lower(0)
+        self._lower_grants(0)
         self._renewed_at = 0.0
         with contextlib.suppress(TenureError):  # on failure, the reservation simply expires
             if await self._send_counts():
@@ -239,12 +245,12 @@ class Credit:
         )
         return locks.decode(await self._backend.send_async(request, None))
 
-    def _extend(self, asked_at: float) -> None:
+    def _extend_grants(self, asked_at: float) -> None:
         self._renewed_at = asked_at
         for grant in self.grants[1:]:
-            grant.until = asked_at + USABLE_S
+            grant.until = asked_at + USABLE_TTL_S
 
-    def _lower(self, units: int) -> None:
+    def _lower_grants(self, units: int) -> None:
         """Reduce all grants to at most `units`. They are updated in place, so the change takes effect immediately."""
         kept = [NO_GRANT]
         for grant in self.grants[1:]:

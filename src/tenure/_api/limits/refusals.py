@@ -19,7 +19,7 @@ from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.holders import notice_request
 from tenure._api.limits.windows import window_ms
-from tenure._api.locks.acquisitions import MAX_NAME
+from tenure._api.locks.acquisitions import MAX_NAME_BYTES
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.hosts import may_keep_threads
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
     from tenure._api.holders import Held
     from tenure._api.limits.windows import Name
 
-__all__ = ["PREFIX", "RefusingLimit", "note_refusal", "refusing_limit_of"]
+__all__ = ["PREFIX", "RefusingLimit", "note_refusal", "parse_refusal_notice"]
 
 PREFIX = b"\0refusing:"  # lock name prefix, followed by the window length in milliseconds, the limit and the key
-SHOWN_S = 60.0
-PERIOD_S = 20.0
-MAX_POSTED = 10  # the most notices a process may post per period
+NOTICE_TTL_S = 60.0
+NOTICE_PERIOD_S = 20.0
+MAX_NOTICES_PER_PERIOD = 10  # the most notices a process may post per period
 
 
 class RefusingLimit(NamedTuple):
@@ -51,10 +51,10 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
     """Count a refusal, and post a notice for its limit unless one was posted recently. Thread-safe and lock-free."""
     activity = activity_of(backend)
     count(activity.limit_refusals)
-    posted, until = activity.posted_limits
+    posted, until = activity.reported_limits
     if (now := now_s()) >= until:
-        posted, _ = activity.posted_limits = (set(), now + PERIOD_S)
-    if len(posted) < MAX_POSTED and name not in posted and may_keep_threads():
+        posted, _ = activity.reported_limits = (set(), now + NOTICE_PERIOD_S)
+    if len(posted) < MAX_NOTICES_PER_PERIOD and name not in posted and may_keep_threads():
         posted.add(name)
         background().start(partial(post, backend, name, limit))
 
@@ -62,13 +62,13 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
 async def post(backend: Backend, name: Name, limit: int) -> None:
     notice = b"%b%d:%d:%b" % (PREFIX, window_ms(name[1]), limit, name[0])
     with contextlib.suppress(TenureError):  # retried in the next period
-        await backend.send_async(notice_request(locks.TAKE, notice[:MAX_NAME], SHOWN_S), None)
+        await backend.send_async(notice_request(locks.TAKE, notice[:MAX_NAME_BYTES], NOTICE_TTL_S), None)
 
 
-def refusing_limit_of(held: Held) -> RefusingLimit | None:
+def parse_refusal_notice(held: Held) -> RefusingLimit | None:
     """Decode a held lock as a refusal notice. Returns None if its name has the wrong format."""
     try:
         per_ms, limit, key = held.name.removeprefix(PREFIX).split(b":", 2)
-        return RefusingLimit(key, int(limit), int(per_ms) / 1000, max(0.0, SHOWN_S - held.left_s))
+        return RefusingLimit(key, int(limit), int(per_ms) / 1000, max(0.0, NOTICE_TTL_S - held.left_s))
     except (ValueError, OverflowError):
         return None

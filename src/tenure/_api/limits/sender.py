@@ -4,8 +4,8 @@ The Raft group has a counter for each *window* (period) of a limit, and a `Windo
 process may allow some requests, its *share* of the limit, before the group has counted them. To get a share, it
 reserves *credit*, a fraction of every limit, by holding a lock in the group.
 
-A `Question` is a request that waits for the group's decision. A *procedure* is a generator of reads and writes, such as
-`count_together`.
+A `PendingDecision` is a request that waits for the group's decision. A *procedure* is a generator of reads and writes,
+such as `count_batch`.
 
 The task runs on tenure's background thread, and exists only while there is work. It works in *rounds*: everything that
 arrives during one round is batched into the next. Callers submit work with atomic operations on sets and queues.
@@ -32,22 +32,22 @@ from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.limits.counters import Batch, Steps
-    from tenure._api.limits.windows import Name, Question, Window
+    from tenure._api.limits.windows import Name, PendingDecision, Window
 
-__all__ = ["NO_ANSWER", "Sender"]
+__all__ = ["NO_ANSWER_ERROR", "Sender"]
 
 logger = get_logger("tenure.limits")
 
-PAUSE_S = 0.05  # the pause between rounds, unless a caller is waiting or a share is running out
-LONG_PAUSE_S = 0.5  # how often to update a counter that is far from its limit
-# Above `BUSY_WRITES` writes per second, the pause between rounds is lengthened, by a factor of at most `MAX_STRETCH`.
-BUSY_WRITES, MAX_STRETCH = 25, 4
-BATCH = 500  # the maximum number of windows per round
-# The maximum number of windows per round that use `count_carefully`, which sends separate requests for each window.
-MAX_CAREFUL = 32
-ROUND_TRIPS = 8  # how many durations `round_trips_s` keeps
-DAMAGED = ("not_an_integer", "wrong_type")  # error reasons that affect only a single counter
-NO_ANSWER = "limit: the group did not answer in time to count this request"
+SEND_INTERVAL_S = 0.05  # the pause between rounds, unless a caller is waiting or a share is running out
+SLOW_SEND_INTERVAL_S = 0.5  # how often to update a counter that is far from its limit
+# Above `BUSY_WRITES_PER_S`, the pause between rounds is lengthened, by a factor of at most `MAX_STRETCH`.
+BUSY_WRITES_PER_S, MAX_STRETCH = 25, 4
+MAX_BATCH_WINDOWS = 500  # the maximum number of windows per round
+# The maximum number of windows per round that use `count_by_compare_and_set`, which needs requests for each window.
+MAX_COMPARE_AND_SETS = 32
+ROUND_TRIP_SAMPLES = 8  # how many durations `round_trips_s` keeps
+BAD_COUNTER_REASONS = ("not_an_integer", "wrong_type")  # error reasons that affect only a single counter
+NO_ANSWER_ERROR = "limit: the group did not answer in time to count this request"
 
 
 class Sender:
@@ -57,7 +57,7 @@ class Sender:
         windows: the current window of each limit.
         unsent: the windows with counts that have not been sent yet.
         silent_since: when the sender began waiting for an answer; -inf after a failure, inf if it is not waiting.
-        heard_at: when the group last answered a request. One round can involve many requests.
+        last_reply_at: when the group last answered a request. One round can involve many requests.
         round_trips_s: how long the last few writes took.
     """
 
@@ -67,15 +67,15 @@ class Sender:
         self.windows: dict[Name, Window] = {}
         self.unsent: set[Window] = set()
         self.silent_since = math.inf
-        self.heard_at = -math.inf
+        self.last_reply_at = -math.inf
         self.round_trips_s: tuple[float, ...] = ()
         self.is_closed = False
-        self._pressing: set[Window] = set()  # windows to send in the next round
-        self._questions: collections.deque[Question] = collections.deque()
-        self._begun: collections.deque[Window] = collections.deque()
-        self._is_resting = True
+        self._urgent_windows: set[Window] = set()  # windows to send in the next round
+        self._questions: collections.deque[PendingDecision] = collections.deque()
+        self._new_windows: collections.deque[Window] = collections.deque()
+        self._is_idle = True
         # Only the background thread uses these:
-        self._ends: list[tuple[float, int, Window]] = []  # a heap of windows, ordered by end time
+        self._expiry_heap: list[tuple[float, int, Window]] = []  # a heap of windows, ordered by end time
         self._flushes: list[asyncio.Future[bool]] = []
         self._wakeup: asyncio.Event | None = None
         self._task: asyncio.Task[None] | None = None
@@ -89,7 +89,7 @@ class Sender:
 
         If another caller installed a window first, return that window instead.
         """
-        self._begun.append(window)
+        self._new_windows.append(window)
         if ended is not None:
             self.forget(ended)
         return self.windows.setdefault(window.name, window)
@@ -102,21 +102,21 @@ class Sender:
                 self.windows.setdefault(window.name, removed)
 
     def queue(self, window: Window, *, is_pressing: bool) -> None:
-        """Queue a window's counts for sending: in the next round if `is_pressing`, else within `LONG_PAUSE_S`."""
-        if self._is_resting:  # start the task before queueing too, in case the caller is interrupted partway
+        """Queue a window's counts: for the next round if `is_pressing`, else within `SLOW_SEND_INTERVAL_S`."""
+        if self._is_idle:  # start the task before queueing too, in case the caller is interrupted partway
             background().post(self._start)
         self.unsent.add(window)
         if is_pressing:
-            self._pressing.add(window)
-        if self._is_resting:
+            self._urgent_windows.add(window)
+        if self._is_idle:
             background().post(self._start)
 
     def hurry(self, window: Window) -> None:
         """Wake the task to send the counts for `window` immediately."""
-        self._pressing.add(window)
+        self._urgent_windows.add(window)
         background().post(self._wake)
 
-    def ask(self, question: Question) -> None:
+    def ask(self, question: PendingDecision) -> None:
         """Queue a question for the next round, and wake the task."""
         self._questions.append(question)
         background().post(self._wake)
@@ -131,13 +131,13 @@ class Sender:
         try:
             await self.credit.close()
         finally:
-            self._give_up()
+            self._abandon_pending()
             if self._task is not None:
                 self._task.cancel()
 
     def _start(self) -> None:
         if self._task is None:
-            self._is_resting = False
+            self._is_idle = False
             self._wakeup = asyncio.Event()
             self._task = background().spawn(self._run(self._wakeup))
 
@@ -153,37 +153,37 @@ class Sender:
         return await flushed
 
     def _has_work(self) -> bool:
-        return bool(self.unsent or self._pressing or self._questions or self._flushes)
+        return bool(self.unsent or self._urgent_windows or self._questions or self._flushes)
 
     async def _run(self, wakeup: asyncio.Event) -> None:
-        all_at = now_s() + LONG_PAUSE_S
+        all_at = now_s() + SLOW_SEND_INTERVAL_S
         try:
             while True:
                 wakeup.clear()
                 if self._flushes:
                     await self._flush()
                 if now_s() >= all_at:
-                    self._pressing.update(self.unsent)
-                    all_at = now_s() + LONG_PAUSE_S
+                    self._urgent_windows.update(self.unsent)
+                    all_at = now_s() + SLOW_SEND_INTERVAL_S
                 batch = self._next_batch()
-                has_more_to_forget = self._forget_some()
+                has_more_to_forget = self._drop_expired_windows()
                 if batch and not await self._round(batch):
-                    await asyncio.sleep(PAUSE_S)
-                elif has_more_to_forget or len(batch) >= BATCH or self._questions:
+                    await asyncio.sleep(SEND_INTERVAL_S)
+                elif has_more_to_forget or len(batch) >= MAX_BATCH_WINDOWS or self._questions:
                     await asyncio.sleep(0)
                 else:
                     timer = asyncio.get_running_loop().call_later(self._pause_s(), wakeup.set)
                     await wakeup.wait()
                     timer.cancel()
                 # Set before checking for work, so that a concurrent caller's work is not missed.
-                self._is_resting = True
+                self._is_idle = True
                 if not has_more_to_forget and not self._has_work():
                     return
-                self._is_resting = False
+                self._is_idle = False
         finally:
-            self._task, self._is_resting, self.silent_since = None, True, math.inf
+            self._task, self._is_idle, self.silent_since = None, True, math.inf
             if self.is_closed:
-                self._give_up()
+                self._abandon_pending()
 
     def _pause_s(self) -> float:
         """Return the pause before the next round.
@@ -192,15 +192,15 @@ class Sender:
         the store's write rate.
         """
         if not (min_pause_s := self._backend.traits.write_pause_s) or (view := self._backend.view()) is None:
-            return PAUSE_S
+            return SEND_INTERVAL_S
         (sampled_at, sampled_version), self._seen = self._seen, (now_s(), view.version)
         writes_a_second = (self._seen[1] - sampled_version) / max(self._seen[0] - sampled_at, min_pause_s)
-        return min_pause_s * min(max(1, writes_a_second / BUSY_WRITES), MAX_STRETCH)
+        return min_pause_s * min(max(1, writes_a_second / BUSY_WRITES_PER_S), MAX_STRETCH)
 
     async def _flush(self) -> None:
         flushes, self._flushes = self._flushes, []
         is_sent, windows = True, iter(self.unsent.copy())
-        while is_sent and (chunk := list(itertools.islice(windows, BATCH))):
+        while is_sent and (chunk := list(itertools.islice(windows, MAX_BATCH_WINDOWS))):
             is_sent = await self._round({window: [] for window in chunk})
         for flushed in flushes:
             if not flushed.done():
@@ -210,16 +210,16 @@ class Sender:
         batch: Batch = {}
         careful: set[Window] = set()
         now = now_s()
-        while self._questions and len(batch) < BATCH // 2 and len(careful) < MAX_CAREFUL:
+        while self._questions and len(batch) < MAX_BATCH_WINDOWS // 2 and len(careful) < MAX_COMPARE_AND_SETS:
             question = self._questions.popleft()
             if self.is_closed:
                 question.answer(Closed("the store is closed"))
             elif question.is_open:
                 batch.setdefault(question.window, []).append(question)
-                if counters.needs_care(question, now):
+                if counters.needs_compare_and_set(question, now):
                     careful.add(question.window)
-        while self._pressing and len(batch) < BATCH:
-            batch.setdefault(self._pressing.pop(), [])
+        while self._urgent_windows and len(batch) < MAX_BATCH_WINDOWS:
+            batch.setdefault(self._urgent_windows.pop(), [])
         return batch
 
     async def _round(self, batch: Batch) -> bool:
@@ -230,9 +230,9 @@ class Sender:
         self.silent_since = min(self.silent_since, now_s())
         try:
             if len(jobs) == 1:
-                is_answered = await self._perform(*jobs[0])
+                is_answered = await self._run_steps(*jobs[0])
             else:
-                is_answered = all(await asyncio.gather(*itertools.starmap(self._perform, jobs)))
+                is_answered = all(await asyncio.gather(*itertools.starmap(self._run_steps, jobs)))
         finally:
             self._questions.extendleft(
                 [question for questions in batch.values() for question in reversed(questions) if question.is_open]
@@ -259,37 +259,37 @@ class Sender:
             elif not questions:
                 if window.unconfirmed():
                     together[window] = questions
-            elif any(counters.needs_care(question, now) for question in questions):
-                jobs.append(({window: questions}, counters.count_carefully(window, questions, grant)))
-            elif not window.unconfirmed() and all(question.may_look for question in questions):
+            elif any(counters.needs_compare_and_set(question, now) for question in questions):
+                jobs.append(({window: questions}, counters.count_by_compare_and_set(window, questions, grant)))
+            elif not window.unconfirmed() and all(question.is_read_enough for question in questions):
                 looks[window] = questions
-            elif window.unconfirmed() or counters.fitting(window, questions, now):
+            elif window.unconfirmed() or counters.questions_within_limit(window, questions, now):
                 together[window] = questions
             elif window.is_end_known:
                 looks[window] = questions
             else:
-                jobs.append(({window: questions}, counters.count_carefully(window, questions, grant)))
+                jobs.append(({window: questions}, counters.count_by_compare_and_set(window, questions, grant)))
         if together:
-            jobs.append((together, counters.count_together(together, grant)))
+            jobs.append((together, counters.count_batch(together, grant)))
         if looks:
-            jobs.append((looks, counters.look(looks, grant)))
+            jobs.append((looks, counters.refresh_windows(looks, grant)))
         return jobs
 
-    async def _perform(self, batch: Batch, steps: Steps[None]) -> bool:
+    async def _run_steps(self, batch: Batch, steps: Steps[None]) -> bool:
         try:
-            await counters.perform_async(self._backend, self._noting_answers(steps), None)
+            await counters.run_steps_async(self._backend, self._track_replies(steps), None)
         except Exception as error:  # noqa: BLE001 - passed on to the callers
             return self._fail(batch, error)
         now = now_s()
         for window, questions in batch.items():
             for question in questions:
-                if not question.cost or question.may_look:
+                if not question.cost or question.is_read_enough:
                     question.answer(None)
                 elif question.is_open and window.is_end_known and window.used(now) + question.cost > question.limit:
                     question.answer(window.refusal(question.limit, question.cost, now))
         return True
 
-    def _noting_answers(self, steps: Steps[None]) -> Steps[None]:
+    def _track_replies(self, steps: Steps[None]) -> Steps[None]:
         reply = None
         while True:
             try:
@@ -298,9 +298,9 @@ class Sender:
                 return
             asked_at = now_s()
             reply = yield step
-            self.silent_since = self.heard_at = now_s()
+            self.silent_since = self.last_reply_at = now_s()
             if isinstance(step, bytes):
-                self.round_trips_s = (self.heard_at - asked_at, *self.round_trips_s[: ROUND_TRIPS - 1])
+                self.round_trips_s = (self.last_reply_at - asked_at, *self.round_trips_s[: ROUND_TRIP_SAMPLES - 1])
 
     def _fail(self, batch: Batch, error: Exception) -> bool:
         """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.
@@ -309,49 +309,49 @@ class Sender:
         True if the failure was caused by a non-integer counter, which means that the group did respond.
         """
         questions = [question for asked in batch.values() for question in asked]
-        if isinstance(error, InvalidArgument) and error.details.get("reason") in DAMAGED:
+        if isinstance(error, InvalidArgument) and error.details.get("reason") in BAD_COUNTER_REASONS:
             for question in questions:
                 question.answer(error)
             return True
         if not self.is_closed and not isinstance(error, Closed):
-            self._report(f"cannot update the rate-limit counters: {error}")
+            self._report_problem(f"cannot update the rate-limit counters: {error}")
         self.silent_since = -math.inf
         # Report a timeout only to callers that have no deadline. The others keep waiting.
         if isinstance(error, Timeout | OutcomeUnknown):
             questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]
-            error = Timeout(f"{NO_ANSWER}: {error}")
+            error = Timeout(f"{NO_ANSWER_ERROR}: {error}")
         for question in questions:
             question.answer(error)
         self.unsent.update([window for window in batch if window.unconfirmed()])
-        self._pressing.update(batch)
+        self._urgent_windows.update(batch)
         if isinstance(error, Closed):
-            self._give_up()
+            self._abandon_pending()
         return False
 
-    def _report(self, message: str) -> None:
+    def _report_problem(self, message: str) -> None:
         problems.report(self._backend, "limits_uncounted", b"", message, lasting=False)
         if not self._has_warned:
             self._has_warned = True
             problems.log(logger, logging.WARNING, "%s", message)
 
-    def _give_up(self) -> None:
+    def _abandon_pending(self) -> None:
         self.unsent.clear()
-        self._pressing.clear()
+        self._urgent_windows.clear()
         while self._questions:
             self._questions.popleft().answer(Closed("the store is closed"))
 
-    def _forget_some(self) -> bool:
+    def _drop_expired_windows(self) -> bool:
         """Drop expired windows, in batches so that other tasks do not stall. Returns whether more may remain."""
-        for _ in range(min(len(self._begun), 2 * BATCH)):
-            window = self._begun.popleft()
-            heapq.heappush(self._ends, (window.end, id(window), window))
+        for _ in range(min(len(self._new_windows), 2 * MAX_BATCH_WINDOWS)):
+            window = self._new_windows.popleft()
+            heapq.heappush(self._expiry_heap, (window.end, id(window), window))
         now = now_s()
-        for _ in range(2 * BATCH):
-            if not self._ends or self._ends[0][0] > now:
-                return len(self._begun) > BATCH
-            window = heapq.heappop(self._ends)[2]
+        for _ in range(2 * MAX_BATCH_WINDOWS):
+            if not self._expiry_heap or self._expiry_heap[0][0] > now:
+                return len(self._new_windows) > MAX_BATCH_WINDOWS
+            window = heapq.heappop(self._expiry_heap)[2]
             if window.end > now:
-                heapq.heappush(self._ends, (window.end, id(window), window))
+                heapq.heappush(self._expiry_heap, (window.end, id(window), window))
             else:
                 self.forget(window)
         return True

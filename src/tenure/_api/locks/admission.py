@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 from tenure._api.codec import locks
 from tenure._api.holders import held_from, holders_command
 from tenure._api.locks import acquisitions
-from tenure._api.locks.acquisitions import Acquisition, Terms
-from tenure._api.locks.faces import give_back, give_back_async
+from tenure._api.locks.acquisitions import Acquisition, LockOptions
+from tenure._api.locks.faces import release_acquisition, release_acquisition_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
 from tenure._process.clock import now_s
@@ -52,12 +52,12 @@ class Listing(NamedTuple):
     has_waiters: bool
 
 
-def listing_command(queue: Terms) -> list[bytes]:
+def listing_command(queue: LockOptions) -> list[bytes]:
     """Build the query that lists a semaphore's permits and its queue lock."""
     return holders_command(queue.name, queue.family + b"\1")
 
 
-def listing_from(queue: Terms, reply: list[Any]) -> Listing:
+def listing_from(queue: LockOptions, reply: list[Any]) -> Listing:
     """Decode the reply to `listing_command`.
 
     The reply can include other semaphores whose names start with this name and a zero byte. Those are filtered out.
@@ -67,7 +67,7 @@ def listing_from(queue: Terms, reply: list[Any]) -> Listing:
     return Listing(permits, len(permits) < len(own))
 
 
-def size_of(permit: Held) -> float:
+def parse_semaphore_size(permit: Held) -> float:
     size = permit.name.rpartition(b"\0")[2].partition(b":")[0]
     return int(size) if size.isdigit() else math.inf
 
@@ -80,7 +80,7 @@ def count_ahead(permits: list[Held], token: int, size: int) -> int:
     such a caller, all other permits count.
     """
     later = [permit for permit in permits if permit.token > token]
-    return len(permits) - 1 - (len(later) if all(size_of(permit) <= size for permit in later) else 0)
+    return len(permits) - 1 - (len(later) if all(parse_semaphore_size(permit) <= size for permit in later) else 0)
 
 
 class Attempt:
@@ -126,7 +126,7 @@ class Attempt:
     def _fail(self, error: BaseException) -> None:
         for permit in self.permits.values():
             discard(permit)
-        if isinstance(error, LockHeld) and any(permit.is_unwanted for permit in self.permits.values()):
+        if isinstance(error, LockHeld) and any(permit.is_store_closing for permit in self.permits.values()):
             raise renewals().refusal() from None
 
     def look(self) -> Steps[Listing]:
@@ -144,12 +144,12 @@ class Attempt:
         """Take a permit for each waiter, list all permits, then release any of ours that do not fit the semaphore."""
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
-        yield together([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
+        yield combine_calls([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
         # After a slow acquisition, a server on the older version `01a181e4` may omit a permit from the listing.
-        was_quick = now_s() < began + self._terms.certain_s
+        was_quick = now_s() < began + self._terms.safe_ttl_s
         for permit in permits:
             renewals().keep(permit)
-        listing = yield from self._look_promptly()
+        listing = yield from self._list_until_fresh()
         listed = {permit.token for permit in listing.permits}
         confirmed = [
             permit
@@ -160,21 +160,21 @@ class Attempt:
         ]
         if confirmed and self._backend.traits.may_lose_renewals:
             confirmed = yield from self._take_again(confirmed)
-        if any(permit.is_unwanted for permit in permits):
+        if any(permit.is_store_closing for permit in permits):
             raise renewals().refusal()
         admitted = {permit for permit in confirmed if not permit.is_lost()}
         if surplus := [permit for permit in permits if permit not in admitted]:
             for permit in surplus:
                 permit.until = 0.0
                 permit.block.entries.clear()
-            yield together([(give_back, give_back_async, (permit,)) for permit in surplus])
+            yield combine_calls([(release_acquisition, release_acquisition_async, (permit,)) for permit in surplus])
             self.permits = {waiter: permit for waiter, permit in self.permits.items() if permit in admitted}
         return listing
 
     def _new_permit(self, waiter: Waiter) -> Acquisition:
         shared = waiter.terms
         name = b"%b%d:%016x" % (shared.name, self._size, secrets.randbits(64))
-        terms = Terms(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
+        terms = LockOptions(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
         self.permits[waiter] = permit = Acquisition(terms, waiter.block.copy_for(waiter.entry))
         permit.on_forgotten = self._on_release
         renewals().add(permit)
@@ -189,12 +189,12 @@ class Attempt:
         """
         backend, left_s = self._backend, max(0.0, self._deadline - now_s())
         requests = (permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for permit in permits)
-        answers = yield together(
+        answers = yield combine_calls(
             [(backend.send, backend.send_async, (request, left_s + acquisitions.GRACE_S)) for request in requests]
         )
         return [permit for permit, answer in zip(permits, answers, strict=True) if locks.decode(answer) == permit.token]
 
-    def _look_promptly(self) -> Steps[Listing]:
+    def _list_until_fresh(self) -> Steps[Listing]:
         """List the permits, retrying until an answer arrives fast enough to trust. Raises `Timeout` if none does.
 
         The older version `01a181e4` uses the server's clock to decide which permits have expired. If the server stalls
@@ -202,7 +202,7 @@ class Attempt:
         permit slightly before it expires. A listing that finishes within that safety margin cannot miss an active
         holder with the same TTL.
         """
-        margin_s = self._terms.ttl_ms / 1000 - self._terms.certain_s
+        margin_s = self._terms.ttl_ms / 1000 - self._terms.safe_ttl_s
         ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S
         while (asked := now_s()) < ends_at:
             listing = yield from self.look()
@@ -211,7 +211,7 @@ class Attempt:
         raise Timeout(f"the group is responding too slowly for the `ttl` of {self._terms}: retry, or increase `ttl`")
 
 
-def together(steps: list[Step]) -> Step:
+def combine_calls(steps: list[Step]) -> Step:
     """Combine calls into one step, which returns the list of their results. With asyncio they run concurrently."""
     return call_each, call_each_async, (steps,)
 

@@ -1,4 +1,4 @@
-"""`Entering`: the part of acquiring a semaphore permit that runs in the caller's own thread or task.
+"""`PermitAcquirer`: the part of acquiring a semaphore permit that runs in the caller's own thread or task.
 
 The first few concurrent callers in a process each try once to take a permit directly, so an uncontended semaphore needs
 no thread switch. Other callers, and those whose attempt fails, join the process's *waitlist*; see `waitlists`.
@@ -12,54 +12,54 @@ from typing import TYPE_CHECKING
 from tenure._api.locks.admission import Attempt
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import Waiter, discard
-from tenure._api.locks.waitlists import waitlist_of
-from tenure._api.locks.waits import Wait
+from tenure._api.locks.waitlists import get_waitlist
+from tenure._api.locks.waits import WaitRecorder
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, LockHeld
 
 if TYPE_CHECKING:
-    from tenure._api.locks.acquisitions import Acquisition, Terms
+    from tenure._api.locks.acquisitions import Acquisition, LockOptions
     from tenure._api.locks.blocks import Entry
 
-__all__ = ["Entering"]
+__all__ = ["PermitAcquirer"]
 
-MAX_TRYING = 8  # limits concurrent direct attempts, since each one lists the others' permits
-BLOCKS_ITS_HOLDERS = (
+MAX_DIRECT_ATTEMPTS = 8  # limits concurrent direct attempts, since each one lists the others' permits
+DEADLOCK_ERROR = (
     "waiting for this semaphore would block the event loop on which other tasks are holding or awaiting its permits: "
     "use `async with aio.semaphore(...)`"
 )
 
 
-class Entering:
+class PermitAcquirer:
     """Acquires a permit for one caller. Each instance serves a single call to `run` or `run_async`.
 
     `terms` holds the name of the semaphore's queue lock and the TTL of the permit.
     """
 
-    def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float) -> None:
+    def __init__(self, terms: LockOptions, size: int, entry: Entry, deadline: float) -> None:
         self._terms, self._size, self._entry, self._deadline = terms, size, entry, deadline
         self._begin(restarts=0)
 
     def _begin(self, restarts: int) -> None:
-        self._waitlist = waitlist_of(self._terms)
+        self._waitlist = get_waitlist(self._terms)
         self._waiter = Waiter(self._terms, self._size, self._entry, self._deadline, restarts)
-        self._attempt = Attempt([self._waiter], self._waitlist.note_release)
+        self._attempt = Attempt([self._waiter], self._waitlist.notify_release)
 
     def run(self) -> Acquisition:
         """Wait for a permit and return its acquisition. Raises `LockHeld` at the deadline."""
         try:
-            with Wait(self._terms):
+            with WaitRecorder(self._terms):
                 self._terms.backend.attach()
                 permit = None
-                if self._may_try() or self._stops_tasks():
+                if self._may_try_directly() or self._would_stall_tasks():
                     self._attempt.run(self._attempt.take_if_vacant())
-                    if (permit := self._own_permit()) is None and self._stops_tasks():
-                        raise (InvalidArgument if self._deadline == math.inf else LockHeld)(BLOCKS_ITS_HOLDERS)
+                    if (permit := self._direct_permit()) is None and self._would_stall_tasks():
+                        raise (InvalidArgument if self._deadline == math.inf else LockHeld)(DEADLOCK_ERROR)
                 while permit is None:
                     self._waitlist.join(self._waiter)
                     background().wait_for(self._waiter.notifier, self._waiter.is_answered)
-                    permit = self._collect()
+                    permit = self._collect_permit()
                 return self._succeed(permit)
         except BaseException:
             self._fail()
@@ -68,29 +68,29 @@ class Entering:
     async def run_async(self) -> Acquisition:
         """The asyncio version of `run`."""
         try:
-            with Wait(self._terms):
+            with WaitRecorder(self._terms):
                 self._terms.backend.attach()
                 permit = None
-                if self._may_try():
+                if self._may_try_directly():
                     await self._attempt.run_async(self._attempt.take_if_vacant())
-                    permit = self._own_permit()
+                    permit = self._direct_permit()
                 while permit is None:
                     self._waitlist.join(self._waiter)
                     await background().wait_for_async(self._waiter.notifier, self._waiter.is_answered)
-                    permit = self._collect()
+                    permit = self._collect_permit()
                 return self._succeed(permit)
         except BaseException:
             self._fail()
             raise
 
-    def _may_try(self) -> bool:
+    def _may_try_directly(self) -> bool:
         waitlist = self._waitlist
-        if waitlist.waiting or len(waitlist.trying) >= min(self._size, MAX_TRYING):
+        if waitlist.waiting or len(waitlist.trying) >= min(self._size, MAX_DIRECT_ATTEMPTS):
             return False
         waitlist.trying[self._waiter] = None
         return True
 
-    def _stops_tasks(self) -> bool:
+    def _would_stall_tasks(self) -> bool:
         """Whether blocking this thread would stall asyncio tasks that hold all permits or are ahead in the queue."""
         caller, terms = self._waiter.block.caller, self._terms
         permits = [
@@ -99,19 +99,19 @@ class Entering:
             if other.block.caller.thread == caller.thread and other.terms.backend is terms.backend
             if other.terms.family == terms.family and other.terms.name != terms.name and not other.is_over()
         ]
-        stopped = sum(not caller.is_like(block.caller) and block.needs_thread_of(caller) for block in permits)
+        stopped = sum(not caller.is_same_caller(block.caller) and block.needs_thread_of(caller) for block in permits)
         return stopped >= self._size or any(
             waiter.block.needs_thread_of(caller) for waiter in dict(self._waitlist.waiting_tasks)
         )
 
-    def _own_permit(self) -> Acquisition | None:
+    def _direct_permit(self) -> Acquisition | None:
         """Return the permit from the direct attempt, if any. Raises `LockHeld` if there is none and time is up."""
         permit = self._attempt.permits.get(self._waiter)
         if permit is None and now_s() >= self._deadline:
             raise self._terms.held()
         return permit
 
-    def _collect(self) -> Acquisition | None:
+    def _collect_permit(self) -> Acquisition | None:
         """Return the permit that the waitlist took for this caller, or raise the error from that attempt.
 
         Returns None if the caller took too long to collect the permit and must start over.
@@ -124,7 +124,7 @@ class Entering:
                 raise refusal if isinstance(outcome, Closed) and isinstance(refusal, SystemExit) else outcome
             finally:
                 del outcome, refusal
-        if outcome is not None and outcome.is_unwanted:
+        if outcome is not None and outcome.is_store_closing:
             raise renewals().refusal()
         if outcome is not None and not outcome.is_lost():
             return outcome

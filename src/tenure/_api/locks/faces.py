@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 from tenure._api import problems, spans
 from tenure._api.backend import backend_of
 from tenure._api.codec import locks
-from tenure._api.holders import holders_command, owner_from
-from tenure._api.locks.acquisitions import Acquisition, AsyncLoss, Loss, Terms, logger
-from tenure._api.locks.blocks import Block, Caller, Entry, ExitOfBlock
+from tenure._api.holders import decode_owner, holders_command
+from tenure._api.locks.acquisitions import Acquisition, AsyncLoss, LockOptions, Loss, logger
+from tenure._api.locks.blocks import Block, Caller, Entry, ExitDescriptor
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.revocation import revoke, revoke_async
-from tenure._api.locks.waits import Wait
+from tenure._api.locks.waits import WaitRecorder
 from tenure._docstrings import complete_docstrings
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -37,18 +37,18 @@ if TYPE_CHECKING:
     from tenure._api.holders import LockOwner
     from tenure.config import Duration
 
-__all__ = ["AsyncLock", "Lock", "check_decorated", "give_back", "give_back_async"]
+__all__ = ["AsyncLock", "Lock", "check_decorated", "release_acquisition", "release_acquisition_async"]
 
 L = TypeVar("L", Loss, AsyncLoss)
 P = ParamSpec("P")
 R = TypeVar("R")
 
-ACQUIRED_INSIDE = (
+NESTED_ACQUIRE_WARNING = (
     "stays held after its `with` block, because `acquire` was called inside the block: add a matching `release`"
 )
-BLOCKS_ITS_HOLDER = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
+DEADLOCK_ERROR = "waiting for this lock would block the thread that its holder needs: use `async with aio.lock(...)`"
 LEAVING_S = 3.0  # how long a caller waits for a release before leaving it to the background thread
-NOT_HELD = "this lock object is not held: call `release` once for each `acquire`"
+NOT_HELD_ERROR = "this lock object is not held: call `release` once for each `acquire`"
 
 
 class LockObject(Generic[L]):
@@ -60,7 +60,7 @@ class LockObject(Generic[L]):
     lock so that other clients can proceed, and tries again when that block ends.
     """
 
-    _new_loss: Callable[[Terms, Acquisition | None], L]
+    _new_loss: Callable[[LockOptions, Acquisition | None], L]
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class LockObject(Generic[L]):
         *,
         release_on_death: bool = False,
     ) -> None:
-        self._terms = Terms(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
+        self._terms = LockOptions(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
         self._link: dict[None, Acquisition] = {}  # points into the list of acquisitions, but may lag behind its end
         self._expected: dict[int, Entry] = {}  # pending `with` entries, keyed by the id of their frame
@@ -84,20 +84,20 @@ class LockObject(Generic[L]):
         It is higher than any earlier holder's token. Include it in requests to other systems, so that they can reject
         late requests from a holder that has lost the lock.
         """
-        return 0 if (acquisition := self._latest()) is None else acquisition.token
+        return 0 if (acquisition := self._latest_acquisition()) is None else acquisition.token
 
     @property
     def holder(self) -> str:
         """The random id under which the admin page lists this object's latest acquisition."""
-        return f"{0 if (acquisition := self._latest()) is None else acquisition.holder:016x}"
+        return f"{0 if (acquisition := self._latest_acquisition()) is None else acquisition.holder:016x}"
 
-    def _loss(self) -> L:
-        acquisition = self._latest()
+    def _loss_event(self) -> L:
+        acquisition = self._latest_acquisition()
         return self._losses.get(acquisition) or self._losses.setdefault(
             acquisition, self._new_loss(self._terms, acquisition)
         )
 
-    def _latest(self) -> Acquisition | None:
+    def _latest_acquisition(self) -> Acquisition | None:
         acquisition = self._link.get(None)
         while acquisition is not None and acquisition.successor:
             acquisition = acquisition.successor[None]
@@ -109,10 +109,10 @@ class LockObject(Generic[L]):
     # -------------------------------------------------------------------------------------------------------- entering
 
     def _expect(self, frame: int, entry: Entry, leave: object) -> None:
-        entry.exit = weakref.ref(leave, renewals().look_soon)
+        entry.exit = weakref.ref(leave, renewals().request_scan)
         self._expected[frame] = entry
 
-    def _entry_of(self, frame: object) -> Entry:
+    def _take_expected_entry(self, frame: object) -> Entry:
         entry = self._expected.pop(id(frame), None)
         return entry if entry is not None and entry.is_open() else Entry()
 
@@ -123,22 +123,22 @@ class LockObject(Generic[L]):
         """Return a new acquisition for `entry`, or None if the caller is re-entering a lock that it already holds."""
         terms = self._terms
         terms.backend.attach()
-        latest = self._latest()
+        latest = self._latest_acquisition()
         if latest is not None and not latest.is_over():
             caller = Caller()
-            is_inside = latest.block.has_inside(caller)
+            is_inside = latest.block.encloses_caller(caller)
             if is_inside and reenters:
                 latest.block.add(entry)
                 return None
-            self._check_wait(latest, caller, deadline, is_inside=is_inside, blocks=blocks)
+            self._check_deadlock(latest, caller, deadline, is_inside=is_inside, blocks=blocks)
             if deadline <= now_s():
                 raise terms.held()
         elif (other := renewals().holding.get((terms.backend, terms.name))) is not None and not other.is_over():
             caller = Caller()
-            self._check_wait(other, caller, deadline, is_inside=other.block.has_inside(caller), blocks=blocks)
+            self._check_deadlock(other, caller, deadline, is_inside=other.block.encloses_caller(caller), blocks=blocks)
         return Acquisition(terms, Block(entry, reenters=reenters))
 
-    def _check_wait(
+    def _check_deadlock(
         self, holder: Acquisition, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool
     ) -> None:
         """Guard against a deadlock with `holder`, the acquisition in this process that holds the lock.
@@ -146,7 +146,7 @@ class LockObject(Generic[L]):
         Warn if the caller is about to wait for itself. Raise if waiting would block the holder's event loop thread.
         """
         terms, block = self._terms, holder.block
-        if is_inside or (block.was_acquired() and caller.is_like(block.caller)):
+        if is_inside or (block.is_non_reentrant() and caller.is_same_caller(block.caller)):
             if not holder.was_warned:
                 holder.was_warned = True
                 message = (
@@ -156,9 +156,9 @@ class LockObject(Generic[L]):
                 logger.warning("%s", message)
                 problems.report(terms.backend, "lock_waits_for_itself", terms.name, message, lasting=False)
         elif blocks and block.needs_thread_of(caller):
-            raise InvalidArgument(BLOCKS_ITS_HOLDER) if deadline == math.inf else LockHeld(BLOCKS_ITS_HOLDER)
+            raise InvalidArgument(DEADLOCK_ERROR) if deadline == math.inf else LockHeld(DEADLOCK_ERROR)
 
-    def _keep(self, acquisition: Acquisition) -> bool:
+    def _start_holding(self, acquisition: Acquisition) -> bool:
         """Start renewing a newly granted lock, and let its block run.
 
         Returns False if the previous block is still running, in which case the caller must release the lock.
@@ -172,7 +172,7 @@ class LockObject(Generic[L]):
 
     def _admit(self, acquisition: Acquisition) -> bool:
         """Make a granted acquisition current and return True, unless the previous block is still running."""
-        last = self._latest()
+        last = self._latest_acquisition()
         link = self._link if last is None else last.successor
         if (last is not None and not last.is_over()) or link.setdefault(None, acquisition) is not acquisition:
             return last is acquisition
@@ -185,19 +185,19 @@ class LockObject(Generic[L]):
         return True
 
     def _is_vacant(self) -> bool:
-        return (last := self._latest()) is None or last.is_over()
+        return (last := self._latest_acquisition()) is None or last.is_over()
 
     def _fail(self, acquisition: Acquisition, entry: Entry, error: BaseException) -> None:
         renewals().abandon(acquisition)
         entry.exit = None
-        if acquisition.is_unwanted and isinstance(error, LockHeld):  # closing the store cancelled the wait
+        if acquisition.is_store_closing and isinstance(error, LockHeld):  # closing the store cancelled the wait
             raise renewals().refusal() from None
 
     # --------------------------------------------------------------------------------------------------------- leaving
 
-    def _ended_acquisition(self, entry: Entry | None) -> Acquisition | None:
+    def _end_entry(self, entry: Entry | None) -> Acquisition | None:
         """End an entry. If no entries remain, returns the acquisition, which the caller must then release."""
-        acquisition = self._latest()
+        acquisition = self._latest_acquisition()
         if acquisition is None or not acquisition.here[0]:  # after a fork, the lock still belongs to the parent
             return None
         if entry is not None and entry.block is None:  # a subclass has called `__enter__`
@@ -205,14 +205,14 @@ class LockObject(Generic[L]):
         if is_last := acquisition.block.remove(entry):
             acquisition.end()
         elif entry is not None and acquisition.block.continues(entry.block):
-            logger.warning("%s %s", self._terms, ACQUIRED_INSIDE)
+            logger.warning("%s %s", self._terms, NESTED_ACQUIRE_WARNING)
         if entry is not None:
             entry.exit = None  # drop the weak reference, whose callback would wake the background thread
         return acquisition if is_last else None
 
     def _check_held(self) -> None:
-        if (acquisition := self._latest()) is None or not acquisition.block.is_open():
-            raise InvalidArgument(NOT_HELD)
+        if (acquisition := self._latest_acquisition()) is None or not acquisition.block.is_open():
+            raise InvalidArgument(NOT_HELD_ERROR)
 
 
 class Lock(LockObject[Loss]):
@@ -227,7 +227,7 @@ class Lock(LockObject[Loss]):
     @property
     def lost(self) -> threading.Event:
         """A `threading.Event` that is set when the lock may be lost, for example because renewals have failed."""
-        return self._loss()
+        return self._loss_event()
 
     def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:
         """Return the lock's current `LockOwner`, which can be any process, or None if the lock is free.
@@ -240,7 +240,7 @@ class Lock(LockObject[Loss]):
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return owner_from(spans.query(self._terms.backend, self._owner_query(), limit_s))
+        return decode_owner(spans.query(self._terms.backend, self._owner_query(), limit_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
         """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
@@ -308,14 +308,14 @@ class Lock(LockObject[Loss]):
         return locked
 
     def __enter__(self) -> Self:
-        self._enter(self._entry_of(sys._getframe().f_back), now_s() + self._timeout_s, reenters=True)
+        self._enter(self._take_expected_entry(sys._getframe().f_back), now_s() + self._timeout_s, reenters=True)
         return self
 
     def __exit__(self, *exc_info: Any) -> None:
         self._leave(None)
 
     if not TYPE_CHECKING:
-        __exit__ = ExitOfBlock(__exit__)
+        __exit__ = ExitDescriptor(__exit__)
 
     def _enter(self, entry: Entry, deadline: float, *, reenters: bool) -> None:
         if (acquisition := self._new_acquisition(entry, deadline, reenters=reenters, blocks=True)) is None:
@@ -323,10 +323,10 @@ class Lock(LockObject[Loss]):
         try:
             keeper = renewals()
             keeper.add(acquisition)
-            with Wait(self._terms):
+            with WaitRecorder(self._terms):
                 acquisition.take(deadline)
-                while not self._keep(acquisition):
-                    give_back(acquisition)
+                while not self._start_holding(acquisition):
+                    release_acquisition(acquisition)
                     if not self._terms.notifier.wait_for(self._is_vacant, deadline - now_s()):
                         raise self._terms.held()
                     keeper.add(acquisition := Acquisition(self._terms, Block(entry, reenters=reenters)))
@@ -337,9 +337,9 @@ class Lock(LockObject[Loss]):
 
     def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
         try:
-            give_back(self._ended_acquisition(entry))
+            release_acquisition(self._end_entry(entry))
         except BaseException:
-            renewals().look_soon()
+            renewals().request_scan()
             raise
 
 
@@ -355,7 +355,7 @@ class AsyncLock(LockObject[AsyncLoss]):
     @property
     def lost(self) -> asyncio.Event:
         """An `asyncio.Event` that is set when the lock may be lost, for example because renewals have failed."""
-        return self._loss()
+        return self._loss_event()
 
     async def owner(self, *, timeout: Duration | None = None) -> LockOwner | None:  # noqa: ASYNC109
         """Return the lock's current `LockOwner`, which can be any process, or None if the lock is free.
@@ -363,7 +363,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         See `Lock.owner`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return owner_from(await spans.query_async(self._terms.backend, self._owner_query(), limit_s))
+        return decode_owner(await spans.query_async(self._terms.backend, self._owner_query(), limit_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
@@ -395,14 +395,14 @@ class AsyncLock(LockObject[AsyncLoss]):
         return locked
 
     async def __aenter__(self) -> Self:
-        await self._enter(self._entry_of(sys._getframe().f_back), now_s() + self._timeout_s, reenters=True)
+        await self._enter(self._take_expected_entry(sys._getframe().f_back), now_s() + self._timeout_s, reenters=True)
         return self
 
     async def __aexit__(self, *exc_info: Any) -> None:
         await self._leave(None, *exc_info)
 
     if not TYPE_CHECKING:
-        __aexit__ = ExitOfBlock(__aexit__)
+        __aexit__ = ExitDescriptor(__aexit__)
 
     async def _enter(self, entry: Entry, deadline: float, *, reenters: bool) -> None:
         if (acquisition := self._new_acquisition(entry, deadline, reenters=reenters, blocks=False)) is None:
@@ -410,10 +410,10 @@ class AsyncLock(LockObject[AsyncLoss]):
         try:
             keeper = renewals()
             keeper.add(acquisition)
-            with Wait(self._terms):
+            with WaitRecorder(self._terms):
                 await acquisition.take_async(deadline)
-                while not self._keep(acquisition):
-                    await give_back_async(acquisition)
+                while not self._start_holding(acquisition):
+                    await release_acquisition_async(acquisition)
                     if not await self._terms.notifier.wait_for_async(self._is_vacant, deadline - now_s()):
                         raise self._terms.held()
                     keeper.add(acquisition := Acquisition(self._terms, Block(entry, reenters=reenters)))
@@ -430,54 +430,60 @@ class AsyncLock(LockObject[AsyncLoss]):
         """
         keeper = renewals()
         try:
-            acquisition = self._ended_acquisition(entry)
+            acquisition = self._end_entry(entry)
             if acquisition is not None and (kind is GeneratorExit or not acquisition.may_be_held):
-                keeper.look_soon()  # a coroutine that is being garbage-collected cannot await
+                keeper.request_scan()  # a coroutine that is being garbage-collected cannot await
                 acquisition = None
-            return give_back_async(acquisition)
+            return release_acquisition_async(acquisition)
         except BaseException:
-            keeper.look_soon()
+            keeper.request_scan()
             raise
 
 
 complete_docstrings(AsyncLock, Lock)
 
 
-def give_back(acquisition: Acquisition | None) -> None:
+def release_acquisition(acquisition: Acquisition | None) -> None:
     """Release an acquisition whose block has ended. If the release fails, the background thread retries it."""
     if acquisition is None:
         return
     keeper = renewals()
     if not acquisition.may_be_held or not may_wait():
-        keeper.look_soon()
+        keeper.request_scan()
         return
     try:
-        spans.send(acquisition.terms.backend, acquisition.request(locks.GIVE_BACK), min(acquisition.leave_s, LEAVING_S))
-        keeper.forget(acquisition)
-    except TenureError:
-        keeper.release_later(acquisition)
-    except BaseException:
-        keeper.look_soon()
-        raise
-
-
-async def give_back_async(acquisition: Acquisition | None) -> None:
-    """The asyncio version of `give_back`."""
-    if acquisition is None:
-        return
-    keeper = renewals()
-    if not acquisition.may_be_held:
-        keeper.look_soon()
-        return
-    try:
-        await spans.send_async(
-            acquisition.terms.backend, acquisition.request(locks.GIVE_BACK), min(acquisition.leave_s, LEAVING_S)
+        spans.send(
+            acquisition.terms.backend,
+            acquisition.request(locks.GIVE_BACK),
+            min(acquisition.release_timeout_s, LEAVING_S),
         )
         keeper.forget(acquisition)
     except TenureError:
         keeper.release_later(acquisition)
     except BaseException:
-        keeper.look_soon()
+        keeper.request_scan()
+        raise
+
+
+async def release_acquisition_async(acquisition: Acquisition | None) -> None:
+    """The asyncio version of `release_acquisition`."""
+    if acquisition is None:
+        return
+    keeper = renewals()
+    if not acquisition.may_be_held:
+        keeper.request_scan()
+        return
+    try:
+        await spans.send_async(
+            acquisition.terms.backend,
+            acquisition.request(locks.GIVE_BACK),
+            min(acquisition.release_timeout_s, LEAVING_S),
+        )
+        keeper.forget(acquisition)
+    except TenureError:
+        keeper.release_later(acquisition)
+    except BaseException:
+        keeper.request_scan()
         raise
 
 

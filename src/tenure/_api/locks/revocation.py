@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from tenure._api import spans
 from tenure._api.codec import locks
-from tenure._api.commands import deadline_of, left_of
-from tenure._api.holders import holders_command, owner_from
-from tenure._api.locks.acquisitions import DISMISSED, refuses_notes
+from tenure._api.commands import deadline_after, seconds_until
+from tenure._api.holders import decode_owner, holders_command
+from tenure._api.locks.acquisitions import DISMISSED_ANSWER, may_be_note_rejection
 from tenure.config import refuse
 from tenure.errors import InvalidArgument, Refused, TenureError
 
@@ -24,11 +24,13 @@ if TYPE_CHECKING:
 __all__ = ["MAX_TOKEN", "check_arguments", "revoke", "revoke_async"]
 
 MAX_TOKEN = (1 << 63) - 1
-TOO_EARLY = (
+FEATURE_LEVEL_TOO_LOW = (
     "the store's feature level does not support revocation yet: upgrade all members and wait for "
     "`upgrade_trial_s` to elapse. With PostgreSQL, upgrade all instances and run `tenure postgresql upgrade`"
 )
-NO_FORCE = "the leader is running a version that does not support `force`: upgrade all members, or revoke without force"
+FORCE_UNSUPPORTED = (
+    "the leader is running a version that does not support `force`: upgrade all members, or revoke without force"
+)
 
 
 def check_arguments(token: object, force: object) -> None:
@@ -46,10 +48,10 @@ def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *
     after a lost response would find the lock already free.
     """
     check_arguments(token, force)
-    deadline = deadline_of(timeout_s)
-    with explaining_refusals(force):
-        owner = owner_from(spans.query(backend, holders_command(name, name + b"\0"), timeout_s)) if force else None
-        answer = spans.send(backend, request_for(name, token, force), left_of(deadline))
+    deadline = deadline_after(timeout_s)
+    with translate_refusals(force):
+        owner = decode_owner(spans.query(backend, holders_command(name, name + b"\0"), timeout_s)) if force else None
+        answer = spans.send(backend, request_for(name, token, force), seconds_until(deadline))
     return is_revoked(answer) or (owner is not None and owner.token == token)
 
 
@@ -58,10 +60,10 @@ async def revoke_async(
 ) -> bool:
     """The asyncio version of `revoke`."""
     check_arguments(token, force)
-    deadline, command = deadline_of(timeout_s), holders_command(name, name + b"\0")
-    with explaining_refusals(force):
-        owner = owner_from(await spans.query_async(backend, command, timeout_s)) if force else None
-        answer = await spans.send_async(backend, request_for(name, token, force), left_of(deadline))
+    deadline, command = deadline_after(timeout_s), holders_command(name, name + b"\0")
+    with translate_refusals(force):
+        owner = decode_owner(await spans.query_async(backend, command, timeout_s)) if force else None
+        answer = await spans.send_async(backend, request_for(name, token, force), seconds_until(deadline))
     return is_revoked(answer) or (owner is not None and owner.token == token)
 
 
@@ -70,7 +72,7 @@ def request_for(name: bytes, token: int, force: bool) -> bytes:
 
 
 @contextmanager
-def explaining_refusals(force: bool) -> Iterator[None]:
+def translate_refusals(force: bool) -> Iterator[None]:
     """Turn an older leader's error into a `Refused` that advises an upgrade.
 
     Older versions of tenure reject a revocation as a malformed request.
@@ -78,13 +80,15 @@ def explaining_refusals(force: bool) -> Iterator[None]:
     try:
         yield
     except TenureError as error:
-        if refuses_notes(error):
+        if may_be_note_rejection(error):
             cause = "the leader does not recognize the request" if isinstance(error, InvalidArgument) else error
-            raise Refused(f"{cause}. The likely cause is that {NO_FORCE if force else TOO_EARLY}") from error
+            raise Refused(
+                f"{cause}. The likely cause is that {FORCE_UNSUPPORTED if force else FEATURE_LEVEL_TOO_LOW}"
+            ) from error
         raise
 
 
 def is_revoked(answer: bytes) -> bool:
-    if answer == DISMISSED:
-        raise Refused(f"nothing was revoked, since {TOO_EARLY}")
+    if answer == DISMISSED_ANSWER:
+        raise Refused(f"nothing was revoked, since {FEATURE_LEVEL_TOO_LOW}")
     return locks.decode(answer) != 0

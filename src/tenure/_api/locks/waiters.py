@@ -11,7 +11,7 @@ from tenure._api.locks.renewals import renewals
 from tenure._process.waiting import Notifier
 
 if TYPE_CHECKING:
-    from tenure._api.locks.acquisitions import Terms
+    from tenure._api.locks.acquisitions import LockOptions
     from tenure._api.locks.blocks import Entry
 
 __all__ = ["Waiter", "discard"]
@@ -36,7 +36,7 @@ class Waiter:
         outcome: the permit's acquisition or an error. An answer of None tells the caller to start over.
     """
 
-    def __init__(self, terms: Terms, size: int, entry: Entry, deadline: float, restarts: int) -> None:
+    def __init__(self, terms: LockOptions, size: int, entry: Entry, deadline: float, restarts: int) -> None:
         self.restarts = restarts
         self.terms, self.size, self.entry, self.deadline = terms, size, entry, deadline
         self.number = next(numbers)

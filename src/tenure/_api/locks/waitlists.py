@@ -27,10 +27,10 @@ from weakref import WeakValueDictionary
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
 from tenure._api.locks import acquisitions
-from tenure._api.locks.acquisitions import Acquisition, Terms
+from tenure._api.locks.acquisitions import Acquisition, LockOptions
 from tenure._api.locks.admission import Attempt, Listing
 from tenure._api.locks.blocks import Entry
-from tenure._api.locks.faces import give_back_async
+from tenure._api.locks.faces import release_acquisition_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
 from tenure._process.background import background
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.locks.waiters import Waiter
 
-__all__ = ["Waitlist", "waitlist_of"]
+__all__ = ["Waitlist", "get_waitlist"]
 
 QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
@@ -51,15 +51,15 @@ FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
 # larger, a party that follows another into the queue first pauses to collect more waiters. The pause is GATHER_S for
 # each party that this process has in the queue, up to MAX_GATHER_S.
 GATHER_S, MAX_GATHER_S = 0.002, 0.02
-TRYING_S = 0.25  # how long new waiters wait for earlier callers to finish their direct attempts
-MAX_DOUBLINGS = 6
-MAX_AT_ONCE = 128  # the most permits per attempt, so that the attempt finishes well before they expire
-CLOSED = "the store is closed"
+DIRECT_ATTEMPTS_WAIT_S = 0.25  # how long new waiters wait for earlier callers to finish their direct attempts
+MAX_TIMEOUT_DOUBLINGS = 6
+MAX_PERMITS_PER_ATTEMPT = 128  # the most permits per attempt, so that the attempt finishes well before they expire
+CLOSED_ERROR = "the store is closed"
 
 Outcomes: TypeAlias = "dict[Waiter, Acquisition | Exception]"
 
 
-class Party:
+class WaiterBatch:
     """Waiters that share a position in the queue, in order of arrival. `task` is set once the party is queued."""
 
     def __init__(self) -> None:
@@ -70,18 +70,18 @@ class Party:
     def first(self) -> Waiter:
         return next(iter(self.waiters))
 
-    def next_for(self, held: int) -> list[Waiter]:
+    def admissible_waiters(self, held: int) -> list[Waiter]:
         """Return the waiters at the front that can be admitted while `held` permits are taken.
 
         The result only includes consecutive waiters that specified the same semaphore size.
         """
         size = self.first.size
         alike = takewhile(lambda waiter: waiter.size == size, self.waiters)
-        return list(islice(alike, max(0, min(size - held, MAX_AT_ONCE))))
+        return list(islice(alike, max(0, min(size - held, MAX_PERMITS_PER_ATTEMPT))))
 
 
 class Waitlist:
-    """This process's waiters for one semaphore, returned by `waitlist_of`.
+    """This process's waiters for one semaphore, returned by `get_waitlist`.
 
     Callers modify the attributes below. All other state belongs to the background thread.
 
@@ -96,13 +96,13 @@ class Waitlist:
         self.waiting: dict[Waiter, None] = {}
         self.waiting_tasks: dict[Waiter, None] = {}
         self._notifier = Notifier()  # notified when a permit is released or a direct attempt ends
-        self._released: deque[int] = deque()  # the tokens of recently released permits
-        self._arrived = Party()
-        self._queued: set[Party] = set()
-        self._party_of: dict[Waiter, Party] = {}
+        self._released_tokens: deque[int] = deque()  # the tokens of recently released permits
+        self._new_waiters = WaiterBatch()
+        self._queued: set[WaiterBatch] = set()
+        self._batch_of: dict[Waiter, WaiterBatch] = {}
         self._in_queue: set[Waiter] = set()  # the waiters for which no listing or attempt is pending
         self._timers: dict[Waiter, asyncio.TimerHandle] = {}
-        self._is_receiving = False
+        self._is_queueing_waiters = False
         self._gathers_until = self._answered_at = 0.0
 
     # ------------------------------------------------------------------------------------------ called from any thread
@@ -112,13 +112,13 @@ class Waitlist:
         self.waiting[waiter] = None
         if waiter.block.caller.task is not None:
             self.waiting_tasks[waiter] = None
-        background().post(self._arrive, waiter)
+        background().post(self._add_waiter, waiter)
 
     def forget(self, waiter: Waiter) -> None:
         """Stop tracking a caller that is about to return."""
         self.waiting.pop(waiter, None)
         self.waiting_tasks.pop(waiter, None)
-        self._end_trying(waiter)
+        self._end_direct_attempt(waiter)
 
     def withdraw(self, waiter: Waiter) -> None:
         """Take an interrupted caller off the waitlist."""
@@ -127,73 +127,73 @@ class Waitlist:
             background().post(self._dismiss, waiter)
         self.forget(waiter)
 
-    def note_release(self, permit: Acquisition) -> None:
+    def notify_release(self, permit: Acquisition) -> None:
         """Notify the party at the head of the queue that a permit was released."""
         if self._queued:
-            self._released.append(permit.token)
+            self._released_tokens.append(permit.token)
             self._notifier.notify()
 
-    def _end_trying(self, waiter: Waiter) -> None:
+    def _end_direct_attempt(self, waiter: Waiter) -> None:
         if self.trying.pop(waiter, True) is None:
             self._notifier.notify()
 
     # --------------------------------------------------------------------------------------------------------- arrival
 
-    def _arrive(self, waiter: Waiter) -> None:
-        self._arrived.waiters[waiter] = None
-        self._party_of[waiter] = self._arrived
-        self._end_trying(waiter)
+    def _add_waiter(self, waiter: Waiter) -> None:
+        self._new_waiters.waiters[waiter] = None
+        self._batch_of[waiter] = self._new_waiters
+        self._end_direct_attempt(waiter)
         if waiter.deadline != math.inf:
-            self._check_at(waiter.deadline, waiter)
-        if not self._is_receiving:
-            self._is_receiving = True
-            background().spawn(self._receive())
+            self._schedule_deadline_check(waiter.deadline, waiter)
+        if not self._is_queueing_waiters:
+            self._is_queueing_waiters = True
+            background().spawn(self._queue_new_waiters())
 
-    async def _receive(self) -> None:
+    async def _queue_new_waiters(self) -> None:
         """Group new waiters into parties and queue them. If the queue is empty, first try to admit them directly."""
         try:
-            while self._arrived.waiters:
-                party = await self._gather()
+            while self._new_waiters.waiters:
+                party = await self._gather_new_waiters()
                 if not self._queued:
-                    await self._admit_at_once(party)
-                self._note_waiting(list(party.waiters))
+                    await self._admit_directly(party)
+                self._mark_in_queue(list(party.waiters))
                 if party.waiters:
                     self._queued.add(party)
                     self._gathers_until = now_s() + min(GATHER_S * len(self._queued), MAX_GATHER_S)
                     party.task = background().spawn(self._queue(party))
                     party.task.add_done_callback(partial(self._unqueue, party))
         finally:
-            self._is_receiving = False
+            self._is_queueing_waiters = False
 
-    def _unqueue(self, party: Party, _: object) -> None:
+    def _unqueue(self, party: WaiterBatch, _: object) -> None:
         self._queued.discard(party)
 
-    async def _gather(self) -> Party:
+    async def _gather_new_waiters(self) -> WaiterBatch:
         """Return the new waiters as a party.
 
         First wait for earlier callers that are still trying to take a permit directly. Those that fail join the party.
         """
-        if not await self._notifier.wait_for_async(lambda: not self.trying, TRYING_S):
+        if not await self._notifier.wait_for_async(lambda: not self.trying, DIRECT_ATTEMPTS_WAIT_S):
             self.trying.clear()
         if self._queued:
             await asyncio.sleep(self._gathers_until - now_s())
-        party, self._arrived = self._arrived, Party()
+        party, self._new_waiters = self._new_waiters, WaiterBatch()
         party.waiters = OrderedDict.fromkeys(sorted(party.waiters, key=lambda waiter: waiter.number))
         return party
 
-    async def _admit_at_once(self, party: Party) -> None:
+    async def _admit_directly(self, party: WaiterBatch) -> None:
         """Admit waiters without queueing, using only the permits that are free now.
 
         Waiters in other processes may be first in line for permits that become free later.
         """
         listing = None
         while party.waiters and listing is None:
-            listing = await self._look(party)
+            listing = await self._list_permits(party)
         if listing is None or listing.has_waiters:
             return
         held = len(listing.permits)
         while party.waiters:
-            if chosen := party.next_for(held):
+            if chosen := party.admissible_waiters(held):
                 held += len(chosen)
                 outcomes, _ = await self._attempt(chosen)
                 self._answer(outcomes)
@@ -206,42 +206,42 @@ class Waitlist:
 
     # ------------------------------------------------------------------------------------------------------- the queue
 
-    async def _queue(self, party: Party) -> None:
+    async def _queue(self, party: WaiterBatch) -> None:
         while party.waiters:
             first = party.first
             ttl_s = min(first.terms.ttl_ms / 1000, QUEUE_TTL_S)
-            terms = Terms(first.terms.backend, first.terms.name, ttl_s, release_on_death=True)
+            terms = LockOptions(first.terms.backend, first.terms.name, ttl_s, release_on_death=True)
             turn = Acquisition(terms, first.block.copy_for(Entry()))
             last: Outcomes = {}
             try:
                 renewals().add(turn)
                 await turn.take_async(math.inf)
                 turn.until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
-                last = await self._admit_in_turn(party, turn)
+                last = await self._admit_from_queue(party, turn)
             except asyncio.CancelledError:  # the party's last waiter has left
                 await leave_queue(turn)
                 raise
             except Exception as error:  # noqa: BLE001 - re-raised in the callers
-                self._answer(dict.fromkeys(party.waiters, Closed(CLOSED) if turn.is_unwanted else error))
+                self._answer(dict.fromkeys(party.waiters, Closed(CLOSED_ERROR) if turn.is_store_closing else error))
             await leave_queue(turn)
             if not party.waiters:
                 self._queued.discard(party)
             self._answer(last)
 
-    async def _admit_in_turn(self, party: Party, turn: Acquisition) -> Outcomes:
+    async def _admit_from_queue(self, party: WaiterBatch, turn: Acquisition) -> Outcomes:
         """Admit waiters until none are left or the turn is lost.
 
         Returns the final outcomes, which must be delivered after the queue lock is released.
         """
         pause_s, listing = FIRST_POLL_S, None
-        while party.waiters and await keep_turn(turn):
+        while party.waiters and await renew_queue_lock(turn):
             if listing is None:
-                self._released.clear()
-                listing = await self._look(party)
+                self._released_tokens.clear()
+                listing = await self._list_permits(party)
                 continue
-            released = {self._released.popleft() for _ in range(len(self._released))}
+            released = {self._released_tokens.popleft() for _ in range(len(self._released_tokens))}
             listing = listing._replace(permits=[permit for permit in listing.permits if permit.token not in released])
-            if chosen := party.next_for(len(listing.permits)):
+            if chosen := party.admissible_waiters(len(listing.permits)):
                 outcomes, listing = await self._attempt(chosen)
                 if not party.waiters:
                     return outcomes
@@ -249,18 +249,18 @@ class Waitlist:
                 if len(outcomes) == len(chosen):
                     pause_s = FIRST_POLL_S
                     continue
-                self._note_waiting([waiter for waiter in chosen if waiter in party.waiters])
-                self._released.clear()  # releasing surplus permits does not create vacancies
+                self._mark_in_queue([waiter for waiter in chosen if waiter in party.waiters])
+                self._released_tokens.clear()  # releasing surplus permits does not create vacancies
                 listing = None
-            if not await self._notifier.wait_for_async(lambda: self._released, min(pause_s, turn.terms.pause_s)):
+            if not await self._notifier.wait_for_async(lambda: self._released_tokens, min(pause_s, turn.terms.pause_s)):
                 pause_s, listing = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
         return {}
 
     # -------------------------------------------------------------------------------------------------------- requests
 
-    async def _look(self, party: Party) -> Listing | None:
+    async def _list_permits(self, party: WaiterBatch) -> Listing | None:
         """List the semaphore's permits. On failure, pass the error to the party's first waiter and return None."""
-        attempt = Attempt([first := party.first], self.note_release)
+        attempt = Attempt([first := party.first], self.notify_release)
         try:
             listing = await attempt.run_async(attempt.look())
         except Exception as error:  # noqa: BLE001 - re-raised in the caller
@@ -272,7 +272,7 @@ class Waitlist:
     async def _attempt(self, chosen: list[Waiter]) -> tuple[Outcomes, Listing | None]:
         """Try to take permits for `chosen`. Waiters leave their party if they get a permit or an error."""
         self._in_queue.difference_update(chosen)
-        attempt, listing = Attempt(chosen, self.note_release), None
+        attempt, listing = Attempt(chosen, self.notify_release), None
         outcomes: Outcomes
         try:
             listing = await attempt.run_async(attempt.take())
@@ -288,29 +288,29 @@ class Waitlist:
     def _answer(self, outcomes: Outcomes) -> None:
         for waiter, outcome in outcomes.items():
             self._remove(waiter)
-            waiter.answer(own_copy(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
+            waiter.answer(copy_error(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
         if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
             # Give callers twice as long to collect their permits after each restart. Otherwise tasks on a slow event
             # loop would never be admitted.
-            limit_s = QUEUE_TTL_S * 2 ** min(max(waiter.restarts for waiter in admitted), MAX_DOUBLINGS)
-            asyncio.get_running_loop().call_later(limit_s, self._pass_over, admitted)
+            limit_s = QUEUE_TTL_S * 2 ** min(max(waiter.restarts for waiter in admitted), MAX_TIMEOUT_DOUBLINGS)
+            asyncio.get_running_loop().call_later(limit_s, self._release_uncollected, admitted)
 
-    def _pass_over(self, admitted: list[Waiter]) -> None:
+    def _release_uncollected(self, admitted: list[Waiter]) -> None:
         """Release permits that hung callers have not collected, and make all waiters in their threads start over."""
         threads = set()
         for waiter in admitted:
             if isinstance(permit := waiter.collect(), Acquisition):
                 discard(permit)
                 threads.add(waiter.block.caller.thread)
-        for waiter in [other for other in self._party_of if other.block.caller.thread in threads] if threads else ():
+        for waiter in [other for other in self._batch_of if other.block.caller.thread in threads] if threads else ():
             self._dismiss(waiter)
             waiter.answer(None)
 
-    def _remove(self, waiter: Waiter) -> Party | None:
+    def _remove(self, waiter: Waiter) -> WaiterBatch | None:
         self._in_queue.discard(waiter)
         if (timer := self._timers.pop(waiter, None)) is not None:
             timer.cancel()
-        if (party := self._party_of.pop(waiter, None)) is not None:
+        if (party := self._batch_of.pop(waiter, None)) is not None:
             del party.waiters[waiter]
         return party
 
@@ -324,14 +324,14 @@ class Waitlist:
 
     # ------------------------------------------------------------------------------------------------------- deadlines
 
-    def _note_waiting(self, waiters: list[Waiter]) -> None:
+    def _mark_in_queue(self, waiters: list[Waiter]) -> None:
         self._in_queue.update(waiters)
         now = now_s()
         for waiter in waiters:
             if waiter.deadline <= now:
                 self._check_deadline(waiter)
 
-    def _check_at(self, instant: float, waiter: Waiter) -> None:
+    def _schedule_deadline_check(self, instant: float, waiter: Waiter) -> None:
         self._timers[waiter] = asyncio.get_running_loop().call_later(instant - now_s(), self._check_deadline, waiter)
 
     def _check_deadline(self, waiter: Waiter) -> None:
@@ -339,7 +339,7 @@ class Waitlist:
         if waiter in self._in_queue:
             background().spawn(time_out(waiter, self._dismiss(waiter)))
         elif (ends_at := max(waiter.deadline, self._answered_at) + acquisitions.GRACE_S) > now_s():
-            self._check_at(ends_at, waiter)
+            self._schedule_deadline_check(ends_at, waiter)
         else:
             self._dismiss(waiter)
             waiter.answer(Timeout(f"the group did not answer in time, so {waiter.terms} was not acquired"))
@@ -361,10 +361,10 @@ async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
     waiter.answer(error)
 
 
-async def keep_turn(turn: Acquisition) -> bool:
+async def renew_queue_lock(turn: Acquisition) -> bool:
     """Renew the queue lock when due. Returns False if it is lost, and raises `Closed` if the store is closing."""
-    if turn.is_unwanted:
-        raise Closed(CLOSED)
+    if turn.is_store_closing:
+        raise Closed(CLOSED_ERROR)
     if now_s() >= turn.renew_at:
         turn.renew_at = now_s() + turn.terms.pause_s
         with contextlib.suppress(Timeout, OutcomeUnknown):  # in an outage, the next listing blocks anyway
@@ -377,18 +377,18 @@ async def keep_turn(turn: Acquisition) -> bool:
 async def leave_queue(turn: Acquisition) -> None:
     """Release the queue lock, or withdraw the request for it."""
     try:
-        if turn.may_be_held and not turn.is_unwanted:
+        if turn.may_be_held and not turn.is_store_closing:
             if turn.expires_at:
                 turn.block.entries.clear()
-                await give_back_async(turn)
+                await release_acquisition_async(turn)
                 return
             with contextlib.suppress(TenureError, OSError):
-                await turn.terms.backend.send_async(turn.request(locks.GIVE_BACK), turn.leave_s)
+                await turn.terms.backend.send_async(turn.request(locks.GIVE_BACK), turn.release_timeout_s)
     finally:
         discard(turn)  # repeats the release later if the acquire request is still in flight
 
 
-def own_copy(error: TenureError) -> TenureError:
+def copy_error(error: TenureError) -> TenureError:
     """Copy an error so that each caller can raise its own instance, with its own traceback."""
     copied = copy.copy(error)
     copied.__cause__ = error.__cause__
@@ -398,7 +398,7 @@ def own_copy(error: TenureError) -> TenureError:
 all_waitlists: PerProcess[WeakValueDictionary[tuple[Backend, bytes], Waitlist]] = PerProcess(WeakValueDictionary)
 
 
-def waitlist_of(terms: Terms) -> Waitlist:
+def get_waitlist(terms: LockOptions) -> Waitlist:
     """Return this process's waitlist for a semaphore. A waitlist lives as long as it has callers, tasks or permits.
 
     Racing threads may each get their own waitlist, which only costs extra requests.

@@ -1,4 +1,4 @@
-"""`Wait`: measures how long a caller waits for a lock, for the metrics and as an OpenTelemetry span."""
+"""`WaitRecorder`: measures how long a caller waits for a lock, for the metrics and as an OpenTelemetry span."""
 
 from __future__ import annotations
 
@@ -6,29 +6,29 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api import spans
 from tenure._api.activity import activity_of, count
-from tenure._api.locks.acquisitions import described
+from tenure._api.locks.acquisitions import split_stored_name
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld
 
 if TYPE_CHECKING:
-    from tenure._api.locks.acquisitions import Terms
+    from tenure._api.locks.acquisitions import LockOptions
 
-__all__ = ["Wait"]
+__all__ = ["WaitRecorder"]
 
 
-class Wait:
+class WaitRecorder:
     """A context manager that records one attempt to acquire a lock, its duration, and whether it timed out."""
 
     __slots__ = ("_activity", "_began", "_span")
 
-    def __init__(self, terms: Terms) -> None:
+    def __init__(self, terms: LockOptions) -> None:
         self._activity = activity_of(terms.backend)
         self._began = now_s()
         self._span = spans.NO_SPAN
         if spans.tracer() is not None:
-            kind, name = described(terms.name)
+            kind, name = split_stored_name(terms.name)
             attributes = {"tenure.lock.name": name.decode(errors="backslashreplace")}
-            self._span = spans.call("elected" if kind == "role" else kind, attributes)
+            self._span = spans.client_span("elected" if kind == "role" else kind, attributes)
 
     def __enter__(self) -> None:
         self._span.__enter__()

@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from tenure._api import commands
-from tenure._api.schedules.records import RECORDS, REQUESTS
-from tenure._api.schedules.timetables import description_of, latest_due, timetable_of, zone_of
+from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
+from tenure._api.schedules.timetables import describe_timetable, latest_due, timetable_of, zone_of
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -44,10 +44,10 @@ class Plan:
     ) -> None:
         if not isinstance(name, str) or not 0 < len(commands.key_bytes(name)) <= MAX_NAME_BYTES:
             raise InvalidArgument(f"name: expected a string of 1 to {MAX_NAME_BYTES} bytes", field="name")
-        commands.bounded_ms("ttl", commands.duration_ms("ttl", ttl))
+        commands.checked_ttl_ms("ttl", commands.duration_ms("ttl", ttl))
         self.name = name
-        self.key = RECORDS + name.encode()
-        self.request_key = REQUESTS + name.encode()
+        self.key = RECORD_PREFIX + name.encode()
+        self.request_key = REQUEST_PREFIX + name.encode()
         self.zone = zone_of(tz)
         self.timetable = timetable_of(every, self.zone)
         self.catch_up = catch_up
@@ -55,7 +55,7 @@ class Plan:
         self.ttl = ttl
         is_unlimited = time_limit is None or time_limit == math.inf
         self.time_limit_s = math.inf if is_unlimited else commands.duration_ms("time_limit", time_limit or 0) / 1000
-        self._description = description_of(every, self.zone)
+        self._description = describe_timetable(every, self.zone)
 
     def due(self, after_ms: int, now_ms: int, starting: tuple[int, int]) -> int | None:
         """Return the due time of the run to start now, or None if no run after `after_ms` is due.

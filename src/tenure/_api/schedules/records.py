@@ -21,15 +21,15 @@ from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, TenureErro
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
 
-__all__ = ["RECORDS", "REQUESTS", "Record", "read_record", "replace_record"]
+__all__ = ["RECORD_PREFIX", "REQUEST_PREFIX", "Record", "read_record", "replace_record"]
 
-RECORDS = b"tenure:schedule:"
-REQUESTS = b"tenure:schedule-request:"
+RECORD_PREFIX = b"tenure:schedule:"
+REQUEST_PREFIX = b"tenure:schedule-request:"
 MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, the limit of `datetime`
 RECORD_BYTES = 416
-OPTIONAL_NUMBERS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row", "handed_back")
+OPTIONAL_NUMBER_FIELDS = ("since_ms", "succeeded_ms", "duration_ms", "failures", "failures_in_a_row", "handed_back")
 RETRY_S = 0.5
-FULL = (
+STORE_FULL_ERROR = (
     "the schedule's state cannot be saved, because the store has reached max_memory_bytes: delete keys, "
     "or raise the limit"
 )
@@ -108,13 +108,13 @@ class Record:
                 fields["error"],
             )
             numbers: dict[str, Any] = {
-                name: int(fields[name]) for name in OPTIONAL_NUMBERS if fields.get(name) is not None
+                name: int(fields[name]) for name in OPTIONAL_NUMBER_FIELDS if fields.get(name) is not None
             }
             record = Record(*run, fields.get("every"), fields.get("tz"), **numbers)
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             record = None
         if record is None or not all(
-            0 <= (getattr(record, name) or 0) < MAX_DATE_MS for name in ("due_ms", *OPTIONAL_NUMBERS)
+            0 <= (getattr(record, name) or 0) < MAX_DATE_MS for name in ("due_ms", *OPTIONAL_NUMBER_FIELDS)
         ):
             raise InvalidArgument(f"the key {key!r} does not contain a valid schedule record: delete it")
         return record
@@ -155,5 +155,5 @@ async def replace_record(
             return value
         if status == transaction.FULL:
             if expected is None or value == (shorter := record.shortened(len(expected))):
-                raise StoreFull(FULL)
+                raise StoreFull(STORE_FULL_ERROR)
             value = shorter

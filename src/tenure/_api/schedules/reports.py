@@ -1,4 +1,4 @@
-"""`Reports`: warns when a schedule's runs are skipped, start late, or take too long.
+"""`MissedRunReporter`: warns when a schedule's runs are skipped, start late, or take too long.
 
 Each warning is logged, and also published in the store as a *problem*, which appears in the status output and the
 metrics. This code runs only on tenure's background thread.
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.schedules.plans import Plan
 
-__all__ = ["Reports"]
+__all__ = ["MissedRunReporter"]
 
 # Shorter delays are treated as jitter and not reported, even if they make a very frequent schedule skip runs.
 TOLERANCE_S = 1.0
-QUIET_S = 60.0  # the minimum time between log messages of the same kind
+MIN_LOG_INTERVAL_S = 60.0  # the minimum time between log messages of the same kind
 
 
-class Reports:
+class MissedRunReporter:
     """Reports the missed runs of one schedule. Skipped and overlong runs are each logged at most once a minute."""
 
     def __init__(self, backend: Backend, plan: Plan) -> None:
@@ -39,8 +39,8 @@ class Reports:
         self._plan = plan
         self._skipped: tuple[int, int] | None = None  # skips not yet logged: (first skipped run, next run)
         self._skipped_until_ms = 0
-        self._is_quiet = False
-        self._late_ms = 0
+        self._is_log_throttled = False
+        self._reported_late_due_ms = 0
         self._long_run_logged_at = -math.inf
 
     def skipped(self, after_ms: int, next_ms: int, now_ms: int) -> None:
@@ -50,28 +50,28 @@ class Reports:
             return
         self._skipped_until_ms = next_ms
         self._skipped = (first_ms if self._skipped is None else self._skipped[0], next_ms)
-        if not self._is_quiet:
+        if not self._is_log_throttled:
             self._log_skipped()
 
     def _log_skipped(self) -> None:
         skipped, self._skipped = self._skipped, None
-        self._is_quiet = skipped is not None
+        self._is_log_throttled = skipped is not None
         if skipped is not None:
             first, following = (date_of(due_ms, self._plan.zone) for due_ms in skipped)
             cause = "no process could start them in time, or an earlier run took too long"
-            self._missed(f"has skipped runs from {first} up to but not including {following}: {cause}")
-            asyncio.get_running_loop().call_later(QUIET_S, self._log_skipped)
+            self._report_missed(f"has skipped runs from {first} up to but not including {following}: {cause}")
+            asyncio.get_running_loop().call_later(MIN_LOG_INTERVAL_S, self._log_skipped)
 
     def waiting(self, due_ms: int, waited_ms: int) -> None:
         """Report a run as late if this process has waited more than `LATE_MS` to start it. Reports each run once."""
-        if waited_ms > LATE_MS and due_ms != self._late_ms:
-            self._late_ms = due_ms
+        if waited_ms > LATE_MS and due_ms != self._reported_late_due_ms:
+            self._reported_late_due_ms = due_ms
             cause = "an earlier run or another process held its lock, or the group was unreachable"
-            self._missed(
+            self._report_missed(
                 f"is {waited_ms // 1000} s late for the run due at {date_of(due_ms, self._plan.zone)}: {cause}"
             )
 
-    def _missed(self, text: str) -> None:
+    def _report_missed(self, text: str) -> None:
         message = f"schedule {self._plan.name!r} {text}"
         problems.log(logger, logging.WARNING, "%s", message)
         problems.report(self._backend, "runs_missed", self._plan.name.encode(), message, lasting=False)
@@ -90,7 +90,7 @@ class Reports:
                 f"{limit_s:.0f} s, and is blocking later runs: fix the job, or give it a time_limit"
             )
             problems.report(self._backend, "job_overdue", plan.name.encode(), message, lasting=True)
-            if now_s() >= self._long_run_logged_at + QUIET_S:
+            if now_s() >= self._long_run_logged_at + MIN_LOG_INTERVAL_S:
                 self._long_run_logged_at = now_s()
                 problems.log(logger, logging.WARNING, "%s", message)
 

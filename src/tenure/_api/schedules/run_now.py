@@ -6,8 +6,8 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._api import commands, reads
-from tenure._api.commands import deadline_of, left_of
-from tenure._api.schedules.records import RECORDS, REQUESTS
+from tenure._api.commands import deadline_after, seconds_until
+from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
@@ -17,9 +17,9 @@ __all__ = ["request_run"]
 
 def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
     """Request one run of the schedule `name`. Returns False if no process has declared that schedule."""
-    deadline = deadline_of(timeout_s)
-    if reads.read(backend, reads.TTL_MS, [RECORDS + name], timeout_s) is None:
+    deadline = deadline_after(timeout_s)
+    if reads.read(backend, reads.READ_TTL_MS, [RECORD_PREFIX + name], timeout_s) is None:
         return False
-    request = commands.set(REQUESTS + name, b"%d" % (time.time() * 1000), None, None)
-    commands.outcome(backend.send(request, left_of(deadline)))
+    request = commands.set(REQUEST_PREFIX + name, b"%d" % (time.time() * 1000), None, None)
+    commands.outcome(backend.send(request, seconds_until(deadline)))
     return True

@@ -17,18 +17,26 @@ from tenure.errors import InvalidArgument
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["Timetable", "date_of", "description_of", "every_of", "latest_due", "timetable_of", "zone_of"]
+__all__ = [
+    "Timetable",
+    "date_of",
+    "describe_timetable",
+    "latest_due",
+    "parse_stored_timetable",
+    "timetable_of",
+    "zone_of",
+]
 
 Timetable: TypeAlias = "Callable[[int], int]"  # returns the first due instant after the given one
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)
-SHORTEST = timedelta(seconds=0.1)
+MIN_INTERVAL = timedelta(seconds=0.1)
 TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):([0-5][0-9])(?::([0-5][0-9]))?")
-LONGEST_S = 1e10
+MAX_INTERVAL_S = 1e10
 HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
-NAMED = {
+CRON_ALIASES = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
     "@midnight": "0 0 * * *",
@@ -37,11 +45,11 @@ NAMED = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-BEGINNINGS: dict[str, Callable[[datetime], bool]] = {
-    NAMED["@daily"]: lambda day: True,
-    NAMED["@weekly"]: lambda day: day.isoweekday() == 7,
-    NAMED["@monthly"]: lambda day: day.day == 1,
-    NAMED["@yearly"]: lambda day: day.day == day.month == 1,
+PERIOD_START_PREDICATES: dict[str, Callable[[datetime], bool]] = {
+    CRON_ALIASES["@daily"]: lambda day: True,
+    CRON_ALIASES["@weekly"]: lambda day: day.isoweekday() == 7,
+    CRON_ALIASES["@monthly"]: lambda day: day.day == 1,
+    CRON_ALIASES["@yearly"]: lambda day: day.day == day.month == 1,
 }
 
 
@@ -50,7 +58,7 @@ def date_of(instant: int, zone: tzinfo) -> datetime:
     return (EPOCH + instant * MILLISECOND).astimezone(zone)
 
 
-def instant_of(date: datetime) -> int:
+def datetime_to_ms(date: datetime) -> int:
     """Convert an aware `datetime` to an instant."""
     return (date - EPOCH) // MILLISECOND
 
@@ -71,23 +79,23 @@ def zone_of(tz: str | tzinfo) -> tzinfo:
         ) from None
 
 
-def normalized(every: object) -> object:
+def normalize_every(every: object) -> object:
     """Convert seconds to a `timedelta`, and a name like "@daily" to its cron expression."""
-    if isinstance(every, int | float) and not isinstance(every, bool) and 0 <= every < LONGEST_S:
+    if isinstance(every, int | float) and not isinstance(every, bool) and 0 <= every < MAX_INTERVAL_S:
         return timedelta(seconds=every)
-    return NAMED.get(every.strip().lower(), every) if isinstance(every, str) else every
+    return CRON_ALIASES.get(every.strip().lower(), every) if isinstance(every, str) else every
 
 
-def description_of(every: object, zone: tzinfo) -> tuple[str, str | None]:
+def describe_timetable(every: object, zone: tzinfo) -> tuple[str, str | None]:
     """Return the timetable and time zone as the strings stored in a record. The zone is None for an interval."""
-    if isinstance(every := normalized(every), timedelta):
+    if isinstance(every := normalize_every(every), timedelta):
         return f"{every // MILLISECOND / 1000:.3f}".rstrip("0").removesuffix(".") + "s", None
     name = str(zone)
     # Omit memory addresses, which differ between processes.
     return " ".join(str(every).split()), zone.tzname(None) if " at 0x" in name else name
 
 
-def every_of(recorded: object) -> object:
+def parse_stored_timetable(recorded: object) -> object:
     """Convert a record's timetable string back to an `every` argument. "900s" becomes a `timedelta`."""
     if isinstance(recorded, str) and recorded.endswith("s") and recorded[:-1].replace(".", "", 1).isdecimal():
         return timedelta(seconds=float(recorded[:-1]))
@@ -96,25 +104,27 @@ def every_of(recorded: object) -> object:
 
 def timetable_of(every: object, zone: tzinfo) -> Timetable:
     """Build the timetable for an `every` argument."""
-    every = normalized(every)
+    every = normalize_every(every)
     if isinstance(every, timedelta):
-        if every < SHORTEST:
-            raise InvalidArgument(f"every: the interval must be at least {SHORTEST.total_seconds()} s", field="every")
+        if every < MIN_INTERVAL:
+            raise InvalidArgument(
+                f"every: the interval must be at least {MIN_INTERVAL.total_seconds()} s", field="every"
+            )
         step = every // MILLISECOND
         return lambda after: (after // step + 1) * step
     if isinstance(every, str):
         if match := TIME_OF_DAY.fullmatch(every):
             return partial(next_daily, time(int(match[1]), int(match[2]), int(match[3] or 0)), zone)
-        if every == NAMED["@hourly"]:
+        if every == CRON_ALIASES["@hourly"]:
             return partial(next_hour, zone)
-        if every in BEGINNINGS:
-            return partial(next_beginning, BEGINNINGS[every], zone)
+        if every in PERIOD_START_PREDICATES:
+            return partial(next_period_start, PERIOD_START_PREDICATES[every], zone)
         if len(every.split()) == 5:
             next_by_cron(every, zone, 0)  # validate now, rather than in the background
             return partial(next_by_cron, every, zone)
     raise InvalidArgument(
-        f'every: expected a time like "03:00", an interval, a 5-field cron expression, or one of {", ".join(NAMED)}, '
-        f"not {every!r}",
+        'every: expected a time like "03:00", an interval, a 5-field cron expression, '
+        f"or one of {', '.join(CRON_ALIASES)}, not {every!r}",
         field="every",
     )
 
@@ -126,11 +136,11 @@ def next_daily(at: time, zone: tzinfo, after: int) -> int:
     occurrence is used. If the clocks skip that time, the run is shifted by the length of the gap.
     """
     today = date_of(after, zone).date()
-    instants = (instant_of(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
+    instants = (datetime_to_ms(datetime.combine(today + timedelta(days), at, zone)) for days in count(-1))
     return next(instant for instant in instants if instant > after)
 
 
-def next_beginning(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
+def next_period_start(is_wanted: Callable[[datetime], bool], zone: tzinfo, after: int) -> int:
     """Return midnight at the start of the next day that satisfies `is_wanted`.
 
     This lets "@daily", "@weekly" and the like work without the `cron` extra.
@@ -158,8 +168,8 @@ def next_by_cron(line: str, zone: tzinfo, after: int) -> int:
     try:
         for date in CronSim(line, date_of(after, zone)):
             # When the clocks go back, a later time of day can be an earlier instant.
-            if instant_of(date) > after:
-                return instant_of(date)
+            if datetime_to_ms(date) > after:
+                return datetime_to_ms(date)
     except CronSimError as error:
         raise InvalidArgument(f"every: {line!r} is not a valid cron expression: {error}", field="every") from None
     raise InvalidArgument(f"every: no date matches the cron expression {line!r}", field="every")

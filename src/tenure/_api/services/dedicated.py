@@ -7,7 +7,7 @@ import signal
 from typing import TYPE_CHECKING
 
 from tenure._api.schedules import participation
-from tenure._api.services.registry import Services, for_all, in_use
+from tenure._api.services.registry import Services, for_all_services, in_use
 from tenure._process.waiting import Flag
 from tenure.errors import Closed, InvalidArgument
 
@@ -18,7 +18,7 @@ __all__ = ["NAME_HELP", "run_schedules"]
 
 NAME_HELP = "Run only this schedule, even if it is declared with take_part=False. May be repeated."
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
-CHECK_S = 1.0  # how often to check that a store is still open
+CHECK_INTERVAL_S = 1.0  # how often to check that a store is still open
 
 
 def run_schedules(declare: Callable[[], object], names: Collection[str], echo: Callable[[str], object]) -> None:
@@ -35,7 +35,7 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
     """
     participation.holds.add(__name__)
     declare()
-    chosen = choose(names)
+    chosen = select_schedules(names)
     stopping = Flag()
 
     def stop(*_: object) -> None:
@@ -45,18 +45,18 @@ def run_schedules(declare: Callable[[], object], names: Collection[str], echo: C
 
     for number in SIGNALS:
         signal.signal(number, stop)
-    participation.dedicate()
-    for_all(Services.resume)
-    echo(f"Running the schedules {listed(chosen)}. Stop with Ctrl-C or SIGTERM.")
-    while not stopping.wait(CHECK_S):
+    participation.dedicate_process()
+    for_all_services(Services.resume)
+    echo(f"Running the schedules {format_names(chosen)}. Stop with Ctrl-C or SIGTERM.")
+    while not stopping.wait(CHECK_INTERVAL_S):
         if not in_use:
             raise Closed("cannot run schedules because the application has closed its store")
     echo("Waiting for the runs in progress. A second signal stops them immediately.")
-    for_all(Services.stop_schedules)  # stop all stores' schedules before waiting, which can take a long time
-    for_all(lambda services: services.finish_runs(math.inf))
+    for_all_services(Services.stop_schedules)  # stop all stores' schedules before waiting, which can take a long time
+    for_all_services(lambda services: services.finish_runs(math.inf))
 
 
-def choose(names: Collection[str]) -> set[str]:
+def select_schedules(names: Collection[str]) -> set[str]:
     """Start the schedules in `names` and stop all others; if `names` is empty, change nothing.
 
     Returns the names of the schedules that will run.
@@ -66,13 +66,15 @@ def choose(names: Collection[str]) -> set[str]:
     if not known:
         raise InvalidArgument("no schedule is declared: the imported modules must call `store.every`")
     if unknown := set(names) - known:
-        raise InvalidArgument(f"no schedule is named {listed(unknown)}: the available schedules are {listed(known)}")
+        raise InvalidArgument(
+            f"no schedule is named {format_names(unknown)}: the available schedules are {format_names(known)}"
+        )
     for name, schedule in declared if names else ():
         (schedule.start if name in names else schedule.stop)()
     if not (chosen := {name for services in in_use.copy() for name in services.started_schedules()}):
-        raise InvalidArgument(f"all schedules have take_part=False: use --name to select from {listed(known)}")
+        raise InvalidArgument(f"all schedules have take_part=False: use --name to select from {format_names(known)}")
     return chosen
 
 
-def listed(names: Collection[str]) -> str:
+def format_names(names: Collection[str]) -> str:
     return ", ".join(map(repr, sorted(names)))

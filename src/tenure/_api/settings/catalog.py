@@ -14,8 +14,8 @@ import json
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._api.codec import locks
-from tenure._api.holders import MAX_NOTE, held_from, holders_command, notice_request
-from tenure._api.locks.acquisitions import MAX_NAME
+from tenure._api.holders import MAX_NOTE_BYTES, held_from, holders_command, notice_request
+from tenure._api.locks.acquisitions import MAX_NAME_BYTES
 from tenure._api.snapshots import span
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError
@@ -26,17 +26,17 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.holders import Held
 
-__all__ = ["HIDDEN", "PREFIX", "Field", "field_of", "keep_listed"]
+__all__ = ["PREFIX", "SECRET_MASK", "Field", "maintain_notices", "parse_field_notice"]
 
 PREFIX = b"\0setting:"
-HIDDEN = "**********"  # shown in place of a secret
+SECRET_MASK = "**********"  # shown in place of a secret
 TTL_S = 600.0
 REVIEW_S = 120.0
 SETTLING_S = 1.0  # an initial delay, so that short-lived processes publish nothing
 RETRY_S = 10.0
 # The most fields that one process publishes. Limited because a program might create a settings object per tenant.
 MAX_FIELDS = 500
-MAX_TEXT = 200
+MAX_TEXT_LENGTH = 200
 
 listed: PerProcess[set[object]] = PerProcess(set)
 
@@ -57,7 +57,7 @@ class Field(NamedTuple):
     is_secret: bool = False
 
     def encode(self) -> bytes:
-        """Encode the field as a lock's note, shortened if necessary to fit in `MAX_NOTE` bytes.
+        """Encode the field as a lock's note, shortened if necessary to fit in `MAX_NOTE_BYTES` bytes.
 
         The note's first line is left empty, because it is reserved for identifying the lock's holder.
         """
@@ -66,7 +66,7 @@ class Field(NamedTuple):
             b"\n" + json.dumps(variant._as_json(), ensure_ascii=False).encode(errors="replace")
             for variant in (self, short, Field("", is_secret=self.is_secret))
         )
-        return next(note for note in notes if len(note) <= MAX_NOTE)
+        return next(note for note in notes if len(note) <= MAX_NOTE_BYTES)
 
     def _as_json(self) -> dict[str, object]:
         """Return the attributes as a JSON-compatible dict. `is_secret` is omitted when false.
@@ -78,10 +78,10 @@ class Field(NamedTuple):
 
 
 def cut(text: str) -> str:
-    return text if len(text) <= MAX_TEXT else text[:MAX_TEXT] + "…"
+    return text if len(text) <= MAX_TEXT_LENGTH else text[:MAX_TEXT_LENGTH] + "…"
 
 
-def field_of(held: Held) -> Field | None:
+def parse_field_notice(held: Held) -> Field | None:
     """Decode the field that a notice describes. Returns None if the note, which is untrusted, is malformed."""
     try:
         fields = json.loads(held.remark)
@@ -92,14 +92,14 @@ def field_of(held: Held) -> Field | None:
         return None
 
 
-async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Field], *, at_once: bool) -> None:
+async def maintain_notices(backend: Backend, prefix: bytes, fields: Mapping[str, Field], *, at_once: bool) -> None:
     """Post and renew the notices for the fields of one settings object, until this task is cancelled.
 
     Starts after `SETTLING_S` seconds, unless `at_once` is true. Background thread only.
     """
     await asyncio.sleep(0 if at_once else SETTLING_S)
     named = ((PREFIX + prefix + name.encode(errors="replace"), field) for name, field in fields.items())
-    notes = {name: field.encode() for name, field in named if len(name) <= MAX_NAME}
+    notes = {name: field.encode() for name, field in named if len(name) <= MAX_NAME_BYTES}
     own, known = {(id(notes), name) for name in notes}, listed.get()
     if not notes or len(known) + len(own) > MAX_FIELDS:
         return
@@ -107,7 +107,7 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
     try:
         while True:
             try:
-                await review(backend, prefix, notes)
+                await refresh_notices(backend, prefix, notes)
             except TenureError as error:  # for example, members on release `3757888` do not support lock notes
                 await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
             else:
@@ -116,7 +116,7 @@ async def keep_listed(backend: Backend, prefix: bytes, fields: Mapping[str, Fiel
         known -= own
 
 
-async def review(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:
+async def refresh_notices(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:
     first, end = span(PREFIX + prefix, None, None)
     notices = {
         notice.name: notice

@@ -21,48 +21,48 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-__all__ = ["Copiers", "copiers_of", "is_slow", "own_copy"]
+__all__ = ["Copiers", "build_copiers", "is_slow", "unshared_copy"]
 
 Copier: TypeAlias = "Callable[[Any], Any]"
 Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # id -> (value, its copier or None)
 
 MAX_DEPTH = 100  # each level of nesting uses frames on the reader's stack
-SLOW_NS = 20_000
-TRIES = 3
+SLOW_COPY_NS = 20_000
+TIMING_ATTEMPTS = 3
 PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
 
 
-def copiers_of(instance: object) -> Copiers:
+def build_copiers(instance: object) -> Copiers:
     """Analyse an instance, and return the copiers for the values that it contains, keyed by `id(value)`."""
-    search = Search()
-    search.copier_of(instance, 0)
+    search = CopierBuilder()
+    search.get_copier(instance, 0)
     if hasattr(instance, "__dict__"):
-        search.copier_of(vars(instance), 0)
+        search.get_copier(vars(instance), 0)
     return search.found
 
 
 def is_slow(copier: Copier, value: object) -> bool:
-    """Whether copying `value` takes at least `SLOW_NS`. Measured several times, to rule out interruptions."""
-    for _ in range(TRIES):
+    """Whether copying `value` takes at least `SLOW_COPY_NS`. Measured several times, to rule out interruptions."""
+    for _ in range(TIMING_ATTEMPTS):
         began_ns = time.perf_counter_ns()
         copier(value)
-        if time.perf_counter_ns() - began_ns < SLOW_NS:
+        if time.perf_counter_ns() - began_ns < SLOW_COPY_NS:
             return False
     return True
 
 
-def own_copy(instance: Any) -> Any:
+def unshared_copy(instance: Any) -> Any:
     """Copy `instance` so that no mutable container or model is shared. An immutable instance is returned as is."""
-    return instance if (copier := Search().copier_of(instance, 0)) is None else copier(instance)
+    return instance if (copier := CopierBuilder().get_copier(instance, 0)) is None else copier(instance)
 
 
-class Search:
+class CopierBuilder:
     """Walks through one instance, and collects a copier for each mutable value in `found`."""
 
     def __init__(self) -> None:
         self.found: Copiers = {}
 
-    def copier_of(self, value: Any, depth: int) -> Copier | None:
+    def get_copier(self, value: Any, depth: int) -> Copier | None:
         if isinstance(value, str | int | float | None) or depth > MAX_DEPTH:
             return None
         if id(value) not in self.found:
@@ -70,22 +70,22 @@ class Search:
             self.found[id(value)] = (value, self._new_copier(value, depth + 1))
         return self.found[id(value)][1]
 
-    def _mutable(self, parts: Iterable[tuple[Any, Any]], depth: int) -> list[tuple[Any, Any, Copier]]:
-        return [(key, part, copier) for key, part in parts if (copier := self.copier_of(part, depth))]
+    def _mutable_parts(self, parts: Iterable[tuple[Any, Any]], depth: int) -> list[tuple[Any, Any, Copier]]:
+        return [(key, part, copier) for key, part in parts if (copier := self.get_copier(part, depth))]
 
     def _new_copier(self, value: Any, depth: int) -> Copier | None:
         if isinstance(value, set | bytearray):
             return copy.copy
         if isinstance(value, dict | list | collections.deque):
-            parts = self._mutable(list(value.items() if isinstance(value, dict) else enumerate(value)), depth)
-            return with_copied_parts(parts, lambda copied, key, part: copied.__setitem__(key, part))
+            parts = self._mutable_parts(list(value.items() if isinstance(value, dict) else enumerate(value)), depth)
+            return container_copier(parts, lambda copied, key, part: copied.__setitem__(key, part))
         if isinstance(value, tuple):
-            copiers = {key: copier for key, _, copier in self._mutable(enumerate(value), depth)}
+            copiers = {key: copier for key, _, copier in self._mutable_parts(enumerate(value), depth)}
             return tuple_copier(copiers) if copiers else None
         if isinstance(value, type) or (is_frozen := is_frozen_model(value)) is None:
             return None
-        parts = self._mutable(attributes_of(value), depth)
-        return with_copied_parts(parts, object.__setattr__) if parts or not is_frozen else None
+        parts = self._mutable_parts(attributes_of(value), depth)
+        return container_copier(parts, object.__setattr__) if parts or not is_frozen else None
 
 
 def is_frozen_model(value: Any) -> bool | None:
@@ -100,7 +100,7 @@ def attributes_of(value: Any) -> list[tuple[str, Any]]:
     return list(({name: getattr(value, name, None) for name in names} | getattr(value, "__dict__", {})).items())
 
 
-def with_copied_parts(parts: list[tuple[Any, Any, Copier]], put: Callable[[Any, Any, Any], None]) -> Copier:
+def container_copier(parts: list[tuple[Any, Any, Copier]], put: Callable[[Any, Any, Any], None]) -> Copier:
     def copier(value: Any) -> Any:
         copied = copy.copy(value)
         for key, part, copy_part in parts:

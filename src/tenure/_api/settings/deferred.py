@@ -10,9 +10,9 @@ import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.codec import read_from
-from tenure._api.settings.models import Builder
-from tenure._api.settings.proxy import proxy_of, source_of
-from tenure._process.forks import NOWHERE
+from tenure._api.settings.models import ModelBuilder
+from tenure._api.settings.proxy import make_proxy, source_of
+from tenure._process.forks import UNSET_MARK
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -39,12 +39,12 @@ class DeferredFeed:
         `declare()` opens the store and returns the real settings object. `when_open(call)` defers `call` until the
         store is open.
         """
-        Builder(model)  # reject an invalid model early
+        ModelBuilder(model)  # reject an invalid model early
         self._declare = declare
         self._when_open = when_open
         self._live: LiveSettings | None = None
-        self._unread = unread_instance(model, self._feed)
-        self.proxy = proxy_of(self, model, copies=copy)
+        self._placeholder = placeholder_instance(model, self._feed)
+        self.proxy = make_proxy(self, model, copies=copy)
 
     def _feed(self) -> LiveSettings:
         if self._live is None:
@@ -60,12 +60,12 @@ class DeferredFeed:
     @property
     def here(self) -> Mark:
         """A flag whose first item is true if the store is open and a task in this process is updating the settings."""
-        return NOWHERE if self._live is None else self._live.here
+        return UNSET_MARK if self._live is None else self._live.here
 
     @property
     def current(self) -> Any:
         """The newest instance of the model, or a placeholder until the store is open."""
-        return self._unread if self._live is None else self._live.current
+        return self._placeholder if self._live is None else self._live.current
 
     def resume(self) -> None:
         """Open the store if necessary, and start keeping the settings up to date in this process."""
@@ -96,7 +96,7 @@ class DeferredFeed:
         self._when_open(lambda: self._feed().add_callback(callback))
 
 
-def unread_instance(model: type, feed: Callable[[], LiveSettings]) -> object:
+def placeholder_instance(model: type, feed: Callable[[], LiveSettings]) -> object:
     """Return the placeholder that `isinstance`, `repr` and `dir` see before the first field is read."""
     takes_extras = getattr(model, "model_config", {}).get("extra") == "allow"
 

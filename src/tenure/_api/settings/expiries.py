@@ -1,4 +1,4 @@
-"""`Expiries`: detects expired settings keys without waiting for the watch to report them.
+"""`ExpiryTracker`: detects expired settings keys without waiting for the watch to report them.
 
 A watch reports an expiry only when the leader removes the key, which can take minutes if many keys have expired.
 """
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._process.waiting import Notifier
 
-__all__ = ["Expiries"]
+__all__ = ["ExpiryTracker"]
 
 # How long to wait after a key expires before rereading it. The watch normally reports the removal within this time.
 GRACE_S = 0.3
-MAX_AT_ONCE = 256  # limits concurrent TTL requests, which share a connection with settings reads
+MAX_BATCH_SIZE = 256  # limits concurrent TTL requests, which share a connection with settings reads
 
 
-class Expiries:
+class ExpiryTracker:
     """Tracks when the keys of one settings object expire. Background thread only.
 
     Without a replica, a separate task fetches the TTLs, so that updates to the settings are not held up.
@@ -36,14 +36,14 @@ class Expiries:
     def __init__(self, backend: Backend, notifier: Notifier) -> None:
         """`notifier` is used to wake the caller when TTL replies arrive (see `has_news`)."""
         self._backend, self._notifier = backend, notifier
-        self._due: dict[bytes, float] = {}
+        self._expires_at: dict[bytes, float] = {}
         self._unknown: set[bytes] = set()  # the keys whose TTLs have not been requested yet
-        self._asking: asyncio.Task[None] | None = None
+        self._ttl_task: asyncio.Task[None] | None = None
         self._answers: dict[bytes, int | BaseException | None] = {}
 
     def left_s(self) -> float:
         """Return the seconds until the next `review` is due, assuming that no key changes first."""
-        return min(self._due.values(), default=math.inf) - now_s()
+        return min(self._expires_at.values(), default=math.inf) - now_s()
 
     def has_news(self) -> bool:
         """Whether TTL replies have arrived, in which case `review` should be called now."""
@@ -55,15 +55,15 @@ class Expiries:
         Re-raises the error from any failed TTL request.
         """
         answers, self._answers = self._answers, {}
-        overdue = {key for key, due in self._due.items() if due <= now_s() and key in shown}
+        overdue = {key for key, due in self._expires_at.items() if due <= now_s() and key in shown}
         known = shown - changed - overdue
-        self._due = {key: due for key, due in self._due.items() if key in known}
+        self._expires_at = {key: due for key, due in self._expires_at.items() if key in known}
         self._unknown |= shown - known
         if self._unknown and (view := self._backend.view()) is not None:
             answers |= {key: view.ttl_ms(key, True) for key in self._unknown}
             self._unknown.clear()
-        elif self._unknown and (self._asking is None or self._asking.done()):
-            self._asking = background().spawn(self._ask())
+        elif self._unknown and (self._ttl_task is None or self._ttl_task.done()):
+            self._ttl_task = background().spawn(self._ask())
         may_have_expired = bool(overdue)
         for key in answers.keys() & shown - self._unknown:
             if isinstance(left_ms := answers[key], BaseException):
@@ -71,18 +71,18 @@ class Expiries:
             if left_ms is None:
                 may_have_expired = True
             elif left_ms >= 0:
-                self._due[key] = now_s() + left_ms / 1000 + GRACE_S
+                self._expires_at[key] = now_s() + left_ms / 1000 + GRACE_S
         return may_have_expired
 
     def close(self) -> None:
         """Cancel any pending requests."""
-        if self._asking is not None:
-            self._asking.cancel()
+        if self._ttl_task is not None:
+            self._ttl_task.cancel()
 
     async def _ask(self) -> None:
-        while keys := list(islice(self._unknown, MAX_AT_ONCE)):
+        while keys := list(islice(self._unknown, MAX_BATCH_SIZE)):
             self._unknown.difference_update(keys)
-            requests = (reads.read_async(self._backend, reads.TTL_MS, [key], None) for key in keys)
+            requests = (reads.read_async(self._backend, reads.READ_TTL_MS, [key], None) for key in keys)
             answers = zip(keys, await asyncio.gather(*requests, return_exceptions=True), strict=True)
             self._answers |= {
                 key: answer for key, answer in answers if key not in self._unknown

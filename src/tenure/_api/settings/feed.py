@@ -96,14 +96,14 @@ class Feed:
         if (loop := asyncio._get_running_loop()) is not None:
             keep_open_in_children(loop)
         find_loop = None if loop is None else weakref.ref(loop)  # the program may drop its loop without closing it
-        self._live.add_callback(partial(call_back, callback, find_loop, this_process().here))
+        self._live.add_callback(partial(invoke_callback, callback, find_loop, this_process().here))
         return callback
 
 
 complete_docstrings(Feed, Feed)
 
 
-def call_back(
+def invoke_callback(
     callback: Callable[..., Any], find_loop: weakref.ref[asyncio.AbstractEventLoop] | None, here: Mark, *instances: Any
 ) -> None:
     if not inspect.iscoroutine(result := callback(*instances)):

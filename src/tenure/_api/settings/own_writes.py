@@ -18,12 +18,12 @@ if TYPE_CHECKING:
 
     from tenure._api.commands import Key
 
-__all__ = ["Follower", "add", "followers", "remove", "show", "show_async"]
+__all__ = ["RefreshableSettings", "add", "followers", "remove", "wait_until_visible", "wait_until_visible_async"]
 
 WAIT_S = 1.0  # the write has already succeeded, so this wait is short and never raises
 
 
-class Follower(Protocol):
+class RefreshableSettings(Protocol):
     """The part of the `LiveSettings` interface that writers use."""
 
     prefix: bytes
@@ -34,38 +34,38 @@ class Follower(Protocol):
 
 
 # Keyed by prefix. All stores share this registry, since two stores can be connected to the same group.
-followers: dict[bytes, set[Follower]] = {}
-lengths: set[int] = set()  # the lengths of the registered prefixes
+followers: dict[bytes, set[RefreshableSettings]] = {}
+registered_prefix_lengths: set[int] = set()  # the lengths of the registered prefixes
 
 
-def add(follower: Follower) -> None:
+def add(follower: RefreshableSettings) -> None:
     """Register a settings object, so that writes to its keys wait for it. Thread-safe."""
-    lengths.add(len(follower.prefix))
+    registered_prefix_lengths.add(len(follower.prefix))
     followers.setdefault(follower.prefix, set()).add(follower)
 
 
-def remove(follower: Follower) -> None:
+def remove(follower: RefreshableSettings) -> None:
     """Unregister a settings object. An empty set stays in `followers`, since another thread may be adding to it."""
     followers.get(follower.prefix, set()).discard(follower)
 
 
-def show(keys: Iterable[Key], deadline: float | None) -> None:
+def wait_until_visible(keys: Iterable[Key], deadline: float | None) -> None:
     """Wait for settings objects to reflect a completed write to `keys`, for up to `WAIT_S` or until `deadline`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
-    for follower in concerned(keys):
+    for follower in affected_followers(keys):
         follower.refresh(deadline - now_s())
 
 
-async def show_async(keys: Iterable[Key], deadline: float | None) -> None:
-    """The asyncio version of `show`."""
+async def wait_until_visible_async(keys: Iterable[Key], deadline: float | None) -> None:
+    """The asyncio version of `wait_until_visible`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
-    for follower in concerned(keys):
+    for follower in affected_followers(keys):
         await follower.refresh_async(deadline - now_s())
 
 
-def concerned(keys: Iterable[Key]) -> set[Follower]:
-    affected: set[Follower] = set()
-    prefix_lengths = tuple(lengths.copy())
+def affected_followers(keys: Iterable[Key]) -> set[RefreshableSettings]:
+    affected: set[RefreshableSettings] = set()
+    prefix_lengths = tuple(registered_prefix_lengths.copy())
     for key in map(key_bytes, keys):
         for length in prefix_lengths:
             if candidates := followers.get(key[:length]):

@@ -5,14 +5,14 @@ from __future__ import annotations
 from bisect import bisect_right
 from functools import lru_cache
 
-__all__ = ["coarsened"]
+__all__ = ["coarsen_prefixes"]
 
 MAX_PREFIXES = 256  # limited because every poll sends the whole list
 MAX_BYTES = 256
 
 
 @lru_cache(maxsize=4)
-def coarsened(prefixes: frozenset[bytes]) -> list[bytes]:
+def coarsen_prefixes(prefixes: frozenset[bytes]) -> list[bytes]:
     """Return at most `MAX_PREFIXES` sorted prefixes that cover all of `prefixes`, and possibly other keys.
 
     No returned prefix begins with another.

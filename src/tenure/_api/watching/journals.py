@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from tenure._api.changes import Change, ChangePage, page_of
+from tenure._api.changes import Change, ChangePage, parse_change_page
 from tenure._api.codec import watching
 from tenure._process.background import background, sleep
 from tenure._process.clock import now_s
@@ -35,21 +35,22 @@ if TYPE_CHECKING:
     from tenure._store.views.reading import View
     from tenure._store.views.watching import Interest, Watcher
 
-__all__ = ["ChangeReader", "JournalSleep"]
+__all__ = ["ChangeReader", "JournalWaiter"]
 
-BEYOND = (
+POSITION_TOO_NEW = (
     "this position is beyond the store's version, possibly because the store was restored: take a snapshot, "
     "and watch from its version"
 )
-FORGOTTEN = "the requested changes are no longer available: take a snapshot, and watch from its version"
-PAGE = 1000
-WAIT_S = 3.0  # how long the leader waits for a change before answering a long poll
-SLEEP_S = 0.5  # how often to check whether the member has stopped
-POLL_S = 0.01  # the polling interval if no helper thread can be started
-PAUSE_S = 0.004  # throttles spurious wakeups, e.g. from a busy unwatched key that the member fails to filter out
+POSITION_TOO_OLD = "the requested changes are no longer available: take a snapshot, and watch from its version"
+PAGE_SIZE = 1000
+LONG_POLL_TIMEOUT_S = 3.0  # how long the leader waits for a change before answering a long poll
+STOP_CHECK_INTERVAL_S = 0.5  # how often to check whether the member has stopped
+POLL_INTERVAL_S = 0.01  # the polling interval if no helper thread can be started
+# Throttles spurious wakeups, e.g. from a busy unwatched key that the member fails to filter out.
+WAKEUP_THROTTLE_S = 0.004
 
 
-class JournalSleep:
+class JournalWaiter:
     """Waits until a change to a watched key appears in a replica's journal.
 
     The member signals changes through a futex. An event loop cannot wait on a futex, so a helper thread does. The
@@ -89,24 +90,24 @@ class JournalSleep:
                 return
         except RuntimeError:  # no thread can be started
             pass
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
 
     def _follow(self, interest: Interest, seen: int) -> None:
-        """Wait for changes and deliver them, for up to `SLEEP_S` seconds. Runs in the helper thread."""
-        owner, deadline, pause_until = background(), now_s() + SLEEP_S, 0.0
+        """Wait for changes and deliver them, for up to `STOP_CHECK_INTERVAL_S` seconds. Runs in the helper thread."""
+        owner, deadline, pause_until = background(), now_s() + STOP_CHECK_INTERVAL_S, 0.0
         while (left_s := deadline - now_s()) > 0 and interest.wait(seen, left_s):
             seen = interest.round
-            was_wanted = owner.stand_in(self._pass_page, interest)
+            was_wanted = owner.call_exclusively(self._deliver_next_page, interest)
             if was_wanted is None:
                 return
             if was_wanted:
                 pause_until = 0.0
             else:
                 if now_s() < pause_until:
-                    sleep(PAUSE_S)
-                pause_until = now_s() + PAUSE_S
+                    sleep(WAKEUP_THROTTLE_S)
+                pause_until = now_s() + WAKEUP_THROTTLE_S
 
-    def _pass_page(self, interest: Interest) -> bool | None:
+    def _deliver_next_page(self, interest: Interest) -> bool | None:
         """Read one page and pass it to `hand_out`. Returns whether the page had a watched key.
 
         Returns None if the background thread must take over the reading.
@@ -114,7 +115,7 @@ class JournalSleep:
         if self._waiting is None:
             return None
         reader, hand_out = self._waiting
-        if reader.interest is not interest or (page := reader.next_now()) is None:
+        if reader.interest is not interest or (page := reader.next_page_nowait()) is None:
             return None
         was_wanted = hand_out(page)
         return None if page.more or self._waiting is None else was_wanted
@@ -140,11 +141,11 @@ class ChangeReader:
         self.round = 0
         self._backend = backend
         self._prefixes = prefixes
-        self._waits = waits
+        self._can_wait = waits
         self._view: View | None = None
         self._watcher: Watcher | None = None
-        self._error: Exception | None = None  # caught by `next_now`, and raised by `next`
-        self._is_checked = False  # whether the cursor was checked against this view's version
+        self._error: Exception | None = None  # caught by `next_page_nowait`, and raised by `next`
+        self._is_cursor_checked = False  # whether the cursor was checked against this view's version
 
     @property
     def interest(self) -> Interest | None:
@@ -152,18 +153,18 @@ class ChangeReader:
 
         None if there is no replica, or if the reader was created without `waits`.
         """
-        return self._prefixes.interest if self._waits else None
+        return self._prefixes.interest if self._can_wait else None
 
     async def _check_cursor(self) -> None:
         """Raise `Compacted` if the cursor is beyond the store's version."""
         if self._view is not None and self._view.version < self.position[0]:
             try:
-                fenced = await self._backend.fence_async(now_s() + WAIT_S)
+                fenced = await self._backend.fence_async(now_s() + LONG_POLL_TIMEOUT_S)
             except MemberFailed:
                 return
             if fenced is not None and fenced.version < self.position[0]:
-                raise Compacted(BEYOND)
-        self._is_checked = True
+                raise Compacted(POSITION_TOO_NEW)
+        self._is_cursor_checked = True
 
     async def next(self) -> ChangePage:
         """Return the next page of changes. It may be empty, and may include keys outside the prefixes."""
@@ -172,15 +173,15 @@ class ChangeReader:
                 raise self._error
             finally:
                 self._error = None  # the traceback would keep this reader, and the member's memory, from being freed
-        page = self._from_replica()
+        page = self._read_from_replica()
         if page is None:
-            page = await self._from_elsewhere()
-        elif not self._is_checked and not page.changes:
+            page = await self._read_without_replica()
+        elif not self._is_cursor_checked and not page.changes:
             await self._check_cursor()
         self.position = page.position
         return page
 
-    def next_now(self) -> ChangePage | None:
+    def next_page_nowait(self) -> ChangePage | None:
         """Return the next page of the current replica, without waiting.
 
         Returns None if the caller must use `next` instead. If this read fails, the error is saved for `next` to raise.
@@ -195,7 +196,7 @@ class ChangeReader:
         self.position = page.position
         return page
 
-    def _from_replica(self) -> ChangePage | None:
+    def _read_from_replica(self) -> ChangePage | None:
         """Return the next page from the replica's journal, or None without a replica.
 
         If the replica has been replaced, finish reading the old journal first, since the new one may not go back far
@@ -207,41 +208,41 @@ class ChangeReader:
             if page.changes:
                 return page
         view = self._backend.watched_view()
-        if self._waits:
+        if self._can_wait:
             self._prefixes.register_with(view)
         if view is self._view:
             return page
-        self._use(view)
+        self._switch_journal(view)
         return None if self._watcher is None else self._read(self._watcher)
 
-    async def _from_elsewhere(self) -> ChangePage:
+    async def _read_without_replica(self) -> ChangePage:
         try:
             # If another process is taking over the member, this waits for it.
-            is_replica_back = await self._backend.fence_async(now_s() + WAIT_S) is not None
+            is_replica_back = await self._backend.fence_async(now_s() + LONG_POLL_TIMEOUT_S) is not None
         except MemberFailed:  # `watched_view` raises if the member will not be replaced
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             is_replica_back = True
         if is_replica_back:
             return ChangePage([], self.position, True)
-        if self._waits:
-            page = await self._backend.changes_async(self._prefixes.covering(), self.position, WAIT_S)
+        if self._can_wait:
+            page = await self._backend.changes_async(self._prefixes.covering(), self.position, LONG_POLL_TIMEOUT_S)
         else:
             first, end = self._prefixes.first, self._prefixes.end
             command = [b"TENURE.CHANGES", b"%d" % self.position[0], b"%d" % self.position[1], first, end or b""]
-            page = page_of(await self._backend.query_async(command, None))
+            page = parse_change_page(await self._backend.query_async(command, None))
         self.has_asked_leader = True
         return page
 
-    def _use(self, view: View | None) -> None:
+    def _switch_journal(self, view: View | None) -> None:
         """Switch to the journal of `view`. With `view=None`, just detach from the current journal.
 
         Dropping the old view frees a stopped member's memory before the next member loads its data.
         """
         self._view, self._watcher, self.has_asked_leader = view, None, False
-        self._is_checked = False
+        self._is_cursor_checked = False
         if view is not None:
             first, end = self._prefixes.first, self._prefixes.end
-            self._watcher = watching.Watcher(view, *self.position, first=first, end=end, filtered=self._waits)
+            self._watcher = watching.Watcher(view, *self.position, first=first, end=end, filtered=self._can_wait)
 
     def _read(self, watcher: Watcher) -> ChangePage:
         assert self._view is not None
@@ -250,10 +251,10 @@ class ChangeReader:
             self.round = interest.round
         version = watching.journal_version(self._view)
         try:
-            entries = watcher.take(PAGE)
+            entries = watcher.take(PAGE_SIZE)
         except watching.Forgotten:
             self.position = max(self.position, watcher.position)
-            raise Compacted(FORGOTTEN) from None
+            raise Compacted(POSITION_TOO_OLD) from None
         changes = [Change(key, value, written, number) for written, number, key, value in entries]
         position = watcher.position
         return ChangePage(changes, position, bool(entries) and position[0] < version)

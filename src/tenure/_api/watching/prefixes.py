@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tenure._api.changes import range_around
+from tenure._api.changes import covering_range
 from tenure._api.codec import watching
-from tenure._api.watching.coarsening import coarsened
+from tenure._api.watching.coarsening import coarsen_prefixes
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -28,12 +28,12 @@ class WatchedPrefixes:
     """The set of key prefixes that are watched, and a key range that contains them all.
 
     Attributes:
-        first, end: a range that contains the keys of all prefixes, as `range_around` returns it.
+        first, end: a range that contains the keys of all prefixes, as `covering_range` returns it.
         interest: the registration with the current replica's member; None without a replica.
     """
 
     def __init__(self, prefix: bytes) -> None:
-        self.first, self.end = range_around([prefix])
+        self.first, self.end = covering_range([prefix])
         self.interest: Interest | None = None
         self._all = {prefix}
         self._covering: Collection[bytes] = ()
@@ -42,7 +42,7 @@ class WatchedPrefixes:
 
     def add(self, prefix: bytes) -> None:
         """Add a prefix. The caller must then create a new `ChangeReader`, since the old one may miss the new keys."""
-        first, end = range_around([prefix])
+        first, end = covering_range([prefix])
         self.first = min(self.first, first)
         self.end = None if self.end is None or end is None else max(self.end, end)
         self._all.add(prefix)
@@ -76,5 +76,5 @@ class WatchedPrefixes:
         if self._removals >= len(self._all):
             self._covering, self._added, self._removals = (), self._all.copy(), 0
         if self._added:
-            self._covering, self._added = coarsened(frozenset((*self._covering, *self._added))), set()
+            self._covering, self._added = coarsen_prefixes(frozenset((*self._covering, *self._added))), set()
         return self._covering

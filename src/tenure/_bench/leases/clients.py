@@ -9,8 +9,8 @@ import socket
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from tenure._bench.leases.loads import timed
-from tenure._bench.leases.relay import HOST, without_nagle
+from tenure._bench.leases.loads import time_load
+from tenure._bench.leases.relay import HOST, disable_nagle
 from tenure._wire.resp import encode_command, encode_reply
 
 if TYPE_CHECKING:
@@ -25,10 +25,10 @@ __all__ = [
     "Clients",
     "Exchange",
     "connected",
-    "prepared_get",
-    "prepared_get_item",
-    "prepared_script",
-    "prepared_set",
+    "prepare_get",
+    "prepare_get_item",
+    "prepare_script",
+    "prepare_set",
 ]
 
 KEY, VALUE = b"flag", b"v" * 64
@@ -37,8 +37,8 @@ TABLE, ITEM_KEY = "flags", {"name": {"S": KEY.decode()}}
 HTTP_OK = b"HTTP/1.1 200"
 # Prefixes of the error replies that a member sends when it times out waiting for a leader or a majority. HTTP 500 is
 # the DynamoDB equivalent of -UNKNOWN.
-AFTER_A_STALL = (b"-CLUSTERDOWN", b"-TRYAGAIN", b"-UNKNOWN", b"-LOADING", b"HTTP/1.1 500", b"HTTP/1.1 503")
-REPLY_LIMIT_S = 20.0
+TRANSIENT_ERROR_PREFIXES = (b"-CLUSTERDOWN", b"-TRYAGAIN", b"-UNKNOWN", b"-LOADING", b"HTTP/1.1 500", b"HTTP/1.1 503")
+REPLY_TIMEOUT_S = 20.0
 
 
 class Exchange(NamedTuple):
@@ -50,25 +50,25 @@ class Exchange(NamedTuple):
     ending: bytes
 
 
-def ask(connection: socket.socket, exchange: Exchange) -> None:
+def run_exchange(connection: socket.socket, exchange: Exchange) -> None:
     connection.sendall(exchange.request)
     reply = b""
     while not reply.endswith(exchange.ending):
         chunk = connection.recv(4096)
         reply += chunk
         if not chunk or not exchange.beginning.startswith(reply[: len(exchange.beginning)]):
-            error = TimeoutError if reply.startswith(AFTER_A_STALL) else RuntimeError
+            error = TimeoutError if reply.startswith(TRANSIENT_ERROR_PREFIXES) else RuntimeError
             raise error(f"unexpected reply {reply!r} to {exchange.request!r}")
 
 
 @contextlib.contextmanager
 def connected(exchange: Exchange) -> Iterator[Callable[[], None]]:
     """Open a connection, and yield a function that sends the request and checks the reply."""
-    with without_nagle(socket.create_connection((HOST, exchange.port), REPLY_LIMIT_S)) as connection:
-        yield partial(ask, connection, exchange)
+    with disable_nagle(socket.create_connection((HOST, exchange.port), REPLY_TIMEOUT_S)) as connection:
+        yield partial(run_exchange, connection, exchange)
 
 
-def once(exchange: Exchange) -> None:
+def run_exchange_once(exchange: Exchange) -> None:
     with connected(exchange) as call:
         call()
 
@@ -89,31 +89,31 @@ def dynamodb_exchange(port: int, operation: str, ending: bytes, **arguments: obj
     return Exchange(port, (head + body).encode(), HTTP_OK, ending)
 
 
-def prepared_set(port: int) -> Exchange:
+def prepare_set(port: int) -> Exchange:
     """Return a `SET` of `KEY`."""
     return redis_exchange(port, "OK", b"SET", KEY, VALUE)
 
 
-def prepared_get(port: int) -> Exchange:
+def prepare_get(port: int) -> Exchange:
     """Return a `GET` of `KEY`."""
     return redis_exchange(port, VALUE, b"GET", KEY)
 
 
-def prepared_script(port: int) -> Exchange:
+def prepare_script(port: int) -> Exchange:
     """Load a script that reads `KEY` twice, and return an `EVALSHA` request that runs it."""
     digest = hashlib.sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
-    once(redis_exchange(port, digest, b"SCRIPT", b"LOAD", SCRIPT))
+    run_exchange_once(redis_exchange(port, digest, b"SCRIPT", b"LOAD", SCRIPT))
     return redis_exchange(port, VALUE, b"EVALSHA", digest, b"1", KEY)
 
 
-def prepared_get_item(port: int) -> Exchange:
+def prepare_get_item(port: int) -> Exchange:
     """Create a table with one item, and return a consistent `GetItem` for it."""
     schema = {
         "KeySchema": [{"AttributeName": "name", "KeyType": "HASH"}],
         "AttributeDefinitions": [{"AttributeName": "name", "AttributeType": "S"}],
     }
-    once(dynamodb_exchange(port, "CreateTable", b"}", BillingMode="PAY_PER_REQUEST", **schema))
-    once(dynamodb_exchange(port, "PutItem", b"{}", Item={**ITEM_KEY, "value": {"S": VALUE.decode()}}))
+    run_exchange_once(dynamodb_exchange(port, "CreateTable", b"}", BillingMode="PAY_PER_REQUEST", **schema))
+    run_exchange_once(dynamodb_exchange(port, "PutItem", b"{}", Item={**ITEM_KEY, "value": {"S": VALUE.decode()}}))
     return dynamodb_exchange(port, "GetItem", b'"}}}', Key=ITEM_KEY, ConsistentRead=True)
 
 
@@ -123,4 +123,4 @@ class Clients:
     def time(self, exchange: Exchange, load: Load, seconds: float) -> array[int]:
         """Repeat the exchange under `load`, and return the latencies in nanoseconds."""
         with contextlib.ExitStack() as stack:
-            return timed([stack.enter_context(connected(exchange)) for _ in range(load.callers)], load, seconds)
+            return time_load([stack.enter_context(connected(exchange)) for _ in range(load.callers)], load, seconds)

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Protocol, Self
 
 from tenure._bench.leases import clients
 from tenure._bench.leases.member import Member
-from tenure._bench.leases.relay import HOST, Relay, without_nagle
+from tenure._bench.leases.relay import HOST, Relay, disable_nagle
 from tenure._bench.processes import Remote, RemoteFailure, close_all
-from tenure._bench.timing import each_call_ns
+from tenure._bench.timing import time_each_call_ns
 from tenure.engine._network.ports import reserved_ports
 
 if TYPE_CHECKING:
@@ -25,24 +25,24 @@ if TYPE_CHECKING:
     from tenure._bench.leases.clients import Exchange
     from tenure._bench.leases.member import Reads
 
-__all__ = ["CALLS", "GET", "Cluster", "lacking_extra", "wait_until"]
+__all__ = ["CALLS", "GET", "Cluster", "missing_extra_hint", "wait_until"]
 
 GET, REDIS_GET, SCRIPT, GET_ITEM = CALLS = ("get", "Redis GET", "Lua script", "GetItem")
 EXTRAS = {SCRIPT: ("redis", "lupa"), GET_ITEM: ("dynamodb", "httptools msgspec")}
 IDS = (1, 2, 3)
 # The relay's routes between members, as (source, target). The relay has one more route, used by `round_trips`.
 LINKS = tuple(permutations(IDS, 2))
-WAIT_LIMIT_S = 30.0
+WAIT_TIMEOUT_S = 30.0
 
 
-class Served(Protocol):
+class RemoteLike(Protocol):
     """A `Remote`, or a local object with the same interface."""
 
     def call(self, method: str, *arguments: Any) -> Any: ...
     def close(self) -> None: ...
 
 
-def lacking_extra(call: str) -> str | None:
+def missing_extra_hint(call: str) -> str | None:
     """Return a hint on installing the packages that `call` needs, or None if they are installed."""
     extra, packages = EXTRAS.get(call, ("", ""))
     if all(map(find_spec, packages.split())):
@@ -51,11 +51,11 @@ def lacking_extra(call: str) -> str | None:
 
 
 def wait_until(condition: Callable[[], object], what: str) -> None:
-    """Poll until `condition` is true. Raises `TimeoutError` after `WAIT_LIMIT_S`."""
-    deadline = time.monotonic() + WAIT_LIMIT_S
+    """Poll until `condition` is true. Raises `TimeoutError` after `WAIT_TIMEOUT_S`."""
+    deadline = time.monotonic() + WAIT_TIMEOUT_S
     while not condition():
         if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out after {WAIT_LIMIT_S:g} s waiting for {what}")
+            raise TimeoutError(f"timed out after {WAIT_TIMEOUT_S:g} s waiting for {what}")
         time.sleep(0.02)
 
 
@@ -69,7 +69,7 @@ class Cluster:
         write: the request that writers send.
     """
 
-    def __init__(self, directory: Path, reads: Reads, start_leader: Callable[..., Served] = Remote) -> None:
+    def __init__(self, directory: Path, reads: Reads, start_leader: Callable[..., RemoteLike] = Remote) -> None:
         """Start the cluster. `start_leader` creates member 1, and is called with the same arguments as `Remote`."""
         with contextlib.ExitStack() as stack:
             probed = stack.enter_context(socket.create_server((HOST, 0)))
@@ -77,10 +77,12 @@ class Cluster:
             self._relay = Remote("relay", Relay, [*(ports[target] for _, target in LINKS), probed.getsockname()[1]])
             stack.callback(self._relay.close)
             *link_ports, probe_port = self._relay.call("ports")
-            self._near = stack.enter_context(without_nagle(socket.create_connection((HOST, probe_port), WAIT_LIMIT_S)))
-            probed.settimeout(WAIT_LIMIT_S)
-            self._far = stack.enter_context(without_nagle(probed.accept()[0]))
-            self._far.settimeout(WAIT_LIMIT_S)
+            self._probe_client = stack.enter_context(
+                disable_nagle(socket.create_connection((HOST, probe_port), WAIT_TIMEOUT_S))
+            )
+            probed.settimeout(WAIT_TIMEOUT_S)
+            self._probe_server = stack.enter_context(disable_nagle(probed.accept()[0]))
+            self._probe_server.settimeout(WAIT_TIMEOUT_S)
             through, cluster_id = dict(zip(LINKS, link_ports, strict=True)), os.urandom(16)
 
             def arguments(id: int) -> tuple[Any, ...]:
@@ -99,12 +101,12 @@ class Cluster:
     def _prepare(self) -> None:
         self.leader.call("set_key")
         port = self.leader.call("redis_port")
-        self.write = clients.prepared_set(port)
-        self.exchanges: dict[str, Exchange] = {REDIS_GET: clients.prepared_get(port)}
-        if lacking_extra(SCRIPT) is None:
-            self.exchanges[SCRIPT] = clients.prepared_script(port)
-        if lacking_extra(GET_ITEM) is None:
-            self.exchanges[GET_ITEM] = clients.prepared_get_item(self.leader.call("serve_dynamodb"))
+        self.write = clients.prepare_set(port)
+        self.exchanges: dict[str, Exchange] = {REDIS_GET: clients.prepare_get(port)}
+        if missing_extra_hint(SCRIPT) is None:
+            self.exchanges[SCRIPT] = clients.prepare_script(port)
+        if missing_extra_hint(GET_ITEM) is None:
+            self.exchanges[GET_ITEM] = clients.prepare_get_item(self.leader.call("serve_dynamodb"))
 
     def await_leader(self) -> None:
         """Wait until member 1 is the leader. If another member is elected, ask it to hand over."""
@@ -127,11 +129,11 @@ class Cluster:
         """Time `count` round trips of one byte through the relay, in nanoseconds."""
 
         def there_and_back() -> None:
-            self._near.sendall(b".")
-            self._far.sendall(self._far.recv(1))
-            self._near.recv(1)
+            self._probe_client.sendall(b".")
+            self._probe_server.sendall(self._probe_server.recv(1))
+            self._probe_client.recv(1)
 
-        return each_call_ns(there_and_back, count)
+        return time_each_call_ns(there_and_back, count)
 
     def cut_off_leader(self) -> None:
         """Hold back all traffic to and from member 1."""

@@ -15,28 +15,28 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._bench.leases import timeline
 from tenure._bench.leases.clients import Clients
-from tenure._bench.leases.cluster import CALLS, GET, Cluster, lacking_extra
+from tenure._bench.leases.cluster import CALLS, GET, Cluster, missing_extra_hint
 from tenure._bench.leases.loads import Load
 from tenure._bench.leases.results import Comparison, Row
 from tenure._bench.processes import Remote
-from tenure._bench.timing import clock_cost_ns
+from tenure._bench.timing import measure_clock_cost_ns
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure._bench.leases.results import Side
 
-__all__ = ["BESIDE_WRITERS", "DELAYS_MS", "FULL", "ONE_CALLER", "SHORT", "WRITERS", "Size", "run"]
+__all__ = ["CALLERS_WITH_WRITERS", "DELAYS_MS", "FULL", "ONE_CALLER", "SHORT", "WRITERS", "Size", "run"]
 
 DELAYS_MS = (0, 1, 10)
 # Each caller reads every 64 ms and each writer writes every 32 ms, so round trips of 20 ms cause no backlog.
 ONE_CALLER = Load("one caller")
 MANY_CALLERS = Load("64 callers", callers=64, rate=1000)
-BESIDE_WRITERS = MANY_CALLERS._replace(name="beside writers", has_writers=True)
+CALLERS_WITH_WRITERS = MANY_CALLERS._replace(name="beside writers", has_writers=True)
 WRITERS = Load("writers", callers=16, rate=500)
 # The network delays to test for each load. One is enough for `MANY_CALLERS`, which only serves as the baseline for
-# `BESIDE_WRITERS`.
-DELAYS_OF = {ONE_CALLER: DELAYS_MS, MANY_CALLERS: (1,), BESIDE_WRITERS: DELAYS_MS}
+# `CALLERS_WITH_WRITERS`.
+DELAYS_MS_BY_LOAD = {ONE_CALLER: DELAYS_MS, MANY_CALLERS: (1,), CALLERS_WITH_WRITERS: DELAYS_MS}
 ROUNDS_LIMIT_S = 150.0  # a slow machine gets fewer rounds
 # How many relay round trips to time after each single-caller measurement.
 ROUND_TRIPS = 5
@@ -55,8 +55,10 @@ FULL, SHORT = Size(5, 0.5), Size(1, 0.04)
 def run(size: Size, directory: Path | None, report: Callable[[str, float], None]) -> Comparison:
     """Run the latency benchmarks, then the partition test. `report` receives the next step and the fraction done."""
     began = time.monotonic()
-    calls = [call for call in CALLS if lacking_extra(call) is None]
-    rows = [Row(call, load, delay_ms) for load, delays in DELAYS_OF.items() for call in calls for delay_ms in delays]
+    calls = [call for call in CALLS if missing_extra_hint(call) is None]
+    rows = [
+        Row(call, load, delay_ms) for load, delays in DELAYS_MS_BY_LOAD.items() for call in calls for delay_ms in delays
+    ]
     round_trips = {delay_ms: array("q") for delay_ms in DELAYS_MS}
     clock_costs = []
     with contextlib.ExitStack() as stack:
@@ -78,7 +80,7 @@ def run(size: Size, directory: Path | None, report: Callable[[str, float], None]
                     measure(cluster, row, side, size.seconds, readers, writers)
                 if row.load is ONE_CALLER:
                     round_trips[row.delay_ms] += lease.round_trips(ROUND_TRIPS)
-                    clock_costs.append(clock_cost_ns())
+                    clock_costs.append(measure_clock_cost_ns())
         report("cutting off the leader", 0.97)
         wakeup_ns = median(lease.leader.call("time_nothing", MANY_CALLERS, size.seconds))
         recorded = timeline.record(lease)
@@ -88,7 +90,7 @@ def run(size: Size, directory: Path | None, report: Callable[[str, float], None]
         median(clock_costs),
         wakeup_ns,
         recorded,
-        skipped=list(filter(None, map(lacking_extra, CALLS))),
+        skipped=list(filter(None, map(missing_extra_hint, CALLS))),
         seconds=time.monotonic() - began,
     )
 

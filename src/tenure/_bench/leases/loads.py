@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-__all__ = ["Load", "nothing", "timed"]
+__all__ = ["Load", "nothing", "time_load"]
 
 MAX_CALLS = 3000  # per round, for a load without a fixed rate
-START_LIMIT_S = 20.0
+START_TIMEOUT_S = 20.0
 
 
 class Load(NamedTuple):
@@ -38,14 +38,14 @@ def nothing() -> None:
     """Do nothing. Timing this shows the overhead of the clock and the load generator."""
 
 
-def timed(calls: Sequence[Callable[[], object]], load: Load, seconds: float) -> array[int]:
+def time_load(calls: Sequence[Callable[[], object]], load: Load, seconds: float) -> array[int]:
     """Run the load, and return the latencies in nanoseconds. `calls` must have one function per caller."""
     if load.rate is None:
-        return one_after_another(calls[0], seconds)
-    return at_fixed_rate(calls, load.rate, seconds)
+        return time_sequentially(calls[0], seconds)
+    return time_at_fixed_rate(calls, load.rate, seconds)
 
 
-def one_after_another(call: Callable[[], object], seconds: float) -> array[int]:
+def time_sequentially(call: Callable[[], object], seconds: float) -> array[int]:
     clock, timings = time.perf_counter_ns, array("q")
     end = clock() + seconds * 1e9
     for _ in range(MAX_CALLS):
@@ -58,12 +58,12 @@ def one_after_another(call: Callable[[], object], seconds: float) -> array[int]:
     return timings
 
 
-def at_fixed_rate(calls: Sequence[Callable[[], object]], rate: int, seconds: float) -> array[int]:
+def time_at_fixed_rate(calls: Sequence[Callable[[], object]], rate: int, seconds: float) -> array[int]:
     """Measure each call from its scheduled start, so that a stall also counts against the calls queued behind it."""
     clock, gap_ns = time.perf_counter_ns, 10**9 // rate
     start: list[int] = []
     # The first call is due once the barrier has woken all threads.
-    all_exist = threading.Barrier(len(calls), lambda: start.append(clock() + 10_000_000), START_LIMIT_S)
+    all_exist = threading.Barrier(len(calls), lambda: start.append(clock() + 10_000_000), START_TIMEOUT_S)
 
     def caller(number: int) -> list[int]:
         call, timings = calls[number], []

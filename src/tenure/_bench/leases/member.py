@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Generic, Literal, NamedTuple, TypeVar
 
 from tenure._api import commands
 from tenure._bench.leases.clients import KEY, VALUE
-from tenure._bench.leases.loads import nothing, timed
+from tenure._bench.leases.loads import nothing, time_load
 from tenure._bench.leases.relay import HOST
-from tenure._bench.live import STALL_LIMIT_S
+from tenure._bench.live import STALL_TIMEOUT_S
 from tenure._core.clock import now_ns
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
@@ -33,9 +33,9 @@ T = TypeVar("T")
 
 Reads = Literal["lease", "read_index"]
 
-COUNTER = b"counter"
+COUNTER_KEY = b"counter"
 READ_PAUSE_S, WRITE_PAUSE_S = 0.0002, 0.01
-READ_LIMIT_S = 0.1
+READ_TIMEOUT_S = 0.1
 
 
 class Counts(NamedTuple):
@@ -67,25 +67,25 @@ class Write(NamedTuple):
     term: int
 
 
-class Recording(Generic[T]):
+class CallRecorder(Generic[T]):
     """Repeats a call in a thread, and keeps the results that are not None."""
 
     def __init__(self, call: Callable[[], T | None], pause_s: float) -> None:
         self.results: list[T] = []
-        self._is_over = threading.Event()
+        self._stop_requested = threading.Event()
         self._thread = ThreadPoolExecutor(1)
-        self._outcome = self._thread.submit(self._repeat, call, pause_s)
+        self._future = self._thread.submit(self._repeat, call, pause_s)
 
     def _repeat(self, call: Callable[[], T | None], pause_s: float) -> None:
-        while not self._is_over.wait(pause_s):
+        while not self._stop_requested.wait(pause_s):
             if (result := call()) is not None:
                 self.results.append(result)
 
     def stop(self) -> list[T]:
         """Stop the thread and return its results, or raise its exception."""
-        self._is_over.set()
+        self._stop_requested.set()
         self._thread.shutdown()
-        self._outcome.result()
+        self._future.result()
         return self.results
 
 
@@ -94,7 +94,7 @@ class Member:
 
     def __init__(self, directory: str, cluster_id: bytes, id: int, addresses: dict[int, str], reads: Reads) -> None:
         """Start the member, which reaches its peers at `addresses`."""
-        config = Config(reads=reads, tells_address=False, stall_limit_s=STALL_LIMIT_S)
+        config = Config(reads=reads, tells_address=False, stall_limit_s=STALL_TIMEOUT_S)
         self.engine = NativeEngine(
             KeyValueMachine(),
             directory=directory,
@@ -111,7 +111,7 @@ class Member:
         logger.setLevel(logging.ERROR)
         self._closing.callback(self.engine.close, graceful=False)
         self.store = Store(self.engine)
-        self._recording: Recording[Read | Write] | None = None
+        self._recorder: CallRecorder[Read | Write] | None = None
 
     def leads(self) -> bool:
         """Whether this member is the leader and, if it uses lease reads, holds a lease."""
@@ -148,38 +148,38 @@ class Member:
 
     def time_get(self, load: Load, seconds: float) -> array[int]:
         """Call `get` under `load`, and return the latencies in nanoseconds."""
-        return timed([partial(self.store.get, KEY)] * load.callers, load, seconds)
+        return time_load([partial(self.store.get, KEY)] * load.callers, load, seconds)
 
     def time_nothing(self, load: Load, seconds: float) -> array[int]:
         """Like `time_get`, but time an empty function."""
-        return timed([nothing] * load.callers, load, seconds)
+        return time_load([nothing] * load.callers, load, seconds)
 
     def start_reading(self) -> None:
         """Read the counter repeatedly in the background, until `stop` is called."""
-        self._recording = Recording(self._read, READ_PAUSE_S)
+        self._recorder = CallRecorder(self._read, READ_PAUSE_S)
 
     def start_writing(self) -> None:
         """Increment the counter repeatedly in the background, until `stop` is called."""
-        self._recording = Recording(self._write, WRITE_PAUSE_S)
+        self._recorder = CallRecorder(self._write, WRITE_PAUSE_S)
 
     def latest(self) -> Read | Write | None:
         """Return the latest read or write, if any."""
-        return self._recording.results[-1] if self._recording is not None and self._recording.results else None
+        return self._recorder.results[-1] if self._recorder is not None and self._recorder.results else None
 
     def stop(self) -> list[Read | Write]:
         """Stop the background thread, and return the reads or writes that it recorded."""
-        recording, self._recording = self._recording, None
+        recording, self._recorder = self._recorder, None
         return [] if recording is None else recording.stop()
 
     def _read(self) -> Read:
         began_ns, value = now_ns(), None
         with contextlib.suppress(TenureError):
-            value = int(self.store.get(COUNTER, b"0", timeout=READ_LIMIT_S))
+            value = int(self.store.get(COUNTER_KEY, b"0", timeout=READ_TIMEOUT_S))
         return Read(began_ns, now_ns(), value, self.engine._core.lease.expiry_ns)
 
     def _write(self) -> Write | None:
         try:
-            result = self.store.coordinator.dispatch_once(commands.increment(COUNTER, 1))
+            result = self.store.coordinator.dispatch_once(commands.increment(COUNTER_KEY, 1))
         except TenureError:
             return None
         return Write(now_ns(), commands.outcome(result.value or b""), result.term)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench.leases.comparison import BESIDE_WRITERS, ONE_CALLER
+from tenure._bench.leases.comparison import CALLERS_WITH_WRITERS, ONE_CALLER
 from tenure._bench.leases.timeline import DELAY_MS
 from tenure._bench.picture import (
     BARE_COLOUR,
@@ -15,13 +15,13 @@ from tenure._bench.picture import (
     MUTED,
     READ_INDEX,
     WRITE,
+    format_duration,
     label_decades,
     new_figure,
-    spoken,
-    tidy,
+    style_axes,
 )
 from tenure._bench.results import times
-from tenure._bench.timing import percentile, supports
+from tenure._bench.timing import has_enough_samples, percentile
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -30,15 +30,15 @@ if TYPE_CHECKING:
     from tenure._bench.leases.results import Comparison, Row
     from tenure._bench.leases.timeline import Timeline
 
-__all__ = ["write_delays", "write_timeline"]
+__all__ = ["write_delay_plot", "write_timeline_plot"]
 
-STALE = "#d946ef"  # magenta, because red is too close to the ReadIndex colour
+STALE_COLOUR = "#d946ef"  # magenta, because red is too close to the ReadIndex colour
 # The shaded band extends to p99 if there are enough samples, or else to p90. With a 20 ms round trip, a single caller
 # makes too few calls for a p99.
-BANDS = (0.99, 0.9)
+BAND_PERCENTILES = (0.99, 0.9)
 
 
-def titled(height: float, title: str, caption: str) -> Any:
+def new_titled_figure(height: float, title: str, caption: str) -> Any:
     """Create a titled figure that is `height` inches high."""
     figure = new_figure(height)
     figure.text(0.03, 1 - 0.4 / height, title, fontsize=17, fontweight="bold", color=INK)
@@ -46,33 +46,44 @@ def titled(height: float, title: str, caption: str) -> Any:
     return figure
 
 
-def write_delays(comparison: Comparison, path: Path) -> None:
+def write_delay_plot(comparison: Comparison, path: Path) -> None:
     """Draw two panels per call: one caller on top, and many callers with concurrent writers below."""
-    trips = ", ".join(map(spoken, comparison.round_trips_ns.values()))
-    figure = titled(
+    trips = ", ".join(map(format_duration, comparison.round_trips_ns.values()))
+    figure = new_titled_figure(
         8.0,
         "What a lease saves, as the members move apart",
         "A line is the median of all calls, and a band reaches up to the percentile on the left. "
         "A number is the ratio in the median round.\n"
         f"Messages pass a relay, with round trips of {trips}. "
-        f"A timing includes {spoken(comparison.clock_ns)} for the clock;\n"
-        f"with 64 callers it begins when the call was due, and includes {spoken(comparison.wakeup_ns)} for waking up.",
+        f"A timing includes {format_duration(comparison.clock_ns)} for the clock;\n"
+        f"with 64 callers it begins when the call was due, "
+        f"and includes {format_duration(comparison.wakeup_ns)} for waking up.",
     )
     calls = list(dict.fromkeys(row.call for row in comparison.rows))
     panels = figure.subplots(2, len(calls), sharex=True, sharey="row", squeeze=False)
     figure.subplots_adjust(left=0.1, right=0.98, top=0.81, bottom=0.08, hspace=0.12, wspace=0.08)
-    labels = ("one caller", f"{BESIDE_WRITERS.callers} callers beside writers")
-    for line, load, label in zip(panels, (ONE_CALLER, BESIDE_WRITERS), labels, strict=True):
+    labels = ("one caller", f"{CALLERS_WITH_WRITERS.callers} callers beside writers")
+    for line, load, label in zip(panels, (ONE_CALLER, CALLERS_WITH_WRITERS), labels, strict=True):
         rows = [row for row in comparison.rows if row.load == load]
         sides = [side for row in rows for side in (row.lease, row.read_index)]
         low = math.floor(math.log10(min(min(percentiles_of(row, 0.5)) for row in rows)))
-        band = next((fraction for fraction in BANDS if all(supports(side.calls, fraction) for side in sides)), 0.5)
+        band = next(
+            (
+                fraction
+                for fraction in BAND_PERCENTILES
+                if all(has_enough_samples(side.calls, fraction) for side in sides)
+            ),
+            0.5,
+        )
         high = math.ceil(math.log10(max(max(percentiles_of(row, band)) for row in rows)))
         for axes, call in zip(line, calls, strict=True):
             draw_panel(axes, [row for row in rows if row.call == call], band)
         line[0].set_ylim(10.0**low, 10.0**high)
         line[0].set_ylabel(
-            f"{label}, to p{100 * band:.0f}" if band in BANDS else label, color=INK, fontsize=10.5, fontweight="bold"
+            f"{label}, to p{100 * band:.0f}" if band in BAND_PERCENTILES else label,
+            color=INK,
+            fontsize=10.5,
+            fontweight="bold",
         )
         label_decades(line[0].yaxis, low, high)
     for axes, call in zip(panels[0], calls, strict=True):
@@ -110,13 +121,13 @@ def draw_panel(axes: Any, rows: Sequence[Row], band: float) -> None:
     axes.set_xticks(x, [f"{row.delay_ms} ms" for row in rows])
     axes.set_xlim(-0.4, len(rows) - 0.6)
     axes.grid(axis="y", color=GRID, linewidth=0.8)
-    tidy(axes)
+    style_axes(axes)
 
 
-def write_timeline(timeline: Timeline, path: Path) -> None:
+def write_timeline_plot(timeline: Timeline, path: Path) -> None:
     """Draw a timeline with three rows: the leader's reads, its lease, and the group's writes."""
     events, stale, ms = timeline.events_ms, timeline.stale_reads, timeline.ms
-    figure = titled(
+    figure = new_titled_figure(
         4.8,
         "A leader is cut off",
         "It answers from memory until its lease ends. The others elect a new leader only after that.\n"
@@ -129,7 +140,7 @@ def write_timeline(timeline: Timeline, path: Path) -> None:
     for lane, colour, instants in (
         (2, LEASE, [read.began_ns for read in answered if read.ended_ns < timeline.reconnected_ns]),
         (2, READ_INDEX, [read.ended_ns for read in answered if read.ended_ns >= timeline.reconnected_ns]),
-        (2, STALE, [read.began_ns for read in stale]),
+        (2, STALE_COLOUR, [read.began_ns for read in stale]),
         (0, WRITE, [write.acknowledged_ns for write in timeline.writes]),
     ):
         axes.vlines(list(map(ms, instants)), lane - 0.17, lane + 0.17, color=colour, linewidth=0.9)
@@ -157,6 +168,6 @@ def write_timeline(timeline: Timeline, path: Path) -> None:
     axes.set_xlim(start, end)
     axes.set_ylim(-0.4, 2.65)
     axes.set_xlabel("milliseconds after the cut", color=MUTED, fontsize=10)
-    tidy(axes)
+    style_axes(axes)
     axes.tick_params(axis="y", labelsize=10.5, labelcolor=INK)
     figure.savefig(path)

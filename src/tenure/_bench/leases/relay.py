@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-__all__ = ["HOST", "Relay", "without_nagle"]
+__all__ = ["HOST", "Relay", "disable_nagle"]
 
 HOST = "127.0.0.1"
-POLL_S = 0.01  # how soon the thread notices a call to `cut` or `close`
+POLL_INTERVAL_S = 0.01  # how soon the thread notices a call to `cut` or `close`
 CHUNK_BYTES = 1 << 16
 
 
-def without_nagle(connection: socket.socket) -> socket.socket:
+def disable_nagle(connection: socket.socket) -> socket.socket:
     """Make a connection send small messages immediately."""
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
@@ -50,7 +50,7 @@ class Relay:
         self._listeners = [socket.create_server((HOST, 0)) for _ in targets]
         self._directions: dict[socket.socket, Direction] = {}  # keyed by source socket
         self._delay_s = 0.0
-        self._cut: frozenset[int] = frozenset()
+        self._cut_routes: frozenset[int] = frozenset()
         self._is_closed = False
         self._thread = threading.Thread(target=self._run, name="relay", daemon=True)
         self._thread.start()
@@ -65,7 +65,7 @@ class Relay:
 
     def cut(self, routes: Iterable[int]) -> None:
         """Hold back all traffic on these routes, as if packets were lost, and resume all other routes."""
-        self._cut = frozenset(routes)
+        self._cut_routes = frozenset(routes)
 
     def close(self) -> None:
         """Stop the thread, and close all sockets."""
@@ -93,8 +93,8 @@ class Relay:
         except OSError:  # the target has not started yet; the client will retry
             client.close()
             return
-        self._directions[client] = Direction(route, without_nagle(server))
-        self._directions[server] = Direction(route, without_nagle(client))
+        self._directions[client] = Direction(route, disable_nagle(server))
+        self._directions[server] = Direction(route, disable_nagle(client))
 
     def _receive(self, source: socket.socket) -> None:
         direction, chunk = self._directions[source], b""
@@ -105,10 +105,10 @@ class Relay:
 
     def _deliver(self) -> float:
         """Send the chunks that are due, and return the seconds to wait before the next call."""
-        next_due = time.monotonic() + POLL_S
+        next_due = time.monotonic() + POLL_INTERVAL_S
         for source, direction in list(self._directions.items()):
             chunks = direction.chunks
-            while chunks and direction.route not in self._cut:
+            while chunks and direction.route not in self._cut_routes:
                 if chunks[0][0] > time.monotonic():
                     next_due = min(next_due, chunks[0][0])
                     break

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench.results import Finding, Goal, found_in_turns, ratio_at_most
+from tenure._bench.results import Finding, Goal, finding_from_rounds, ratio_at_most
 from tenure._bench.timing import Rounds, median_round, percentile
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ class Comparison:
                 pairs = zip(row.lease.timings, undelayed[row.call, row.load].lease.timings, strict=True)
                 turns = [(median(far) / 1e3, median(near) / 1e3) for far, near in pairs]
                 name = f"{row.call} under a lease at {row.delay_ms} ms, {row.load.name}, p50"
-                yield found_in_turns(name, "us", turns, "without delay", goal=MAX_SLOWDOWN, floor=MAX_SLOWDOWN)
+                yield finding_from_rounds(name, "us", turns, "without delay", goal=MAX_SLOWDOWN, floor=MAX_SLOWDOWN)
 
     def as_dict(self) -> dict[str, Any]:
         """Convert to a dict for JSON."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.table import Table
 
 from tenure._bench.leases.comparison import WRITERS
-from tenure._bench.picture import spoken
+from tenure._bench.picture import format_duration
 from tenure._bench.results import times
 
 if TYPE_CHECKING:
@@ -19,52 +19,54 @@ if TYPE_CHECKING:
     from tenure._bench.leases.loads import Load
     from tenure._bench.leases.results import Comparison, Row, Side
 
-__all__ = ["show_comparison", "table_of"]
+__all__ = ["build_table", "show_comparison"]
 
-TERMS = {
+GLOSSARY = {
     "rounds": "how often the leader asked a quorum, for each read",
     "ratio": "ReadIndex's p50 divided by the lease's; both are from the round with the median ratio",
     "-": "too few calls for this percentile",
 }
 
 
-def cells_of(side: Side, median_ns: float) -> Iterator[str]:
+def format_cells(side: Side, median_ns: float) -> Iterator[str]:
     shown = side.percentiles_ns() | {"p50": median_ns}
-    yield from ("-" if value is None else spoken(value) for value in shown.values())
+    yield from ("-" if value is None else format_duration(value) for value in shown.values())
     yield f"{side.rounds / side.calls:.2g}"
 
 
-def table_of(rows: Iterable[Row], round_trips_ns: Mapping[int, float]) -> Table:
+def build_table(rows: Iterable[Row], round_trips_ns: Mapping[int, float]) -> Table:
     """Build the table for one load. Each row takes two lines, to fit in 80 columns."""
     table = Table(box=None, header_style="dim", padding=(0, 1, 0, 0), pad_edge=False)
     for heading in ("call", "delay", "round trip", "reads", "p50", "p99", "p99.9", "rounds", "ratio"):
         table.add_column(heading, justify="left" if heading in {"call", "reads"} else "right", no_wrap=True)
     for row in rows:
-        delay = f"{row.delay_ms} ms", spoken(round_trips_ns[row.delay_ms])
+        delay = f"{row.delay_ms} ms", format_duration(round_trips_ns[row.delay_ms])
         lease_ns, read_index_ns = row.medians_ns
-        table.add_row(row.call, *delay, "lease", *cells_of(row.lease, lease_ns))
+        table.add_row(row.call, *delay, "lease", *format_cells(row.lease, lease_ns))
         table.add_row(
-            "", "", "", "read_index", *cells_of(row.read_index, read_index_ns), f"[bold]{times(row.ratio)}[/]"
+            "", "", "", "read_index", *format_cells(row.read_index, read_index_ns), f"[bold]{times(row.ratio)}[/]"
         )
     return table
 
 
-def heading_of(load: Load, comparison: Comparison) -> str:
+def format_heading(load: Load, comparison: Comparison) -> str:
     if load.rate is None:
-        return f"[bold]One caller.[/] Each timing includes {spoken(comparison.clock_ns)} for the clock."
+        return f"[bold]One caller.[/] Each timing includes {format_duration(comparison.clock_ns)} for the clock."
     if load.has_writers:
         return f"[bold]The same beside writers[/], which set the Redis key {WRITERS.rate} times a second."
     return (
         f"[bold]{load.callers} callers[/] make {load.rate:,} calls a second, each timed from when it was due. "
-        f"That includes {spoken(comparison.wakeup_ns)} for waking up."
+        f"That includes {format_duration(comparison.wakeup_ns)} for waking up."
     )
 
 
 def show_comparison(console: Console, comparison: Comparison) -> None:
     """Print a table for each load, and the events of the timeline."""
     for load, rows in groupby(comparison.rows, lambda row: row.load):
-        console.print(heading_of(load, comparison), table_of(rows, comparison.round_trips_ns), "", highlight=False)
-    for term, meaning in TERMS.items():
+        console.print(
+            format_heading(load, comparison), build_table(rows, comparison.round_trips_ns), "", highlight=False
+        )
+    for term, meaning in GLOSSARY.items():
         console.print(f"[bold]{term}[/]: {meaning}", highlight=False)
     timeline, events = comparison.timeline, comparison.timeline.events_ms
     console.print(

@@ -11,7 +11,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from tenure._api.codec import locks
-from tenure._api.locks.acquisitions import ASKS_AGAIN, CERTAIN
+from tenure._api.locks.acquisitions import RETRIES_IF_DISMISSED, SAFE_TTL_FRACTION
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -38,7 +38,11 @@ class Dismissals:
 
     def begin(self, call: Call) -> None:
         """Start tracking a request."""
-        if (lock := call.lock) is not None and lock.kind == locks.TAKE and process_of(lock).endswith(ASKS_AGAIN):
+        if (
+            (lock := call.lock) is not None
+            and lock.kind == locks.TAKE
+            and process_of(lock).endswith(RETRIES_IF_DISMISSED)
+        ):
             self._waiting[call] = lock
 
     def end(self, call: Call) -> bool:
@@ -52,7 +56,9 @@ class Dismissals:
         is_refused = isinstance(call.outcome, bytes) and not locks.decode(call.outcome)
         may_be_held = isinstance(call.outcome, bytes) or held is not None
         if taken is not None and may_be_held and not is_refused and lock.kind != locks.GIVE_BACK:
-            timer = asyncio.get_running_loop().call_later(taken.ttl_ms / 1000 * CERTAIN, self._dismiss, holder)
+            timer = asyncio.get_running_loop().call_later(
+                taken.ttl_ms / 1000 * SAFE_TTL_FRACTION, self._dismiss, holder
+            )
             self._held[holder] = (taken, timer)
         was_dismissed = call in self._dismissed
         self._dismissed.discard(call)
@@ -66,6 +72,6 @@ class Dismissals:
     def _dismiss(self, holder: bytes) -> None:
         taken, _ = self._held.pop(holder)
         for call, lock in list(self._waiting.items()):
-            if lock.topic == taken.topic and process_of(lock) == process_of(taken) and not call.is_forsaken:
+            if lock.topic == taken.topic and process_of(lock) == process_of(taken) and not call.is_abandoned:
                 self._dismissed.add(call)
                 self._forsake(call)

@@ -1,4 +1,4 @@
-"""`Front`: forwards requests from attached processes to the PostgreSQL `Instance`.
+"""`ChannelServer`: forwards requests from attached processes to the PostgreSQL `Instance`.
 
 Like the instance, it runs on the background thread. `_host/attached/local_front.pyx` describes the frames.
 """
@@ -13,14 +13,14 @@ import socket
 from functools import partial
 from typing import TYPE_CHECKING
 
-from tenure._api.locks.acquisitions import DISMISSED
+from tenure._api.locks.acquisitions import DISMISSED_ANSWER
 from tenure._core.reserve import must_refuse
 from tenure._host.attached.local_front import CALL, FENCE, GIVE_UP
 from tenure._postgresql.calls import Call
 from tenure._process.background import UnpatchedSocket
 from tenure._process.forks import this_process
-from tenure._shared.channels import REPLY, REQUEST
-from tenure._shared.messages import ERROR, framed
+from tenure._shared.channels import REPLY_HEADER, REQUEST_HEADER
+from tenure._shared.messages import ERROR_REPLY_CODE, encode_frame
 from tenure._shared.postgresql.dismissals import Dismissals
 from tenure.engine._runtime.outcome import OK, Code
 from tenure.errors import Closed, OutcomeUnknown, Timeout
@@ -28,16 +28,16 @@ from tenure.errors import Closed, OutcomeUnknown, Timeout
 if TYPE_CHECKING:
     from tenure._postgresql.instance import Instance
 
-__all__ = ["LEASING", "Front"]
+__all__ = ["LEASE_REQUEST_PREFIX", "ChannelServer"]
 
-LEASING = b"\0"  # the first byte of a fence that requests read leases; the `Call.leases` bit mask follows
+LEASE_REQUEST_PREFIX = b"\0"  # the first byte of a fence that requests read leases; the `Call.leases` bit mask follows
 # The first byte of a Redis command that has no sequence number. Such commands are reads, as writes are always numbered.
-UNNUMBERED = b"\1"
-READ_BYTES = 1 << 16
-CROWDED = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
+UNNUMBERED_PREFIX = b"\1"
+READ_CHUNK_BYTES = 1 << 16
+TOO_MANY_FILES = b"the process that holds it has too many open files: raise its limit (ulimit -n)"
 
 
-class Front:
+class ChannelServer:
     """Serves the connections that arrive on `channel_listener`, which the caller must keep open until `close`."""
 
     def __init__(self, instance: Instance, channel_listener: int) -> None:
@@ -46,9 +46,9 @@ class Front:
         self._clients: set[Client] = set()
         self._dismissals = Dismissals(instance.forsake)
         this_process().close_in_children(self._channel_listener)
-        asyncio.get_running_loop().add_reader(self._channel_listener.fileno(), self._admit)
+        asyncio.get_running_loop().add_reader(self._channel_listener.fileno(), self._accept_channel)
 
-    def _admit(self) -> None:
+    def _accept_channel(self) -> None:
         numbers = array.array("i")
         with contextlib.suppress(OSError):
             flags = socket.MSG_DONTWAIT | socket.MSG_CMSG_CLOEXEC
@@ -58,7 +58,7 @@ class Front:
         for number in numbers:
             client = Client(self._instance, number, self._clients, self._dismissals)
             if must_refuse(number, vital=is_vital == b"\1"):
-                client.reply(1, Code.CLOSED, CROWDED)
+                client.reply(1, Code.CLOSED, TOO_MANY_FILES)
                 client.close()
 
     def close(self) -> None:
@@ -98,17 +98,17 @@ class Client:
 
     def _receive(self) -> None:
         try:
-            data = self._socket.recv(READ_BYTES, socket.MSG_DONTWAIT)
+            data = self._socket.recv(READ_CHUNK_BYTES, socket.MSG_DONTWAIT)
         except BlockingIOError:
             return
         except OSError:
             data = b""
         self._input += data
-        while len(self._input) >= REQUEST.size:
-            size, kind, tag = REQUEST.unpack_from(self._input)
-            if len(self._input) < (end := REQUEST.size + size):
+        while len(self._input) >= REQUEST_HEADER.size:
+            size, kind, tag = REQUEST_HEADER.unpack_from(self._input)
+            if len(self._input) < (end := REQUEST_HEADER.size + size):
                 break
-            request = bytes(self._input[REQUEST.size : end])
+            request = bytes(self._input[REQUEST_HEADER.size : end])
             del self._input[:end]
             self._take(kind, tag, request)
         if not data:
@@ -122,10 +122,10 @@ class Client:
         elif kind not in {CALL, FENCE} or tag in self._calls:
             self.close()
         else:
-            if kind == FENCE or request[:1] in {b"", LEASING}:
+            if kind == FENCE or request[:1] in {b"", LEASE_REQUEST_PREFIX}:
                 call = Call(b"", wake, is_read=True, leases=int.from_bytes(request[1:9]))
             else:
-                call = Call(request, wake, is_read=request.startswith(UNNUMBERED))
+                call = Call(request, wake, is_read=request.startswith(UNNUMBERED_PREFIX))
             self._calls[tag] = call
             self._dismissals.begin(call)
             self._instance.add(call)
@@ -140,17 +140,17 @@ class Client:
         elif isinstance(outcome, Closed):
             self.reply(tag, Code.CLOSED)
         elif isinstance(outcome, Timeout) and was_dismissed:
-            self.reply(tag, OK, DISMISSED)
-        elif isinstance(outcome, Timeout) and call.is_forsaken:
+            self.reply(tag, OK, DISMISSED_ANSWER)
+        elif isinstance(outcome, Timeout) and call.is_abandoned:
             self.reply(tag, Code.GIVEN_UP)
         else:
-            self.reply(tag, ERROR, framed(outcome))
+            self.reply(tag, ERROR_REPLY_CODE, encode_frame(outcome))
 
     def reply(self, tag: int, code: int, answer: bytes = b"") -> None:
         """Send a reply, buffering it if the socket is full."""
         if self in self._clients:
             was_idle = not self._output
-            self._output += REPLY.pack(len(answer), code, tag, self._instance.index, 0) + answer
+            self._output += REPLY_HEADER.pack(len(answer), code, tag, self._instance.index, 0) + answer
             if was_idle and not self._send():
                 self._loop.add_writer(self._number, self._send_rest)
 

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from tenure._postgresql.address import FILES, Address
+from tenure._postgresql.address import FILE_PARAMETERS, Address
 from tenure._postgresql.instance import Terms
 from tenure._shared.directory import SharedDirectory
 from tenure.config import refuse
@@ -18,18 +18,18 @@ from tenure.errors import StorageError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-__all__ = ["SECRETS", "CopyArguments", "RendezvousDirectory"]
+__all__ = ["SECRET_ARGUMENT_NAMES", "CopyArguments", "RendezvousDirectory"]
 
 # Renamed to end in `_password`, because the values of such arguments are hidden in messages.
-SECRETS = {"password": "postgresql_password", "sslpassword": "key_password"}
-FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILES)}
-NO_FUNCTION = (
+SECRET_ARGUMENT_NAMES = {"password": "postgresql_password", "sslpassword": "key_password"}
+FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILE_PARAMETERS)}
+CONNECT_FUNCTION_ERROR = (
     "a function cannot be passed to the process that holds the shared copy of the store: pass a URL, or open without "
     "shared=True"
 )
 
 
-def absolute(path: str) -> str:
+def absolute_libpq_path(path: str) -> str:
     """Make a libpq path absolute, leaving its special values unchanged."""
     if path in {"", "system"} or path.startswith("/"):
         return path
@@ -46,12 +46,12 @@ class CopyArguments(NamedTuple):
         """Convert the arguments to plain data that another process can use, whatever its working directory."""
         address, prefixes, pause_s, may_create, _ = self.terms  # each process polls for itself
         if address.parameters is None:
-            raise refuse("shared", NO_FUNCTION)
+            raise refuse("shared", CONNECT_FUNCTION_ERROR)
         parameters = dict(address.parameters)
-        parameters |= {name: absolute(parameters[name]) for name in FILES if name in parameters}
+        parameters |= {name: absolute_libpq_path(parameters[name]) for name in FILE_PARAMETERS if name in parameters}
         if address.password_file is None and "service" not in parameters and "PGSERVICE" not in os.environ:
             parameters.setdefault("password", os.environ.get("PGPASSWORD", ""))  # the holder's value may be outdated
-        secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRETS.items()}
+        secrets = {ours: parameters.pop(theirs, "") for theirs, ours in SECRET_ARGUMENT_NAMES.items()}
         settings = {"name": address.name, "read_mostly": list(prefixes), "failover_pause_s": pause_s}
         if address.password_file is not None:
             settings["postgresql_password_file"] = address.password_file
@@ -62,7 +62,9 @@ class CopyArguments(NamedTuple):
     @classmethod
     def from_plain(cls, given: Mapping[str, Any]) -> CopyArguments:
         """Rebuild the arguments from the result of `plain`."""
-        parameters = given["postgresql"] | {theirs: given[ours] for theirs, ours in SECRETS.items() if given[ours]}
+        parameters = given["postgresql"] | {
+            theirs: given[ours] for theirs, ours in SECRET_ARGUMENT_NAMES.items() if given[ours]
+        }
         address = Address(parameters, given["name"], given.get("postgresql_password_file"))
         terms = Terms(address, tuple(given["read_mostly"]), given["failover_pause_s"], given.get("create", True))
         return cls(terms, given["timeout_s"])
@@ -71,7 +73,7 @@ class CopyArguments(NamedTuple):
         """Hash the arguments that must match to share a copy. Passwords are omitted, since `ps` shows the hash."""
         given = self.plain()
         variables = sorted(
-            (name, absolute(value) if name in FILE_VARIABLES else value)
+            (name, absolute_libpq_path(value) if name in FILE_VARIABLES else value)
             for name, value in os.environ.items()
             if name.startswith("PG") and name != "PGPASSWORD"
         )

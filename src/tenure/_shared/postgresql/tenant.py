@@ -7,13 +7,13 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from tenure._postgresql import report
-from tenure._postgresql.asking import CLOSING_S, ask, await_first_copy, end
+from tenure._postgresql.asking import CLOSE_TIMEOUT_S, await_first_copy, close_instance, submit_and_wait
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, MAX_VALUE_BYTES
 from tenure._postgresql.instance import Instance
 from tenure._process.background import Overdue, background
-from tenure._shared.postgresql.front import Front
-from tenure._shared.postgresql.meeting import SECRETS, CopyArguments
-from tenure._shared.tenants import LAST_WORD_S, exporter_of
+from tenure._shared.postgresql.front import ChannelServer
+from tenure._shared.postgresql.meeting import SECRET_ARGUMENT_NAMES, CopyArguments
+from tenure._shared.tenants import END_SESSION_TIMEOUT_S, create_exporter
 from tenure._store.machine import KeyValueMachine
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 __all__ = ["CopyTenant"]
 
-TEND_S = 1.0  # how often to check for exited processes
+EXIT_CHECK_INTERVAL_S = 1.0  # how often to check for exited processes
 
 
 class CopyTenant:
@@ -30,7 +30,7 @@ class CopyTenant:
     def __init__(self, arguments: Mapping[str, Any], channel_listener: int) -> None:
         terms, self._timeout_s = CopyArguments.from_plain(arguments)
         self.machine = KeyValueMachine()
-        self.exporter, self.not_exported = exporter_of(self.machine)
+        self.exporter, self.not_exported = create_exporter(self.machine)
         self._instance = Instance(terms, self.machine)
         self._serving: asyncio.Task[None] | None = None
         self._is_closed = False
@@ -44,19 +44,19 @@ class CopyTenant:
     async def _begin(self, channel_listener: int) -> None:
         if self.exporter is not None:
             self.exporter.begin()
-            self._instance.on_change = self._tend
-        self._serving = background().spawn(self._serve(Front(self._instance, channel_listener)))
+            self._instance.on_change = self._update_exporter
+        self._serving = background().spawn(self._serve(ChannelServer(self._instance, channel_listener)))
         await asyncio.sleep(0)  # let the task start, so that its `finally` runs even if it is cancelled
 
-    def _tend(self) -> None:
+    def _update_exporter(self) -> None:
         if self.exporter is not None:
             self.exporter.tend(self._instance.index)
 
-    async def _serve(self, front: Front) -> None:
+    async def _serve(self, front: ChannelServer) -> None:
         try:
             while True:
-                await asyncio.sleep(TEND_S)
-                self._tend()
+                await asyncio.sleep(EXIT_CHECK_INTERVAL_S)
+                self._update_exporter()
         finally:
             front.close()
             self._instance.on_change = None
@@ -72,7 +72,7 @@ class CopyTenant:
         """See `Tenant`."""
         return {
             "call_timeout_s": self._timeout_s,
-            "shutdown_timeout_s": CLOSING_S,
+            "shutdown_timeout_s": CLOSE_TIMEOUT_S,
             "max_unit_bytes": MAX_VALUE_BYTES,
             "max_frame_bytes": MAX_REQUEST_BYTES,
             "freshness_place": self._instance.copy.shown.freshness_offset,
@@ -83,18 +83,18 @@ class CopyTenant:
         if name == "obstacle":
             return self._instance.diagnosis()
         if name == "metrics":
-            return [tuple(metric) for metric in report.metrics_of(self._instance)]
-        return tuple(report.overview_of(self._instance)) if name == "overview" else NotImplemented
+            return [tuple(metric) for metric in report.collect_metrics(self._instance)]
+        return tuple(report.build_overview(self._instance)) if name == "overview" else NotImplemented
 
     def note_arguments(self, arguments: Sequence[Mapping[str, Any]]) -> None:
         """See `Tenant`. Collects every process's password, since a rotation may invalidate older passwords."""
-        passwords = (given.get(SECRETS["password"]) for given in arguments)
+        passwords = (given.get(SECRET_ARGUMENT_NAMES["password"]) for given in arguments)
         self._instance.terms.address.other_passwords = list(filter(None, passwords))
 
     def end_session(self, last_word: bytes) -> None:
         """See `Tenant`."""
         if self._instance.last_error is None:
-            ask(self._instance, last_word, LAST_WORD_S, is_read=False)
+            submit_and_wait(self._instance, last_word, END_SESSION_TIMEOUT_S, is_read=False)
 
     def failure(self) -> None:
         """Return None, since an instance recovers on its own."""
@@ -114,7 +114,7 @@ class CopyTenant:
         if not self._is_closed:
             self._is_closed = True
             try:
-                end(self._instance, (CLOSING_S if timeout is None else timeout) if graceful else 0)
+                close_instance(self._instance, (CLOSE_TIMEOUT_S if timeout is None else timeout) if graceful else 0)
             finally:
                 with contextlib.suppress(Overdue, RuntimeError):
                     background().run(self._end, 1.0)

@@ -11,9 +11,9 @@ import contextlib
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Front, Response, too_large
+from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Front, Response, body_too_large_response
 from tenure.adapters.dynamodb.maintenance import Maintenance
-from tenure.adapters.dynamodb.service import Service, space_of
+from tenure.adapters.dynamodb.service import Service, as_space
 from tenure.adapters.dynamodb.signature import Verifier
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class Application:
             region: the AWS region to use in ARNs.
             account: the AWS account id to use in ARNs.
         """
-        self._space = space_of(store)
+        self._space = as_space(store)
         self._front = Front(Service(self._space, region=region, account=account), Verifier(keys) if keys else None)
 
     async def upkeep(self) -> None:
@@ -68,14 +68,14 @@ class Application:
         if scope["type"] == "lifespan":
             await self._live(receive, send)
         elif scope["type"] == "http":
-            body = await read(receive)
+            body = await read_body(receive)
             if body is None:
-                response = too_large()
+                response = body_too_large_response()
             else:
                 path = scope.get("raw_path") or scope["path"].encode()
                 answer = self._front.respond(scope["method"], path.decode("latin-1"), dict(scope["headers"]), body)
                 response = answer if isinstance(answer, Response) else await answer
-            await write(response, send)
+            await send_response(response, send)
 
     async def _live(self, receive: Receive, send: Send) -> None:
         """Run `upkeep` from the server's startup to its shutdown."""
@@ -89,7 +89,7 @@ class Application:
         await send({"type": "lifespan.shutdown.complete"})
 
 
-async def read(receive: Receive) -> bytes | None:
+async def read_body(receive: Receive) -> bytes | None:
     """Read the request body. Returns None if it is too large."""
     parts: list[bytes] = []
     size = 0
@@ -104,7 +104,7 @@ async def read(receive: Receive) -> bytes | None:
             return b"".join(parts)
 
 
-async def write(response: Response, send: Send) -> None:
+async def send_response(response: Response, send: Send) -> None:
     headers = [*response.headers, (b"content-length", str(len(response.body)).encode())]
     await send({"type": "http.response.start", "status": response.status, "headers": headers})
     await send({"type": "http.response.body", "body": response.body})

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
-from tenure.adapters.dynamodb.schema import TABLES, description, save_table, table_name
+from tenure.adapters.dynamodb.schema import TABLE_PREFIX, decode_table, save_table, table_name
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb import shapes
@@ -21,18 +21,18 @@ if TYPE_CHECKING:
 
 __all__ = ["describe_continuous_backups", "update_continuous_backups"]
 
-MAX_DAYS = 35
+MAX_RECOVERY_DAYS = 35
 
 
-def known(reader: Reader, name: str) -> Table:
+def require_table(reader: Reader, name: str) -> Table:
     """Return the named table, or raise the backup-specific error for a missing table."""
-    record = reader.get(TABLES + name.encode())
+    record = reader.get(TABLE_PREFIX + name.encode())
     if record is None:
         raise ApiError("TableNotFoundException", f"Table not found: {name}")
-    return description(record)
+    return decode_table(record)
 
 
-def described(table: Table) -> dict[str, Any]:
+def describe_backup_setting(table: Table) -> dict[str, Any]:
     """Describe the backup setting. The restore window is omitted, because no backups exist."""
     status = "ENABLED" if table.recovery_days else "DISABLED"
     recovery: dict[str, Any] = {"PointInTimeRecoveryStatus": status}
@@ -46,7 +46,7 @@ def describe_continuous_backups(request: shapes.OfTable, _: RequestContext) -> R
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:
-        return {"ContinuousBackupsDescription": described(known(reader, name))}
+        return {"ContinuousBackupsDescription": describe_backup_setting(require_table(reader, name))}
 
     return Read(work)
 
@@ -57,12 +57,14 @@ def update_continuous_backups(request: shapes.UpdateContinuousBackups, _: Reques
     specification = request.point_in_time_recovery_specification
 
     def work(writer: Writer) -> Answer:
-        table = known(writer, name)
+        table = require_table(writer, name)
         days = (
-            (specification.recovery_period_in_days or MAX_DAYS) if specification.point_in_time_recovery_enabled else 0
+            (specification.recovery_period_in_days or MAX_RECOVERY_DAYS)
+            if specification.point_in_time_recovery_enabled
+            else 0
         )
         table = replace(table, recovery_days=days)
         save_table(writer, table)
-        return {"ContinuousBackupsDescription": described(table)}
+        return {"ContinuousBackupsDescription": describe_backup_setting(table)}
 
     return Write(work)

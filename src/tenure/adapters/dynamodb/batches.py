@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from tenure.adapters.dynamodb import clauses, values
-from tenure.adapters.dynamodb.capacity import Bill, read_units
+from tenure.adapters.dynamodb.capacity import CapacityUsage, read_units
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.items import checked_item
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
-from tenure.adapters.dynamodb.shapes import constrained
+from tenure.adapters.dynamodb.shapes import constraint_error
 from tenure.adapters.dynamodb.values import canonicalize_item
 from tenure.adapters.dynamodb.writes import Delete, Put
 
@@ -23,15 +23,15 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.writes import ItemWrite
     from tenure.adapters.space import Reader, Writer
 
-__all__ = ["batch_get_item", "batch_write_item", "refuse_duplicates"]
+__all__ = ["batch_get_item", "batch_write_item", "reject_duplicates"]
 
 MAX_READS = 100
 MAX_WRITES = 25
-ANSWER_BYTES = 16 * 1024 * 1024
-DUPLICATES = "Provided list of item keys contains duplicates"
+MAX_RESPONSE_BYTES = 16 * 1024 * 1024
+DUPLICATE_KEYS_ERROR = "Provided list of item keys contains duplicates"
 
 
-def refuse_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATES) -> None:
+def reject_duplicates(store_keys: Iterable[bytes], message: str = DUPLICATE_KEYS_ERROR) -> None:
     """Reject a request that refers to the same item twice."""
     seen = list(store_keys)
     if len(set(seen)) != len(seen):
@@ -50,7 +50,7 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
             canonicalize_item(key)
 
     def work(reader: Reader) -> Answer:
-        bill = Bill(request.return_consumed_capacity)
+        bill = CapacityUsage(request.return_consumed_capacity)
         responses: dict[str, list[Any]] = {}
         unprocessed: dict[str, Any] = {}
         size = 0
@@ -59,25 +59,25 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
             for key in table_request.keys:
                 table.check_key(key)
             store_keys = [table.store_key(key) for key in table_request.keys]
-            refuse_duplicates(store_keys)
+            reject_duplicates(store_keys)
             items = responses.setdefault(given_name, [])
             for index, store_key in enumerate(store_keys):
                 record = reader.get(store_key)
                 bytes_read = 0 if record is None else values.recorded_size(record)
-                if size + bytes_read > ANSWER_BYTES:
-                    unprocessed[given_name] = remaining(table_request, index)
+                if size + bytes_read > MAX_RESPONSE_BYTES:
+                    unprocessed[given_name] = build_unprocessed_keys(table_request, index)
                     break
                 size += bytes_read
                 bill.add(table, read_units(bytes_read, consistent=bool(table_request.consistent_read)))
                 if record is not None:
                     branch = projections[given_name]
-                    items.append(values.raw(record) if branch is None else project(values.load(record), branch))
-        return bill.on_many({"Responses": responses, "UnprocessedKeys": unprocessed})
+                    items.append(values.raw_json(record) if branch is None else project(values.load(record), branch))
+        return bill.add_to_multi_table_response({"Responses": responses, "UnprocessedKeys": unprocessed})
 
     return Read(work, any(table_request.consistent_read for table_request in request.request_items.values()))
 
 
-def remaining(asked: KeysAndAttributes, at: int) -> dict[str, Any]:
+def build_unprocessed_keys(asked: KeysAndAttributes, at: int) -> dict[str, Any]:
     """Build the UnprocessedKeys entry for the keys from index `at` onwards."""
     fields: dict[str, Any] = {
         "Keys": asked.keys[at:],
@@ -95,7 +95,7 @@ def batch_write_item(request: BatchWriteItem, context: RequestContext) -> Write:
         raise invalid("The requestItems parameter is required for BatchWriteItem")
     for name, entries in request.request_items.items():
         if len(entries) > MAX_WRITES:
-            raise constrained(
+            raise constraint_error(
                 "requestItems",
                 f"{{{name}=[{len(entries)} requests]}}",
                 "Map value must satisfy constraint: [Member must have length less than or equal to "
@@ -103,21 +103,21 @@ def batch_write_item(request: BatchWriteItem, context: RequestContext) -> Write:
             )
     if sum(map(len, request.request_items.values())) > MAX_WRITES:
         raise invalid("Too many items requested for the BatchWriteItem call")
-    writes = [write_of(name, entry) for name, entries in request.request_items.items() for entry in entries]
+    writes = [parse_write_request(name, entry) for name, entries in request.request_items.items() for entry in entries]
 
     def work(writer: Writer) -> Answer:
-        bill = Bill(request.return_consumed_capacity)
+        bill = CapacityUsage(request.return_consumed_capacity)
         pending = [write.prepare(writer, know_old=False) for write in writes]
-        refuse_duplicates(entry.store_key for entry in pending)
+        reject_duplicates(entry.store_key for entry in pending)
         for entry in pending:
             entry.carry_out(writer, context.now)
             bill.add_write(entry.table, entry.changed)
-        return bill.on_many({"UnprocessedItems": {}})
+        return bill.add_to_multi_table_response({"UnprocessedItems": {}})
 
     return Write(work)
 
 
-def write_of(name: str, request: WriteRequest) -> ItemWrite:
+def parse_write_request(name: str, request: WriteRequest) -> ItemWrite:
     """Convert a batch entry to a `Put` or a `Delete`."""
     put, delete = request.put_request, request.delete_request
     if put is not None and delete is None:

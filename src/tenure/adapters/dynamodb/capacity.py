@@ -11,24 +11,24 @@ if TYPE_CHECKING:
 
 from tenure.adapters.dynamodb.values import item_size
 
-__all__ = ["Bill", "read_units", "write_units"]
+__all__ = ["CapacityUsage", "read_units", "write_units"]
 
-READ_BYTES = 4096
-WRITE_BYTES = 1024
+READ_UNIT_BYTES = 4096
+WRITE_UNIT_BYTES = 1024
 
 
 def read_units(size: int, *, consistent: bool) -> float:
     """Return the capacity units for reading `size` bytes."""
-    units = max(1, -(-size // READ_BYTES))
+    units = max(1, -(-size // READ_UNIT_BYTES))
     return units if consistent else units / 2
 
 
 def write_units(size: int) -> int:
     """Return the capacity units for writing `size` bytes."""
-    return max(1, -(-size // WRITE_BYTES))
+    return max(1, -(-size // WRITE_UNIT_BYTES))
 
 
-class Bill:
+class CapacityUsage:
     """The capacity that one request used in each table and index."""
 
     def __init__(self, wanted: str | None, *, transaction: bool = False) -> None:
@@ -60,7 +60,7 @@ class Bill:
             return
         self.add(table, write_units(max(changed.old_size, changed.new_size)), write=True)
         for index in table.indexes:
-            old, new = shown(table, index, changed.old), shown(table, index, changed.new)
+            old, new = index_projection(table, index, changed.old), index_projection(table, index, changed.new)
             if old != new:
                 sizes = [item_size(item) for item in (old, new) if item is not None]
                 # An entry whose key changes counts as one deletion and one insertion.
@@ -72,9 +72,9 @@ class Bill:
 
     def entries(self) -> list[dict[str, Any]]:
         """Return one ConsumedCapacity entry for each table."""
-        return [self.of_table(name, used) for name, used in self.tables.items()]
+        return [self.describe_table_usage(name, used) for name, used in self.tables.items()]
 
-    def of_table(self, name: str, used: dict[Index | None, float]) -> dict[str, Any]:
+    def describe_table_usage(self, name: str, used: dict[Index | None, float]) -> dict[str, Any]:
         """Build the ConsumedCapacity entry for one table."""
         entry: dict[str, Any] = {"TableName": name, **self.units(name, sum(used.values()))}
         if self.detailed:
@@ -95,21 +95,21 @@ class Bill:
             (answer["ConsumedCapacity"],) = self.entries()
         return answer
 
-    def on_many(self, answer: dict[str, Any]) -> dict[str, Any]:
+    def add_to_multi_table_response(self, answer: dict[str, Any]) -> dict[str, Any]:
         """Add the consumed capacity to the response of a multi-table operation, if the client asked for it."""
         if self.wanted:
             answer["ConsumedCapacity"] = self.entries()
         return answer
 
 
-def shown(table: Table, index: Index, item: Item | None) -> Item | None:
+def index_projection(table: Table, index: Index, item: Item | None) -> Item | None:
     """Return the item's projection in an index, or None if the item is not in the index."""
     if item is None or any(name not in item for name in index.key.names()):
         return None
-    return projected(table, index, item)
+    return projected_attributes(table, index, item)
 
 
-def projected(table: Table, index: Index, item: Item) -> Item:
+def projected_attributes(table: Table, index: Index, item: Item) -> Item:
     """Return the attributes of an item that are projected into an index."""
     if index.projection == "ALL":
         return item

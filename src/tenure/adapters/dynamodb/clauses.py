@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.path_tree import Branch
     from tenure.adapters.dynamodb.shapes import Conditional, GetItem, KeysAndAttributes, SingleWrite, UpdateItem
 
-__all__ = ["condition", "only_one_kind", "projection", "substitutions", "update", "wanted"]
+__all__ = ["condition", "parse_substitutions", "projection", "reject_mixed_parameters", "update", "wanted"]
 
 
-def only_one_kind(old: dict[str, Any], new: dict[str, Any]) -> None:
+def reject_mixed_parameters(old: dict[str, Any], new: dict[str, Any]) -> None:
     """Reject a request that mixes legacy parameters and expressions."""
     given_old = [name for name, value in old.items() if value is not None]
     given_new = [name for name, value in new.items() if value is not None]
@@ -32,7 +32,7 @@ def only_one_kind(old: dict[str, Any], new: dict[str, Any]) -> None:
         )
 
 
-def substitutions(
+def parse_substitutions(
     names: dict[str, str] | None, values: dict[str, Any] | None, expressions: dict[str, str | None]
 ) -> Substitutions:
     """Return the request's expression attribute names and values.
@@ -61,7 +61,7 @@ def condition(request: Conditional, given: Substitutions) -> Predicate | None:
     return conditions.bind(which, parser.condition(which, text), given)
 
 
-def expected(request: SingleWrite) -> Predicate | None:
+def parse_legacy_condition(request: SingleWrite) -> Predicate | None:
     """Build a predicate from the request's legacy Expected parameter, if it has one."""
     if request.expected is None:
         if request.conditional_operator is not None:
@@ -70,11 +70,11 @@ def expected(request: SingleWrite) -> Predicate | None:
     if request.conditional_operator is not None and not request.expected:
         raise invalid("ConditionalOperator cannot be used without Filter or Expected")
     values = old_parameters.Values()
-    tree = old_parameters.expectation(request.expected, request.conditional_operator, values)
+    tree = old_parameters.convert_expected(request.expected, request.conditional_operator, values)
     return None if tree is None else conditions.bind("Expected", tree, values)
 
 
-def single_condition(request: SingleWrite) -> Predicate | None:
+def parse_write_condition(request: SingleWrite) -> Predicate | None:
     """Return the condition of a PutItem or DeleteItem request, from ConditionExpression or Expected."""
     if (
         request.condition_expression is None
@@ -84,18 +84,18 @@ def single_condition(request: SingleWrite) -> Predicate | None:
         and request.expression_attribute_values is None
     ):
         return None
-    only_one_kind(
+    reject_mixed_parameters(
         {"Expected": request.expected, "ConditionalOperator": request.conditional_operator},
         {"ConditionExpression": request.condition_expression},
     )
-    given = substitutions(
+    given = parse_substitutions(
         request.expression_attribute_names,
         request.expression_attribute_values,
         {"ConditionExpression": request.condition_expression},
     )
     predicate = condition(request, given)
     given.finish()
-    return predicate or expected(request)
+    return predicate or parse_legacy_condition(request)
 
 
 def update(text: str, given: Substitutions) -> Update:
@@ -104,9 +104,9 @@ def update(text: str, given: Substitutions) -> Update:
     return updates.bind(which, parser.update(which, text), given)
 
 
-def update_and_condition(request: UpdateItem) -> tuple[Update, Predicate | None]:
+def parse_update_and_condition(request: UpdateItem) -> tuple[Update, Predicate | None]:
     """Return the update and the condition of an UpdateItem request."""
-    only_one_kind(
+    reject_mixed_parameters(
         {
             "AttributeUpdates": request.attribute_updates,
             "Expected": request.expected,
@@ -114,7 +114,7 @@ def update_and_condition(request: UpdateItem) -> tuple[Update, Predicate | None]
         },
         {"UpdateExpression": request.update_expression, "ConditionExpression": request.condition_expression},
     )
-    given = substitutions(
+    given = parse_substitutions(
         request.expression_attribute_names,
         request.expression_attribute_values,
         {"UpdateExpression": request.update_expression, "ConditionExpression": request.condition_expression},
@@ -127,7 +127,7 @@ def update_and_condition(request: UpdateItem) -> tuple[Update, Predicate | None]
         changes = Update("UpdateExpression", [])
     predicate = condition(request, given)
     given.finish()
-    return changes, predicate or expected(request)
+    return changes, predicate or parse_legacy_condition(request)
 
 
 def wanted(request: GetItem | KeysAndAttributes) -> Branch[bool] | None:
@@ -135,8 +135,8 @@ def wanted(request: GetItem | KeysAndAttributes) -> Branch[bool] | None:
     old, new, names = request.attributes_to_get, request.projection_expression, request.expression_attribute_names
     if old is None and new is None and names is None:
         return None
-    only_one_kind({"AttributesToGet": old}, {"ProjectionExpression": new})
-    given = substitutions(names, None, {"ProjectionExpression": new})
+    reject_mixed_parameters({"AttributesToGet": old}, {"ProjectionExpression": new})
+    given = parse_substitutions(names, None, {"ProjectionExpression": new})
     branch = projection(new, old, given)
     given.finish()
     return branch

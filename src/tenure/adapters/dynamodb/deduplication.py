@@ -24,7 +24,7 @@ import msgspec
 from msgspec import Struct
 
 from tenure.adapters.dynamodb.errors import ApiError
-from tenure.adapters.dynamodb.schema import few_at_a_time
+from tenure.adapters.dynamodb.schema import scan_in_batches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.operation import Answer
     from tenure.adapters.space import Reader, Writer
 
-__all__ = ["INVOCATIONS", "TOKENS", "Parts", "old_answers", "once_per_request", "once_per_token"]
+__all__ = ["INVOCATIONS", "TOKENS", "StoredParts", "expired_response_keys", "once_per_request", "once_per_token"]
 
 PERIOD_BYTES = 5
 ID_BYTES = 16
-SMALL_BYTES = 512  # responses up to this size are stored whole
+SMALL_RESPONSE_BYTES = 512  # responses up to this size are stored whole
 PART_BYTES = 128  # attributes up to this size are not stored separately
 MAX_PARTS_BYTES = 64 << 20  # limit on the total size of the parts that one member stores
-MAX_WHOLE_BYTES = 4 << 20  # each member's budget per period for large responses that are not split
-PART = b"\xff" * 4  # key prefix of parts within a period; sorts after the responses
-PARTED = b"\x00"  # first byte of a split response; JSON never starts with it
+UNSPLIT_BUDGET_BYTES = 4 << 20  # each member's budget per period for large responses that are not split
+PART_PREFIX = b"\xff" * 4  # key prefix of parts within a period; sorts after the responses
+SPLIT_RESPONSE_MARKER = b"\x00"  # first byte of a split response; JSON never starts with it
 ENCODER = msgspec.json.Encoder()
 
 
@@ -86,35 +86,35 @@ class InParts(Struct, array_like=True):
     parts: dict[str, bytes]
 
 
-class Parts:
+class StoredParts:
     """The response parts that this member has stored, least recently used first.
 
     If a write is aborted or restarted, this list may include parts that were never stored. Evicting them is harmless.
     """
 
-    def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = MAX_WHOLE_BYTES) -> None:
+    def __init__(self, limit: int = MAX_PARTS_BYTES, whole: int = UNSPLIT_BUDGET_BYTES) -> None:
         """Allow up to `limit` bytes of parts in total, and `whole` bytes of large, unsplit responses per period."""
         self.limit = limit
         self.size = 0
         self.sizes: OrderedDict[bytes, int] = OrderedDict()
         self.whole = whole
-        self.whole_left = (0, whole)
+        self.unsplit_budget = (0, whole)
 
     def needed(self, period: int, size: int) -> bool:
         """Whether a response of this size must be split."""
-        if size <= SMALL_BYTES:
+        if size <= SMALL_RESPONSE_BYTES:
             return False
-        budget_period, left = self.whole_left
+        budget_period, left = self.unsplit_budget
         if budget_period != period:
             left = self.whole
         if size > left:
             return True
-        self.whole_left = (period, left - size)
+        self.unsplit_budget = (period, left - size)
         return False
 
     def keep(self, writer: Writer, period: int, content: bytes) -> bytes:
         """Store a part unless it is already stored. Returns its key without the period prefix."""
-        digest = PART + digest_of(content)
+        digest = PART_PREFIX + digest_of(content)
         key = INVOCATIONS.key(period, digest)
         if writer.get(key) is None:
             writer.put(key, content)
@@ -135,7 +135,7 @@ class Parts:
 
 
 def once_per_request(
-    work: Callable[[Writer], Answer], now: float, invocation: bytes, operation: str, body: bytes, parts: Parts
+    work: Callable[[Writer], Answer], now: float, invocation: bytes, operation: str, body: bytes, parts: StoredParts
 ) -> Callable[[Writer], bytes]:
     """Wrap `work` so that it runs only once, even if the request is retried."""
     digest = digest_of(invocation, operation.encode(), body)
@@ -144,7 +144,7 @@ def once_per_request(
     def once(writer: Writer) -> bytes:
         stored = INVOCATIONS.find(writer, now, digest)
         if stored is not None:
-            return stored if stored[:1] != PARTED else reassemble(writer, stored)
+            return stored if stored[:1] != SPLIT_RESPONSE_MARKER else reassemble(writer, stored)
         answer = work(writer)
         encoded = record = ENCODER.encode(answer)
         period = INVOCATIONS.period(now)
@@ -160,7 +160,7 @@ def once_per_request(
     return once
 
 
-def store_in_parts(writer: Writer, period: int, answer: Answer, parts: Parts) -> bytes:
+def store_in_parts(writer: Writer, period: int, answer: Answer, parts: StoredParts) -> bytes:
     """Store a large response in parts, and return the record that points to them."""
     small: dict[str, Any] = {}
     large: dict[str, bytes] = {}
@@ -171,7 +171,7 @@ def store_in_parts(writer: Writer, period: int, answer: Answer, parts: Parts) ->
         else:
             small[name] = value
     whole = ENCODER.encode(InParts({**answer, "Attributes": small}, large))
-    return PARTED + period.to_bytes(PERIOD_BYTES, "big") + parts.keep(writer, period, whole)
+    return SPLIT_RESPONSE_MARKER + period.to_bytes(PERIOD_BYTES, "big") + parts.keep(writer, period, whole)
 
 
 def reassemble(reader: Reader, kept: bytes) -> bytes:
@@ -180,7 +180,7 @@ def reassemble(reader: Reader, kept: bytes) -> bytes:
     Raises:
         ApiError: a part is no longer kept.
     """
-    start = INVOCATIONS.start + kept[len(PARTED) : len(PARTED) + PERIOD_BYTES]
+    start = INVOCATIONS.start + kept[len(SPLIT_RESPONSE_MARKER) : len(SPLIT_RESPONSE_MARKER) + PERIOD_BYTES]
 
     def part(digest: bytes) -> bytes:
         content = reader.get(start + digest)
@@ -192,7 +192,7 @@ def reassemble(reader: Reader, kept: bytes) -> bytes:
             )
         return content
 
-    whole = msgspec.json.decode(part(kept[len(PARTED) + PERIOD_BYTES :]), type=InParts)
+    whole = msgspec.json.decode(part(kept[len(SPLIT_RESPONSE_MARKER) + PERIOD_BYTES :]), type=InParts)
     whole.rest["Attributes"] |= {name: msgspec.Raw(part(digest)) for name, digest in whole.parts.items()}
     return ENCODER.encode(whole.rest)
 
@@ -235,8 +235,8 @@ def digest_of(*parts: bytes) -> bytes:
     return digest.digest()
 
 
-def old_answers(reader: Reader, now: float) -> Iterator[bytes]:
+def expired_response_keys(reader: Reader, now: float) -> Iterator[bytes]:
     """Yield the keys of stored responses whose retry window has passed."""
     for memory in (INVOCATIONS, TOKENS):
-        for key, _ in few_at_a_time(reader, memory.start, memory.key(max(memory.period(now) - 1, 0))):
+        for key, _ in scan_in_batches(reader, memory.start, memory.key(max(memory.period(now) - 1, 0))):
             yield key

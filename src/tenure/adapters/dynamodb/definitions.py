@@ -23,37 +23,39 @@ if TYPE_CHECKING:
     )
 
 __all__ = [
+    "attribute_types",
     "check_definitions",
-    "key_names",
-    "kinds_of",
-    "most_requests_of",
+    "key_attribute_types",
+    "merge_on_demand_limits",
+    "merge_tags",
+    "merge_warm_units",
     "new_index",
     "new_indexes",
-    "tags_of",
-    "units_of",
-    "used_kinds",
-    "warm_units_of",
+    "parse_key_schema",
+    "provisioned_units",
 ]
 
-START = "One or more parameter values were invalid: "
-MAX_GLOBAL = 20
-MAX_LOCAL = 5
-MAX_INCLUDED = 100
+INVALID_VALUE_PREFIX = "One or more parameter values were invalid: "
+MAX_GLOBAL_INDEXES = 20
+MAX_LOCAL_INDEXES = 5
+MAX_PROJECTED_ATTRIBUTES = 100
 MAX_TAGS = 50
 TAG_SYMBOLS = frozenset("+-=._:/@ ")
 
 
-def kinds_of(definitions: Iterable[AttributeDefinition]) -> dict[str, Kind]:
+def attribute_types(definitions: Iterable[AttributeDefinition]) -> dict[str, Kind]:
     """Map each defined attribute's name to its type."""
     kinds: dict[str, Kind] = {}
     for definition in definitions:
         if definition.attribute_name in kinds:
-            raise invalid(f"{START}Duplicate AttributeName in AttributeDefinitions: {definition.attribute_name}")
+            raise invalid(
+                f"{INVALID_VALUE_PREFIX}Duplicate AttributeName in AttributeDefinitions: {definition.attribute_name}"
+            )
         kinds[definition.attribute_name] = definition.attribute_type
     return kinds
 
 
-def key_names(elements: list[KeyElement]) -> KeyNames:
+def parse_key_schema(elements: list[KeyElement]) -> KeyNames:
     """Validate a key schema and return its attribute names."""
     if elements[0].key_type != "HASH":
         raise invalid("Invalid KeySchema: The first KeySchemaElement is not a HASH key type")
@@ -66,13 +68,13 @@ def key_names(elements: list[KeyElement]) -> KeyNames:
     return KeyNames(elements[0].attribute_name, elements[1].attribute_name)
 
 
-def used_kinds(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> dict[str, Kind]:
+def key_attribute_types(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> dict[str, Kind]:
     """Return the types of the key attributes. Raises if any key attribute is undefined."""
     used = dict.fromkeys([*table.names(), *(name for index in indexes for name in index.key.names())])
     missing = [name for name in used if name not in kinds]
     if missing:
         raise invalid(
-            f"{START}Some index key attributes are not defined in AttributeDefinitions. "
+            f"{INVALID_VALUE_PREFIX}Some index key attributes are not defined in AttributeDefinitions. "
             f"Keys: [{', '.join(missing)}], AttributeDefinitions: [{', '.join(kinds)}]"
         )
     return {name: kind for name, kind in kinds.items() if name in used}
@@ -80,56 +82,59 @@ def used_kinds(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]
 
 def check_definitions(kinds: dict[str, Kind], table: KeyNames, indexes: Iterable[Index]) -> None:
     """Check that every key attribute is defined, and that no other attribute is."""
-    used = used_kinds(kinds, table, indexes)
+    used = key_attribute_types(kinds, table, indexes)
     defined = f"AttributeDefinitions: [{', '.join(kinds)}]"
     if len(kinds) != len(used):
         if len(used) == len(table.names()):
             raise invalid(
-                f"{START}Number of attributes in KeySchema does not exactly match number of attributes defined in "
-                "AttributeDefinitions"
+                f"{INVALID_VALUE_PREFIX}Number of attributes in KeySchema does not exactly match number of "
+                "attributes defined in AttributeDefinitions"
             )
-        raise invalid(f"{START}Some AttributeDefinitions are not used. {defined}, keys used: [{', '.join(used)}]")
+        raise invalid(
+            f"{INVALID_VALUE_PREFIX}Some AttributeDefinitions are not used. {defined}, keys used: [{', '.join(used)}]"
+        )
 
 
 def new_indexes(
     table: KeyNames, local: list[NewIndex] | None, everywhere: list[NewIndex] | None, *, on_demand: bool
 ) -> list[Index]:
     """Validate and build the indexes for a new table. The caller assigns their numbers."""
-    for kind, given, limit in (("Local", local, MAX_LOCAL), ("Global", everywhere, MAX_GLOBAL)):
+    for kind, given, limit in (("Local", local, MAX_LOCAL_INDEXES), ("Global", everywhere, MAX_GLOBAL_INDEXES)):
         if given is not None and not given:
-            raise invalid(f"{START}List of {kind}SecondaryIndexes is empty")
+            raise invalid(f"{INVALID_VALUE_PREFIX}List of {kind}SecondaryIndexes is empty")
         if given is not None and len(given) > limit:
-            raise invalid(f"{START}Number of {kind}SecondaryIndexes exceeds per-table limit of {limit}")
+            raise invalid(f"{INVALID_VALUE_PREFIX}Number of {kind}SecondaryIndexes exceeds per-table limit of {limit}")
     indexes = [new_index(spec, everywhere=False, on_demand=on_demand) for spec in local or ()]
     for index in indexes:
         if table.sort is None:
             raise invalid(
-                f"{START}Table KeySchema does not have a range key, which is required when specifying a "
+                f"{INVALID_VALUE_PREFIX}Table KeySchema does not have a range key, which is required when specifying a "
                 "LocalSecondaryIndex"
             )
         if index.key.sort is None:
-            raise invalid(f"{START}Index KeySchema does not have a range key for index: {index.name}")
+            raise invalid(f"{INVALID_VALUE_PREFIX}Index KeySchema does not have a range key for index: {index.name}")
         if index.key.partition != table.partition:
             raise invalid(
-                f"{START}Index KeySchema does not have the same leading hash key as table KeySchema for index: "
-                f"{index.name}. index hash key: {index.key.partition}, table hash key: {table.partition}"
+                f"{INVALID_VALUE_PREFIX}Index KeySchema does not have the same leading hash key as table KeySchema "
+                f"for index: {index.name}. index hash key: {index.key.partition}, table hash key: {table.partition}"
             )
     indexes += [new_index(spec, everywhere=True, on_demand=on_demand) for spec in everywhere or ()]
-    check_together(indexes)
+    check_index_constraints(indexes)
     return indexes
 
 
-def check_together(indexes: list[Index]) -> None:
+def check_index_constraints(indexes: list[Index]) -> None:
     """Check the constraints that span all indexes of a table."""
     seen: set[str] = set()
     for index in indexes:
         if index.name in seen:
-            raise invalid(f"{START}Duplicate index name: {index.name}")
+            raise invalid(f"{INVALID_VALUE_PREFIX}Duplicate index name: {index.name}")
         seen.add(index.name)
     included = sum(len(index.attributes) for index in indexes)
-    if included > MAX_INCLUDED:
+    if included > MAX_PROJECTED_ATTRIBUTES:
         raise invalid(
-            f"{START}Number of NonKeyAttributes of all indexes exceeds the limit of {MAX_INCLUDED}: {included}"
+            f"{INVALID_VALUE_PREFIX}Number of NonKeyAttributes of all indexes exceeds the limit of "
+            f"{MAX_PROJECTED_ATTRIBUTES}: {included}"
         )
 
 
@@ -137,22 +142,22 @@ def new_index(given: NewIndex, *, everywhere: bool, on_demand: bool) -> Index:
     """Validate and build one index. The caller assigns its number."""
     if everywhere and on_demand and given.provisioned_throughput is not None:
         raise invalid(
-            f"{START}ProvisionedThroughput should not be specified for index: {given.index_name} "
+            f"{INVALID_VALUE_PREFIX}ProvisionedThroughput should not be specified for index: {given.index_name} "
             "when BillingMode is PAY_PER_REQUEST"
         )
     if everywhere and not on_demand and given.provisioned_throughput is None:
-        raise invalid(f"{START}ProvisionedThroughput must be specified for index: {given.index_name}")
+        raise invalid(f"{INVALID_VALUE_PREFIX}ProvisionedThroughput must be specified for index: {given.index_name}")
     check_projection(given.projection)
     return Index(
         name=given.index_name,
         number=0,
-        key=key_names(given.key_schema),
+        key=parse_key_schema(given.key_schema),
         everywhere=everywhere,
         projection=given.projection.projection_type or "ALL",
         attributes=tuple(given.projection.non_key_attributes or ()),
-        units=units_of(given.provisioned_throughput),
-        most_requests=most_requests_of(given.on_demand_throughput),
-        warm_units=warm_units_of(given.warm_throughput),
+        units=provisioned_units(given.provisioned_throughput),
+        most_requests=merge_on_demand_limits(given.on_demand_throughput),
+        warm_units=merge_warm_units(given.warm_throughput),
     )
 
 
@@ -160,21 +165,21 @@ def check_projection(projection: Projection) -> None:
     """Check that a projection has a type, and has NonKeyAttributes if and only if the type is INCLUDE."""
     kind, attributes = projection.projection_type, projection.non_key_attributes
     if kind is None:
-        raise invalid(f"{START}Unknown ProjectionType: null")
+        raise invalid(f"{INVALID_VALUE_PREFIX}Unknown ProjectionType: null")
     if kind != "INCLUDE" and attributes is not None:
-        raise invalid(f"{START}ProjectionType is {kind}, but NonKeyAttributes is specified")
+        raise invalid(f"{INVALID_VALUE_PREFIX}ProjectionType is {kind}, but NonKeyAttributes is specified")
     if kind == "INCLUDE" and not attributes:
-        raise invalid(f"{START}ProjectionType is INCLUDE, but NonKeyAttributes is not specified")
+        raise invalid(f"{INVALID_VALUE_PREFIX}ProjectionType is INCLUDE, but NonKeyAttributes is not specified")
     if attributes is not None and len(set(attributes)) != len(attributes):
-        raise invalid(f"{START}Duplicate NonKeyAttributes")
+        raise invalid(f"{INVALID_VALUE_PREFIX}Duplicate NonKeyAttributes")
 
 
-def units_of(throughput: Throughput | None) -> tuple[int, int]:
+def provisioned_units(throughput: Throughput | None) -> tuple[int, int]:
     """Return the provisioned read and write units, or (0, 0) if `throughput` is None."""
     return (0, 0) if throughput is None else (throughput.read_capacity_units, throughput.write_capacity_units)
 
 
-def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
+def merge_on_demand_limits(given: MaxRequests | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
     """Return the maximum on-demand read and write units (-1 for unlimited), or None if they were never set."""
     if given is None:
         return before
@@ -185,7 +190,7 @@ def most_requests_of(given: MaxRequests | None, before: tuple[int, int] | None =
     )
 
 
-def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
+def merge_warm_units(given: WarmThroughput | None, before: tuple[int, int] | None = None) -> tuple[int, int] | None:
     """Merge the requested warm throughput into `before`. Returns (reads, writes), or None if both are None."""
     if given is None:
         return before
@@ -193,17 +198,17 @@ def warm_units_of(given: WarmThroughput | None, before: tuple[int, int] | None =
     return given.read_units_per_second or reads, given.write_units_per_second or writes
 
 
-def tags_of(tags: Iterable[Tag], before: dict[str, str] | None = None) -> dict[str, str]:
+def merge_tags(tags: Iterable[Tag], before: dict[str, str] | None = None) -> dict[str, str]:
     """Merge `tags` into the existing tags in `before`, and return a dict."""
     given: dict[str, str] = {}
     for tag in tags:
         if tag.key in given:
-            raise invalid(f"{START}Duplicate tag key: {tag.key}")
+            raise invalid(f"{INVALID_VALUE_PREFIX}Duplicate tag key: {tag.key}")
         if tag.key.lower().startswith("aws:"):
-            raise invalid(f"{START}Tag keys may not begin with aws: {tag.key}")
+            raise invalid(f"{INVALID_VALUE_PREFIX}Tag keys may not begin with aws: {tag.key}")
         for text in (tag.key, tag.value):
             if not all(letter.isalnum() or letter in TAG_SYMBOLS for letter in text):
-                raise invalid(f"{START}Tag has characters that are not allowed: {text}")
+                raise invalid(f"{INVALID_VALUE_PREFIX}Tag has characters that are not allowed: {text}")
         given[tag.key] = tag.value
     merged = {**(before or {}), **given}
     if len(merged) > MAX_TAGS:

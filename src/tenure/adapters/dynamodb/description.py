@@ -6,17 +6,17 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from tenure.adapters.dynamodb import keys, values
-from tenure.adapters.dynamodb.schema import few_at_a_time, prefix
+from tenure.adapters.dynamodb.schema import prefix, scan_in_batches
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.operation import RequestContext
     from tenure.adapters.dynamodb.schema import Index, KeyNames, Table
     from tenure.adapters.space import Reader
 
-__all__ = ["arn", "described", "described_as_deleted", "stream_arn"]
+__all__ = ["arn", "deleted_table_description", "stream_arn", "table_description"]
 
-COUNTED = 1000  # maximum number of items to count during a request
-COUNTS = b"N"
+MAX_COUNTED_ITEMS = 1000  # maximum number of items to count during a request
+COUNTS_PREFIX = b"N"
 
 
 def arn(table: str, context: RequestContext) -> str:
@@ -30,36 +30,36 @@ def stream_arn(table: Table, context: RequestContext) -> str:
     return f"{arn(table.name, context)}/stream/{table.stream.label}"
 
 
-def counted(reader: Reader, number: int) -> tuple[int, int]:
+def count_and_size(reader: Reader, number: int) -> tuple[int, int]:
     """Return a table's item count and size. For a large table, these come from the last background count."""
     start = prefix(number)
     sizes = [
         values.recorded_size(record)
-        for _, record in islice(few_at_a_time(reader, start, keys.after(start)), COUNTED + 1)
+        for _, record in islice(scan_in_batches(reader, start, keys.prefix_end(start)), MAX_COUNTED_ITEMS + 1)
     ]
-    if len(sizes) > COUNTED and (kept := reader.get(COUNTS + start)) is not None:
+    if len(sizes) > MAX_COUNTED_ITEMS and (kept := reader.get(COUNTS_PREFIX + start)) is not None:
         return int.from_bytes(kept[:8], "big"), int.from_bytes(kept[8:], "big")
     return len(sizes), sum(sizes)
 
 
-def described(reader: Reader, table: Table, context: RequestContext) -> dict[str, Any]:
+def table_description(reader: Reader, table: Table, context: RequestContext) -> dict[str, Any]:
     """Return the full description of a table."""
-    items, size = counted(reader, table.number)
+    items, size = count_and_size(reader, table.number)
     fields: dict[str, Any] = {
         "TableName": table.name,
         "TableStatus": "ACTIVE",
         "TableArn": arn(table.name, context),
         "TableId": table.id,
         "CreationDateTime": table.created,
-        "KeySchema": key_schema(table.key),
+        "KeySchema": describe_key_schema(table.key),
         "AttributeDefinitions": [{"AttributeName": name, "AttributeType": kind} for name, kind in table.kinds.items()],
-        "ProvisionedThroughput": throughput(table.units),
-        "WarmThroughput": warm(table.units, table.warm_units),
+        "ProvisionedThroughput": describe_throughput(table.units),
+        "WarmThroughput": warm_throughput(table.units, table.warm_units),
         "ItemCount": items,
         "TableSizeBytes": size,
         "DeletionProtectionEnabled": table.protected,
     }
-    fields |= billing(table) | most_requests(table, table.most_requests)
+    fields |= describe_billing(table) | describe_on_demand_limits(table, table.most_requests)
     if table.table_class is not None:
         fields["TableClassSummary"] = {"TableClass": table.table_class}
     if table.encrypted:
@@ -68,7 +68,7 @@ def described(reader: Reader, table: Table, context: RequestContext) -> dict[str
             fields["SSEDescription"]["KMSMasterKeyArn"] = table.encryption_key
     for kind, everywhere in (("LocalSecondaryIndexes", False), ("GlobalSecondaryIndexes", True)):
         indexes = [
-            described_index(table, index, items, size, context)
+            index_description(table, index, items, size, context)
             for index in table.indexes
             if index.everywhere is everywhere
         ]
@@ -82,27 +82,27 @@ def described(reader: Reader, table: Table, context: RequestContext) -> dict[str
     return fields
 
 
-def described_as_deleted(table: Table, context: RequestContext) -> dict[str, Any]:
+def deleted_table_description(table: Table, context: RequestContext) -> dict[str, Any]:
     """Return the response of DeleteTable."""
     return {
         "TableName": table.name,
         "TableStatus": "DELETING",
         "TableArn": arn(table.name, context),
         "TableId": table.id,
-        "ProvisionedThroughput": throughput(table.units),
+        "ProvisionedThroughput": describe_throughput(table.units),
         "ItemCount": 0,
         "TableSizeBytes": 0,
         "DeletionProtectionEnabled": False,
-        **billing(table),
+        **describe_billing(table),
     }
 
 
-def described_index(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
+def index_description(table: Table, index: Index, items: int, size: int, context: RequestContext) -> dict[str, Any]:
     """Describe one index. Its entries only point to items, so it is reported as having the table's size."""
     fields: dict[str, Any] = {
         "IndexName": index.name,
         "IndexArn": f"{arn(table.name, context)}/index/{index.name}",
-        "KeySchema": key_schema(index.key),
+        "KeySchema": describe_key_schema(index.key),
         "Projection": {"ProjectionType": index.projection},
         "ItemCount": items,
         "IndexSizeBytes": size,
@@ -113,25 +113,25 @@ def described_index(table: Table, index: Index, items: int, size: int, context: 
         fields["IndexStatus"] = "ACTIVE" if index.complete else "CREATING"
         if not index.complete:
             fields["Backfilling"] = True
-        fields["ProvisionedThroughput"] = throughput(index.units)
-        fields["WarmThroughput"] = warm(index.units, index.warm_units)
-        fields |= most_requests(table, index.most_requests)
+        fields["ProvisionedThroughput"] = describe_throughput(index.units)
+        fields["WarmThroughput"] = warm_throughput(index.units, index.warm_units)
+        fields |= describe_on_demand_limits(table, index.most_requests)
     return fields
 
 
-def key_schema(key: KeyNames) -> list[dict[str, str]]:
+def describe_key_schema(key: KeyNames) -> list[dict[str, str]]:
     """Describe a key schema in the wire format."""
     return [
         {"AttributeName": name, "KeyType": kind} for name, kind in zip(key.names(), ("HASH", "RANGE"), strict=False)
     ]
 
 
-def throughput(units: tuple[int, int]) -> dict[str, int]:
+def describe_throughput(units: tuple[int, int]) -> dict[str, int]:
     """Describe the provisioned throughput, which is not enforced."""
     return {"NumberOfDecreasesToday": 0, "ReadCapacityUnits": units[0], "WriteCapacityUnits": units[1]}
 
 
-def billing(table: Table) -> dict[str, Any]:
+def describe_billing(table: Table) -> dict[str, Any]:
     """Describe the billing mode of an on-demand table."""
     if table.on_demand_since is None:
         return {}
@@ -139,14 +139,14 @@ def billing(table: Table) -> dict[str, Any]:
     return {"BillingModeSummary": since}
 
 
-def most_requests(table: Table, units: tuple[int, int] | None) -> dict[str, Any]:
+def describe_on_demand_limits(table: Table, units: tuple[int, int] | None) -> dict[str, Any]:
     """Describe the on-demand throughput limits, if any."""
     names = ("MaxReadRequestUnits", "MaxWriteRequestUnits")
     limits = {name: limit for name, limit in zip(names, units or (-1, -1), strict=True) if limit >= 0}
     return {"OnDemandThroughput": limits} if limits and table.on_demand_since is not None else {}
 
 
-def warm(units: tuple[int, int], wanted: tuple[int, int] | None) -> dict[str, Any]:
+def warm_throughput(units: tuple[int, int], wanted: tuple[int, int] | None) -> dict[str, Any]:
     """Describe the warm throughput. Terraform polls until this field appears."""
     reads, writes = wanted or (0, 0)
     return {

@@ -6,23 +6,27 @@ from typing import Any
 
 __all__ = ["ApiError", "condition_failed", "invalid", "malformed", "not_found"]
 
-DATA = "com.amazonaws.dynamodb.v20120810#"
-VALIDATION = "com.amazon.coral.validate#"
-SERVICE = "com.amazon.coral.service#"
+DYNAMODB_NAMESPACE = "com.amazonaws.dynamodb.v20120810#"
+VALIDATION_NAMESPACE = "com.amazon.coral.validate#"
+SERVICE_NAMESPACE = "com.amazon.coral.service#"
 
-# The namespace of each generic AWS error. All other errors use DynamoDB's own namespace, `DATA`.
-FAMILIES = {
-    "ValidationException": VALIDATION,
-    "SerializationException": SERVICE,
-    "UnknownOperationException": SERVICE,
-    "MissingAuthenticationTokenException": SERVICE,
-    "IncompleteSignatureException": SERVICE,
-    "InvalidSignatureException": SERVICE,
-    "UnrecognizedClientException": SERVICE,
-    "AccessDeniedException": SERVICE,
-    "ServiceUnavailable": SERVICE,
+# The namespace of each generic AWS error. All other errors use DynamoDB's own namespace, `DYNAMODB_NAMESPACE`.
+ERROR_NAMESPACES = {
+    "ValidationException": VALIDATION_NAMESPACE,
+    "SerializationException": SERVICE_NAMESPACE,
+    "UnknownOperationException": SERVICE_NAMESPACE,
+    "MissingAuthenticationTokenException": SERVICE_NAMESPACE,
+    "IncompleteSignatureException": SERVICE_NAMESPACE,
+    "InvalidSignatureException": SERVICE_NAMESPACE,
+    "UnrecognizedClientException": SERVICE_NAMESPACE,
+    "AccessDeniedException": SERVICE_NAMESPACE,
+    "ServiceUnavailable": SERVICE_NAMESPACE,
 }
-CAPITALS = {"SerializationException", "TransactionCanceledException", "IdempotentParameterMismatchException"}
+CAPITALIZED_MESSAGE_ERRORS = {
+    "SerializationException",
+    "TransactionCanceledException",
+    "IdempotentParameterMismatchException",
+}
 
 
 class ApiError(Exception):
@@ -53,8 +57,12 @@ class ApiError(Exception):
 
     def body(self) -> dict[str, Any]:
         """Return the JSON body of the response."""
-        member = "Message" if self.name in CAPITALS else "message"
-        return {"__type": FAMILIES.get(self.name, DATA) + self.name, member: self.message, **self.members}
+        member = "Message" if self.name in CAPITALIZED_MESSAGE_ERRORS else "message"
+        return {
+            "__type": ERROR_NAMESPACES.get(self.name, DYNAMODB_NAMESPACE) + self.name,
+            member: self.message,
+            **self.members,
+        }
 
 
 def invalid(message: str) -> ApiError:

@@ -14,23 +14,23 @@ import httptools
 
 from tenure._core.reserve import must_refuse
 from tenure.adapters.dynamodb.errors import ApiError
-from tenure.adapters.dynamodb.service import RETRY_AFTER_MS, Reply, refusal
+from tenure.adapters.dynamodb.service import RETRY_AFTER_MS, Reply, error_reply
 from tenure.errors import CredentialsError
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Mapping, Sequence
 
-__all__ = ["Forwarder", "Whereabouts", "unavailable"]
+__all__ = ["Forwarder", "MemberLocator", "unavailable_reply"]
 
-DIAL_S = 2.0
-SWEEP_S = 0.25
-IDLE_S = 60.0  # shorter than a member's own idle timeout
-MAX_IDLE = 64  # idle connections per member
+DIAL_TIMEOUT_S = 2.0
+SWEEP_INTERVAL_S = 0.25
+IDLE_TIMEOUT_S = 60.0  # shorter than a member's own idle timeout
+MAX_IDLE_CONNECTIONS = 64  # idle connections per member
 MAX_REPLY_BYTES = 64 * 1024 * 1024
 
 
-class Whereabouts(Protocol):
+class MemberLocator(Protocol):
     """Tracks which members of each group can receive requests.
 
     Attributes:
@@ -46,9 +46,9 @@ class Whereabouts(Protocol):
         """Whether the member is unresponsive and its traffic has been redirected to another member."""
 
 
-def unavailable(message: str) -> Reply:
+def unavailable_reply(message: str) -> Reply:
     """Build the reply for a request that was not executed and is safe to retry."""
-    return refusal(ApiError("ServiceUnavailable", message, status=503, retry_after_ms=RETRY_AFTER_MS))
+    return error_reply(ApiError("ServiceUnavailable", message, status=503, retry_after_ms=RETRY_AFTER_MS))
 
 
 class Upstream(asyncio.Protocol):
@@ -125,28 +125,33 @@ class Forwarder:
     def __init__(
         self,
         endpoints: Sequence[Mapping[int, tuple[str, int]]],
-        whereabouts: Whereabouts,
+        whereabouts: MemberLocator,
         trust: Callable[[], ssl.SSLContext | None],
         timeout_s: float,
     ) -> None:
         """`endpoints` lists each group's DynamoDB addresses by member id. `trust` returns the current TLS context."""
-        self._endpoints, self._whereabouts, self._trust, self._timeout_s = endpoints, whereabouts, trust, timeout_s
+        self._endpoints, self._locator, self._current_tls_context, self._timeout_s = (
+            endpoints,
+            whereabouts,
+            trust,
+            timeout_s,
+        )
         self._idle: dict[int, list[Upstream]] = {id: [] for group in endpoints for id in group}
         self._busy: set[Upstream] = set()
 
     @property
     def is_replaced(self) -> bool:
-        """See `Whereabouts`."""
-        return self._whereabouts.is_replaced
+        """See `MemberLocator`."""
+        return self._locator.is_replaced
 
     async def ask(self, group: int, request: bytes) -> Reply:
         """Send a request to a group and return the reply. Tries members in order until one accepts a connection."""
         last_error = "its addresses belong to another group or store, or to a replaced cluster"
-        for id in self._whereabouts.candidates(group):
+        for id in self._locator.candidates(group):
             if id not in self._endpoints[group]:
                 continue
             try:
-                upstream = self._reused(id) or await self._dial(group, id)
+                upstream = self._take_idle_connection(id) or await self._dial(group, id)
             except (OSError, CredentialsError) as error:
                 last_error = f"member {id}: {str(error) or 'no response'}"
                 continue
@@ -160,15 +165,15 @@ class Forwarder:
                 self._busy.discard(upstream)
             if reply is None:
                 message = f"Member {id} of group {group} did not answer, so the request may or may not take effect"
-                return refusal(ApiError("InternalServerError", message, status=500, retry_after_ms=RETRY_AFTER_MS))
-            if len(self._idle[id]) < MAX_IDLE:
+                return error_reply(ApiError("InternalServerError", message, status=500, retry_after_ms=RETRY_AFTER_MS))
+            if len(self._idle[id]) < MAX_IDLE_CONNECTIONS:
                 self._idle[id].append(upstream)
             else:
                 upstream.transport.close()
             return reply
-        return unavailable(f"Group {group} cannot be reached ({last_error}): see `tenure status`")
+        return unavailable_reply(f"Group {group} cannot be reached ({last_error}): see `tenure status`")
 
-    def _reused(self, id: int) -> Upstream | None:
+    def _take_idle_connection(self, id: int) -> Upstream | None:
         idle = self._idle[id]
         while idle:
             if not (upstream := idle.pop()).transport.is_closing():
@@ -176,9 +181,9 @@ class Forwarder:
         return None
 
     async def _dial(self, group: int, id: int) -> Upstream:
-        async with asyncio.timeout(DIAL_S):
+        async with asyncio.timeout(DIAL_TIMEOUT_S):
             _, upstream = await asyncio.get_running_loop().create_connection(
-                lambda: Upstream(group, id), *self._endpoints[group][id], ssl=self._trust()
+                lambda: Upstream(group, id), *self._endpoints[group][id], ssl=self._current_tls_context()
             )
         if upstream.transport.is_closing():
             raise OSError("the connection was closed immediately")
@@ -190,11 +195,11 @@ class Forwarder:
     async def watch(self) -> None:
         """Abort connections that have timed out or whose member is unresponsive. Runs until cancelled."""
         while True:
-            await asyncio.sleep(SWEEP_S)
+            await asyncio.sleep(SWEEP_INTERVAL_S)
             now = asyncio.get_running_loop().time()
             for upstream in self._connections():
-                limit_s = IDLE_S if upstream.answer is None else self._timeout_s
-                if now - upstream.since > limit_s or self._whereabouts.is_left(upstream.group, upstream.member_id):
+                limit_s = IDLE_TIMEOUT_S if upstream.answer is None else self._timeout_s
+                if now - upstream.since > limit_s or self._locator.is_left(upstream.group, upstream.member_id):
                     upstream.transport.abort()
 
     def close(self) -> None:

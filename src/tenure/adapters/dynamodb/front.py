@@ -11,7 +11,7 @@ from zlib import crc32
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.point_reads import point_reads
 from tenure.adapters.dynamodb.routing import CheckedReads
-from tenure.adapters.dynamodb.service import RETRY_AFTER_MS, Reply, refusal
+from tenure.adapters.dynamodb.service import RETRY_AFTER_MS, Reply, error_reply
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Mapping
@@ -20,19 +20,27 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.service import Service
     from tenure.adapters.dynamodb.signature import Verifier
 
-__all__ = ["MAX_BODY_BYTES", "Front", "Headers", "Response", "head_too_large", "overloaded", "too_large"]
+__all__ = [
+    "MAX_BODY_BYTES",
+    "Front",
+    "Headers",
+    "Response",
+    "body_too_large_response",
+    "head_too_large_response",
+    "overloaded_response",
+]
 
 Headers: TypeAlias = "Mapping[bytes, bytes]"  # keyed by lower-case name
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
-JSON = b"application/x-amz-json-1.0"
-EXPOSED = b"x-amzn-RequestId,x-amzn-ErrorType,x-amz-request-id,x-amz-id-2,x-amzn-ErrorMessage,x-amz-crc32,Date"
-MAX_AGE_S = b"172800"
-UNHEALTHY = (
+JSON_CONTENT_TYPE = b"application/x-amz-json-1.0"
+EXPOSED_HEADERS = b"x-amzn-RequestId,x-amzn-ErrorType,x-amz-request-id,x-amz-id-2,x-amzn-ErrorMessage,x-amz-crc32,Date"
+CORS_MAX_AGE_S = b"172800"
+UNHEALTHY_MESSAGE = (
     b"unhealthy: this member has no leader, is not participating in its group, is still catching up, or is stuck; "
     b"see `tenure status`"
 )
-PAGES = "Requests from web pages are only accepted if access keys are configured"
+WEB_PAGE_REFUSAL = "Requests from web pages are only accepted if access keys are configured"
 
 
 class Response(NamedTuple):
@@ -64,23 +72,25 @@ class Front:
             # Without signatures, any web page opened on this machine could reach the data, so refuse browsers.
             headers = {name: text for name, text in headers.items() if name != b"origin"}
             if method == "POST":
-                return finished(refusal(ApiError("AccessDeniedException", PAGES, status=403)), headers)
+                return build_response(
+                    error_reply(ApiError("AccessDeniedException", WEB_PAGE_REFUSAL, status=403)), headers
+                )
         if method == "GET":
             is_replaced = self.router is not None and self.router.forwarder.is_replaced
             if getattr(self.service.space, "healthy", True) and not is_replaced:
-                return Response(200, common(headers), b"healthy: %s " % headers.get(b"host", b""))
-            return Response(503, common(headers), UNHEALTHY)
+                return Response(200, common_headers(headers), b"healthy: %s " % headers.get(b"host", b""))
+            return Response(503, common_headers(headers), UNHEALTHY_MESSAGE)
         if method == "OPTIONS":
-            return Response(200, [*common(headers), *preflight(headers)], b"")
+            return Response(200, [*common_headers(headers), *preflight_headers(headers)], b"")
         if method != "POST":
-            return Response(404, common(headers), b"")
+            return Response(404, common_headers(headers), b"")
         try:
             if self.verifier is not None:
                 # Use this machine's wall clock instead of the cluster's time, because the signature's timestamp comes
                 # from the client's wall clock, and the check must work without a leader.
                 self.verifier.verify(method, path, headers, body, time.time())
         except ApiError as error:
-            return finished(refusal(error), headers)
+            return build_response(error_reply(error), headers)
         target, route = headers.get(b"x-amz-target", b"").decode("latin-1"), None
         if self.router is not None:
             route = partial(self.router.route, path, headers, body, partial(self.service.reply, target, body))
@@ -91,19 +101,19 @@ class Front:
             invocation=headers.get(b"amz-sdk-invocation-id"),
             route=route,
         )
-        return finished(reply, headers) if isinstance(reply, Reply) else finished_later(reply, headers)
+        return build_response(reply, headers) if isinstance(reply, Reply) else build_response_async(reply, headers)
 
 
-async def finished_later(reply: Awaitable[Reply], headers: Headers) -> Response:
-    """Like `finished`, for a reply that must be awaited."""
-    return finished(await reply, headers)
+async def build_response_async(reply: Awaitable[Reply], headers: Headers) -> Response:
+    """Like `build_response`, for a reply that must be awaited."""
+    return build_response(await reply, headers)
 
 
-def finished(reply: Reply, headers: Headers) -> Response:
+def build_response(reply: Reply, headers: Headers) -> Response:
     """Build the HTTP response for a reply, with the headers that clients check."""
     fields = [
-        *common(headers),
-        (b"content-type", JSON),
+        *common_headers(headers),
+        (b"content-type", JSON_CONTENT_TYPE),
         (b"x-amz-crc32", str(crc32(reply.body)).encode()),
     ]
     if reply.retry_after_ms is not None:
@@ -111,19 +121,19 @@ def finished(reply: Reply, headers: Headers) -> Response:
     return Response(reply.status, fields, reply.body)
 
 
-def common(headers: Headers) -> list[tuple[bytes, bytes]]:
+def common_headers(headers: Headers) -> list[tuple[bytes, bytes]]:
     """Return the headers common to all responses: a request id and, for a browser, CORS headers."""
     fields = [(b"x-amzn-requestid", b"%052X" % getrandbits(208))]
     if b"origin" in headers:
-        fields += [(b"access-control-allow-origin", b"*"), (b"access-control-expose-headers", EXPOSED)]
+        fields += [(b"access-control-allow-origin", b"*"), (b"access-control-expose-headers", EXPOSED_HEADERS)]
     return fields
 
 
-def preflight(headers: Headers) -> list[tuple[bytes, bytes]]:
+def preflight_headers(headers: Headers) -> list[tuple[bytes, bytes]]:
     """Return the headers that answer a CORS preflight request."""
     if b"origin" not in headers:
         return []
-    fields = [(b"access-control-max-age", MAX_AGE_S)]
+    fields = [(b"access-control-max-age", CORS_MAX_AGE_S)]
     for name, allowed in ((b"headers", b"headers"), (b"method", b"methods")):
         requested = headers.get(b"access-control-request-" + name)
         if requested is not None and requested.isascii() and requested.decode().isprintable():
@@ -131,19 +141,19 @@ def preflight(headers: Headers) -> list[tuple[bytes, bytes]]:
     return fields
 
 
-def too_large() -> Response:
+def body_too_large_response() -> Response:
     """Build the response to a body over the size limit."""
     error = ApiError("RequestEntityTooLarge", "Request body is too large", status=413)
-    return finished(refusal(error), {})
+    return build_response(error_reply(error), {})
 
 
-def head_too_large(limit_bytes: int) -> Response:
+def head_too_large_response(limit_bytes: int) -> Response:
     """Build the response for a request whose URL, headers or trailers are too large."""
     message = f"A request's URL and headers must total at most {limit_bytes} bytes"
-    return finished(refusal(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
+    return build_response(error_reply(ApiError("RequestHeaderSectionTooLarge", message, status=400)), {})
 
 
-def overloaded() -> Response:
+def overloaded_response() -> Response:
     """Build the error response for a server with too many pending requests."""
     error = ApiError("ServiceUnavailable", "Too many pending requests", status=503, retry_after_ms=RETRY_AFTER_MS)
-    return finished(refusal(error), {})
+    return build_response(error_reply(error), {})

@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 import httptools
 
-from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Response, head_too_large, overloaded, too_large
+from tenure.adapters.dynamodb.front import (
+    MAX_BODY_BYTES,
+    Response,
+    body_too_large_response,
+    head_too_large_response,
+    overloaded_response,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -27,11 +33,11 @@ __all__ = ["Clients", "Connection"]
 
 MAX_HEAD_BYTES = 64 * 1024
 MAX_HELD_BYTES = 256 * 1024 * 1024  # limit on the combined body size of all pending requests
-MAX_AHEAD = 16  # maximum pipelined requests queued per connection
+MAX_PIPELINED = 16  # maximum pipelined requests queued per connection
 LINGER_S = 2.0
-IDLE_S = 120.0  # a connection is closed after this long without a complete request
+IDLE_TIMEOUT_S = 120.0  # a connection is closed after this long without a complete request
 
-REASONS = {status.value: status.phrase.encode() for status in HTTPStatus}
+REASON_PHRASES = {status.value: status.phrase.encode() for status in HTTPStatus}
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 BAD_REQUEST = Response(400, [], b"")
 
@@ -56,8 +62,8 @@ class Clients:
     async def watch(self) -> None:
         """Close connections that have sent no complete request for too long. Runs until cancelled."""
         while True:
-            await asyncio.sleep(IDLE_S / 10)
-            too_long_ago = asyncio.get_running_loop().time() - IDLE_S
+            await asyncio.sleep(IDLE_TIMEOUT_S / 10)
+            too_long_ago = asyncio.get_running_loop().time() - IDLE_TIMEOUT_S
             for connection in list(self.connections):
                 if connection.answering is None and connection.idle_since < too_long_ago:
                     connection.close()
@@ -123,7 +129,7 @@ class Connection(asyncio.Protocol):
         """Parse received bytes."""
         if self.closing:
             return
-        if not self.reading and self.answering is None and self.answer_at_once(data):
+        if not self.reading and self.answering is None and self.try_fast_path(data):
             return
         self.unreported_bytes += len(data)
         try:
@@ -132,9 +138,9 @@ class Connection(asyncio.Protocol):
             if not self.closing:
                 self.refuse(BAD_REQUEST)
         if self.unreported_bytes > MAX_HEAD_BYTES and not self.closing:  # the parser buffers headers without a limit
-            self.refuse(head_too_large(MAX_HEAD_BYTES))
+            self.refuse(head_too_large_response(MAX_HEAD_BYTES))
 
-    def answer_at_once(self, data: bytes) -> bool:
+    def try_fast_path(self, data: bytes) -> bool:
         """Try the GetItem fast path if no earlier request is pending. Returns whether a response was sent."""
         if self.transport is None or not self.writable.is_set():
             return False
@@ -154,27 +160,27 @@ class Connection(asyncio.Protocol):
     def on_url(self, url: bytes) -> None:
         """Buffer a chunk of the URL."""
         self.url += url
-        self.count_head(len(url))
+        self.count_header_bytes(len(url))
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Store a header or trailer."""
         self.headers[name.lower()] = value
         self.unreported_bytes = 0
-        self.count_head(len(name) + len(value))
+        self.count_header_bytes(len(name) + len(value))
 
-    def count_head(self, size: int) -> None:
+    def count_header_bytes(self, size: int) -> None:
         """Count URL, header and trailer bytes. Past the limit, reject the request and stop the parser."""
         self.head_bytes += size
         if self.head_bytes > MAX_HEAD_BYTES:
             if not self.closing:
-                self.refuse(head_too_large(MAX_HEAD_BYTES))
+                self.refuse(head_too_large_response(MAX_HEAD_BYTES))
             raise ValueError("the request's URL and headers are too large")
 
     def on_headers_complete(self) -> None:
         """Handle the end of the headers. Rejects the request early if its Content-Length is too large."""
         length = self.headers.get(b"content-length", b"")
         if length.isdigit() and int(length[:20]) > MAX_BODY_BYTES:
-            self.refuse(too_large())
+            self.refuse(body_too_large_response())
         elif self.headers.get(b"expect", b"").lower() == b"100-continue" and self.transport is not None:
             self.transport.write(CONTINUE)
 
@@ -186,9 +192,9 @@ class Connection(asyncio.Protocol):
         self.clients.held_bytes += len(part)
         self.body += part
         if len(self.body) > MAX_BODY_BYTES:
-            self.refuse(too_large())
+            self.refuse(body_too_large_response())
         elif self.clients.held_bytes > MAX_HELD_BYTES:
-            self.refuse(overloaded())
+            self.refuse(overloaded_response())
 
     def on_message_complete(self) -> None:
         """Queue the completed request, and answer it if no other is in progress."""
@@ -208,7 +214,7 @@ class Connection(asyncio.Protocol):
             self.answer()
         elif self.transport is not None:
             self.transport.pause_reading()
-            if len(self.waiting) > MAX_AHEAD:
+            if len(self.waiting) > MAX_PIPELINED:
                 raise ValueError("too many pipelined requests")
 
     # Sending responses.
@@ -243,14 +249,14 @@ class Connection(asyncio.Protocol):
         if self.transport is None:
             return
         keep = request.keep and not self.closing
-        self.transport.write(written(response, keep=keep))
+        self.transport.write(encode_response(response, keep=keep))
         if not keep:
             self.forget()
             self.close()
 
     def refuse(self, response: Response) -> None:
         """Send an error without waiting for the rest of the request, and close the connection."""
-        self.send_and_close(written(response, keep=False))
+        self.send_and_close(encode_response(response, keep=False))
 
     def send_and_close(self, data: bytes) -> None:
         """Send a final response. Closes after a delay, so that a client still uploading can read the response."""
@@ -276,15 +282,15 @@ class Connection(asyncio.Protocol):
 
 
 @lru_cache(1)
-def date_of(second: int) -> bytes:
+def format_http_date(second: int) -> bytes:
     """Format an HTTP Date header. SDKs use it to correct their clocks when a signature is rejected as expired."""
     return formatdate(second, usegmt=True).encode()
 
 
-def written(response: Response, *, keep: bool) -> bytes:
+def encode_response(response: Response, *, keep: bool) -> bytes:
     """Serialise a response."""
-    head = [b"HTTP/1.1 %d %s" % (response.status, REASONS.get(response.status, b"Unknown"))]
-    head.append(b"date: " + date_of(int(time.time())))
+    head = [b"HTTP/1.1 %d %s" % (response.status, REASON_PHRASES.get(response.status, b"Unknown"))]
+    head.append(b"date: " + format_http_date(int(time.time())))
     head += [b"%s: %s" % field for field in response.headers]
     head.append(b"content-length: %d" % len(response.body))
     if not keep:

@@ -11,35 +11,35 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from tenure.adapters.dynamodb import keys, values
-from tenure.adapters.dynamodb.schema import few_at_a_time, prefix, save_table
+from tenure.adapters.dynamodb.schema import prefix, save_table, scan_in_batches
 from tenure.adapters.dynamodb.stored_items import PREFIX_BYTES
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Table
     from tenure.adapters.space import Writer
 
-__all__ = ["STEP", "complete", "enter"]
+__all__ = ["BATCH_ITEMS", "index_batch", "mark_backfilled"]
 
-STEP = 500  # items per batch
-STEP_BYTES = 4 << 20  # limit on the size of one batch's entries
+BATCH_ITEMS = 500  # items per batch
+BATCH_BYTES = 4 << 20  # limit on the size of one batch's entries
 
 
-def enter(writer: Writer, table: Table, after: bytes | None) -> bytes | None:
+def index_batch(writer: Writer, table: Table, after: bytes | None) -> bytes | None:
     """Index the batch of items that follows the key `after`. Returns the last key indexed, or None when done."""
     start = prefix(table.number)
     first = start if after is None else after + b"\x00"
     size = 0
-    for number, (store_key, record) in enumerate(few_at_a_time(writer, first, keys.after(start)), 1):
+    for number, (store_key, record) in enumerate(scan_in_batches(writer, first, keys.prefix_end(start)), 1):
         for entry, value in table.entries(values.load(record), store_key[PREFIX_BYTES:]).items():
             size += len(entry)
             if writer.get(entry) is None:
                 writer.put(entry, value)
-        if number == STEP or size > STEP_BYTES:
+        if number == BATCH_ITEMS or size > BATCH_BYTES:
             return store_key
     return None
 
 
-def complete(writer: Writer, table: Table) -> Table:
+def mark_backfilled(writer: Writer, table: Table) -> Table:
     """Mark all of the table's indexes as fully backfilled."""
     done = msgspec.structs.replace(
         table,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tenure.adapters.dynamodb import clauses, values
-from tenure.adapters.dynamodb.capacity import Bill, read_units
+from tenure.adapters.dynamodb.capacity import CapacityUsage, read_units
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
@@ -36,8 +36,8 @@ def get_item(request: GetItem, _: RequestContext) -> Read:
         record = reader.get(table.store_key(key))
         answer: Answer = {}
         if record is not None:
-            answer["Item"] = values.raw(record) if projection is None else project(values.load(record), projection)
-        bill = Bill(request.return_consumed_capacity)
+            answer["Item"] = values.raw_json(record) if projection is None else project(values.load(record), projection)
+        bill = CapacityUsage(request.return_consumed_capacity)
         bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=consistent))
         return bill.on(answer)
 
@@ -47,27 +47,27 @@ def get_item(request: GetItem, _: RequestContext) -> Read:
 def put_item(request: PutItem, context: RequestContext) -> Write:
     """Create or replace an item."""
     item = checked_item(request.item)
-    check_returned(request)
-    condition = clauses.single_condition(request)
+    check_return_values(request)
+    condition = clauses.parse_write_condition(request)
     return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, context, Put(table_name(request.table_name), item, condition, return_old))
+    return build_single_write(request, context, Put(table_name(request.table_name), item, condition, return_old))
 
 
 def delete_item(request: DeleteItem, context: RequestContext) -> Write:
     """Delete an item."""
     key = canonicalize_item(request.key)
-    check_returned(request)
-    condition = clauses.single_condition(request)
+    check_return_values(request)
+    condition = clauses.parse_write_condition(request)
     return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(request, context, Delete(table_name(request.table_name), key, condition, return_old))
+    return build_single_write(request, context, Delete(table_name(request.table_name), key, condition, return_old))
 
 
 def update_item(request: UpdateItem, context: RequestContext) -> Write:
     """Change attributes of an item."""
     key = canonicalize_item(request.key)
-    update, condition = clauses.update_and_condition(request)
+    update, condition = clauses.parse_update_and_condition(request)
     return_old = request.return_values_on_condition_check_failure == "ALL_OLD"
-    return single(
+    return build_single_write(
         request, context, UpdateWithin(table_name(request.table_name), key, condition, return_old, update=update)
     )
 
@@ -80,13 +80,13 @@ def checked_item(item: object) -> Item:
     return canonical
 
 
-def check_returned(request: SingleWrite) -> None:
+def check_return_values(request: SingleWrite) -> None:
     """Validate ReturnValues for PutItem and DeleteItem, which allow only ALL_OLD or NONE."""
     if request.return_values not in {None, "NONE", "ALL_OLD"}:
         raise invalid("ReturnValues can only be ALL_OLD or NONE")
 
 
-def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> Write:
+def build_single_write(request: SingleWrite, context: RequestContext, write: ItemWrite) -> Write:
     """Build the operation for a write outside of a batch or transaction."""
     return_values = request.return_values or "NONE"
     bill_wanted = request.return_consumed_capacity
@@ -96,7 +96,7 @@ def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> W
         pending = write.prepare(writer, know_old=know_old)
         pending.carry_out(writer, context.now)
         answer: Answer = {}
-        if return_values != "NONE" and (attributes := returned(return_values, write, pending)):
+        if return_values != "NONE" and (attributes := returned_attributes(return_values, write, pending)):
             answer["Attributes"] = attributes
         if request.return_item_collection_metrics == "SIZE" and any(
             not index.everywhere for index in pending.table.indexes
@@ -106,14 +106,14 @@ def single(request: SingleWrite, context: RequestContext, write: ItemWrite) -> W
                 "ItemCollectionKey": {name: write.key[name]},
                 "SizeEstimateRangeGB": [0.0, 1.0],
             }
-        bill = Bill(bill_wanted)
+        bill = CapacityUsage(bill_wanted)
         bill.add_write(pending.table, pending.changed)
         return bill.on(answer)
 
     return Write(work)
 
 
-def returned(wanted: str, write: ItemWrite, pending: Pending) -> Item | None:
+def returned_attributes(wanted: str, write: ItemWrite, pending: Pending) -> Item | None:
     """Return the attributes that ReturnValues asks for."""
     old, new = pending.changed.old, pending.changed.new
     if wanted == "ALL_OLD":

@@ -10,11 +10,11 @@ from __future__ import annotations
 from binascii import a2b_base64
 from zlib import crc32
 
-__all__ = ["after", "encoded", "hashed", "opening"]
+__all__ = ["encode_attribute", "encode_prefix", "partition_hash", "prefix_end"]
 
 ZERO = b"\x00"
 ESCAPED_ZERO = b"\x00\xff"
-END = b"\x00\x00"  # sorts below an escaped zero, so that a prefix sorts first
+TERMINATOR = b"\x00\x00"  # sorts below an escaped zero, so that a prefix sorts first
 
 NEGATIVE, NOTHING, POSITIVE = b"\x00", b"\x01", b"\x02"
 SMALLEST_EXPONENT = -130
@@ -22,20 +22,20 @@ COMPLEMENT = bytes(255 - byte for byte in range(256))
 HASH_BYTES = 4
 
 
-def encoded(kind: str, content: str) -> bytes:
+def encode_attribute(kind: str, content: str) -> bytes:
     """Encode a key attribute's value, with its terminator."""
     if kind == "N":
-        return number(content)
-    return opening(kind, content) + END
+        return encode_number(content)
+    return encode_prefix(kind, content) + TERMINATOR
 
 
-def opening(kind: str, content: str) -> bytes:
+def encode_prefix(kind: str, content: str) -> bytes:
     """Encode a string or binary without its terminator, for prefix matching."""
     plain = content.encode() if kind == "S" else a2b_base64(content)
     return plain.replace(ZERO, ESCAPED_ZERO) if ZERO in plain else plain
 
 
-def number(text: str) -> bytes:
+def encode_number(text: str) -> bytes:
     """Encode a canonical number."""
     if text == "0":
         return NOTHING
@@ -55,12 +55,12 @@ def number(text: str) -> bytes:
     return POSITIVE + magnitude if text[0] != "-" else NEGATIVE + magnitude.translate(COMPLEMENT)
 
 
-def hashed(partition: bytes) -> bytes:
+def partition_hash(partition: bytes) -> bytes:
     """Hash an encoded partition key, so that the segments of a scan have similar sizes."""
     return crc32(partition).to_bytes(HASH_BYTES, "big")
 
 
-def after(prefix: bytes) -> bytes | None:
+def prefix_end(prefix: bytes) -> bytes | None:
     """Return the smallest key that sorts after every key starting with `prefix`, or None if there is none."""
     kept = prefix.rstrip(b"\xff")
     return kept[:-1] + bytes((kept[-1] + 1,)) if kept else None

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._process.fork_gate import get_logger
 from tenure.adapters.dynamodb import indexing, keys, retention, values
-from tenure.adapters.dynamodb.deduplication import old_answers
-from tenure.adapters.dynamodb.description import COUNTED, COUNTS
-from tenure.adapters.dynamodb.schema import DROPPED, TABLES, description, few_at_a_time, prefix, tables
-from tenure.adapters.dynamodb.service import date
+from tenure.adapters.dynamodb.deduplication import expired_response_keys
+from tenure.adapters.dynamodb.description import COUNTS_PREFIX, MAX_COUNTED_ITEMS
+from tenure.adapters.dynamodb.schema import DROPPED_PREFIX, TABLE_PREFIX, decode_table, prefix, scan_in_batches, tables
+from tenure.adapters.dynamodb.service import current_time_s
 from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.config import Config
 from tenure.errors import InvalidArgument, StoreFull, TenureError
@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 __all__ = ["Maintenance"]
 
 MaintenanceTask: TypeAlias = "Callable[[Writer], Any]"
-Walk: TypeAlias = tuple[int, ...]
+BackfillId: TypeAlias = tuple[int, ...]
 
 logger = get_logger("tenure.dynamodb")
 
 PAUSE_S = 1.0
 SHORT_PAUSE_S = 0.005  # yields to clients while there is more work to do
-COUNT_EVERY_S = 3600.0
+COUNT_INTERVAL_S = 3600.0
 STEP = 200  # records removed by one write
-STEP_BYTES = 4 << 20  # bytes of expired items per write; limited because each may be copied to a stream
-COUNT_STEP = 2000  # items counted at a time
-FIVE_YEARS_S = 5 * 366 * 24 * 3600
+EXPIRY_BATCH_BYTES = 4 << 20  # bytes of expired items per write; limited because each may be copied to a stream
+COUNT_BATCH_SIZE = 2000  # items counted at a time
+MAX_EXPIRY_AGE_S = 5 * 366 * 24 * 3600
 
 
 class Count(NamedTuple):
@@ -66,10 +66,12 @@ class Maintenance:
     ) -> None:
         """By default, `clock` is the cluster's time, and `max_stream_bytes` comes from the member's settings."""
         self.space = space
-        self.clock = partial(date, space) if clock is None else clock
+        self.clock = partial(current_time_s, space) if clock is None else clock
         config: Config = getattr(space, "config", None) or Config()
-        self.streams = retention.Streams(config.stream_bytes if max_stream_bytes is None else max_stream_bytes)
-        self.entered: dict[Walk, bytes | None] = {}  # the progress of each backfill
+        self.streams = retention.StreamSizeTracker(
+            config.stream_bytes if max_stream_bytes is None else max_stream_bytes
+        )
+        self.entered: dict[BackfillId, bytes | None] = {}  # the progress of each backfill
         self.counts: dict[int, Count] = {}
 
     async def run(self) -> None:
@@ -115,18 +117,20 @@ class Maintenance:
     def due(self, present: list[Table], reader: Reader) -> list[MaintenanceTask]:
         """Return the tasks that are due, starting with those that just free memory."""
         now = self.clock()
-        tasks: list[MaintenanceTask] = [partial(clear, key) for key, _ in reader.items(DROPPED, keys.after(DROPPED))]
+        tasks: list[MaintenanceTask] = [
+            partial(clear, key) for key, _ in reader.items(DROPPED_PREFIX, keys.prefix_end(DROPPED_PREFIX))
+        ]
         tasks += [partial(retention.drop, records) for records in self.streams.surplus(reader, now)]
-        if any(True for _ in old_answers(reader, now)):
-            tasks.append(self.forget_answers)
+        if any(True for _ in expired_response_keys(reader, now)):
+            tasks.append(self.drop_expired_responses)
         for table in present:
-            if any(True for _ in expired(reader, table, now)):
+            if any(True for _ in expired_item_keys(reader, table, now)):
                 tasks.append(partial(self.expire, table.name))
         return tasks
 
     async def enter(self, present: list[Table]) -> bool:
         """Backfill some items into new indexes. Returns whether more items may remain."""
-        unfinished = {walk_of(table): table.name for table in present if not is_complete(table)}
+        unfinished = {backfill_id(table): table.name for table in present if not is_backfilled(table)}
         self.entered = {walk: self.entered.get(walk) for walk in unfinished}
         entering = False
         for walk, name in unfinished.items():
@@ -140,13 +144,13 @@ class Maintenance:
         self.counts = {table.number: self.counts.get(table.number) or Count(now) for table in present}
         counting = False
         for number, count in self.counts.items():
-            if count.complete and count.begun > now - COUNT_EVERY_S:
+            if count.complete and count.begun > now - COUNT_INTERVAL_S:
                 continue
             before = Count(now) if count.complete else count
-            after = await self.space.read(partial(count_on, number, before), consistent=False)
-            if after.complete and after.items > COUNTED:
+            after = await self.space.read(partial(count_next_batch, number, before), consistent=False)
+            if after.complete and after.items > MAX_COUNTED_ITEMS:
                 counts = after.items.to_bytes(8, "big") + after.size.to_bytes(8, "big")
-                await self.space.write(partial(put, COUNTS + prefix(number), counts))
+                await self.space.write(partial(put, COUNTS_PREFIX + prefix(number), counts))
             self.counts[number] = after
             counting = counting or not after.complete
         return counting
@@ -158,85 +162,85 @@ class Maintenance:
         if table is None:
             return
         size = 0
-        for store_key in list(islice(expired(writer, table, now), STEP)):
+        for store_key in list(islice(expired_item_keys(writer, table, now), STEP)):
             record = writer.get(store_key)
             if record is None:
                 continue
             changed = Changed(values.load(record), None, values.recorded_size(record), 0)
             replace(writer, table, store_key, record, changed, now, expired=True)
             size += len(record)
-            if size > STEP_BYTES:
+            if size > EXPIRY_BATCH_BYTES:
                 return
 
-    def forget_answers(self, writer: Writer) -> None:
+    def drop_expired_responses(self, writer: Writer) -> None:
         """Drop a batch of stored responses whose retry window has passed."""
-        for key in list(islice(old_answers(writer, self.clock()), STEP)):
+        for key in list(islice(expired_response_keys(writer, self.clock()), STEP)):
             writer.delete(key)
 
 
 def known(reader: Reader, name: str) -> Table | None:
     """Return the named table, or None if it no longer exists."""
-    record = reader.get(TABLES + name.encode())
-    return None if record is None else description(record)
+    record = reader.get(TABLE_PREFIX + name.encode())
+    return None if record is None else decode_table(record)
 
 
-def is_complete(table: Table) -> bool:
+def is_backfilled(table: Table) -> bool:
     """Whether all indexes are fully backfilled."""
     return all(index.complete for index in table.indexes) and (table.expiry is None or table.expiry.complete)
 
 
-def expired(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
+def expired_item_keys(reader: Reader, table: Table, now: float) -> Iterator[bytes]:
     """Yield the store keys of expired items. As on AWS, expiry times over five years in the past are ignored."""
     if table.expiry is None:
         return
     start = prefix(table.expiry.number)
-    first, end = (start + keys.encoded("N", str(int(instant))) for instant in (now - FIVE_YEARS_S, now))
+    first, end = (start + keys.encode_attribute("N", str(int(instant))) for instant in (now - MAX_EXPIRY_AGE_S, now))
     for entry, value in reader.items(first, end):
         yield table.behind(entry, value)
 
 
 def clear(dropped: bytes, writer: Writer) -> None:
     """Delete a batch of records from a dropped table or index. After the last batch, delete the metadata too."""
-    start = prefix(int.from_bytes(dropped[len(DROPPED) :], "big"))
-    batch = [key for key, _ in islice(few_at_a_time(writer, start, keys.after(start)), STEP)]
+    start = prefix(int.from_bytes(dropped[len(DROPPED_PREFIX) :], "big"))
+    batch = [key for key, _ in islice(scan_in_batches(writer, start, keys.prefix_end(start)), STEP)]
     for key in batch:
         writer.delete(key)
     if len(batch) < STEP:
-        writer.delete(COUNTS + start)
+        writer.delete(COUNTS_PREFIX + start)
         writer.delete(dropped)
 
 
-def walk_of(table: Table) -> Walk:
+def backfill_id(table: Table) -> BackfillId:
     """Return an id for a table's backfill. Adding or removing an index changes the id and restarts the backfill."""
     expiry = 0 if table.expiry is None else table.expiry.number
     return (table.number, expiry, *(index.number for index in table.indexes))
 
 
-def enter(name: str, walk: Walk, after: bytes | None, writer: Writer) -> bytes | None:
+def enter(name: str, walk: BackfillId, after: bytes | None, writer: Writer) -> bytes | None:
     """Run one step of a backfill. Returns the position to resume from."""
     table = known(writer, name)
-    if table is None or walk_of(table) != walk:
+    if table is None or backfill_id(table) != walk:
         return None
-    last = indexing.enter(writer, table, after)
+    last = indexing.index_batch(writer, table, after)
     if last is None:
-        indexing.complete(writer, table)
+        indexing.mark_backfilled(writer, table)
     return last
 
 
-def count_on(number: int, count: Count, reader: Reader) -> Count:
+def count_next_batch(number: int, count: Count, reader: Reader) -> Count:
     """Count the next batch of a table's items."""
     start = prefix(number)
     first = start if count.last is None else count.last + b"\x00"
     step = [
         (key, values.recorded_size(record))
-        for key, record in islice(few_at_a_time(reader, first, keys.after(start)), COUNT_STEP)
+        for key, record in islice(scan_in_batches(reader, first, keys.prefix_end(start)), COUNT_BATCH_SIZE)
     ]
     return Count(
         count.begun,
         step[-1][0] if step else None,
         count.items + len(step),
         count.size + sum(size for _, size in step),
-        complete=len(step) < COUNT_STEP,
+        complete=len(step) < COUNT_BATCH_SIZE,
     )
 
 

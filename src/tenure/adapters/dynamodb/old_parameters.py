@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import syntax
-from tenure.adapters.dynamodb.expressions.conditions import kind_of, ordered
+from tenure.adapters.dynamodb.expressions.conditions import kind_of, sort_key
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.expressions.syntax import Action, Path, Placeholder, Test
-from tenure.adapters.dynamodb.expressions.updates import ATTRIBUTE_UPDATES, Change, Update, bind, wrong_type
+from tenure.adapters.dynamodb.expressions.updates import ATTRIBUTE_UPDATES, Change, Update, bind, wrong_type_error
 from tenure.adapters.dynamodb.values import canonicalize
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.shapes import Expected, OldCondition, OldUpdate
     from tenure.adapters.dynamodb.values import Value
 
-__all__ = ["condition", "expectation", "update"]
+__all__ = ["condition", "convert_expected", "update"]
 
 # Maps each legacy comparison to its operator and the number of values it takes.
 COMPARISONS = {
@@ -39,16 +39,16 @@ COMPARISONS = {
     "BETWEEN": ("BETWEEN", 2),
 }
 
-# `TYPES` lists the value types that each comparison accepts. Unlisted comparisons accept any type.
-SCALARS = frozenset({"S", "N", "B", "BOOL", "NULL"})
-ORDERED = frozenset({"S", "N", "B"})
-TYPES = {
-    **dict.fromkeys(("LT", "LE", "GT", "GE", "BETWEEN"), ORDERED),
-    **dict.fromkeys(("CONTAINS", "NOT_CONTAINS", "IN"), SCALARS),
+# `ACCEPTED_TYPES` lists the value types that each comparison accepts. Unlisted comparisons accept any type.
+SCALAR_TYPES = frozenset({"S", "N", "B", "BOOL", "NULL"})
+ORDERED_TYPES = frozenset({"S", "N", "B"})
+ACCEPTED_TYPES = {
+    **dict.fromkeys(("LT", "LE", "GT", "GE", "BETWEEN"), ORDERED_TYPES),
+    **dict.fromkeys(("CONTAINS", "NOT_CONTAINS", "IN"), SCALAR_TYPES),
     "BEGINS_WITH": frozenset({"S", "B"}),
 }
 MAX_CONDITIONS = 1000  # limit per filter, since each condition is evaluated for every item on a page
-START = "One or more parameter values were invalid: "
+INVALID_VALUE_PREFIX = "One or more parameter values were invalid: "
 
 
 class Values(Substitutions):
@@ -68,22 +68,24 @@ class Values(Substitutions):
 def condition(conditions: Mapping[str, OldCondition], operator: str | None, values: Values) -> Condition | None:
     """Convert QueryFilter, ScanFilter or KeyConditions to a condition tree."""
     if len(conditions) > MAX_CONDITIONS:
-        raise invalid(f"{START}A filter can have at most {MAX_CONDITIONS} conditions, not {len(conditions)}")
-    return joined(
+        raise invalid(
+            f"{INVALID_VALUE_PREFIX}A filter can have at most {MAX_CONDITIONS} conditions, not {len(conditions)}"
+        )
+    return combine_conditions(
         [
-            comparison(name, spec.comparison_operator, spec.attribute_value_list or [], values)
+            convert_comparison(name, spec.comparison_operator, spec.attribute_value_list or [], values)
             for name, spec in conditions.items()
         ],
         operator,
     )
 
 
-def expectation(expected: Mapping[str, Expected], operator: str | None, values: Values) -> Condition | None:
+def convert_expected(expected: Mapping[str, Expected], operator: str | None, values: Values) -> Condition | None:
     """Convert Expected to a condition tree."""
-    return joined([expected_of(name, spec, values) for name, spec in expected.items()], operator)
+    return combine_conditions([convert_expected_entry(name, spec, values) for name, spec in expected.items()], operator)
 
 
-def joined(conditions: list[Condition], operator: str | None) -> Condition | None:
+def combine_conditions(conditions: list[Condition], operator: str | None) -> Condition | None:
     """Combine the conditions with AND or OR."""
     if not conditions:
         return None
@@ -92,35 +94,45 @@ def joined(conditions: list[Condition], operator: str | None) -> Condition | Non
     return (syntax.Any if operator == "OR" else syntax.All)(tuple(conditions))
 
 
-def expected_of(name: str, expected: Expected, values: Values) -> Condition:
+def convert_expected_entry(name: str, expected: Expected, values: Values) -> Condition:
     """Convert one attribute's entry in Expected to a condition."""
     path = Path((name,))
     if expected.comparison_operator is not None:
         if expected.exists is not None:
-            raise invalid(f"{START}Exists and ComparisonOperator cannot be used together for Attribute: {name}")
+            raise invalid(
+                f"{INVALID_VALUE_PREFIX}Exists and ComparisonOperator cannot be used together for Attribute: {name}"
+            )
         if expected.value is not None and expected.attribute_value_list is not None:
-            raise invalid(f"{START}Value and AttributeValueList cannot be used together for Attribute: {name}")
+            raise invalid(
+                f"{INVALID_VALUE_PREFIX}Value and AttributeValueList cannot be used together for Attribute: {name}"
+            )
         listed = expected.attribute_value_list
         if listed is None:
             listed = [] if expected.value is None else [expected.value]
-        return comparison(name, expected.comparison_operator, listed, values)
+        return convert_comparison(name, expected.comparison_operator, listed, values)
     if expected.attribute_value_list is not None:
-        raise invalid(f"{START}AttributeValueList can only be used with a ComparisonOperator for Attribute: {name}")
+        raise invalid(
+            f"{INVALID_VALUE_PREFIX}AttributeValueList can only be used with a ComparisonOperator for Attribute: {name}"
+        )
     if expected.exists is False:
         if expected.value is not None:
-            raise invalid(f"{START}Value cannot be used when Exists is set to false for Attribute: {name}")
+            raise invalid(
+                f"{INVALID_VALUE_PREFIX}Value cannot be used when Exists is set to false for Attribute: {name}"
+            )
         return Test("attribute_not_exists", (path,))
     if expected.value is None:
         given = "null" if expected.exists is None else "true"
-        raise invalid(f"{START}Value must be provided when Exists is set to {given} for Attribute: {name}")
+        raise invalid(
+            f"{INVALID_VALUE_PREFIX}Value must be provided when Exists is set to {given} for Attribute: {name}"
+        )
     return Test("=", (path, values.placeholder(expected.value)))
 
 
-def comparison(name: str, operator: str, listed: list[Any], values: Values) -> Condition:
+def convert_comparison(name: str, operator: str, listed: list[Any], values: Values) -> Condition:
     """Build the condition for a ComparisonOperator and its values."""
     symbol, arity = COMPARISONS[operator]
     if (len(listed) != arity) if arity is not None else not listed:
-        raise invalid(f"{START}Invalid number of argument(s) for the {operator} ComparisonOperator")
+        raise invalid(f"{INVALID_VALUE_PREFIX}Invalid number of argument(s) for the {operator} ComparisonOperator")
     path = Path((name,))
     operands = [values.placeholder(value) for value in listed]
     check_types(operator, listed)
@@ -134,10 +146,12 @@ def check_types(operator: str, listed: list[Value]) -> None:
     """Reject values whose type the comparison does not accept."""
     kinds = [kind_of(value) for value in listed]
     if len(set(kinds)) > 1:
-        raise invalid(f"{START}AttributeValues inside AttributeValueList must be of same type")
-    if kinds and operator in TYPES and kinds[0] not in TYPES[operator]:
-        raise invalid(f"{START}ComparisonOperator {operator} is not valid for {kinds[0]} AttributeValue type")
-    if operator == "BETWEEN" and ordered(listed[0]) > ordered(listed[1]):  # type: ignore[operator] # neither is None
+        raise invalid(f"{INVALID_VALUE_PREFIX}AttributeValues inside AttributeValueList must be of same type")
+    if kinds and operator in ACCEPTED_TYPES and kinds[0] not in ACCEPTED_TYPES[operator]:
+        raise invalid(
+            f"{INVALID_VALUE_PREFIX}ComparisonOperator {operator} is not valid for {kinds[0]} AttributeValue type"
+        )
+    if operator == "BETWEEN" and sort_key(listed[0]) > sort_key(listed[1]):  # type: ignore[operator] # neither is None
         raise invalid(
             "The BETWEEN condition was provided a range where the lower bound is greater than the upper bound"
         )
@@ -153,26 +167,28 @@ def update(updates: Mapping[str, OldUpdate]) -> Update:
         action = spec.action or "PUT"
         if spec.value is None:
             if action != "DELETE":
-                raise invalid(f"{START}Only DELETE action is allowed when no attribute value is specified")
+                raise invalid(
+                    f"{INVALID_VALUE_PREFIX}Only DELETE action is allowed when no attribute value is specified"
+                )
             actions.append(Action("REMOVE", path))
             continue
         operand = values.placeholder(spec.value)
         if action == "ADD" and "L" in spec.value:
-            appended.append(((name,), appending(spec.value)))
+            appended.append(((name,), list_append_change(spec.value)))
         else:
             actions.append(Action("SET" if action == "PUT" else action, path, operand))
     bound = bind(ATTRIBUTE_UPDATES, actions, values)
     return Update(ATTRIBUTE_UPDATES, [*bound.changes, *appended])
 
 
-def appending(value: Value) -> Change:
+def list_append_change(value: Value) -> Change:
     """Build a change that appends to a list. Only the legacy ADD supports this."""
 
     def make(_: Any, current: Value | None) -> Value:
         if current is None:
             return value
         if "L" not in current:
-            raise wrong_type(ATTRIBUTE_UPDATES)
+            raise wrong_type_error(ATTRIBUTE_UPDATES)
         return {"L": current["L"] + value["L"]}
 
     return Change("ADD", make)

@@ -15,26 +15,33 @@ if TYPE_CHECKING:
 
 __all__ = ["point_reads"]
 
-UNSIGNED = "-"  # a placeholder for the signature
+SIGNATURE_PLACEHOLDER = "-"  # a placeholder for the signature
 
 
 def point_reads(space: Space, verifier: Verifier | None) -> PointReads:
     """Create the GetItem fast path over `space`, for one event loop. With a `verifier`, requests must be signed."""
-    signatures = None if verifier is None else accepted(verifier)
-    return PointReads(space.instant, schema.TABLES, layout, number, signatures, getattr(space, "count_read", None))
+    signatures = None if verifier is None else make_signature_checker(verifier)
+    return PointReads(
+        space.instant,
+        schema.TABLE_PREFIX,
+        key_layout,
+        try_encode_number,
+        signatures,
+        getattr(space, "count_read", None),
+    )
 
 
-def accepted(verifier: Verifier) -> Signatures:
+def make_signature_checker(verifier: Verifier) -> Signatures:
     """Build the fast path's signature checker, which uses `verifier`'s keys but handles only common cases."""
 
     def signer(authorization: bytes) -> Signer | None:
         """Build a signer from an Authorization header minus its signature. Returns None for a bad header or key id."""
         try:
-            parsed = signature.parse_authorization(authorization.decode() + UNSIGNED)
+            parsed = signature.parse_authorization(authorization.decode() + SIGNATURE_PLACEHOLDER)
         except ApiError:
             return None
         secret = verifier.secrets.get(parsed.key)
-        if secret is None or parsed.signature != UNSIGNED:
+        if secret is None or parsed.signature != SIGNATURE_PLACEHOLDER:
             return None
         return Signer(
             parsed.key,
@@ -56,21 +63,21 @@ def signed_at(stamp: bytes) -> float:
         return 0.0
 
 
-def layout(record: bytes) -> Layout:
+def key_layout(record: bytes) -> Layout:
     """Return the key layout of the table that `record` describes."""
-    table = schema.description(record)
+    table = schema.decode_table(record)
     names = table.key.names()
     return Layout(
         schema.prefix(table.number),
         tuple(name.encode() for name in names),
         tuple(table.kinds[name].encode() for name in names),
-        (schema.MAX_PARTITION_BYTES, schema.MAX_SORT_BYTES)[: len(names)],
+        (schema.MAX_PARTITION_BYTES, schema.MAX_SORT_KEY_BYTES)[: len(names)],
     )
 
 
-def number(text: bytes) -> bytes | None:
+def try_encode_number(text: bytes) -> bytes | None:
     """Encode a number for use in a key. Returns None if the number is invalid."""
     try:
-        return keys.number(numbers.canonical(text.decode()))
+        return keys.encode_number(numbers.canonical_number(text.decode()))
     except ApiError:
         return None

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from tenure.adapters.dynamodb import clauses, keys, old_parameters, values
-from tenure.adapters.dynamodb.capacity import Bill, projected, read_units
+from tenure.adapters.dynamodb.capacity import CapacityUsage, projected_attributes, read_units
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import conditions, parser
 from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.operation import Answer, Read
-from tenure.adapters.dynamodb.ranges import Range, key_range, key_tests
-from tenure.adapters.dynamodb.schema import MISMATCH, find_table, prefix, table_name
+from tenure.adapters.dynamodb.ranges import Range, key_range, parse_key_tests
+from tenure.adapters.dynamodb.schema import KEY_MISMATCH_ERROR, find_table, prefix, table_name
 from tenure.adapters.dynamodb.values import canonicalize_item, item_size
 
 if TYPE_CHECKING:
@@ -34,11 +34,11 @@ __all__ = ["query", "scan"]
 
 PAGE_BYTES = 1024 * 1024
 MAX_KEY_TESTS = 2  # a partition key and a sort key
-HASHES = 1 << (8 * keys.HASH_BYTES)
-START_KEY = "The provided starting key is invalid"
-OUTSIDE = "The provided starting key is outside query boundaries based on provided conditions"
+HASH_SPACE_SIZE = 1 << (8 * keys.HASH_BYTES)
+INVALID_START_KEY_ERROR = "The provided starting key is invalid"
+START_KEY_RANGE_ERROR = "The provided starting key is outside query boundaries based on provided conditions"
 
-OTHER_SEGMENT = "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment"
+WRONG_SEGMENT_ERROR = "Invalid ExclusiveStartKey. Please use ExclusiveStartKey with correct Segment"
 
 
 def query(request: Query, _: RequestContext) -> Read:
@@ -47,7 +47,7 @@ def query(request: Query, _: RequestContext) -> Read:
     parameters = ReadParameters(request, old, {"KeyConditionExpression": request.key_condition_expression})
     which = "KeyConditionExpression"
     if request.key_condition_expression is not None:
-        tests = key_tests(which, parser.condition(which, request.key_condition_expression), parameters.given)
+        tests = parse_key_tests(which, parser.condition(which, request.key_condition_expression), parameters.given)
     else:
         given = old_parameters.Values()
         tree = old_parameters.condition(request.key_conditions or {}, None, given)
@@ -55,7 +55,7 @@ def query(request: Query, _: RequestContext) -> Read:
             raise invalid(
                 "Either the KeyConditions or KeyConditionExpression parameter must be specified in the request."
             )
-        tests = key_tests("KeyConditions", tree, given)
+        tests = parse_key_tests("KeyConditions", tree, given)
     if len(tests) > MAX_KEY_TESTS:
         raise invalid(f"Conditions can be of length 1 or {MAX_KEY_TESTS} only")
     filtered = parameters.filter(request.query_filter)
@@ -96,13 +96,17 @@ def scan(request: Scan, _: RequestContext) -> Read:
     def bounds(table: Table, index: Index | None) -> Range:
         start = prefix(table.number if index is None else index.number)
         # Divide the hash space evenly among the segments, rounding up.
-        first, end = (-(-part * HASHES // segments) for part in (segment, segment + 1))
+        first, end = (-(-part * HASH_SPACE_SIZE // segments) for part in (segment, segment + 1))
         return Range(
             start + first.to_bytes(keys.HASH_BYTES, "big"),
-            keys.after(start) if end == HASHES else start + end.to_bytes(keys.HASH_BYTES, "big"),
+            keys.prefix_end(start) if end == HASH_SPACE_SIZE else start + end.to_bytes(keys.HASH_BYTES, "big"),
         )
 
-    message = OUTSIDE if segments == 1 else f"{OTHER_SEGMENT}. TotalSegments: {segments} Segment: {segment}"
+    message = (
+        START_KEY_RANGE_ERROR
+        if segments == 1
+        else f"{WRONG_SEGMENT_ERROR}. TotalSegments: {segments} Segment: {segment}"
+    )
     return parameters.read(bounds, backwards=False, scan=True, outside=message)
 
 
@@ -115,7 +119,7 @@ class ReadParameters:
         self.table = table_name(request.table_name)
         # KeyConditions may be combined with any expression except KeyConditionExpression.
         alone = {} if new.get("KeyConditionExpression") is not None else {"KeyConditions": None}
-        clauses.only_one_kind(
+        clauses.reject_mixed_parameters(
             {
                 **old,
                 **alone,
@@ -131,7 +135,7 @@ class ReadParameters:
         if request.conditional_operator is not None and not any(old.values()):
             raise invalid("ConditionalOperator cannot be used without Filter or Expected")
         self.start = None if request.exclusive_start_key is None else canonicalize_item(request.exclusive_start_key)
-        self.given = clauses.substitutions(
+        self.given = clauses.parse_substitutions(
             request.expression_attribute_names,
             request.expression_attribute_values,
             {
@@ -168,7 +172,7 @@ class ReadParameters:
         if text is not None:
             tree = parser.condition(which, text)
             self.predicate = conditions.bind(which, tree, self.given)
-            return conditions.names(which, tree, self.given)
+            return conditions.referenced_attributes(which, tree, self.given)
         if old:
             values = old_parameters.Values()
             tree_of_old = old_parameters.condition(old, self.request.conditional_operator, values)
@@ -183,7 +187,7 @@ class ReadParameters:
         *,
         backwards: bool,
         scan: bool = False,
-        outside: str = OUTSIDE,
+        outside: str = START_KEY_RANGE_ERROR,
     ) -> Read:
         """Read one page. `outside` is the error message for a starting key outside of `bounds`."""
         consistent = bool(self.request.consistent_read)
@@ -200,20 +204,22 @@ class ReadParameters:
             if self.start is not None:
                 position = start_position(table, index, self.start, scan=scan)
                 if not first <= position or (end is not None and position >= end):
-                    raise invalid(f"{START_KEY}: {outside}")
+                    raise invalid(f"{INVALID_START_KEY_ERROR}: {outside}")
                 first, end = (first, position) if backwards else (position + b"\x00", end)
             view = View(table, index, self.request.select, self.wanted)
             page = Page(self.request.limit, view, self.predicate, count_only=self.request.select == "COUNT")
-            page.fill(found(reader, table, index, Range(first, end), backwards=backwards))
+            page.fill(records_in_range(reader, table, index, Range(first, end), backwards=backwards))
             answer = page.answer()
-            bill = Bill(self.request.return_consumed_capacity)
+            bill = CapacityUsage(self.request.return_consumed_capacity)
             bill.add(table, read_units(page.size, consistent=consistent), index)
             return bill.on(answer)
 
         return Read(work, consistent)
 
 
-def found(reader: Reader, table: Table, index: Index | None, where: Range, *, backwards: bool) -> Iterator[bytes]:
+def records_in_range(
+    reader: Reader, table: Table, index: Index | None, where: Range, *, backwards: bool
+) -> Iterator[bytes]:
     """Yield the item records in a range of a table or index."""
     for key, record in reader.items(where.first, where.end, backwards=backwards):
         if index is None:
@@ -228,7 +234,9 @@ def start_position(table: Table, index: Index | None, start: Item, *, scan: bool
     """Return the store key at which the previous page ended."""
     names = {*table.key.names(), *(() if index is None else index.key.names())}
     if start.keys() != names or any(table.kinds[name] not in start[name] for name in names):
-        raise invalid(f"{START_KEY}: {MISMATCH}" if scan and index is None else START_KEY)
+        raise invalid(
+            f"{INVALID_START_KEY_ERROR}: {KEY_MISMATCH_ERROR}" if scan and index is None else INVALID_START_KEY_ERROR
+        )
     position = table.position(table.key, start)
     if index is None:
         return prefix(table.number) + position
@@ -296,7 +304,7 @@ class Page:
                 item = values.load(record)
                 if not whole:
                     assert self.view.index is not None
-                    item = projected(self.view.table, self.view.index, item)
+                    item = projected_attributes(self.view.table, self.view.index, item)
             self.size += values.recorded_size(record) if whole else item_size(item)
             if predicate is None or predicate(item):
                 self.count += 1
@@ -304,7 +312,7 @@ class Page:
                     if wanted is not None:
                         self.items.append(project(item, wanted))
                     else:
-                        self.items.append(values.raw(record) if whole else item)
+                        self.items.append(values.raw_json(record) if whole else item)
             if self.scanned == self.limit or self.size >= PAGE_BYTES:
                 self.last = record
                 return

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure.adapters.dynamodb import keys
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import syntax
-from tenure.adapters.dynamodb.expressions.conditions import kind_of, ordered, written
+from tenure.adapters.dynamodb.expressions.conditions import format_value, kind_of, sort_key
 from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
-from tenure.adapters.dynamodb.schema import check_size, only, prefix
+from tenure.adapters.dynamodb.schema import check_size, prefix, type_and_content
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import KeyNames, Table
     from tenure.adapters.dynamodb.values import Value
 
-__all__ = ["KeyTest", "Range", "key_range", "key_tests"]
+__all__ = ["KeyTest", "Range", "key_range", "parse_key_tests"]
 
-MIRRORED = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
-ALLOWED = frozenset({"=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"})
+MIRRORED_OPERATORS = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
+KEY_OPERATORS = frozenset({"=", "<", "<=", ">", ">=", "BETWEEN", "begins_with"})
 
 
 class KeyTest(NamedTuple):
@@ -38,7 +38,7 @@ class Range(NamedTuple):
     end: bytes | None
 
 
-def key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, KeyTest]:
+def parse_key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, KeyTest]:
     """Split a key condition into its tests, keyed by attribute name."""
     tests: dict[str, KeyTest] = {}
     stack = [tree]
@@ -47,22 +47,22 @@ def key_tests(which: str, tree: Condition, given: Substitutions) -> dict[str, Ke
         if isinstance(condition, syntax.All):
             stack.extend(reversed(condition.conditions))
             continue
-        if not isinstance(condition, syntax.Test) or condition.operator not in ALLOWED:
+        if not isinstance(condition, syntax.Test) or condition.operator not in KEY_OPERATORS:
             operator = condition.operator if isinstance(condition, syntax.Test) else type(condition).__name__
             operator = {"Any": "OR", "Not": "NOT"}.get(operator, operator)
             raise expression_error(which, f"Invalid operator used in {which}: {operator}")
-        name, test = key_test(which, condition, given)
+        name, test = parse_key_test(which, condition, given)
         if name in tests:
             raise invalid("KeyConditionExpressions must only contain one condition per key")
         tests[name] = test
     return tests
 
 
-def key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, KeyTest]:
+def parse_key_test(which: str, test: syntax.Test, given: Substitutions) -> tuple[str, KeyTest]:
     """Validate one key test, and normalize it so that the attribute is on the left."""
     operator, operands = test.operator, test.operands
-    if not isinstance(operands[0], Path) and operator in MIRRORED:
-        operator, operands = MIRRORED[operator], (operands[1], operands[0])
+    if not isinstance(operands[0], Path) and operator in MIRRORED_OPERATORS:
+        operator, operands = MIRRORED_OPERATORS[operator], (operands[1], operands[0])
     path, *others = operands
     if not isinstance(path, Path) or not all(isinstance(other, Placeholder) for other in others):
         if operator == "BETWEEN" and isinstance(path, Placeholder):
@@ -92,10 +92,10 @@ def key_range(which: str, table: Table, names: KeyNames, number: int, tests: dic
     for name, test in tests.items():
         for value in test.values:
             check_value(table, name, value, sort=name == names.sort, whole=test.operator != "begins_with")
-    position = keys.encoded(*only(partition.values[0]))
-    start = prefix(number) + keys.hashed(position) + position
+    position = keys.encode_attribute(*type_and_content(partition.values[0]))
+    start = prefix(number) + keys.partition_hash(position) + position
     if names.sort is None or names.sort not in tests:
-        return Range(start, keys.after(start))
+        return Range(start, keys.prefix_end(start))
     return sort_range(which, start, tests[names.sort])
 
 
@@ -121,19 +121,19 @@ def sort_range(which: str, start: bytes, test: KeyTest) -> Range:
                 which,
                 "Incorrect operand type for operator or function; operator or function: begins_with, operand type: N",
             )
-        first = start + keys.opening(*only(value))
-        return Range(first, keys.after(first))
-    here = start + keys.encoded(*only(value))
+        first = start + keys.encode_prefix(*type_and_content(value))
+        return Range(first, keys.prefix_end(first))
+    here = start + keys.encode_attribute(*type_and_content(value))
     if operator == "BETWEEN":
         last = test.values[1]
-        if ordered(value) > ordered(last):  # type: ignore[operator] # key attributes are always comparable
+        if sort_key(value) > sort_key(last):  # type: ignore[operator] # key attributes are always comparable
             raise expression_error(
                 which,
                 "The BETWEEN operator requires upper bound to be greater than or equal to lower bound; "
-                f"lower bound operand: AttributeValue: {written(value)}, "
-                f"upper bound operand: AttributeValue: {written(last)}",
+                f"lower bound operand: AttributeValue: {format_value(value)}, "
+                f"upper bound operand: AttributeValue: {format_value(last)}",
             )
-        return Range(here, keys.after(start + keys.encoded(*only(last))))
-    first = {"=": here, ">=": here, ">": keys.after(here) or here}.get(operator, start)
-    end = {"=": keys.after(here), "<=": keys.after(here), "<": here}.get(operator, keys.after(start))
+        return Range(here, keys.prefix_end(start + keys.encode_attribute(*type_and_content(last))))
+    first = {"=": here, ">=": here, ">": keys.prefix_end(here) or here}.get(operator, start)
+    end = {"=": keys.prefix_end(here), "<=": keys.prefix_end(here), "<": here}.get(operator, keys.prefix_end(start))
     return Range(first, end)

@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Stream, Table
     from tenure.adapters.space import Reader, Writer
 
-__all__ = ["Records", "Streams", "drop"]
+__all__ = ["Records", "StreamSizeTracker", "drop"]
 
-KEPT_S = 24 * 3600
-TREE_BYTES = 64  # storage overhead per record, for its key and tree node
-STEP = 1000  # batch size for measuring or dropping records
-FEW = 32  # batch size for reads; small, because a record can hold both the old and the new item
+RETENTION_S = 24 * 3600
+RECORD_OVERHEAD_BYTES = 64  # storage overhead per record, for its key and tree node
+BATCH_RECORDS = 1000  # batch size for measuring or dropping records
+READ_BATCH_RECORDS = 32  # batch size for reads; small, because a record can hold both the old and the new item
 
 
 class Records(NamedTuple):
@@ -35,7 +35,7 @@ class Records(NamedTuple):
     end: int
 
 
-class Sizes:
+class RecordSizes:
     """The sizes of a stream's records, oldest first."""
 
     __slots__ = ("first", "size", "sizes")
@@ -53,16 +53,19 @@ class Sizes:
     def follow(self, reader: Reader, stream: Stream) -> bool:
         """Forget dropped records and measure a batch of new ones. Returns whether more may remain."""
         if not self.sizes or reader.get(streams.record_key(stream.number, self.first)) is None:
-            oldest = streams.oldest(reader, stream)
+            oldest = streams.oldest_record_number(reader, stream)
             gone = oldest - self.first
             self.size -= sum(self.sizes[:gone])
             del self.sizes[:gone]
             self.first = oldest
-        for _ in range(0, STEP, FEW):
-            batch = [len(record) + TREE_BYTES for _, record in islice(streams.records(reader, stream, self.end), FEW)]
+        for _ in range(0, BATCH_RECORDS, READ_BATCH_RECORDS):
+            batch = [
+                len(record) + RECORD_OVERHEAD_BYTES
+                for _, record in islice(streams.records(reader, stream, self.end), READ_BATCH_RECORDS)
+            ]
             self.sizes.extend(batch)
             self.size += sum(batch)
-            if len(batch) < FEW:
+            if len(batch) < READ_BATCH_RECORDS:
                 return False
         return True
 
@@ -74,15 +77,15 @@ class Sizes:
         """
         end, distance = self.first, 1
         while distance <= len(self.sizes):
-            if streams.date(reader, stream, self.first + distance - 1) <= date:
-                end = self.first + min(distance, STEP)
+            if streams.record_timestamp(reader, stream, self.first + distance - 1) <= date:
+                end = self.first + min(distance, BATCH_RECORDS)
             distance *= 2
         return end
 
     def beyond(self, surplus: int) -> int:
         """Return the end (exclusive) of the next batch to drop. `surplus` is the number of bytes to free."""
         end = self.first
-        for size in islice(self.sizes, STEP):
+        for size in islice(self.sizes, BATCH_RECORDS):
             if surplus <= 0:
                 break
             surplus -= size
@@ -90,13 +93,13 @@ class Sizes:
         return end
 
 
-class Streams:
+class StreamSizeTracker:
     """Tracks the record sizes of all streams."""
 
     def __init__(self, limit: int) -> None:
         """`limit` is the maximum total size of all stream records, in bytes."""
         self.limit = limit
-        self.sizes: dict[int, Sizes] = {}
+        self.sizes: dict[int, RecordSizes] = {}
 
     @property
     def count(self) -> int:
@@ -111,14 +114,14 @@ class Streams:
     def follow(self, present: Iterable[Table], reader: Reader) -> bool:
         """Measure new records in these tables' streams. Returns whether more may remain."""
         current = [table.stream for table in present if table.stream is not None]
-        self.sizes = {stream.number: self.sizes.get(stream.number) or Sizes() for stream in current}
+        self.sizes = {stream.number: self.sizes.get(stream.number) or RecordSizes() for stream in current}
         more = [self.sizes[stream.number].follow(reader, stream) for stream in current]
         return any(more)
 
     def surplus(self, reader: Reader, now: float) -> Iterator[Records]:
         """Yield the next batches of records to drop because of their age or the size limit."""
         for stream, sizes in self.sizes.items():
-            if (end := sizes.before(now - KEPT_S, reader, stream)) > sizes.first:
+            if (end := sizes.before(now - RETENTION_S, reader, stream)) > sizes.first:
                 yield Records(stream, sizes.first, end)
         if (surplus := self.size - self.limit) > 0:
             stream, largest = max(self.sizes.items(), key=lambda pair: pair[1].size)

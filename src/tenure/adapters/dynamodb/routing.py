@@ -19,10 +19,10 @@ import msgspec
 from tenure._api.groups import SLOTS, slot_of
 from tenure.adapters.dynamodb import shapes
 from tenure.adapters.dynamodb.errors import invalid
-from tenure.adapters.dynamodb.forwarding import unavailable
+from tenure.adapters.dynamodb.forwarding import unavailable_reply
 from tenure.adapters.dynamodb.schema import ARN
 from tenure.adapters.dynamodb.service import Reply
-from tenure.adapters.dynamodb.streams import bookmark_in
+from tenure.adapters.dynamodb.streams import decode_iterator
 from tenure.engine._directory.share import Share
 
 if TYPE_CHECKING:
@@ -33,19 +33,19 @@ if TYPE_CHECKING:
 
 __all__ = ["CheckedReads", "Router"]
 
-MARK = b"x-tenure-group"
-OF_THE_CONNECTION = frozenset((b"connection", b"content-length", b"expect", b"transfer-encoding", b"upgrade"))
-PAGE = 100  # default page size for listings
-SEVERAL_PREFIXES = (
+GROUP_HEADER = b"x-tenure-group"
+HOP_BY_HOP_HEADERS = frozenset((b"connection", b"content-length", b"expect", b"transfer-encoding", b"upgrade"))
+DEFAULT_PAGE_SIZE = 100  # default page size for listings
+SEVERAL_PREFIXES_ERROR = (
     "This store has several groups, so all tables in a transaction or batch must have the same name up to the first "
     "dot, such as shop.orders and shop.carts. Give them a common prefix, or send separate batches"
 )
-REPLACED = (
+CLUSTER_REPLACED_ERROR = (
     "`tenure recover` has replaced this member's cluster: use another member, stop this one, and wipe its directory"
 )
 
 
-def tables_of(request: Any) -> list[str]:
+def referenced_tables(request: Any) -> list[str]:
     """Return the names or ARNs of the tables that a decoded request refers to."""
     if (name := getattr(request, "table_name", None)) is not None:
         return [name]
@@ -60,7 +60,7 @@ def tables_of(request: Any) -> list[str]:
         case shapes.DescribeStream() | shapes.GetShardIterator():
             return [request.stream_arn]
         case shapes.GetRecords():
-            return [bookmark_in(request.shard_iterator).table]
+            return [decode_iterator(request.shard_iterator).table]
     return []
 
 
@@ -73,13 +73,13 @@ class Router:
 
     Attributes:
         forwarder: the connections to the other groups.
-        own_mark: the header line that marks a request as forwarded to this group.
+        own_group_header: the header line that marks a request as forwarded to this group.
     """
 
     def __init__(self, store: str, share: Share, forwarder: Forwarder) -> None:
         self._share, self.forwarder = share, forwarder
         self._marks = [quote(Share(group, share.groups).cluster_in(store)).encode() for group in range(share.groups)]
-        self.own_mark = b"\r\n%b: %b\r\n" % (MARK, self._marks[share.group])
+        self.own_group_header = b"\r\n%b: %b\r\n" % (GROUP_HEADER, self._marks[share.group])
 
     def route(
         self,
@@ -95,32 +95,32 @@ class Router:
         request is invalid.
         """
         if self.forwarder.is_replaced:
-            return unavailable(REPLACED)
-        prefixes = set(map(prefix_of, tables_of(request)))
+            return unavailable_reply(CLUSTER_REPLACED_ERROR)
+        prefixes = set(map(prefix_of, referenced_tables(request)))
         # Reject mixed prefixes even if they hash to the same group, so that programs cannot rely on a coincidence.
         if len(prefixes) > 1:
-            raise invalid(SEVERAL_PREFIXES)
+            raise invalid(SEVERAL_PREFIXES_ERROR)
         own = self._share.group
         owner = slot_of(prefixes.pop()) * self._share.groups // SLOTS if prefixes else None
-        if MARK in headers:
-            if headers[MARK] == self._marks[own] and owner in (None, own):
+        if GROUP_HEADER in headers:
+            if headers[GROUP_HEADER] == self._marks[own] and owner in (None, own):
                 return None
-            return unavailable(
+            return unavailable_reply(
                 f"The request was forwarded to the wrong group ({self._marks[own].decode()}): "
                 "give all members the same settings file"
             )
         if owner is not None:
             return None if owner == own else self._forward(owner, path, headers, body)
         if isinstance(request, shapes.ListTables | shapes.ListStreams):
-            return self._list(request, path, headers, body, here)
+            return self._list_all_groups(request, path, headers, body, here)
         return None
 
     def _forward(self, group: int, path: str, headers: Mapping[bytes, bytes], body: bytes) -> Awaitable[Reply]:
-        lines = [b"%b: %b\r\n" % field for field in headers.items() if field[0] not in OF_THE_CONNECTION]
-        head = b"POST %b HTTP/1.1\r\n%b: %b\r\n" % (path.encode("latin-1"), MARK, self._marks[group])
+        lines = [b"%b: %b\r\n" % field for field in headers.items() if field[0] not in HOP_BY_HOP_HEADERS]
+        head = b"POST %b HTTP/1.1\r\n%b: %b\r\n" % (path.encode("latin-1"), GROUP_HEADER, self._marks[group])
         return self.forwarder.ask(group, b"".join((head, *lines, b"content-length: %d\r\n\r\n" % len(body), body)))
 
-    async def _list(
+    async def _list_all_groups(
         self,
         request: shapes.ListTables | shapes.ListStreams,
         path: str,
@@ -137,7 +137,7 @@ class Router:
         replies = await asyncio.gather(*map(page_of, range(self._share.groups)))
         if failures := [response for response in replies if response.status != 200]:
             return failures[0]
-        pages, limit = [msgspec.json.decode(response.body) for response in replies], request.limit or PAGE
+        pages, limit = [msgspec.json.decode(response.body) for response in replies], request.limit or DEFAULT_PAGE_SIZE
         of_tables = isinstance(request, shapes.ListTables)
         field, last = ("TableNames", "LastEvaluatedTableName") if of_tables else ("Streams", "LastEvaluatedStreamArn")
         merged = sorted(
@@ -153,10 +153,10 @@ class CheckedReads:
     """Wraps the GetItem fast path, disabling it for misrouted requests and if `tenure recover` replaced the cluster."""
 
     def __init__(self, reads: PointReads, router: Router) -> None:
-        self._answer, self._own_mark, self._forwarder = reads.answer, router.own_mark, router.forwarder
+        self._answer, self._own_group_header, self._forwarder = reads.answer, router.own_group_header, router.forwarder
 
     def answer(self, data: bytes) -> bytes | None:
         """Try the fast path. It only finds this group's tables, so other requests fall through to the router."""
-        if self._forwarder.is_replaced or (MARK in data and self._own_mark not in data):
+        if self._forwarder.is_replaced or (GROUP_HEADER in data and self._own_group_header not in data):
             return None
         return self._answer(data)

@@ -25,7 +25,7 @@ from msgspec import Struct
 
 from tenure.adapters.dynamodb import keys
 from tenure.adapters.dynamodb.errors import invalid, not_found
-from tenure.adapters.dynamodb.shapes import constrained
+from tenure.adapters.dynamodb.shapes import constraint_error
 from tenure.adapters.dynamodb.values import value_size
 
 if TYPE_CHECKING:
@@ -38,31 +38,31 @@ __all__ = [
     "Index",
     "KeyNames",
     "Table",
-    "few_at_a_time",
+    "allocate_number",
     "find_table",
-    "new_number",
     "save_table",
+    "scan_in_batches",
     "table_name",
     "tables",
 ]
 
-TABLES = b"T"
-LAST_NUMBER = b"C"
-DROPPED = b"G"
-RECORDS = b"D"
+TABLE_PREFIX = b"T"
+LAST_NUMBER_KEY = b"C"
+DROPPED_PREFIX = b"G"
+RECORD_PREFIX = b"D"
 NUMBER_BYTES = 4
 OFFSET_BYTES = 2
-FEW = 32
+SCAN_BATCH_SIZE = 32
 MAX_OFFSET = (1 << (8 * OFFSET_BYTES)) - 1
 
 MAX_PARTITION_BYTES = 2048
-MAX_SORT_BYTES = 1024
+MAX_SORT_KEY_BYTES = 1024
 MIN_NAME, MAX_NAME = 3, 255
-NAME = re.compile(rf"[a-zA-Z0-9_.\-]{{{MIN_NAME},{MAX_NAME}}}", re.ASCII)
+NAME_PATTERN = re.compile(rf"[a-zA-Z0-9_.\-]{{{MIN_NAME},{MAX_NAME}}}", re.ASCII)
 ARN = re.compile(r"arn:aws[a-z-]*:dynamodb:[^:]*:[^:]*:table/([^/]+)(?:/.*)?", re.ASCII)
-MISMATCH = "The provided key element does not match the schema"
-EMPTY_KEY = "The AttributeValue for a key attribute cannot contain an empty"
-EMPTY = {"S": "string", "B": "binary"}
+KEY_MISMATCH_ERROR = "The provided key element does not match the schema"
+EMPTY_KEY_ERROR = "The AttributeValue for a key attribute cannot contain an empty"
+KEY_TYPE_NAMES = {"S": "string", "B": "binary"}
 
 Kind = Literal["S", "N", "B"]
 
@@ -154,9 +154,9 @@ class Table(Struct, frozen=True):
 
     def position(self, names: KeyNames, item: Item) -> bytes:
         """Return the part of a store key that comes from the item's attributes."""
-        position = keys.encoded(*only(item[names.partition]))
-        position = keys.hashed(position) + position
-        return position if names.sort is None else position + keys.encoded(*only(item[names.sort]))
+        position = keys.encode_attribute(*type_and_content(item[names.partition]))
+        position = keys.partition_hash(position) + position
+        return position if names.sort is None else position + keys.encode_attribute(*type_and_content(item[names.sort]))
 
     def key_of(self, item: Item) -> Item:
         """Return the key of an item."""
@@ -166,10 +166,10 @@ class Table(Struct, frozen=True):
         """Reject a key that does not match the table's key schema."""
         names = self.key.names()
         if len(key) != len(names):
-            raise invalid(MISMATCH)
+            raise invalid(KEY_MISMATCH_ERROR)
         for name in names:
             if self.kinds[name] not in key.get(name, ()):
-                raise invalid(MISMATCH)
+                raise invalid(KEY_MISMATCH_ERROR)
         self.check_sizes(key)
 
     def check_item(self, item: Item) -> None:
@@ -198,11 +198,15 @@ class Table(Struct, frozen=True):
                 value = item.get(name)
                 if value is None:
                     continue
-                fault = self.index_key_fault(index, name, value)
+                fault = self.index_key_error(index, name, value)
                 if fault is not None:
-                    raise invalid(fault if old is None or old.get(name) != value else self.left_alone(name, value))
+                    raise invalid(
+                        fault
+                        if old is None or old.get(name) != value
+                        else self.unchanged_index_key_message(name, value)
+                    )
 
-    def index_key_fault(self, index: Index, name: str, value: Value) -> str | None:
+    def index_key_error(self, index: Index, name: str, value: Value) -> str | None:
         """Return why `value` is invalid for the index's key attribute `name`, or None if it is valid."""
         ((actual, content),) = value.items()
         if actual != self.kinds[name]:
@@ -213,11 +217,12 @@ class Table(Struct, frozen=True):
         if not content:
             return (
                 "One or more parameter values are not valid. A value specified for a secondary index key is not "
-                f"supported. {EMPTY_KEY} {EMPTY[actual]} value. IndexName: {index.name}, IndexKey: {name}"
+                f"supported. {EMPTY_KEY_ERROR} {KEY_TYPE_NAMES[actual]} value. IndexName: {index.name}, IndexKey: "
+                f"{name}"
             )
-        return size_fault(value, sort=name == index.key.sort)
+        return size_error(value, sort=name == index.key.sort)
 
-    def left_alone(self, name: str, value: Value) -> str:
+    def unchanged_index_key_message(self, name: str, value: Value) -> str:
         """Return AWS's message for an update that leaves an invalid index key unchanged."""
         ((actual, content),) = value.items()
         if actual != self.kinds[name]:
@@ -226,7 +231,7 @@ class Table(Struct, frozen=True):
             return "The update expression attempted to update the secondary index key beyond allowed size limits"
         return (
             "One or more parameter values are not valid. The update expression attempted to update a secondary index "
-            f"key to a value that is not supported. {EMPTY_KEY} {EMPTY[actual]} value."
+            f"key to a value that is not supported. {EMPTY_KEY_ERROR} {KEY_TYPE_NAMES[actual]} value."
         )
 
     def check_sizes(self, key: Item) -> None:
@@ -240,7 +245,8 @@ class Table(Struct, frozen=True):
         for name in self.key.names():
             if key.get(name, {}).get(kind := self.kinds[name]) == "":
                 raise invalid(
-                    f"One or more parameter values are not valid. {EMPTY_KEY} {EMPTY[kind]} value. Key: {name}"
+                    f"One or more parameter values are not valid. {EMPTY_KEY_ERROR} {KEY_TYPE_NAMES[kind]} value. "
+                    f"Key: {name}"
                 )
 
     def entries(self, item: Item | None, position: bytes, *, former: bool = False) -> dict[bytes, bytes]:
@@ -256,12 +262,12 @@ class Table(Struct, frozen=True):
             key = [(name, item[name]) for name in index.key.names() if self.kinds[name] in item.get(name, ())]
             if len(key) < len(index.key.names()):
                 continue
-            if former or all(self.index_key_fault(index, name, value) is None for name, value in key):
+            if former or all(self.index_key_error(index, name, value) is None for name, value in key):
                 entry = prefix(index.number) + self.position(index.key, item)
                 if len(entry) <= MAX_OFFSET:
                     entries[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
         if self.expiry is not None and "N" in (expiry := item.get(self.expiry.attribute, {})):
-            entry = prefix(self.expiry.number) + keys.encoded("N", expiry["N"])
+            entry = prefix(self.expiry.number) + keys.encode_attribute("N", expiry["N"])
             entries[entry + position] = len(entry).to_bytes(OFFSET_BYTES, "big")
         return entries
 
@@ -271,18 +277,18 @@ class Table(Struct, frozen=True):
 
 
 def check_size(value: Value, *, sort: bool) -> None:
-    fault = size_fault(value, sort=sort)
+    fault = size_error(value, sort=sort)
     if fault is not None:
         raise invalid(fault)
 
 
-def size_fault(value: Value, *, sort: bool) -> str | None:
+def size_error(value: Value, *, sort: bool) -> str | None:
     """Return an error message if a key attribute is too long, otherwise None."""
     size = value_size(value)
-    if sort and size > MAX_SORT_BYTES:
+    if sort and size > MAX_SORT_KEY_BYTES:
         return (
             "One or more parameter values were invalid: "
-            f"Aggregated size of all range keys has exceeded the size limit of {MAX_SORT_BYTES} bytes"
+            f"Aggregated size of all range keys has exceeded the size limit of {MAX_SORT_KEY_BYTES} bytes"
         )
     if size > MAX_PARTITION_BYTES:
         return (
@@ -292,7 +298,7 @@ def size_fault(value: Value, *, sort: bool) -> str | None:
     return None
 
 
-def only(value: Value) -> tuple[str, str]:
+def type_and_content(value: Value) -> tuple[str, str]:
     """Return a key attribute's type and content."""
     ((kind, content),) = value.items()
     return kind, content
@@ -300,7 +306,7 @@ def only(value: Value) -> tuple[str, str]:
 
 def prefix(number: int) -> bytes:
     """Return the key prefix for the table or index with this number."""
-    return RECORDS + number.to_bytes(NUMBER_BYTES, "big")
+    return RECORD_PREFIX + number.to_bytes(NUMBER_BYTES, "big")
 
 
 @lru_cache(1024)
@@ -312,18 +318,18 @@ def table_name(given: str) -> str:
     """
     if match := ARN.fullmatch(given):
         given = match[1]
-    if NAME.fullmatch(given) is None:
+    if NAME_PATTERN.fullmatch(given) is None:
         constraint = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+"
         if len(given) < MIN_NAME:
             constraint = f"Member must have length greater than or equal to {MIN_NAME}"
         elif len(given) > MAX_NAME:
             constraint = f"Member must have length less than or equal to {MAX_NAME}"
-        raise constrained("tableName", given, constraint)
+        raise constraint_error("tableName", given, constraint)
     return given
 
 
 @lru_cache(1024)
-def description(record: bytes) -> Table:
+def decode_table(record: bytes) -> Table:
     """Decode a table's stored record."""
     return msgspec.json.decode(record, type=Table)
 
@@ -334,55 +340,55 @@ def find_table(reader: Reader, name: str, message: str = "Requested resource not
     Raises:
         ApiError: the table does not exist.
     """
-    record = reader.get(TABLES + name.encode())
+    record = reader.get(TABLE_PREFIX + name.encode())
     if record is None:
         raise not_found(message)
-    return description(record)
+    return decode_table(record)
 
 
 def save_table(writer: Writer, table: Table) -> None:
     """Store a new or changed table description."""
-    writer.put(TABLES + table.name.encode(), msgspec.json.encode(table))
+    writer.put(TABLE_PREFIX + table.name.encode(), msgspec.json.encode(table))
 
 
 def drop_table(writer: Writer, table: Table) -> None:
     """Delete a table's description, and schedule its data for deletion."""
-    writer.delete(TABLES + table.name.encode())
-    drop_number(writer, table.number)
+    writer.delete(TABLE_PREFIX + table.name.encode())
+    schedule_purge(writer, table.number)
     for index in table.indexes:
-        drop_number(writer, index.number)
+        schedule_purge(writer, index.number)
     if table.expiry is not None:
-        drop_number(writer, table.expiry.number)
+        schedule_purge(writer, table.expiry.number)
     if table.stream is not None:
-        drop_number(writer, table.stream.number)
+        schedule_purge(writer, table.stream.number)
 
 
-def drop_number(writer: Writer, number: int) -> None:
+def schedule_purge(writer: Writer, number: int) -> None:
     """Schedule the data of the table, index or stream with this number for deletion."""
-    writer.put(DROPPED + number.to_bytes(NUMBER_BYTES, "big"), b"")
+    writer.put(DROPPED_PREFIX + number.to_bytes(NUMBER_BYTES, "big"), b"")
 
 
 def tables(reader: Reader, after: str = "") -> Iterator[Table]:
     """Yield the tables in name order, starting after `after`."""
-    first = TABLES + after.encode() + b"\x00" if after else TABLES
-    for _, record in reader.items(first, keys.after(TABLES)):
-        yield description(record)
+    first = TABLE_PREFIX + after.encode() + b"\x00" if after else TABLE_PREFIX
+    for _, record in reader.items(first, keys.prefix_end(TABLE_PREFIX)):
+        yield decode_table(record)
 
 
-def few_at_a_time(reader: Reader, first: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+def scan_in_batches(reader: Reader, first: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
     """Yield the pairs with first <= key < end. Fetches them in small batches, because values can be large."""
     while True:
         key, count = first, 0
-        for key, value in islice(reader.items(first, end), FEW):
+        for key, value in islice(reader.items(first, end), SCAN_BATCH_SIZE):
             count += 1
             yield key, value
-        if count < FEW:
+        if count < SCAN_BATCH_SIZE:
             return
         first = key + b"\x00"
 
 
-def new_number(writer: Writer) -> int:
+def allocate_number(writer: Writer) -> int:
     """Allocate an unused number for a table or index."""
-    number = int.from_bytes(writer.get(LAST_NUMBER) or b"", "big") + 1
-    writer.put(LAST_NUMBER, number.to_bytes(NUMBER_BYTES, "big"))
+    number = int.from_bytes(writer.get(LAST_NUMBER_KEY) or b"", "big") + 1
+    writer.put(LAST_NUMBER_KEY, number.to_bytes(NUMBER_BYTES, "big"))
     return number

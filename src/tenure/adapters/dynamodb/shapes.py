@@ -19,7 +19,7 @@ from tenure.adapters.dynamodb.errors import ApiError, invalid, malformed
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-__all__ = ["check_entries", "constrained", "decode"]
+__all__ = ["check_entries", "constraint_error", "decode"]
 
 T = TypeVar("T")
 
@@ -35,9 +35,9 @@ Capacity = Literal["INDEXES", "TOTAL", "NONE"] | None
 Metrics = Literal["SIZE", "NONE"] | None
 OnFailure = Literal["ALL_OLD", "NONE"] | None
 Operator = Literal["OR", "AND"] | None
-Returned = Literal["ALL_NEW", "UPDATED_OLD", "ALL_OLD", "NONE", "UPDATED_NEW"] | None
+ReturnValues = Literal["ALL_NEW", "UPDATED_OLD", "ALL_OLD", "NONE", "UPDATED_NEW"] | None
 Billing = Literal["PROVISIONED", "PAY_PER_REQUEST"] | None
-Selected = Literal["SPECIFIC_ATTRIBUTES", "COUNT", "ALL_ATTRIBUTES", "ALL_PROJECTED_ATTRIBUTES"] | None
+SelectMode = Literal["SPECIFIC_ATTRIBUTES", "COUNT", "ALL_ATTRIBUTES", "ALL_PROJECTED_ATTRIBUTES"] | None
 Comparison = Literal[
     "IN", "NULL", "BETWEEN", "LT", "NOT_CONTAINS", "EQ", "GT", "NOT_NULL", "NE", "LE", "BEGINS_WITH", "GE", "CONTAINS"
 ]
@@ -97,7 +97,7 @@ class SingleWrite(Conditional):
 
     expected: dict[str, Expected] | None = None
     conditional_operator: Operator = None
-    return_values: Returned = None
+    return_values: ReturnValues = None
     return_consumed_capacity: Capacity = None
     return_item_collection_metrics: Metrics = None
 
@@ -127,7 +127,7 @@ class Reading(Shape):
 
     table_name: TableName
     index_name: IndexName | None = None
-    select: Selected = None
+    select: SelectMode = None
     attributes_to_get: Annotated[list[str], Meta(min_length=1)] | None = None
     limit: Positive | None = None
     consistent_read: bool | None = None
@@ -511,19 +511,19 @@ class Entries(Shape):
     transact_items: list[msgspec.Raw] = []
 
 
-ENTRIES = msgspec.json.Decoder(Entries)
+ENTRIES_DECODER = msgspec.json.Decoder(Entries)
 MAX_ENTRIES = 100
 
 # Maps msgspec's error messages to those of AWS.
-MISSING = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
-NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)`")
-ENUM = re.compile(r"Invalid enum value (.*?) - at `\$(.*)`")
-LENGTH = re.compile(r"Expected `(?:str|array)` of length ([<>]=) (\d+)(?: - at `\$(.*)`)?")
-RANGE = re.compile(r"Expected `int` ([<>]=) (-?\d+)(?: - at `\$(.*)`)?")
-PATTERN = re.compile(r"Expected `str` matching regex '(.*)'(?: - at `\$(.*)`)?")
-BOUNDS = {"<=": "less than or equal to", ">=": "greater than or equal to"}
-STEP = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")  # a field, a list index, or any map entry
-MAX_SHOWN = 1000  # longer values are truncated in messages
+MISSING_FIELD_ERROR = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
+NULL_VALUE_ERROR = re.compile(r"Expected `.*`, got `null` - at `\$(.*)`")
+ENUM_ERROR = re.compile(r"Invalid enum value (.*?) - at `\$(.*)`")
+LENGTH_ERROR = re.compile(r"Expected `(?:str|array)` of length ([<>]=) (\d+)(?: - at `\$(.*)`)?")
+RANGE_ERROR = re.compile(r"Expected `int` ([<>]=) (-?\d+)(?: - at `\$(.*)`)?")
+REGEX_MISMATCH_ERROR = re.compile(r"Expected `str` matching regex '(.*)'(?: - at `\$(.*)`)?")
+BOUND_PHRASES = {"<=": "less than or equal to", ">=": "greater than or equal to"}
+PATH_STEP_PATTERN = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")  # a field, a list index, or any map entry
+MAX_DISPLAY_LENGTH = 1000  # longer values are truncated in messages
 
 
 def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
@@ -540,7 +540,7 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
         raise malformed("The request body is not valid JSON") from None
     except RecursionError:
         raise malformed("The request body is nested too deeply") from None
-    raise explained(problem, body)
+    raise field_error(problem, body)
 
 
 def check_entries(body: bytes) -> None:
@@ -549,44 +549,44 @@ def check_entries(body: bytes) -> None:
     Raises:
         ApiError: the request has more entries than any operation allows.
     """
-    entries = decode(body, ENTRIES)
+    entries = decode(body, ENTRIES_DECODER)
     if len(entries.transact_items) + sum(map(len, entries.request_items.values())) > MAX_ENTRIES:
         raise invalid("Too many items requested")
 
 
-def explained(problem: str, body: bytes) -> ApiError:
+def field_error(problem: str, body: bytes) -> ApiError:
     """Build the error for a field with a wrong type or value."""
-    if match := MISSING.fullmatch(problem):
-        return violated(
+    if match := MISSING_FIELD_ERROR.fullmatch(problem):
+        return violation_error(
             body, f"{match[2] or ''}.{match[1]}", "Member must not be null", lambda value: value is not None
         )
-    if match := NULL.fullmatch(problem):
-        return violated(body, match[1], "Member must not be null", lambda value: value is not None)
-    if match := ENUM.fullmatch(problem):
-        allowed = enumerated(match[2].rpartition(".")[2])
-        return violated(
+    if match := NULL_VALUE_ERROR.fullmatch(problem):
+        return violation_error(body, match[1], "Member must not be null", lambda value: value is not None)
+    if match := ENUM_ERROR.fullmatch(problem):
+        allowed = enum_values(match[2].rpartition(".")[2])
+        return violation_error(
             body,
             match[2],
             f"Member must satisfy enum value set: [{', '.join(allowed)}]",
             lambda value: value in allowed,
         )
-    if match := LENGTH.fullmatch(problem):
-        return violated(
+    if match := LENGTH_ERROR.fullmatch(problem):
+        return violation_error(
             body,
             match[3],
-            f"Member must have length {BOUNDS[match[1]]} {match[2]}",
-            partial(within, match[1], int(match[2]), len),
+            f"Member must have length {BOUND_PHRASES[match[1]]} {match[2]}",
+            partial(is_within_bound, match[1], int(match[2]), len),
         )
-    if match := RANGE.fullmatch(problem):
-        return violated(
+    if match := RANGE_ERROR.fullmatch(problem):
+        return violation_error(
             body,
             match[3],
-            f"Member must have value {BOUNDS[match[1]]} {match[2]}",
-            partial(within, match[1], int(match[2]), int),
+            f"Member must have value {BOUND_PHRASES[match[1]]} {match[2]}",
+            partial(is_within_bound, match[1], int(match[2]), int),
         )
-    if match := PATTERN.fullmatch(problem):
+    if match := REGEX_MISMATCH_ERROR.fullmatch(problem):
         pattern = match[1]
-        return violated(
+        return violation_error(
             body,
             match[2],
             f"Member must satisfy regular expression pattern: {pattern.strip('^$')}",
@@ -595,13 +595,13 @@ def explained(problem: str, body: bytes) -> ApiError:
     return malformed(problem.replace("`", ""))
 
 
-def within(sign: str, bound: int, measure: Callable[[Any], int], value: Any) -> bool:
+def is_within_bound(sign: str, bound: int, measure: Callable[[Any], int], value: Any) -> bool:
     """Whether a value or its length satisfies a bound. A null value always passes."""
     return value is None or (measure(value) <= bound if sign == "<=" else measure(value) >= bound)
 
 
 @lru_cache
-def enumerated(member: str) -> tuple[str, ...]:
+def enum_values(member: str) -> tuple[str, ...]:
     """Return the allowed values of the enum field named `member`."""
     stack = Shape.__subclasses__()
     while stack:
@@ -615,18 +615,18 @@ def enumerated(member: str) -> tuple[str, ...]:
     return ()
 
 
-def violated(body: bytes, path: str | None, constraint: str, holds: Callable[[Any], bool]) -> ApiError:
+def violation_error(body: bytes, path: str | None, constraint: str, holds: Callable[[Any], bool]) -> ApiError:
     """Build the error for a field that violates a constraint. The field's value is looked up in `body`.
 
     `path` is in msgspec's notation, which omits map keys.
     """
-    steps = STEP.findall(path or "")
-    culprit = (".".join(camel(name) for name, _ in steps if name), None)
+    steps = PATH_STEP_PATTERN.findall(path or "")
+    culprit = (".".join(to_camel_case(name) for name, _ in steps if name), None)
     # The first decode stopped at the invalid field, so the rest of the body is unchecked. It may be malformed, be
     # nested too deeply, or repeat the field with another type.
     with suppress(msgspec.DecodeError, RecursionError, AttributeError, LookupError, TypeError, ValueError):
         culprit = next((pair for pair in values_at(msgspec.json.decode(body), steps) if not holds(pair[1])), culprit)
-    return constrained(*culprit, constraint)
+    return constraint_error(*culprit, constraint)
 
 
 def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Iterator[tuple[str, Any]]:
@@ -636,7 +636,7 @@ def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Itera
         return
     (name, index), *rest = steps
     if name:
-        yield from values_at(content.get(name), rest, *before, camel(name))
+        yield from values_at(content.get(name), rest, *before, to_camel_case(name))
     elif index.isdigit():
         yield from values_at(content[int(index)], rest, *before, str(int(index) + 1), "member")
     else:
@@ -644,16 +644,16 @@ def values_at(content: Any, steps: list[tuple[str, str]], *before: str) -> Itera
             yield from values_at(inner, rest, *before, key, "member")
 
 
-def camel(name: str) -> str:
+def to_camel_case(name: str) -> str:
     """Convert a field name to the camelCase that AWS uses in messages."""
     return name[:1].lower() + name[1:]
 
 
-def constrained(where: str, value: Any, constraint: str) -> ApiError:
+def constraint_error(where: str, value: Any, constraint: str) -> ApiError:
     """Build AWS's error for a field value that violates a constraint."""
     text = value if isinstance(value, str) else msgspec.json.encode(value).decode()
-    if len(text) > MAX_SHOWN:
-        text = text[:MAX_SHOWN] + "..."
+    if len(text) > MAX_DISPLAY_LENGTH:
+        text = text[:MAX_DISPLAY_LENGTH] + "..."
     given = "null" if value is None else f"'{text}'"
     return invalid(
         f"1 validation error detected: Value {given} at '{where}' failed to satisfy constraint: {constraint}"

@@ -24,7 +24,7 @@ __all__ = ["Verifier"]
 ALGORITHM = "AWS4-HMAC-SHA256"
 MAX_SKEW_S = 15 * 60
 MAX_HEADERS = 50
-BLANKS = re.compile(" +")
+SPACES_PATTERN = re.compile(" +")
 
 
 class Authorization(NamedTuple):
@@ -58,7 +58,7 @@ class Verifier:
         if secret is None:
             raise ApiError("UnrecognizedClientException", "The security token included in the request is invalid.")
         signed = "\n".join(
-            f"{name}:{BLANKS.sub(' ', header_value(headers, name).strip())}" for name in authorization.headers
+            f"{name}:{SPACES_PATTERN.sub(' ', header_value(headers, name).strip())}" for name in authorization.headers
         )
         request = "\n".join(
             (method, quote(path, safe="/~"), "", signed, "", ";".join(authorization.headers), sha256(body).hexdigest())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure.adapters.dynamodb import streams, values
-from tenure.adapters.dynamodb.schema import NUMBER_BYTES, RECORDS
+from tenure.adapters.dynamodb.schema import NUMBER_BYTES, RECORD_PREFIX
 
 if TYPE_CHECKING:
     from tenure.adapters.dynamodb.schema import Table
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Changed", "replace"]
 
-PREFIX_BYTES = len(RECORDS) + NUMBER_BYTES
+PREFIX_BYTES = len(RECORD_PREFIX) + NUMBER_BYTES
 
 
 class Changed(NamedTuple):
@@ -55,4 +55,4 @@ def replace(
         for entry in after.keys() - before.keys():
             writer.put(entry, after[entry])
     if table.stream is not None:
-        streams.note(writer, table, old, new, now, expired=expired)
+        streams.append_record(writer, table, old, new, now, expired=expired)

@@ -9,19 +9,19 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from tenure.adapters.dynamodb import definitions, indexing, streams
-from tenure.adapters.dynamodb.description import arn, described, described_as_deleted
+from tenure.adapters.dynamodb.description import arn, deleted_table_description, table_description
 from tenure.adapters.dynamodb.errors import ApiError, invalid, not_found
 from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import (
     ARN,
-    TABLES,
+    TABLE_PREFIX,
     Expiry,
     Table,
-    drop_number,
+    allocate_number,
     drop_table,
     find_table,
-    new_number,
     save_table,
+    schedule_purge,
     table_name,
     tables,
 )
@@ -44,10 +44,10 @@ __all__ = [
     "update_time_to_live",
 ]
 
-START = "One or more parameter values were invalid: "
+INVALID_VALUE_PREFIX = "One or more parameter values were invalid: "
 MAX_NAMES = 100
 # An UpdateTable request must contain an index update or at least one of these fields.
-CHANGEABLE = frozenset(
+UPDATABLE_FIELDS = frozenset(
     {
         "billing_mode",
         "deletion_protection_enabled",
@@ -61,7 +61,7 @@ CHANGEABLE = frozenset(
 )
 
 
-def missing(name: str) -> str:
+def not_found_message(name: str) -> str:
     return f"Requested resource not found: Table: {name} not found"
 
 
@@ -70,13 +70,14 @@ def check_billing(mode: str | None, throughput: shapes.Throughput | None) -> boo
     if mode == "PAY_PER_REQUEST":
         if throughput is not None:
             raise invalid(
-                f"{START}Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is "
-                "PAY_PER_REQUEST"
+                f"{INVALID_VALUE_PREFIX}Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when "
+                "BillingMode is PAY_PER_REQUEST"
             )
         return True
     if throughput is None:
         raise invalid(
-            f"{START}ReadCapacityUnits and WriteCapacityUnits must both be specified when BillingMode is PROVISIONED"
+            f"{INVALID_VALUE_PREFIX}ReadCapacityUnits and WriteCapacityUnits must both be specified when "
+            "BillingMode is PROVISIONED"
         )
     return False
 
@@ -84,46 +85,46 @@ def check_billing(mode: str | None, throughput: shapes.Throughput | None) -> boo
 def create_table(request: shapes.CreateTable, context: RequestContext) -> Write:
     """Create a table, which is active immediately."""
     name = table_name(request.table_name)
-    refuse_unknown(request)
+    reject_unsupported(request)
     on_demand = check_billing(request.billing_mode, request.provisioned_throughput)
-    kinds = definitions.kinds_of(request.attribute_definitions)
-    key = definitions.key_names(request.key_schema)
+    kinds = definitions.attribute_types(request.attribute_definitions)
+    key = definitions.parse_key_schema(request.key_schema)
     indexes = definitions.new_indexes(
         key, request.local_secondary_indexes, request.global_secondary_indexes, on_demand=on_demand
     )
     definitions.check_definitions(kinds, key, indexes)
-    tags = definitions.tags_of(request.tags or ())
+    tags = definitions.merge_tags(request.tags or ())
     streams.check_specification(request.stream_specification)
     id = str(uuid.uuid4())
 
     def work(writer: Writer) -> Answer:
-        if writer.get(TABLES + name.encode()) is not None:
+        if writer.get(TABLE_PREFIX + name.encode()) is not None:
             raise ApiError("ResourceInUseException", f"Table already exists: {name}")
         table = Table(
             name=name,
             id=id,
             created=context.now,
-            number=new_number(writer),
+            number=allocate_number(writer),
             key=key,
             kinds=kinds,
-            indexes=tuple(replace(index, number=new_number(writer)) for index in indexes),
-            units=definitions.units_of(request.provisioned_throughput),
+            indexes=tuple(replace(index, number=allocate_number(writer)) for index in indexes),
+            units=definitions.provisioned_units(request.provisioned_throughput),
             on_demand_since=context.now if on_demand else None,
             protected=bool(request.deletion_protection_enabled),
             table_class=request.table_class,
             tags=tags,
-            most_requests=definitions.most_requests_of(request.on_demand_throughput),
-            warm_units=definitions.warm_units_of(request.warm_throughput),
+            most_requests=definitions.merge_on_demand_limits(request.on_demand_throughput),
+            warm_units=definitions.merge_warm_units(request.warm_throughput),
         )
-        table = encrypted(table, request.sse_specification)
-        table = streams.specified(writer, table, request.stream_specification, context.now)
+        table = with_encryption(table, request.sse_specification)
+        table = streams.with_stream_specification(writer, table, request.stream_specification, context.now)
         save_table(writer, table)
-        return {"TableDescription": described(writer, table, context)}
+        return {"TableDescription": table_description(writer, table, context)}
 
     return Write(work)
 
 
-def refuse_unknown(request: shapes.TableSettings) -> None:
+def reject_unsupported(request: shapes.TableSettings) -> None:
     """Reject unsupported features. If they were ignored, the client would wait for them to take effect."""
     for name, given in (
         ("ResourcePolicy", request.resource_policy),
@@ -132,10 +133,10 @@ def refuse_unknown(request: shapes.TableSettings) -> None:
         ("MultiRegionConsistency", request.multi_region_consistency),
     ):
         if given:
-            raise invalid(f"{START}{name} is not supported by tenure: leave it out")
+            raise invalid(f"{INVALID_VALUE_PREFIX}{name} is not supported by tenure: leave it out")
 
 
-def encrypted(table: Table, specification: shapes.Encryption | None) -> Table:
+def with_encryption(table: Table, specification: shapes.Encryption | None) -> Table:
     """Return the table with new encryption settings. The settings are only stored and reported, never applied."""
     if specification is None:
         return table
@@ -148,7 +149,7 @@ def describe_table(request: shapes.OfTable, context: RequestContext) -> Read:
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:
-        return {"Table": described(reader, find_table(reader, name, missing(name)), context)}
+        return {"Table": table_description(reader, find_table(reader, name, not_found_message(name)), context)}
 
     return Read(work)
 
@@ -171,14 +172,14 @@ def delete_table(request: shapes.OfTable, context: RequestContext) -> Write:
     name = table_name(request.table_name)
 
     def work(writer: Writer) -> Answer:
-        table = find_table(writer, name, missing(name))
+        table = find_table(writer, name, not_found_message(name))
         if table.protected:
             raise invalid(
                 "Resource cannot be deleted as it is currently protected against deletion. "
                 "Disable deletion protection first."
             )
         drop_table(writer, table)
-        return {"TableDescription": described_as_deleted(table, context)}
+        return {"TableDescription": deleted_table_description(table, context)}
 
     return Write(work)
 
@@ -186,8 +187,11 @@ def delete_table(request: shapes.OfTable, context: RequestContext) -> Write:
 def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
     """Update a table's settings, such as billing, streams and deletion protection, or its global indexes."""
     name = table_name(request.table_name)
-    refuse_unknown(request)
-    if all(getattr(request, member) is None for member in CHANGEABLE) and not request.global_secondary_index_updates:
+    reject_unsupported(request)
+    if (
+        all(getattr(request, member) is None for member in UPDATABLE_FIELDS)
+        and not request.global_secondary_index_updates
+    ):
         raise invalid(
             "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, GlobalSecondaryIndexUpdates or "
             "SSESpecification or ReplicaUpdates is required"
@@ -203,7 +207,7 @@ def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
         check_billing(request.billing_mode, request.provisioned_throughput)
 
     def work(writer: Writer) -> Answer:
-        table = find_table(writer, name, missing(name))
+        table = find_table(writer, name, not_found_message(name))
         if request.billing_mode == "PROVISIONED" and table.on_demand_since is not None:
             check_billing(request.billing_mode, request.provisioned_throughput)
         if request.billing_mode == "PAY_PER_REQUEST":
@@ -211,9 +215,9 @@ def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
             since = table.on_demand_since or context.now
             table = replace(table, indexes=indexes, units=(0, 0), on_demand_since=since)
         elif request.provisioned_throughput is not None:
-            units = definitions.units_of(request.provisioned_throughput)
-            if only_throughput(request) and table.on_demand_since is None:
-                refuse_same(table.units, units)
+            units = definitions.provisioned_units(request.provisioned_throughput)
+            if is_throughput_only(request) and table.on_demand_since is None:
+                reject_unchanged_throughput(table.units, units)
             table = replace(table, units=units, on_demand_since=None)
         if request.deletion_protection_enabled is not None:
             table = replace(table, protected=request.deletion_protection_enabled)
@@ -221,28 +225,28 @@ def update_table(request: shapes.UpdateTable, context: RequestContext) -> Write:
             table = replace(table, table_class=request.table_class)
         table = replace(
             table,
-            most_requests=definitions.most_requests_of(request.on_demand_throughput, table.most_requests),
-            warm_units=definitions.warm_units_of(request.warm_throughput, table.warm_units),
+            most_requests=definitions.merge_on_demand_limits(request.on_demand_throughput, table.most_requests),
+            warm_units=definitions.merge_warm_units(request.warm_throughput, table.warm_units),
         )
-        table = encrypted(table, request.sse_specification)
-        table = streams.specified(writer, table, request.stream_specification, context.now)
+        table = with_encryption(table, request.sse_specification)
+        table = streams.with_stream_specification(writer, table, request.stream_specification, context.now)
         for update in request.global_secondary_index_updates or ():
             table = with_index_update(writer, table, request, update)
         save_table(writer, table)
-        if any(not index.complete for index in table.indexes) and indexing.enter(writer, table, None) is None:
-            table = indexing.complete(writer, table)  # the table is small enough to backfill in one step
-        return {"TableDescription": described(writer, table, context)}
+        if any(not index.complete for index in table.indexes) and indexing.index_batch(writer, table, None) is None:
+            table = indexing.mark_backfilled(writer, table)  # the table is small enough to backfill in one step
+        return {"TableDescription": table_description(writer, table, context)}
 
     return Write(work)
 
 
-def only_throughput(request: shapes.UpdateTable) -> bool:
+def is_throughput_only(request: shapes.UpdateTable) -> bool:
     """Whether a request changes provisioned throughput and nothing else."""
-    others = CHANGEABLE - {"provisioned_throughput", "billing_mode"}
+    others = UPDATABLE_FIELDS - {"provisioned_throughput", "billing_mode"}
     return all(getattr(request, member) is None for member in others) and not request.global_secondary_index_updates
 
 
-def refuse_same(before: tuple[int, int], after: tuple[int, int]) -> None:
+def reject_unchanged_throughput(before: tuple[int, int], after: tuple[int, int]) -> None:
     """Reject an update that would not change the provisioned throughput."""
     if before == after:
         raise invalid(
@@ -261,27 +265,27 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
             raise invalid("Attempting to create an index which already exists")
         on_demand = table.on_demand_since is not None
         index = definitions.new_index(update.create, everywhere=True, on_demand=on_demand)
-        index = replace(index, number=new_number(writer), complete=False)
-        given = definitions.kinds_of(request.attribute_definitions or ())
+        index = replace(index, number=allocate_number(writer), complete=False)
+        given = definitions.attribute_types(request.attribute_definitions or ())
         indexes = (*table.indexes, index)
-        if sum(other.everywhere for other in indexes) > definitions.MAX_GLOBAL:
+        if sum(other.everywhere for other in indexes) > definitions.MAX_GLOBAL_INDEXES:
             raise ApiError("LimitExceededException", "Subscriber limit exceeded: too many global secondary indexes")
         if any(given.get(name, kind) != kind for name, kind in table.kinds.items()):
             raise invalid(
-                f"{START}Attributes cannot be redefined. "
+                f"{INVALID_VALUE_PREFIX}Attributes cannot be redefined. "
                 "Please check that your attribute has the same type as previously defined."
             )
-        kinds = definitions.used_kinds({**table.kinds, **given}, table.key, indexes)
+        kinds = definitions.key_attribute_types({**table.kinds, **given}, table.key, indexes)
         return replace(table, indexes=indexes, kinds=kinds)
     named = update.delete or update.update
     if named is None:
-        raise invalid(f"{START}One of GlobalSecondaryIndexUpdate's members must be given")
+        raise invalid(f"{INVALID_VALUE_PREFIX}One of GlobalSecondaryIndexUpdate's members must be given")
     target = next((index for index in table.indexes if index.everywhere and index.name == named.index_name), None)
     if target is None:
         raise not_found()
     others = tuple(index for index in table.indexes if index is not target)
     if update.delete is not None:
-        drop_number(writer, target.number)
+        schedule_purge(writer, target.number)
         used = {*table.key.names(), *(name for index in others for name in index.key.names())}
         return replace(table, indexes=others, kinds={name: kind for name, kind in table.kinds.items() if name in used})
     settings = update.update
@@ -289,9 +293,9 @@ def with_index_update(writer: Writer, table: Table, request: shapes.UpdateTable,
     throughput = settings.provisioned_throughput
     changed = replace(
         target,
-        units=target.units if throughput is None else definitions.units_of(throughput),
-        most_requests=definitions.most_requests_of(settings.on_demand_throughput, target.most_requests),
-        warm_units=definitions.warm_units_of(settings.warm_throughput, target.warm_units),
+        units=target.units if throughput is None else definitions.provisioned_units(throughput),
+        most_requests=definitions.merge_on_demand_limits(settings.on_demand_throughput, target.most_requests),
+        warm_units=definitions.merge_warm_units(settings.warm_throughput, target.warm_units),
     )
     return replace(table, indexes=tuple(changed if index is target else index for index in table.indexes))
 
@@ -302,20 +306,20 @@ def update_time_to_live(request: shapes.UpdateTimeToLive, _: RequestContext) -> 
     wanted = request.time_to_live_specification
 
     def work(writer: Writer) -> Answer:
-        table = find_table(writer, name, missing(name))
+        table = find_table(writer, name, not_found_message(name))
         if wanted.enabled == (table.expiry is not None):
             raise invalid(f"TimeToLive is already {'enabled' if wanted.enabled else 'disabled'}")
         if table.expiry is not None:
             if table.expiry.attribute != wanted.attribute_name:
                 current = table.expiry.attribute
                 raise invalid(f"TimeToLive is active on a different AttributeName: current AttributeName is {current}")
-            drop_number(writer, table.expiry.number)
+            schedule_purge(writer, table.expiry.number)
             save_table(writer, replace(table, expiry=None))
         else:
-            table = replace(table, expiry=Expiry(wanted.attribute_name, new_number(writer), complete=False))
+            table = replace(table, expiry=Expiry(wanted.attribute_name, allocate_number(writer), complete=False))
             save_table(writer, table)
-            if indexing.enter(writer, table, None) is None:
-                indexing.complete(writer, table)
+            if indexing.index_batch(writer, table, None) is None:
+                indexing.mark_backfilled(writer, table)
         return {"TimeToLiveSpecification": {"Enabled": wanted.enabled, "AttributeName": wanted.attribute_name}}
 
     return Write(work)
@@ -326,7 +330,7 @@ def describe_time_to_live(request: shapes.OfTable, _: RequestContext) -> Read:
     name = table_name(request.table_name)
 
     def work(reader: Reader) -> Answer:
-        expiry = find_table(reader, name, missing(name)).expiry
+        expiry = find_table(reader, name, not_found_message(name)).expiry
         fields: dict[str, str] = {"TimeToLiveStatus": "DISABLED" if expiry is None else "ENABLED"}
         if expiry is not None:
             fields["AttributeName"] = expiry.attribute
@@ -335,7 +339,7 @@ def describe_time_to_live(request: shapes.OfTable, _: RequestContext) -> Read:
     return Read(work)
 
 
-def named_by(resource: str) -> str:
+def table_name_in_arn(resource: str) -> str:
     """Return the table name in an ARN. Rejects indexes and streams, which cannot have tags."""
     match = ARN.fullmatch(resource)
     if match is None or resource.count("/") > 1:
@@ -343,9 +347,9 @@ def named_by(resource: str) -> str:
     return table_name(match[1])
 
 
-def tagged(reader: Reader, resource: str, context: RequestContext) -> Table:
+def table_to_tag(reader: Reader, resource: str, context: RequestContext) -> Table:
     """Return the table that a tagging request refers to."""
-    name = named_by(resource)
+    name = table_name_in_arn(resource)
     return find_table(reader, name, f"Requested resource not found: ResourcArn: {arn(name, context)} not found")
 
 
@@ -353,11 +357,11 @@ def tag(request: shapes.TagResource, context: RequestContext) -> Write:
     """Add tags to a table."""
     if not request.tags:
         raise invalid("Atleast one Tag needs to be provided as Input.")
-    named_by(request.resource_arn)
+    table_name_in_arn(request.resource_arn)
 
     def work(writer: Writer) -> Answer:
-        table = tagged(writer, request.resource_arn, context)
-        save_table(writer, replace(table, tags=definitions.tags_of(request.tags, table.tags)))
+        table = table_to_tag(writer, request.resource_arn, context)
+        save_table(writer, replace(table, tags=definitions.merge_tags(request.tags, table.tags)))
         return {}
 
     return Write(work)
@@ -367,10 +371,10 @@ def untag(request: shapes.UntagResource, context: RequestContext) -> Write:
     """Remove tags from a table."""
     if not request.tag_keys:
         raise invalid("Atleast one Tag Key needs to be provided as Input.")
-    named_by(request.resource_arn)
+    table_name_in_arn(request.resource_arn)
 
     def work(writer: Writer) -> Answer:
-        table = tagged(writer, request.resource_arn, context)
+        table = table_to_tag(writer, request.resource_arn, context)
         kept = {name: value for name, value in table.tags.items() if name not in request.tag_keys}
         save_table(writer, replace(table, tags=kept))
         return {}
@@ -380,10 +384,10 @@ def untag(request: shapes.UntagResource, context: RequestContext) -> Write:
 
 def list_tags(request: shapes.ListTagsOfResource, context: RequestContext) -> Read:
     """List all tags of a table in one response."""
-    named_by(request.resource_arn)
+    table_name_in_arn(request.resource_arn)
 
     def work(reader: Reader) -> Answer:
-        table = tagged(reader, request.resource_arn, context)
+        table = table_to_tag(reader, request.resource_arn, context)
         return {"Tags": [{"Key": name, "Value": value} for name, value in table.tags.items()]}
 
     return Read(work)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from tenure.adapters.dynamodb import clauses, values
-from tenure.adapters.dynamodb.batches import refuse_duplicates
-from tenure.adapters.dynamodb.capacity import Bill, read_units, write_units
+from tenure.adapters.dynamodb.batches import reject_duplicates
+from tenure.adapters.dynamodb.capacity import CapacityUsage, read_units, write_units
 from tenure.adapters.dynamodb.errors import ApiError, invalid
 from tenure.adapters.dynamodb.expressions.path_tree import project
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
@@ -24,16 +24,19 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.writes import ItemWrite, Pending
     from tenure.adapters.space import Reader, Writer
 
-__all__ = ["repeated", "transact_get_items", "transact_write_items"]
+__all__ = ["retry_response", "transact_get_items", "transact_write_items"]
 
 MAX_BYTES = 4 * 1024 * 1024
-REASONS = {"ConditionalCheckFailedException": "ConditionalCheckFailed", "ValidationException": "ValidationError"}
-TWICE = "Transaction request cannot include multiple operations on one item"
+CANCELLATION_CODES = {
+    "ConditionalCheckFailedException": "ConditionalCheckFailed",
+    "ValidationException": "ValidationError",
+}
+DUPLICATE_ITEM_ERROR = "Transaction request cannot include multiple operations on one item"
 
 
 def transact_write_items(request: TransactWriteItems, context: RequestContext) -> Write:
     """Apply several writes atomically, if all their conditions hold."""
-    writes = [write_of(entry) for entry in request.transact_items]
+    writes = [parse_write_action(entry) for entry in request.transact_items]
     if sum(item_size(write.key) for write in writes) > MAX_BYTES:
         raise invalid("Member must have total transaction size less than or equal to 4 MB")
 
@@ -42,9 +45,13 @@ def transact_write_items(request: TransactWriteItems, context: RequestContext) -
         for table, write in zip(tables, writes, strict=True):
             table.check_not_empty(write.key)
         # Check only the valid keys for duplicates. Invalid keys are reported below, as cancellation reasons.
-        refuse_duplicates(
-            (table.store_key(write.key) for table, write in zip(tables, writes, strict=True) if fits(table, write)),
-            TWICE,
+        reject_duplicates(
+            (
+                table.store_key(write.key)
+                for table, write in zip(tables, writes, strict=True)
+                if key_matches_schema(table, write)
+            ),
+            DUPLICATE_ITEM_ERROR,
         )
         decided: list[Pending] = []
         reasons: list[dict[str, Any]] = []
@@ -55,30 +62,30 @@ def transact_write_items(request: TransactWriteItems, context: RequestContext) -
             except ApiError as error:
                 reasons.append(reason(error))
         if len(decided) < len(writes):
-            raise cancelled(reasons)
-        bill = Bill(request.return_consumed_capacity, transaction=True)
+            raise cancellation_error(reasons)
+        bill = CapacityUsage(request.return_consumed_capacity, transaction=True)
         for pending, write in zip(decided, writes, strict=True):
             if isinstance(write, Check):
                 bill.add(pending.table, write_units(pending.changed.old_size), write=True)
             else:
                 pending.carry_out(writer, context.now)
                 bill.add_write(pending.table, pending.changed)
-        return bill.on_many({})
+        return bill.add_to_multi_table_response({})
 
     return Write(work)
 
 
-def fits(table: Any, write: ItemWrite) -> bool:
+def key_matches_schema(table: Any, write: ItemWrite) -> bool:
     """Whether a write's key matches the table's key schema."""
     return all(kind in write.key.get(name, ()) for name in table.key.names() for kind in (table.kinds[name],))
 
 
 def reason(error: ApiError) -> dict[str, Any]:
     """Convert an action's error to a cancellation reason."""
-    return {"Code": REASONS[error.name], "Message": error.message, **error.members}
+    return {"Code": CANCELLATION_CODES[error.name], "Message": error.message, **error.members}
 
 
-def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
+def cancellation_error(reasons: list[dict[str, Any]]) -> ApiError:
     """Build the error for a cancelled transaction, with a reason for each action."""
     codes = ", ".join(reason["Code"] for reason in reasons)
     return ApiError(
@@ -88,7 +95,7 @@ def cancelled(reasons: list[dict[str, Any]]) -> ApiError:
     )
 
 
-def write_of(entry: TransactWriteItem) -> ItemWrite:
+def parse_write_action(entry: TransactWriteItem) -> ItemWrite:
     """Validate one transaction action and convert it to a write."""
     given = [action for action in (entry.put, entry.delete, entry.update, entry.condition_check) if action is not None]
     if len(given) != 1:
@@ -118,26 +125,26 @@ def transact_get_items(request: TransactGetItems, _: RequestContext) -> Read:
     projections = []
     for entry in gets:
         canonicalize_item(entry.key)
-        given = clauses.substitutions(
+        given = clauses.parse_substitutions(
             entry.expression_attribute_names, None, {"ProjectionExpression": entry.projection_expression}
         )
         projections.append(clauses.projection(entry.projection_expression, None, given))
         given.finish()
 
     def work(reader: Reader) -> Answer:
-        bill = Bill(request.return_consumed_capacity, transaction=True)
+        bill = CapacityUsage(request.return_consumed_capacity, transaction=True)
         tables = [find_table(reader, table_name(entry.table_name)) for entry in gets]
         store_keys = store_keys_of(tables, [entry.key for entry in gets])
-        refuse_duplicates(store_keys, TWICE)
+        reject_duplicates(store_keys, DUPLICATE_ITEM_ERROR)
         responses: list[dict[str, Any]] = []
         for table, store_key, branch in zip(tables, store_keys, projections, strict=True):
             record = reader.get(store_key)
             bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=True))
             item: Any = None
             if record is not None:
-                item = values.raw(record) if branch is None else project(values.load(record), branch)
+                item = values.raw_json(record) if branch is None else project(values.load(record), branch)
             responses.append({"Item": item} if item else {})
-        return bill.on_many({"Responses": responses})
+        return bill.add_to_multi_table_response({"Responses": responses})
 
     return Read(work)
 
@@ -160,15 +167,15 @@ def store_keys_of(tables: list[Table], given: list[Item]) -> list[bytes]:
             store_keys.append(table.store_key(key))
             reasons.append({"Code": "None"})
     if len(store_keys) < len(given):
-        raise cancelled(reasons)
+        raise cancellation_error(reasons)
     return store_keys
 
 
-def repeated(request: TransactWriteItems) -> Answer:
+def retry_response(request: TransactWriteItems) -> Answer:
     """Build the response for a transaction retried with the same client token. The retry is billed as a read."""
-    bill = Bill(request.return_consumed_capacity, transaction=True)
+    bill = CapacityUsage(request.return_consumed_capacity, transaction=True)
     for entry in request.transact_items:
         action = entry.put or entry.delete or entry.update or entry.condition_check
         assert action is not None
         bill.add_units(table_name(action.table_name), 1)
-    return bill.on_many({})
+    return bill.add_to_multi_table_response({})

@@ -25,7 +25,7 @@ __all__ = [
     "dump",
     "item_size",
     "load",
-    "raw",
+    "raw_json",
     "recorded_size",
     "value_size",
 ]
@@ -34,16 +34,16 @@ Value: TypeAlias = dict[str, Any]
 Item: TypeAlias = dict[str, Value]
 
 KINDS = frozenset({"S", "N", "B", "SS", "NS", "BS", "M", "L", "BOOL", "NULL"})
-MAX_LEVELS = 32
+MAX_NESTING_DEPTH = 32
 MAX_ITEM_BYTES = 409_600
 MAX_NAME_BYTES = 65_535
-LONG_NAME = MAX_NAME_BYTES // 4  # a name with more characters than this may exceed `MAX_NAME_BYTES` in UTF-8
-DATATYPES = "must contain exactly one of the supported datatypes"
+SAFE_NAME_LENGTH = MAX_NAME_BYTES // 4  # a name with more characters than this may exceed `MAX_NAME_BYTES` in UTF-8
+DATATYPE_ERROR = "must contain exactly one of the supported datatypes"
 
 # A stored record consists of this format byte, the item's size, and its JSON.
-FORMAT = b"\x01"
+FORMAT_BYTE = b"\x01"
 SIZE_BYTES = 4
-HEADER_BYTES = len(FORMAT) + SIZE_BYTES
+HEADER_BYTES = len(FORMAT_BYTE) + SIZE_BYTES
 
 ENCODER = msgspec.json.Encoder()
 ITEM_DECODER = msgspec.json.Decoder(dict[str, dict[str, Any]])
@@ -54,7 +54,7 @@ def canonicalize_item(item: Any) -> Item:
     if type(item) is not dict:
         raise malformed("Start of structure or map found where not expected")
     for name, value in item.items():
-        if len(name) > LONG_NAME:
+        if len(name) > SAFE_NAME_LENGTH:
             check_name(name)
         canonicalize(value)
     return item
@@ -78,8 +78,8 @@ def canonicalize(value: Any, level: int = 1) -> None:
     if type(value) is not dict:
         raise malformed("Unexpected value type in payload")
     if len(value) != 1 or None in value.values() or not KINDS.issuperset(value):
-        keep_one(value)
-    if level > MAX_LEVELS:
+        require_single_type(value)
+    if level > MAX_NESTING_DEPTH:
         raise invalid(
             "Nesting Levels have exceeded supported limits: "
             "Attributes in the item have nested levels beyond supported limit"
@@ -87,31 +87,31 @@ def canonicalize(value: Any, level: int = 1) -> None:
     ((kind, content),) = value.items()
     if kind == "S":
         if type(content) is not str:
-            raise wrong_type(content, "String")
+            raise wrong_type_error(content, "String")
     elif kind == "N":
         if type(content) is not str:
-            raise wrong_type(content, "String")
-        value["N"] = numbers.canonical(content)
+            raise wrong_type_error(content, "String")
+        value["N"] = numbers.canonical_number(content)
     elif kind == "M":
         if type(content) is not dict:
-            raise wrong_type(content, "Map")
+            raise wrong_type_error(content, "Map")
         for name, inner in content.items():
-            if len(name) > LONG_NAME:
+            if len(name) > SAFE_NAME_LENGTH:
                 check_name(name)
             canonicalize(inner, level + 1)
     elif kind == "L":
         if type(content) is not list:
-            raise wrong_type(content, "List")
+            raise wrong_type_error(content, "List")
         for inner in content:
             canonicalize(inner, level + 1)
     elif kind == "B":
         check_binary(content)
     elif kind == "BOOL":
         if type(content) is not bool:
-            raise wrong_type(content, "Boolean")
+            raise wrong_type_error(content, "Boolean")
     elif kind == "NULL":
         if type(content) is not bool:
-            raise wrong_type(content, "Boolean")
+            raise wrong_type_error(content, "Boolean")
         if not content:
             raise invalid(
                 "One or more parameter values were invalid: Null attribute value types must have the value of true"
@@ -120,14 +120,14 @@ def canonicalize(value: Any, level: int = 1) -> None:
         value[kind] = canonical_set(kind, content)
 
 
-def keep_one(value: Value) -> None:
+def require_single_type(value: Value) -> None:
     """Drop null and unknown fields, as AWS does, and require that exactly one type remains."""
     for kind in [kind for kind, content in value.items() if content is None or kind not in KINDS]:
         del value[kind]
     if not value:
-        raise invalid(f"Supplied AttributeValue is empty, {DATATYPES}")
+        raise invalid(f"Supplied AttributeValue is empty, {DATATYPE_ERROR}")
     if len(value) > 1:
-        raise invalid(f"Supplied AttributeValue has more than one datatypes set, {DATATYPES}")
+        raise invalid(f"Supplied AttributeValue has more than one datatypes set, {DATATYPE_ERROR}")
 
 
 def canonical_set(kind: str, members: Any) -> list[str]:
@@ -137,7 +137,7 @@ def canonical_set(kind: str, members: Any) -> list[str]:
         ApiError: the set is empty, or has duplicate or mistyped members.
     """
     if type(members) is not list:
-        raise wrong_type(members, "List")
+        raise wrong_type_error(members, "List")
     if not members:
         kinds = {"SS": "An string set  may not be empty", "NS": "An number set  may not be empty"}
         raise invalid(
@@ -147,8 +147,10 @@ def canonical_set(kind: str, members: Any) -> list[str]:
         if kind == "BS":
             check_binary(member)
         elif type(member) is not str:
-            raise wrong_type(member, "String")
-    canonical = sorted(members) if kind != "NS" else sorted(map(numbers.canonical, members), key=numbers.decimal)
+            raise wrong_type_error(member, "String")
+    canonical = (
+        sorted(members) if kind != "NS" else sorted(map(numbers.canonical_number, members), key=numbers.parse_decimal)
+    )
     if len(set(canonical)) != len(canonical):
         listed = ", ".join(members)
         raise invalid(f"One or more parameter values were invalid: Input collection [{listed}] contains duplicates.")
@@ -158,7 +160,7 @@ def canonical_set(kind: str, members: Any) -> list[str]:
 def check_binary(content: Any) -> None:
     """Reject invalid or non-canonical Base64."""
     if type(content) is not str:
-        raise wrong_type(content, "String")
+        raise wrong_type_error(content, "String")
     if len(content) % 4:
         raise malformed(f"Base64 encoded length is expected a multiple of 4 bytes but found: {len(content)}")
     try:
@@ -170,7 +172,7 @@ def check_binary(content: Any) -> None:
         raise malformed("Invalid Base64 character found") from None
 
 
-def wrong_type(content: Any, expected: str) -> ApiError:
+def wrong_type_error(content: Any, expected: str) -> ApiError:
     """Build the error for a value whose content does not match its declared type."""
     labels = {str: "STRING_VALUE", int: "NUMBER_VALUE", float: "DECIMAL_VALUE", bool: f"{content}_VALUE".upper()}
     if type(content) in labels:
@@ -213,7 +215,7 @@ def binary_size(text: str) -> int:
 
 def dump(item: Item, size: int) -> bytes:
     """Encode an item as a record for the store."""
-    return FORMAT + size.to_bytes(SIZE_BYTES, "big") + ENCODER.encode(item)
+    return FORMAT_BYTE + size.to_bytes(SIZE_BYTES, "big") + ENCODER.encode(item)
 
 
 def load(record: bytes) -> Item:
@@ -221,11 +223,11 @@ def load(record: bytes) -> Item:
     return ITEM_DECODER.decode(memoryview(record)[HEADER_BYTES:])
 
 
-def raw(record: bytes) -> msgspec.Raw:
+def raw_json(record: bytes) -> msgspec.Raw:
     """Return a record's item as raw JSON, without decoding it."""
     return msgspec.Raw(memoryview(record)[HEADER_BYTES:])
 
 
 def recorded_size(record: bytes) -> int:
     """Return the size of a record's item."""
-    return int.from_bytes(record[len(FORMAT) : HEADER_BYTES], "big")
+    return int.from_bytes(record[len(FORMAT_BYTE) : HEADER_BYTES], "big")

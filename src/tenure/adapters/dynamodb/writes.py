@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tenure.adapters.dynamodb import values
 from tenure.adapters.dynamodb.errors import condition_failed, invalid
-from tenure.adapters.dynamodb.expressions.updates import item_too_large
+from tenure.adapters.dynamodb.expressions.updates import item_too_large_error
 from tenure.adapters.dynamodb.schema import find_table
 from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size
@@ -134,10 +134,10 @@ class UpdateWithin(ItemWrite):
 
     def result(self, table: Table, old: Item | None) -> Item | None:
         """Return the updated item. A missing item is created, unless the update only removes values."""
-        if old is None and not self.update.creates:
+        if old is None and not self.update.creates_missing_item:
             return None
         new = self.update.applied(old, self.key)
         if item_size(new) > MAX_ITEM_BYTES:
-            raise item_too_large()
+            raise item_too_large_error()
         table.check_index_keys(new, old)
         return new

@@ -29,11 +29,11 @@ if TYPE_CHECKING:
 __all__ = ["MEMBERS", "DemoCluster", "DemoFailure", "Member", "Watch"]
 
 MEMBERS = (1, 2, 3)
-READY_S = 30.0
-STOP_S = 15.0
-ASK_EVERY_S = 0.1
-ASK_S = 0.5
-SILENT_NS = 400_000_000
+READY_TIMEOUT_S = 30.0
+STOP_TIMEOUT_S = 15.0
+POLL_INTERVAL_S = 0.1
+POLL_TIMEOUT_S = 0.5
+SILENT_AFTER_NS = 400_000_000
 
 
 class DemoFailure(Exception):
@@ -82,7 +82,7 @@ class Member:
             return "stopped"
         if self.process is None or self.process.poll() is not None:
             return "down"
-        if not self.report or now_ns() - self.heard_ns > SILENT_NS:
+        if not self.report or now_ns() - self.heard_ns > SILENT_AFTER_NS:
             return "silent"
         return str(self.report["state"])
 
@@ -142,7 +142,7 @@ class DemoCluster:
     def start(self, ids: Iterable[int] | None = None) -> None:
         """Start the given members (by default, all) and wait until they are listening."""
         started = [self._spawn(self.members[id]) for id in (self.members if ids is None else ids)]
-        deadline = time.monotonic() + READY_S * max(1, len(started) // len(MEMBERS))
+        deadline = time.monotonic() + READY_TIMEOUT_S * max(1, len(started) // len(MEMBERS))
         for member, ready in started:
             if not ready.wait(max(0.0, deadline - time.monotonic())) or not member.report:
                 raise DemoFailure(f"member {member.id} did not start:\n{self.log_tail(member)}")
@@ -186,7 +186,7 @@ class DemoCluster:
         at_ns = now_ns()
         self._signal(member, signal.SIGKILL)
         assert member.process is not None
-        member.process.wait(STOP_S)
+        member.process.wait(STOP_TIMEOUT_S)
         close_pipes(member)
         return at_ns
 
@@ -195,7 +195,7 @@ class DemoCluster:
         at_ns = now_ns()
         self._signal(member, signal.SIGTERM)
         assert member.process is not None
-        member.process.wait(STOP_S)
+        member.process.wait(STOP_TIMEOUT_S)
         close_pipes(member)
         return at_ns
 
@@ -219,14 +219,14 @@ class DemoCluster:
                 process.send_signal(signal.SIGTERM)
                 process.send_signal(signal.SIGCONT)
             self.members[id].paused = False
-        deadline = time.monotonic() + STOP_S
+        deadline = time.monotonic() + STOP_TIMEOUT_S
         codes: dict[int, int | None] = {}
         for id, process in running.items():
             try:
                 codes[id] = process.wait(max(0.1, deadline - time.monotonic()))
             except subprocess.TimeoutExpired:
                 process.kill()
-                process.wait(STOP_S)
+                process.wait(STOP_TIMEOUT_S)
                 codes[id] = None
         for member in self.members.values():
             close_pipes(member)
@@ -275,21 +275,21 @@ class Watch:
     def __init__(self, cluster: DemoCluster) -> None:
         self._stop = threading.Event()
         self._threads = [
-            threading.Thread(target=self._follow, args=(member,), name=f"watch-{member.id}", daemon=True)
+            threading.Thread(target=self._poll_loop, args=(member,), name=f"watch-{member.id}", daemon=True)
             for member in cluster.members.values()
         ]
         for thread in self._threads:
             thread.start()
 
-    def _follow(self, member: Member) -> None:
-        while not self._stop.wait(ASK_EVERY_S):
+    def _poll_loop(self, member: Member) -> None:
+        while not self._stop.wait(POLL_INTERVAL_S):
             ask(member)
 
     def close(self) -> None:
         """Stop polling."""
         self._stop.set()
         for thread in self._threads:
-            thread.join(2 * ASK_S)
+            thread.join(2 * POLL_TIMEOUT_S)
 
     def __enter__(self) -> Self:
         return self
@@ -303,7 +303,7 @@ def ask(member: Member) -> bool:
     if member.paused or member.process is None or member.process.poll() is not None:
         return False
     try:
-        report = ask_status(member.admin, timeout=ASK_S)
+        report = ask_status(member.admin, timeout=POLL_TIMEOUT_S)
     except (TenureError, OSError):
         return False
     if report.get("pid") == member.process.pid and "term" in report and not member.paused:

@@ -32,21 +32,21 @@ if TYPE_CHECKING:
 __all__ = ["demo"]
 
 FAIL_AFTER_S = 4.0
-BACK_AFTER_S = 1.5
-SETTLE_S = 5.0
-FRAME_S = 0.1
-PLAIN_S = 1.0
+RECOVER_AFTER_S = 1.5
+CONVERGENCE_TIMEOUT_S = 5.0
+FRAME_INTERVAL_S = 0.1
+PLAIN_FRAME_S = 1.0
 REDIS_RATE = 100.0
-SHORTEST_S = 3.0
-SHORTEST_WITH_FAILURE_S = 12.0
+MIN_DURATION_S = 3.0
+MIN_DURATION_WITH_FAILURE_S = 12.0
 EXIT_FAILED = 1
 EXIT_INTERRUPTED = 130
 
-How = Literal["pause", "kill"]
+StopMethod = Literal["pause", "kill"]
 
 
-def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief: bool) -> None:
-    from tenure.cli.admin_options import ask
+def run_postgresql_demo(url: str, seconds: float | None, rate: float, *, kills_chief: bool) -> None:
+    from tenure.cli.admin_options import call_or_exit
     from tenure.cli.postgresql import database_url
 
     def show() -> None:
@@ -54,11 +54,11 @@ def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief
 
         postgresql.run(database_url(url), seconds, rate, kills_chief=kills_chief)
 
-    ask(show, as_json=False)
+    call_or_exit(show, as_json=False)
 
 
 @click.command("demo")
-@click.option("--seconds", type=click.FloatRange(SHORTEST_S), help="How long to run. [default: until Ctrl-C]")
+@click.option("--seconds", type=click.FloatRange(MIN_DURATION_S), help="How long to run. [default: until Ctrl-C]")
 @click.option("--fail-leader", is_flag=True, help="Stop the leader halfway and show how another member takes over.")
 @click.option(
     "--how",
@@ -93,7 +93,7 @@ def show_postgresql(url: str, seconds: float | None, rate: float, *, kills_chief
 def demo(
     seconds: float | None,
     fail_leader: bool,
-    how: How,
+    how: StopMethod,
     directory: Path | None,
     rate: float,
     plain: bool,
@@ -107,14 +107,16 @@ def demo(
     plain = plain or not sys.stdout.isatty()  # a live view needs a terminal
     for number in (signal.SIGTERM, signal.SIGHUP):  # clean up on these signals as on Ctrl-C
         signal.signal(number, signal.default_int_handler)
-    if fail_leader and seconds is not None and seconds < SHORTEST_WITH_FAILURE_S:
-        raise click.BadParameter(f"a fail-over needs at least {SHORTEST_WITH_FAILURE_S:.0f} s", param_hint="--seconds")
+    if fail_leader and seconds is not None and seconds < MIN_DURATION_WITH_FAILURE_S:
+        raise click.BadParameter(
+            f"a fail-over needs at least {MIN_DURATION_WITH_FAILURE_S:.0f} s", param_hint="--seconds"
+        )
     if url is not None:
         if directory is not None:
             raise click.UsageError("Specify either --dir or --url, not both.")
         if groups > 1:
             raise click.UsageError("A store in PostgreSQL has only one group: specify either --groups or --url.")
-        show_postgresql(url, seconds, rate, kills_chief=fail_leader)
+        run_postgresql_demo(url, seconds, rate, kills_chief=fail_leader)
         return
     with contextlib.ExitStack() as stack:
         try:
@@ -141,7 +143,7 @@ class Demo:
     """One run of the demo. Must be used on the main thread."""
 
     def __init__(
-        self, cluster: DemoCluster, seconds: float | None, how: How | None, plain: bool, *, only_events: bool
+        self, cluster: DemoCluster, seconds: float | None, how: StopMethod | None, plain: bool, *, only_events: bool
     ) -> None:
         self.cluster = cluster
         self.seconds = seconds
@@ -149,11 +151,11 @@ class Demo:
         self.plain = plain
         self.only_events = only_events
         self.failover: Failover | None = None
-        self._former: list[dict[str, Any]] = []  # final reports of the processes that the demo killed
+        self._killed_reports: list[dict[str, Any]] = []  # final reports of the processes that the demo killed
         self._latencies: dict[str, dict[str, int]] = {}
-        self._measured_in = 0
+        self._latencies_member_id = 0
         self._began = time.monotonic()
-        self._told = 0
+        self._printed_event_count = 0
         self._clients: RedisClients | None = None
 
     # --------------------------------------------------------------------------------------------------- -- running
@@ -161,38 +163,38 @@ class Demo:
     def run(self) -> int:
         """Start the members, display their progress, stop them and check the results. Returns the exit code."""
         from tenure.cli.demo.cluster import Watch
-        from tenure.cli.demo.view import read_table
+        from tenure.cli.demo.view import read_comparison_lines
 
-        self._say("starting three members")
+        self._echo_if_plain("starting three members")
         self.cluster.start()
         with Watch(self.cluster), self._canvas() as draw:
             self._began = time.monotonic()
             interrupted = False
             try:
                 for _ in self._frames(draw):
-                    self._act()
+                    self._advance_failover()
             except KeyboardInterrupt:
                 interrupted = self.seconds is not None
-            self._wake_all()
+            self._resume_all()
             if self._clients is not None:
                 self._clients.close()
             self.cluster.end_load()
-            settled = self._settle(draw)
+            settled = self._await_convergence(draw)
         scene = self.scene()
         codes = self.cluster.stop()
         exit_code = self._check(scene, settled, codes, interrupted)
-        if self.plain and (table := read_table(scene.latencies)):
+        if self.plain and (table := read_comparison_lines(scene.latencies)):
             click.echo("\n".join(["", *table]), err=True)  # keep standard output machine-readable
         return exit_code
 
     def _frames(self, draw: Callable[[Scene], None]) -> Iterator[None]:
         while self.seconds is None or time.monotonic() - self._began < self.seconds:
-            self._look()
+            self._check_cluster()
             draw(self.scene())
             yield
-            time.sleep(FRAME_S if self.failover is None or self.failover.seen else FRAME_S / 2)
+            time.sleep(FRAME_INTERVAL_S if self.failover is None or self.failover.seen else FRAME_INTERVAL_S / 2)
 
-    def _look(self) -> None:
+    def _check_cluster(self) -> None:
         from tenure.cli.demo.cluster import DemoFailure
 
         ended = self.cluster.exited_member()
@@ -204,28 +206,28 @@ class Demo:
 
             self._clients = RedisClients([member.redis for member in self.cluster.members.values()], REDIS_RATE)
         if leader is not None and leader.report.get("latencies", {}).get("lease_read", {}).get("count"):
-            self._latencies, self._measured_in = leader.report["latencies"], leader.id
+            self._latencies, self._latencies_member_id = leader.report["latencies"], leader.id
 
     def _leader(self) -> Member | None:
         leading = [member for member in self.cluster.members.values() if member.leads]
         return max(leading, key=lambda member: member.report.get("term", 0), default=None)
 
-    def _act(self) -> None:
+    def _advance_failover(self) -> None:
         """Advance the failover by one step."""
         if self.how is None:
             return
         if self.failover is None:
             leader = self._leader()
             if time.monotonic() - self._began >= FAIL_AFTER_S and leader is not None and leader.lease_left_ns:
-                self.failover = self._fail(leader, self.how)
+                self.failover = self._stop_leader(leader, self.how)
         elif not self.failover.seen:
-            self._follow_successor(self.failover)
+            self._track_new_leader(self.failover)
         elif not self.failover.resumed_ns:
-            self._bring_back(self.failover)
+            self._revive_old_leader(self.failover)
         elif not self.failover.back_ns:
-            self._follow_return(self.failover)
+            self._track_rejoin(self.failover)
 
-    def _fail(self, leader: Member, how: How) -> Failover:
+    def _stop_leader(self, leader: Member, how: StopMethod) -> Failover:
         from tenure.cli.demo.cluster import ask
         from tenure.cli.demo.view import Failover
 
@@ -241,7 +243,7 @@ class Demo:
             lease_duration_ns=leader.report["lease_duration_ns"],
         )
 
-    def _follow_successor(self, failover: Failover) -> None:
+    def _track_new_leader(self, failover: Failover) -> None:
         leader = self._leader()
         if leader is None or leader.id == failover.old or leader.report["term"] <= failover.old_term:
             return
@@ -260,20 +262,20 @@ class Demo:
             instants = (failover.elected_ns, failover.first_write_ns, failover.first_lease_read_ns)
             failover.elected_ns = min(filter(None, instants))
 
-    def _bring_back(self, failover: Failover) -> None:
+    def _revive_old_leader(self, failover: Failover) -> None:
         from tenure._core.clock import now_ns
 
-        if now_ns() - failover.first_lease_read_ns < BACK_AFTER_S * 1e9:
+        if now_ns() - failover.first_lease_read_ns < RECOVER_AFTER_S * 1e9:
             return
         old = self.cluster.members[failover.old]
         if failover.how == "pause":
             failover.resumed_ns = self.cluster.resume(old)
         else:
-            self._former.append(old.report)
+            self._killed_reports.append(old.report)
             failover.resumed_ns = now_ns()
             self.cluster.start([old.id])
 
-    def _follow_return(self, failover: Failover) -> None:
+    def _track_rejoin(self, failover: Failover) -> None:
         old = self.cluster.members[failover.old]
         if old.heard_ns < failover.resumed_ns or old.report.get("term", 0) < failover.new_term:
             return
@@ -283,16 +285,16 @@ class Demo:
                 failover.back_ns = event["at_ns"]
                 return
 
-    def _wake_all(self) -> None:
+    def _resume_all(self) -> None:
         for member in self.cluster.members.values():
             if member.paused:
                 self.cluster.resume(member)
 
-    def _settle(self, draw: Callable[[Scene], None]) -> bool:
+    def _await_convergence(self, draw: Callable[[Scene], None]) -> bool:
         """Wait until all members have the same applied index and state. Returns False on timeout."""
-        deadline = time.monotonic() + SETTLE_S
+        deadline = time.monotonic() + CONVERGENCE_TIMEOUT_S
         while time.monotonic() < deadline:
-            time.sleep(2 * FRAME_S)
+            time.sleep(2 * FRAME_INTERVAL_S)
             reports = [member.report for member in self.cluster.members.values()]
             indexes = {(report.get("applied_index"), report.get("last_index")) for report in reports}
             if len(indexes) == 1 and len({report.get("state_hash") for report in reports}) == 1:
@@ -307,7 +309,7 @@ class Demo:
         from tenure.cli.demo.view import Scene, totals
 
         members = list(self.cluster.members.values())
-        total = totals([*self._former, *(member.report for member in members)])
+        total = totals([*self._killed_reports, *(member.report for member in members)])
         latencies = dict(self._latencies)
         if self._clients is not None:
             latencies |= self._clients.latencies()
@@ -319,7 +321,7 @@ class Demo:
             seconds=self.seconds,
             totals=total,
             latencies=latencies,
-            measured_in=self._measured_in,
+            measured_in=self._latencies_member_id,
             directory=str(self.cluster.directory),
             connect=self._connect(),
             failover=self.failover,
@@ -346,15 +348,15 @@ class Demo:
 
         if self.plain:
             for what, command in self._connect():
-                self._say(f"{what}: {command}")
-            last = -PLAIN_S
+                self._echo_if_plain(f"{what}: {command}")
+            last = -PLAIN_FRAME_S
 
             def write(scene: Scene) -> None:
                 nonlocal last
-                self._tell_story()
-                if not self.only_events and scene.elapsed_s - last >= PLAIN_S:
+                self._print_events()
+                if not self.only_events and scene.elapsed_s - last >= PLAIN_FRAME_S:
                     last = scene.elapsed_s
-                    self._say(plain_line(scene))
+                    self._echo_if_plain(plain_line(scene))
 
             yield write
             return
@@ -365,15 +367,15 @@ class Demo:
         if not console.is_terminal:
             console.print()  # the last frame ends without a newline
 
-    def _tell_story(self) -> None:
+    def _print_events(self) -> None:
         if self.failover is None:
             return
-        story = self.failover.story()
-        for since_ns, _, sentence in story[self._told :]:
-            self._say(f"failover +{since_ns / 1e6:.0f}ms {sentence}")
-        self._told = len(story)
+        story = self.failover.list_events()
+        for since_ns, _, sentence in story[self._printed_event_count :]:
+            self._echo_if_plain(f"failover +{since_ns / 1e6:.0f}ms {sentence}")
+        self._printed_event_count = len(story)
 
-    def _say(self, line: str) -> None:
+    def _echo_if_plain(self, line: str) -> None:
         if self.plain:
             click.echo(line)
 
@@ -415,7 +417,7 @@ class Demo:
             return [(False, "could not stop the leader: no member held a lease")]
         if not failover.seen:
             return [(False, f"no member took over from member {failover.old}")]
-        margin_ms = (failover.elected_ns - failover.lease_end_at_most_ns) / 1e6
+        margin_ms = (failover.elected_ns - failover.latest_lease_end_ns) / 1e6
         back = failover.back_ns > 0
         return [
             (

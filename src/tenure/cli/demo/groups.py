@@ -16,7 +16,7 @@ import click
 
 from tenure._api.groups import slot_of, slots_of
 from tenure._remote.store import connect
-from tenure.cli.demo.cluster import READY_S, DemoFailure, Watch, ask
+from tenure.cli.demo.cluster import READY_TIMEOUT_S, DemoFailure, Watch, ask
 from tenure.errors import OutcomeUnknown, TenureError
 
 if TYPE_CHECKING:
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
 __all__ = ["GroupsDemo"]
 
-KEYS = 1000  # per group
+KEYS_PER_GROUP = 1000  # per group
 FAIL_AFTER_S = 4
-BACK_AFTER_S = 4
-ROW = "{:>4}  {:>5}  {:<11}  {:>6}  {:>6}  {:>8}"
+RECOVER_AFTER_S = 4
+ROW_FORMAT = "{:>4}  {:>5}  {:<11}  {:>6}  {:>6}  {:>8}"
 
 
 class Load:
@@ -40,7 +40,7 @@ class Load:
 
     def __init__(self, store: Store, slots: range, rate: float) -> None:
         names = (f"visits/{number}" for number in itertools.count())
-        self._keys = list(itertools.islice((name for name in names if slot_of(name) in slots), KEYS))
+        self._keys = list(itertools.islice((name for name in names if slot_of(name) in slots), KEYS_PER_GROUP))
         self._store, self._pause_s = store, 2 / rate
         self.counts = Counter({"calls": 0, "stale": 0, "unknown": 0, "errors": 0})
         self._stopping = threading.Event()
@@ -81,29 +81,29 @@ class GroupsDemo:
         click.echo(f"starting {count} groups of three members")
         self._cluster.start()
         with Watch(self._cluster), connect(self._addresses) as store, contextlib.ExitStack() as stack:
-            if not store.is_ready(timeout=READY_S):
+            if not store.is_ready(timeout=READY_TIMEOUT_S):
                 raise DemoFailure("a group did not elect a leader in time")
-            self._explain()
+            self._print_instructions()
             loads = [Load(store, slots_of(group, count), self._rate / count) for group in range(count)]
             for load in loads:
                 stack.callback(load.close)
-            stack.callback(self._wake_failed)
+            stack.callback(self._revive_failed_member)
             try:
-                self._show(loads, seconds, how)
+                self._run_and_show(loads, seconds, how)
             except KeyboardInterrupt:
                 if seconds is not None:
                     raise
         return self._check(loads, fails=how is not None)
 
-    def _explain(self) -> None:
+    def _print_instructions(self) -> None:
         first = self._groups[0][0]
         click.echo(f"Redis: redis-cli -c -p {first.redis.rpartition(':')[2]} incr visits")
         click.echo(f'Python: tenure.connect("{self._addresses}")')
         click.echo(f"status: tenure status {first.admin}")
         click.echo(f"settings, logs and data: {self._cluster.directory}\n")
-        click.echo(ROW.format("s", "group", "slots", "leader", "keys", "calls/s"))
+        click.echo(ROW_FORMAT.format("s", "group", "slots", "leader", "keys", "calls/s"))
 
-    def _show(self, loads: list[Load], seconds: float | None, how: str | None) -> None:
+    def _run_and_show(self, loads: list[Load], seconds: float | None, how: str | None) -> None:
         began, before, back_at = time.monotonic(), [0] * len(loads), None
         for second in itertools.takewhile(lambda elapsed: seconds is None or elapsed <= seconds, itertools.count(1)):
             time.sleep(max(0.0, began + second - time.monotonic()))
@@ -116,7 +116,7 @@ class GroupsDemo:
             if (leader := self._leader(0)) is None or how is None:
                 continue
             if self._failed is None and second >= FAIL_AFTER_S:
-                self._failed, back_at = leader, second + BACK_AFTER_S
+                self._failed, back_at = leader, second + RECOVER_AFTER_S
                 (self._cluster.pause if how == "pause" else self._cluster.kill)(leader)
                 click.echo(
                     f"Member {leader.id}, the leader of group 0, was {'stopped' if how == 'pause' else 'killed'}."
@@ -124,13 +124,13 @@ class GroupsDemo:
             elif self._failed is not None and back_at is not None and second >= back_at:
                 self._has_successor, back_at = True, None
                 click.echo(f"Member {leader.id} has taken over. Member {self._failed.id} is coming back.")
-                self._wake_failed()
+                self._revive_failed_member()
 
     def _show_group(self, second: int, group: int, calls: int) -> None:
         slots, leader = slots_of(group, len(self._groups)), self._leader(group)
         keys = self._keys(group)
         cells = (f"{slots[0]}-{slots[-1]}", "none" if leader is None else leader.id, f"{keys:,}", f"{calls:,}")
-        click.echo(ROW.format("" if group else second, group, *cells))
+        click.echo(ROW_FORMAT.format("" if group else second, group, *cells))
 
     def _keys(self, group: int) -> int:
         return int(max(member.report.get("keys", 0) for member in self._groups[group]))
@@ -139,7 +139,7 @@ class GroupsDemo:
         leading = [member for member in self._groups[group] if member.leads]
         return max(leading, key=lambda member: member.report.get("term", 0), default=None)
 
-    def _wake_failed(self) -> None:
+    def _revive_failed_member(self) -> None:
         if self._failed is not None and self._failed.paused:
             self._cluster.resume(self._failed)
         elif self._failed is not None and self._failed.state == "down":

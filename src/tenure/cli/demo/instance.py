@@ -10,26 +10,27 @@ import threading
 import time
 
 import tenure
-from tenure._postgresql.installer import CREATED
+from tenure._postgresql.installer import CREATED_WARNING
 
 __all__: list[str] = []
 
 ROLE_TTL_S = 3.0
-READS = 100  # fast reads are timed in batches of this size
+READS_PER_BATCH = 100  # fast reads are timed in batches of this size
 
 
 class Service:
     """Simulates a typical service that uses the store."""
 
     def __init__(self, url: str, name: str, rate: float) -> None:
-        logging.getLogger("tenure.postgresql").addFilter(lambda record: record.msg != CREATED)  # expected in a demo
+        # Expected in a demo.
+        logging.getLogger("tenure.postgresql").addFilter(lambda record: record.msg != CREATED_WARNING)
         self.store = tenure.open(url, name=name, read_mostly=["flags/"])
         self.is_chief, self.counted = False, 0
         self.write_s: float | None = None
         self.stopping = threading.Event()
         self.counting = threading.Thread(target=self._count, args=(1 / rate,), daemon=True)
         self.counting.start()
-        threading.Thread(target=self._stand, daemon=True).start()
+        threading.Thread(target=self._campaign, daemon=True).start()
 
     def _count(self, pause_s: float) -> None:
         while not self.stopping.wait(pause_s):
@@ -38,7 +39,7 @@ class Service:
             self.store.increment(f"count/{os.getpid()}")
             self.write_s, self.counted = time.perf_counter() - began, self.counted + 1
 
-    def _stand(self) -> None:
+    def _campaign(self) -> None:
         while True:
             with self.store.elected("chief", ttl=ROLE_TTL_S) as role:
                 self.is_chief = True
@@ -51,9 +52,9 @@ class Service:
         flag = self.store["flags/colour"]
         if (read_s := time.perf_counter() - began) < 1e-4:
             began = time.perf_counter()
-            for _ in range(READS):
+            for _ in range(READS_PER_BATCH):
                 self.store.get("flags/colour")
-            read_s = (time.perf_counter() - began) / READS
+            read_s = (time.perf_counter() - began) / READS_PER_BATCH
         return {
             "flag": flag.decode(),
             "read_s": read_s,

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure._postgresql.errors import ServerError
-from tenure._postgresql.store import PostgresStore, terms_of
+from tenure._postgresql.store import PostgresStore, checked_options
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
 from tenure.errors import TenureError
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
 __all__ = ["run"]
 
 COLOURS = ("green", "blue", "red")
-FLAG_S = 5.0  # interval between flag changes
+FLAG_CHANGE_INTERVAL_S = 5.0  # interval between flag changes
 FAIL_AFTER_S = 4.0
 TIMEOUT_S = 30.0
-ROW = "{:>4}  {:<8}  {:<7}  {:<6}  {:>10}  {:>9}  {:>9}"
+ROW_FORMAT = "{:>4}  {:<8}  {:<7}  {:<6}  {:>10}  {:>9}  {:>9}"
 
 
 class Instance:
@@ -72,12 +72,12 @@ class Instance:
 def run(url: PostgresqlUrl, seconds: float | None, rate: float, *, kills_chief: bool) -> None:
     """Run the demo for `seconds` or until interrupted. Raises `TenureError` on failure."""
     url = dataclasses.replace(url, name=f"demo_{secrets.token_hex(4)}", read_mostly=())
-    terms = terms_of(url)
+    terms = checked_options(url)
     with contextlib.ExitStack() as stack:
         store = PostgresStore(terms, TIMEOUT_S)
         stack.callback(store.close)
         store.set("flags/colour", COLOURS[0].encode(), timeout=5)
-        stack.callback(lambda: background().run(lambda: drop(terms.address)))
+        stack.callback(lambda: background().run(lambda: drop_store(terms.address)))
         stack.callback(store.close)
         click.echo(f"Three instances use {terms.address}.")
         click.echo(
@@ -104,15 +104,15 @@ def show(store: PostgresStore, instances: list[Instance], seconds: float | None,
     for instance in instances:
         instance.ask("report")
     began, changes = time.monotonic(), 0
-    click.echo(ROW.format("s", "instance", "role", "flag", "its read", "a write", "counted"))
+    click.echo(ROW_FORMAT.format("s", "instance", "role", "flag", "its read", "a write", "counted"))
     while seconds is None or time.monotonic() < began + seconds:
         time.sleep(1)
         for instance in instances:
             instance.ask("report")
             role = "chief" if instance.report["is_chief"] else "standby"
-            read, write = (duration(instance.report[name]) for name in ("read_s", "write_s"))
+            read, write = (format_duration(instance.report[name]) for name in ("read_s", "write_s"))
             click.echo(
-                ROW.format(
+                ROW_FORMAT.format(
                     round(time.monotonic() - began),
                     instance.number,
                     role,
@@ -128,7 +128,7 @@ def show(store: PostgresStore, instances: list[Instance], seconds: float | None,
             instances.remove(chiefs[0])
             chiefs[0].kill()
             click.echo(f"Instance {chiefs[0].number} was killed. Another will take over when the role's TTL expires.")
-        if time.monotonic() > began + (changes + 1) * FLAG_S - 2:
+        if time.monotonic() > began + (changes + 1) * FLAG_CHANGE_INTERVAL_S - 2:
             changes += 1
             change_flag(store, instances, COLOURS[changes % len(COLOURS)])
 
@@ -136,7 +136,7 @@ def show(store: PostgresStore, instances: list[Instance], seconds: float | None,
 def change_flag(store: PostgresStore, instances: list[Instance], colour: str) -> None:
     began = time.monotonic()
     store["flags/colour"] = colour.encode()
-    took = duration(time.monotonic() - began)
+    took = format_duration(time.monotonic() - began)
     for instance in instances:
         instance.ask("report")
         if instance.report["flag"] != colour:
@@ -144,7 +144,7 @@ def change_flag(store: PostgresStore, instances: list[Instance], colour: str) ->
     click.echo(f"Setting the flag to {colour} took {took}. No instance read the old value afterwards.")
 
 
-def duration(seconds: float | None) -> str:
+def format_duration(seconds: float | None) -> str:
     if seconds is None:
         return "-"
     return (
@@ -156,7 +156,7 @@ def duration(seconds: float | None) -> str:
     )
 
 
-async def drop(address: Address) -> None:
+async def drop_store(address: Address) -> None:
     tables = Tables(address)
     try:
         await tables.session.connect()

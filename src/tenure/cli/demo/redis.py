@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 __all__ = ["RedisClients", "RedisConnection", "RedisError"]
 
-ANSWER_S = 0.5
-AVOID_S = 0.5
+REPLY_TIMEOUT_S = 0.5
+BACKOFF_S = 0.5
 KEY = b"demo:redis"
-GETS_TO_A_WRITE = 4
+GETS_PER_WRITE = 4
 
 
 class RedisError(Exception):
@@ -35,7 +35,7 @@ class RedisError(Exception):
 class RedisConnection:
     """A minimal blocking Redis client."""
 
-    def __init__(self, address: str, answer_s: float = ANSWER_S) -> None:
+    def __init__(self, address: str, answer_s: float = REPLY_TIMEOUT_S) -> None:
         self._socket = socket.create_connection(split_address(address), answer_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._replies = self._socket.makefile("rb")
@@ -90,7 +90,7 @@ class RedisClients:
         self._connections: dict[str, RedisConnection] = {}
         self._avoid_until = dict.fromkeys(self._addresses, 0.0)
         self._latencies = Latencies("redis_get", "redis_incr")
-        self._seen = 0
+        self._highest_seen = 0
         self.counts = {"gets": 0, "incrs": 0, "errors": 0, "unanswered": 0, "stale": 0}
         self.last_error = ""
         self._stop = threading.Event()
@@ -104,7 +104,7 @@ class RedisClients:
     def close(self) -> None:
         """Stop the load and close the connections."""
         self._stop.set()
-        self._thread.join(4 * ANSWER_S)
+        self._thread.join(4 * REPLY_TIMEOUT_S)
 
     def _run(self) -> None:
         turn = 0
@@ -112,9 +112,9 @@ class RedisClients:
             turn += 1
             address = self._addresses[turn % len(self._addresses)]
             if time.monotonic() >= self._avoid_until[address]:
-                self._ask(address, write=turn % (GETS_TO_A_WRITE + 1) == 0)
+                self._ask(address, write=turn % (GETS_PER_WRITE + 1) == 0)
         for address in list(self._connections):
-            self._hang_up(address)
+            self._disconnect(address)
 
     def _ask(self, address: str, *, write: bool) -> None:
         try:
@@ -131,20 +131,20 @@ class RedisClients:
             return
         except OSError:
             self.counts["unanswered"] += 1
-            self._hang_up(address)
+            self._disconnect(address)
             self._avoid(address)
             return
         self._latencies["redis_incr" if write else "redis_get"].record(duration_ns)
         self.counts["incrs" if write else "gets"] += 1
         value = int(answer or 0)
-        if value < self._seen or (write and value == self._seen):
+        if value < self._highest_seen or (write and value == self._highest_seen):
             self.counts["stale"] += 1
-        self._seen = max(self._seen, value)
+        self._highest_seen = max(self._highest_seen, value)
 
     def _avoid(self, address: str) -> None:
-        self._avoid_until[address] = time.monotonic() + AVOID_S
+        self._avoid_until[address] = time.monotonic() + BACKOFF_S
 
-    def _hang_up(self, address: str) -> None:
+    def _disconnect(self, address: str) -> None:
         connection = self._connections.pop(address, None)
         if connection is not None:
             with contextlib.suppress(OSError):

@@ -16,7 +16,7 @@ from rich.table import Table
 from rich.text import Text
 
 from tenure._core.clock import now_ns
-from tenure.cli.status import STYLES, short_duration
+from tenure.cli.status import STYLES, format_short_duration
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,10 +25,20 @@ if TYPE_CHECKING:
 
     from tenure.cli.demo.cluster import Member
 
-__all__ = ["Failover", "Scene", "Totals", "lease_bar", "legend", "plain_line", "read_table", "render", "totals"]
+__all__ = [
+    "Failover",
+    "Scene",
+    "Totals",
+    "lease_bar",
+    "legend",
+    "plain_line",
+    "read_comparison_lines",
+    "render",
+    "totals",
+]
 
-MS = 1_000_000
-WIDE = 100  # minimum terminal width for showing explanations
+NS_PER_MS = 1_000_000
+WIDE_COLUMNS = 100  # minimum terminal width for showing explanations
 # The maximum heights, in lines, of the main view and the failover panel, including their borders.
 FRAMED_LINES, FAILOVER_LINES = 27, 14
 CALLS = {
@@ -52,7 +62,7 @@ LEGEND = (
     ("latency", "Half of the calls are faster than the median (p50), and 99 in 100 are faster than p99."),
 )
 GAP = Text()
-DECADES = (1e1, 1e8)  # bounds of the latency scale, in nanoseconds
+SCALE_BOUNDS_NS = (1e1, 1e8)  # bounds of the latency scale, in nanoseconds
 
 
 @dataclass
@@ -79,7 +89,7 @@ class Failover:
         return self.stopped_ns + self.lease_left_ns
 
     @property
-    def lease_end_at_most_ns(self) -> int:
+    def latest_lease_end_ns(self) -> int:
         """The latest time at which the old lease can expire, assuming a renewal just before the leader was stopped."""
         return self.stopped_ns + self.lease_duration_ns
 
@@ -91,16 +101,16 @@ class Failover:
     @property
     def safe(self) -> bool:
         """Whether the old lease had ended before the successor was elected."""
-        return self.elected_ns > self.lease_end_at_most_ns
+        return self.elected_ns > self.latest_lease_end_ns
 
-    def story(self) -> list[tuple[int, str, str]]:
+    def list_events(self) -> list[tuple[int, str, str]]:
         """Return the events so far as (nanoseconds since the leader was stopped, colour, description)."""
         action = "stopped (SIGSTOP)" if self.how == "pause" else "killed (SIGKILL)"
         events = [(0, "red", f"member {self.old}, leader of term {self.old_term}, is {action}")]
         if now_ns() >= self.lease_end_ns:
             events.append((self.lease_left_ns, "yellow", f"the lease of member {self.old} has run out"))
         if self.elected_ns:
-            gap = (self.elected_ns - self.lease_end_ns) / MS
+            gap = (self.elected_ns - self.lease_end_ns) / NS_PER_MS
             events.append(
                 (
                     self.elected_ns - self.stopped_ns,
@@ -177,22 +187,26 @@ def totals(reports: Sequence[dict[str, Any]]) -> Totals:
 # ------------------------------------------------------------------------------------------------------ for a terminal
 
 
-def render(scene: Scene, width: int = WIDE, height: int = 100) -> RenderableType:
+def render(scene: Scene, width: int = WIDE_COLUMNS, height: int = 100) -> RenderableType:
     """Render the view for a terminal of `width` by `height` cells, which must be at least 80 by 24.
 
     A view that is taller than the terminal cannot be redrawn. If there are too few rows, the borders are dropped and
     the failover panel replaces the latencies.
     """
-    members, latency, connect = members_panel(scene), latency_panel(scene, wide=width >= WIDE), scene.connect
+    members, latency, connect = members_panel(scene), latency_panel(scene, wide=width >= WIDE_COLUMNS), scene.connect
     failover = [] if scene.failover is None else [failover_panel(scene.failover)]
     if height > FRAMED_LINES + FAILOVER_LINES * len(failover):
         return Group(header(scene), members, latency, *failover, connect_panel(connect))
     if failover:
-        return Group(header(scene), unframed(members), unframed(failover[0]), connect_panel(connect[:1]).renderable)
-    return Group(header(scene), unframed(members), unframed(latency), unframed(connect_panel(connect[:4])))
+        return Group(
+            header(scene), frameless_panel(members), frameless_panel(failover[0]), connect_panel(connect[:1]).renderable
+        )
+    return Group(
+        header(scene), frameless_panel(members), frameless_panel(latency), frameless_panel(connect_panel(connect[:4]))
+    )
 
 
-def unframed(panel: Panel) -> Group:
+def frameless_panel(panel: Panel) -> Group:
     """Render a panel with a title line instead of a frame."""
     parts = panel.renderable.renderables if isinstance(panel.renderable, Group) else [panel.renderable]
     below = [Text(str(panel.subtitle), style="dim", no_wrap=True)] if panel.subtitle else []
@@ -234,14 +248,14 @@ def members_panel(scene: Scene) -> Panel:
         table.add_row(
             Text(f"● {member.id}", style=ROLE_STYLES.get(state, "dim")),
             Text(state, style=ROLE_STYLES.get(state, "dim")),
-            number(report.get("term"), known),
-            number(report.get("commit_index"), known),
-            number(report.get("applied_index"), known),
-            number(report.get("keys"), known),
+            number_cell(report.get("term"), known),
+            number_cell(report.get("commit_index"), known),
+            number_cell(report.get("applied_index"), known),
+            number_cell(report.get("keys"), known),
             lease_cell(member),
         )
     return Panel(
-        Group(table, GAP, sums(scene.totals)),
+        Group(table, GAP, totals_table(scene.totals)),
         title="cluster: a member reads from memory while its lease or grant lasts",
         title_align="left",
         box=box.ROUNDED,
@@ -249,12 +263,14 @@ def members_panel(scene: Scene) -> Panel:
     )
 
 
-def sums(total: Totals) -> Table:
+def totals_table(total: Totals) -> Table:
     """Render the lease counters, summed across all members."""
     reads = Text.assemble(
         (f"{total.hits:,}", "bold green"), " from memory   ", (f"{total.misses:,}", "bold yellow"), " asked a quorum"
     )
-    lapses = ", ".join(f"{count} {LAPSES.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count)
+    lapses = ", ".join(
+        f"{count} {LAPSE_LABELS.get(cause, cause)}" for cause, count in sorted(total.lapses.items()) if count
+    )
     stale = Text(str(total.stale), style="bold red" if total.stale else "bold green")
     table = Table(box=None, show_header=False, pad_edge=False)
     table.add_column(style="dim", no_wrap=True, min_width=len("Redis clients"))
@@ -274,11 +290,11 @@ def sums(total: Totals) -> Table:
     return table
 
 
-LAPSES = {"deadline": "not renewed in time", "withdrawn": "ended with the leadership"}
+LAPSE_LABELS = {"deadline": "not renewed in time", "withdrawn": "ended with the leadership"}
 ROLE_STYLES = STYLES | {"stopped": "bold red", "down": "bold red", "silent": "yellow"}
 
 
-def number(value: int | None, known: bool) -> Text:
+def number_cell(value: int | None, known: bool) -> Text:
     """Format a number, dimmed if it is out of date."""
     return Text("-" if value is None else f"{value:,}", style="" if known else "dim")
 
@@ -302,7 +318,7 @@ def lease_bar(left_ns: int, duration_ns: int, style: str, width: int = 16) -> Te
     bar = "█" * (eighths // 8) + ("", "▏", "▎", "▍", "▌", "▋", "▊", "▉")[eighths % 8]
     text = Text(bar, style=style)
     text.append("·" * (width - len(bar)), style="dim")
-    return text.append(f"  {left_ns / MS:.0f} ms", style=style)
+    return text.append(f"  {left_ns / NS_PER_MS:.0f} ms", style=style)
 
 
 def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
@@ -318,8 +334,8 @@ def latency_panel(scene: Scene, *, wide: bool = True) -> Panel:
         label = Text(name, style=f"bold {style}").append(f"  {meaning}" if wide else "", style="dim not bold")
         table.add_row(
             label,
-            short_duration(summary.get("p50_ns")),
-            short_duration(summary.get("p99_ns")),
+            format_short_duration(summary.get("p50_ns")),
+            format_short_duration(summary.get("p99_ns")),
             f"{summary.get('count', 0):,}",
             span_bar(summary, style),
         )
@@ -345,7 +361,7 @@ def column_of(duration_ns: float) -> int:
     """Return the column for a duration on the logarithmic scale."""
     from math import log10
 
-    low, high = (log10(end) for end in DECADES)
+    low, high = (log10(end) for end in SCALE_BOUNDS_NS)
     share = (log10(max(duration_ns, 1.0)) - low) / (high - low)
     return min(SCALE_WIDTH - 1, max(0, round(share * (SCALE_WIDTH - 1))))
 
@@ -373,10 +389,10 @@ def failover_panel(failover: Failover) -> Panel:
     story = Table(box=None, show_header=False, pad_edge=False)
     story.add_column(justify="right", no_wrap=True)
     story.add_column()
-    for since_ns, style, sentence in failover.story():
-        story.add_row(Text(f"+{since_ns / MS:,.0f} ms", style="bold"), Text(sentence, style=style))
+    for since_ns, style, sentence in failover.list_events():
+        story.add_row(Text(f"+{since_ns / NS_PER_MS:,.0f} ms", style="bold"), Text(sentence, style=style))
     return Panel(
-        Group(ruler(failover), GAP, story),
+        Group(lease_timeline(failover), GAP, story),
         title="fail-over: the old lease ends before the new one begins",
         title_align="left",
         box=box.ROUNDED,
@@ -384,9 +400,9 @@ def failover_panel(failover: Failover) -> Panel:
     )
 
 
-def ruler(failover: Failover, width: int = 60) -> Text:
+def lease_timeline(failover: Failover, width: int = 60) -> Text:
     """Draw the old and the new leader's leases on a timeline. The two bars never overlap."""
-    end_ns = max(3_000 * MS, (failover.first_lease_read_ns or now_ns()) - failover.stopped_ns + 500 * MS)
+    end_ns = max(3_000 * NS_PER_MS, (failover.first_lease_read_ns or now_ns()) - failover.stopped_ns + 500 * NS_PER_MS)
     shown_ns = min(end_ns, now_ns() - failover.stopped_ns)
 
     def cell(at_ns: int) -> int:
@@ -403,7 +419,7 @@ def ruler(failover: Failover, width: int = 60) -> Text:
         text.append("█" * (cell(shown_ns) - reads), style="green")
     else:
         text.append("·" * cell(shown_ns), style="dim")
-    step_ns = 500 * MS
+    step_ns = 500 * NS_PER_MS
     marks = [" "] * (width + 12)
     for at_ns in range(0, end_ns, step_ns):
         for i, letter in enumerate(f"│{at_ns / 1e9:.1f} s"):
@@ -439,7 +455,7 @@ def plain_line(scene: Scene) -> str:
         f"commit={report.get('commit_index', '-')}",
         "applied=" + "/".join(str(member.report.get("applied_index", "-")) for member in scene.members),
         "roles=" + "/".join(member.state for member in scene.members),
-        f"lease_ms={leader.lease_left_ns / MS:.0f}" if leader else "lease_ms=-",
+        f"lease_ms={leader.lease_left_ns / NS_PER_MS:.0f}" if leader else "lease_ms=-",
         f"grants={sum(member.grant_left_ns > 0 for member in scene.members)}",
         f"hits={total.hits}",
         f"misses={total.misses}",
@@ -455,7 +471,7 @@ def plain_line(scene: Scene) -> str:
     return " ".join(facts)
 
 
-def read_table(latencies: dict[str, dict[str, int]]) -> list[str]:
+def read_comparison_lines(latencies: dict[str, dict[str, int]]) -> list[str]:
     """Format a table comparing lease reads with ReadIndex reads. Returns no lines unless both were measured."""
     lease, quorum = (latencies.get(kind, {}) for kind in ("lease_read", "linearizable_read"))
     if not (lease.get("p50_ns") and quorum.get("p50_ns")):
@@ -464,6 +480,11 @@ def read_table(latencies: dict[str, dict[str, int]]) -> list[str]:
     lines = [row("read on the leader", "median", "p99", "calls")]
     for name, summary in (("lease read (from memory)", lease), ("ReadIndex (asks a majority)", quorum)):
         lines.append(
-            row(name, short_duration(summary["p50_ns"]), short_duration(summary["p99_ns"]), f"{summary['count']:,}")
+            row(
+                name,
+                format_short_duration(summary["p50_ns"]),
+                format_short_duration(summary["p99_ns"]),
+                f"{summary['count']:,}",
+            )
         )
     return [*lines, f"At the median, ReadIndex takes {quorum['p50_ns'] / lease['p50_ns']:,.0f} times as long."]

@@ -17,9 +17,9 @@ from tenure.errors import StorageError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["ClosingSnapshot", "listed", "write"]
+__all__ = ["ClosingSnapshot", "list_snapshots", "write"]
 
-NAME = re.compile(r"closed-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})")
+FILE_NAME_PATTERN = re.compile(r"closed-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})")
 MAX_FILES = 4
 
 
@@ -48,9 +48,9 @@ class ClosingSnapshot(NamedTuple):
             self.path.unlink()
 
 
-def listed(directory: str | Path) -> list[ClosingSnapshot]:
+def list_snapshots(directory: str | Path) -> list[ClosingSnapshot]:
     """Return the directory's closing snapshots, newest first."""
-    matches = [(NAME.fullmatch(path.name), path) for path in Path(directory).glob("closed-*")]
+    matches = [(FILE_NAME_PATTERN.fullmatch(path.name), path) for path in Path(directory).glob("closed-*")]
     return sorted(
         (ClosingSnapshot(int(name[1], 16), int(name[2], 16), int(name[3], 16), path) for name, path in matches if name),
         reverse=True,
@@ -79,7 +79,7 @@ def write(
     path = Path(directory) / f"closed-{index:016x}-{term:016x}-{fingerprint:016x}"
     pieces_file.write(path, pieces, sync=sync, check_time=check_time)
     kept: list[int] = []
-    for snapshot in listed(directory):
+    for snapshot in list_snapshots(directory):
         if snapshot.last_index == loaded_index or (snapshot.fingerprint not in kept and len(kept) < MAX_FILES):
             kept.append(snapshot.fingerprint)
         else:

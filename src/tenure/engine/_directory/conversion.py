@@ -16,7 +16,7 @@ __all__ = ["convert_former", "is_fresh"]
 
 logger = get_logger("tenure.engine")
 
-BUILT = "upgraded"
+STAGING_FOLDER = "upgraded"
 
 
 def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_id: int) -> None:
@@ -25,7 +25,7 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
     Raises:
         StorageError: the directory cannot be converted. Nothing was changed.
     """
-    if not (Path(directory) / BUILT).exists() and not is_former(directory):
+    if not (Path(directory) / STAGING_FOLDER).exists() and not has_older_format(directory):
         return
     from tenure.engine._directory import first_store  # imported lazily because it is rarely needed
 
@@ -37,10 +37,10 @@ def convert_former(directory: str | os.PathLike[str], cluster_id: bytes, member_
 
 def is_fresh(directory: Path) -> bool:
     """Whether the directory contains no member data, not even from an unfinished conversion."""
-    return not any((directory / name / "identity").exists() for name in (".", BUILT))
+    return not any((directory / name / "identity").exists() for name in (".", STAGING_FOLDER))
 
 
-def is_former(directory: str | os.PathLike[str]) -> bool:
+def has_older_format(directory: str | os.PathLike[str]) -> bool:
     """Whether the directory has an older format. Damage and newer formats are reported elsewhere."""
     try:
         identity_of(directory)

@@ -23,12 +23,12 @@ __all__: list[str] = []
 logger = get_logger("tenure.engine")
 
 
-def is_literal(name: str) -> bool:
+def is_plain_path(name: str) -> bool:
     """Whether `name` is a plain path, without a leading `~` or a URL scheme."""
     return not name.startswith("~") and not SCHEME.match(name)
 
 
-def holds_member(directory: Path) -> bool:
+def has_member_files(directory: Path) -> bool:
     """Whether a member has data in `directory`."""
     try:
         return not is_fresh(directory)
@@ -36,8 +36,8 @@ def holds_member(directory: Path) -> bool:
         return False
 
 
-def directory_named(
-    given: str | os.PathLike[str], folder: Path = Path(), in_use: Callable[[Path], bool] = holds_member
+def resolve_directory(
+    given: str | os.PathLike[str], folder: Path = Path(), in_use: Callable[[Path], bool] = has_member_files
 ) -> str:
     """Resolve `given` to a directory path. A plain path is returned unchanged.
 
@@ -50,7 +50,7 @@ def directory_named(
         InvalidArgument: `given` is a URL, or starts with an unknown home directory.
     """
     name = os.fsdecode(given)
-    if is_literal(name):
+    if is_plain_path(name):
         return name
     scheme = SCHEME.match(name)
     first = scheme[0] if scheme else name.partition("/")[0]  # the rest of a URL may hold a password

@@ -19,7 +19,7 @@ __all__ = ["explain_foreign", "warn_if_alone"]
 
 logger = get_logger("tenure.engine")
 
-RESTORE = "`tenure restore --id ID --members ID,ID,...`"
+RESTORE_COMMAND = "`tenure restore --id ID --members ID,ID,...`"
 
 
 def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, member_id: int) -> ForeignCluster:
@@ -48,8 +48,8 @@ def explain_foreign(error: ForeignCluster, directory: str, cluster: uuid.UUID, m
         return error
     if is_other_member and owner == 1:
         remedy += (
-            f". If it comes from a backup, restore it again with {RESTORE}: without these options, a restore creates "
-            "member 1"
+            f". If it comes from a backup, restore it again with {RESTORE_COMMAND}: without these options, a "
+            "restore creates member 1"
         )
     return ForeignCluster(
         f"{directory} belongs to member {owner} of cluster {called(owner_cluster)}, not to member {member_id} of "
@@ -73,6 +73,6 @@ def warn_if_alone(roster: Roster, member_id: int, listed_voters: Sequence[int]) 
             "can instead restore the backup for every member with %s",
             member_id,
             len(listed_voters),
-            RESTORE,
+            RESTORE_COMMAND,
             extra={"event": "alone", "member": member_id},
         )

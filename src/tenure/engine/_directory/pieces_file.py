@@ -24,10 +24,10 @@ BLOCK_BYTES = 8 << 20
 
 def write(path: Path, pieces: list[bytes], *, sync: bool, check_time: Callable[[], None] = lambda: None) -> None:
     """Replace the file, calling `check_time` between blocks. Raises `StorageError` if writing or syncing fails."""
-    replace_file(path, blocks_of(pieces, check_time), sync=sync, mode=0o600)
+    replace_file(path, encode_blocks(pieces, check_time), sync=sync, mode=0o600)
 
 
-def blocks_of(pieces: list[bytes], check_time: Callable[[], None]) -> Iterator[bytes]:
+def encode_blocks(pieces: list[bytes], check_time: Callable[[], None]) -> Iterator[bytes]:
     digest, block = hashlib.sha256(), bytearray(MAGIC)
     for piece in pieces:
         block += len(piece).to_bytes(8, "little")

@@ -12,7 +12,7 @@ import json
 from typing import TYPE_CHECKING, TypeAlias
 
 from tenure._process.fork_gate import get_logger
-from tenure.engine._directory.members_file import replace_file, whole
+from tenure.engine._directory.members_file import checked_int, replace_file
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,7 +30,7 @@ def read(directory: Path) -> Replaced:
     """Return the replaced clusters. If the file is damaged, just log a warning, since other members have a copy."""
     path = directory / FILE_NAME
     try:
-        return frozenset((whole(group), int(identity, 16)) for group, identity in json.loads(path.read_bytes()))
+        return frozenset((checked_int(group), int(identity, 16)) for group, identity in json.loads(path.read_bytes()))
     except FileNotFoundError:
         pass
     except (OSError, ValueError, TypeError, RecursionError) as error:

@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 
     from tenure._storage.records import Record
 
-__all__ = ["Remains", "content_of", "is_damage", "owner_of_log", "read"]
+__all__ = ["Remains", "is_damage", "owner_of_log", "read", "read_zeroing_bad_blocks"]
 
-SNAPSHOT = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
+SNAPSHOT_NAME_PATTERN = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
 BLOCK_BYTES = 4096
 
 
@@ -59,7 +59,7 @@ def is_damage(error: StorageError) -> bool:
     return isinstance(error, CorruptLog) or (type(error) is StorageError and error.errno in (None, errno.EIO))
 
 
-def finding_of(error: StorageError) -> str:
+def describe_corruption(error: StorageError) -> str:
     return f"{str(error).removesuffix(f'. {REMEDIES}').removesuffix('; nothing was changed')}."
 
 
@@ -75,10 +75,12 @@ def read(folder: Path, cluster_id: uuid.UUID) -> Remains:
         with LogReader(folder, holds_lock=True) as reader:
             reached = reader.reached
             groups, _ = reader.recover()
-            short = list(short_segments(reader))
-        usable = {number: connecting(group, snapshots[number]) for number, group in groups.items()}
+            short = list(truncated_segments(reader))
+        usable = {number: snapshots_matching_log(group, snapshots[number]) for number, group in groups.items()}
         if all(usable[number] for number, group in groups.items() if group.snapshot is not None):
-            return Remains(groups, usable, (*short, *(f"{finding_of(fault)} It is skipped." for fault in errors)))
+            return Remains(
+                groups, usable, (*short, *(f"{describe_corruption(fault)} It is skipped." for fault in errors))
+            )
         errors = errors or [StorageError("the snapshot that the log starts from is missing", path=str(folder))]
     except StorageError as error:
         if not is_damage(error):
@@ -87,13 +89,16 @@ def read(folder: Path, cluster_id: uuid.UUID) -> Remains:
     remains = salvage(folder, cluster_id, snapshots, reached)
     if not remains.groups:
         errors[0].args = (
-            (f"{finding_of(errors[0])} No snapshot is intact, and neither is the start of the log: restore a backup"),
+            (
+                f"{describe_corruption(errors[0])} No snapshot is intact, and neither is the start of the log: "
+                "restore a backup"
+            ),
         )
         raise errors[0]
-    return remains._replace(damage=(*map(finding_of, errors), *remains.damage))
+    return remains._replace(damage=(*map(describe_corruption, errors), *remains.damage))
 
 
-def short_segments(reader: LogReader) -> Iterator[str]:
+def truncated_segments(reader: LogReader) -> Iterator[str]:
     for sequence in reader.segments:
         reader.open_segment(sequence)
         if reader.segment.size < reader.segment.capacity:
@@ -103,7 +108,7 @@ def short_segments(reader: LogReader) -> Iterator[str]:
 
 def listed_snapshots(folder: Path) -> Iterator[tuple[int, Snapshot]]:
     """Yield the group, index and term of each snapshot, as given by its file name."""
-    for name in filter(None, (SNAPSHOT.fullmatch(path.name) for path in sorted(folder.glob("snap-*")))):
+    for name in filter(None, (SNAPSHOT_NAME_PATTERN.fullmatch(path.name) for path in sorted(folder.glob("snap-*")))):
         yield int(name[1], 16), Snapshot(int(name[2], 16), int(name[3], 16))
 
 
@@ -125,7 +130,7 @@ def intact_snapshots(
     return intact, errors
 
 
-def connecting(group: RecoveredGroup, snapshots: list[Snapshot]) -> list[Snapshot]:
+def snapshots_matching_log(group: RecoveredGroup, snapshots: list[Snapshot]) -> list[Snapshot]:
     terms = {entry.index: entry.term for entry in group.entries}
     if group.snapshot is not None:
         terms[group.snapshot.index] = group.snapshot.term
@@ -135,7 +140,7 @@ def connecting(group: RecoveredGroup, snapshots: list[Snapshot]) -> list[Snapsho
 # -------------------------------------------------------------------------------------------------------- a damaged log
 
 
-def content_of(path: Path) -> bytes:
+def read_zeroing_bad_blocks(path: Path) -> bytes:
     """Read a file, substituting zeros for unreadable blocks."""
     with path.open("rb", buffering=0) as file:
         blocks = []
@@ -151,35 +156,35 @@ def content_of(path: Path) -> bytes:
 
 def owner_of_log(folder: Path) -> tuple[uuid.UUID, int] | None:
     """Return the cluster id and member id if the intact segment headers agree on them, otherwise None."""
-    owners = {intact_header(content_of(path)) for path in folder.glob("wal-*.log")}
+    owners = {intact_header(read_zeroing_bad_blocks(path)) for path in folder.glob("wal-*.log")}
     ids = [(uuid.UUID(bytes=owner[0]), owner[1]) for owner in owners if owner is not None]
     return ids[0] if len(ids) == 1 else None
 
 
-class GroupPieces:
+class LogFragments:
     """The records of one group, from a log in which batches are missing.
 
     Attributes:
         hard: the latest hard state.
         last_index: the most recently recorded index of the log's last entry.
-        may_go_on: whether later batches are missing, in which case the log may have been longer.
+        may_have_more_entries: whether later batches are missing, in which case the log may have been longer.
     """
 
     def __init__(self) -> None:
         self.hard = HardState()
         self.last_index = 0
-        self.may_go_on = False
+        self.may_have_more_entries = False
         self._entries: dict[int, Entry] = {}
-        self._top = 0
+        self._highest_index = 0
         self._follows_gap = False
         self._committed = 0  # the commit index when the current gap began
         self._breaks: set[int] = set()  # indexes of entries whose predecessor may have been overwritten
 
-    def note_gap(self) -> None:
+    def record_gap(self) -> None:
         """Record that batches are missing at this point."""
         if not self._follows_gap:
             self._committed = self.hard.commit
-        self.may_go_on = self._follows_gap = True
+        self.may_have_more_entries = self._follows_gap = True
 
     def add(self, record: Record) -> None:
         """Add the next record, in log order."""
@@ -192,10 +197,10 @@ class GroupPieces:
             if not record.repeated and value.index in self._entries and self._entries[value.index].term != value.term:
                 self._entries.clear()  # superseded by the leader's snapshot
         else:
-            self.last_index, self.may_go_on = value, False
+            self.last_index, self.may_have_more_entries = value, False
 
     def _append(self, entry: Entry) -> None:
-        for index in range(entry.index + 1, self._top + 1):
+        for index in range(entry.index + 1, self._highest_index + 1):
             self._entries.pop(index, None)
         self._breaks.discard(entry.index)
         before = self._entries.get(entry.index - 1)
@@ -203,8 +208,8 @@ class GroupPieces:
         if self._follows_gap and before is not None and before.term != entry.term and before.index > self._committed:
             self._breaks.add(entry.index)
         self._entries[entry.index] = entry
-        self._top = self.last_index = entry.index
-        self.may_go_on = self._follows_gap = False
+        self._highest_index = self.last_index = entry.index
+        self.may_have_more_entries = self._follows_gap = False
 
     def behind(self, snapshot: Snapshot) -> list[Entry]:
         """Return the entries that follow `snapshot` without a gap."""
@@ -219,16 +224,18 @@ class GroupPieces:
         return entries
 
 
-def read_pieces(folder: Path, cluster_id: uuid.UUID, numbers: Iterable[int], reached: int) -> dict[int, GroupPieces]:
-    groups = defaultdict(GroupPieces, {number: GroupPieces() for number in numbers})
+def read_fragments(
+    folder: Path, cluster_id: uuid.UUID, numbers: Iterable[int], reached: int
+) -> dict[int, LogFragments]:
+    groups = defaultdict(LogFragments, {number: LogFragments() for number in numbers})
     last = 0
 
     def note_gap() -> None:
         for group in groups.values():
-            group.note_gap()
+            group.record_gap()
 
     for path in sorted(folder.glob("wal-*.log")):
-        content = content_of(path)
+        content = read_zeroing_bad_blocks(path)
         if (owner := intact_header(content)) is not None and owner[0] != cluster_id.bytes:
             continue
         for batch in intact_batches(content):
@@ -243,9 +250,9 @@ def read_pieces(folder: Path, cluster_id: uuid.UUID, numbers: Iterable[int], rea
     return dict(groups)
 
 
-def closed_states(folder: Path) -> Iterator[tuple[Snapshot, list[bytes]]]:
+def intact_closing_snapshots(folder: Path) -> Iterator[tuple[Snapshot, list[bytes]]]:
     """Yield the intact closing snapshots of a replicated object, newest first."""
-    for snapshot in closing_snapshots.listed(folder):
+    for snapshot in closing_snapshots.list_snapshots(folder):
         try:
             yield Snapshot(snapshot.last_index, snapshot.term), snapshot.read()
         except StorageError as error:
@@ -253,7 +260,7 @@ def closed_states(folder: Path) -> Iterator[tuple[Snapshot, list[bytes]]]:
                 raise
 
 
-def end_of(start: Snapshot, entries: list[Entry]) -> tuple[int, int]:
+def last_term_and_index(start: Snapshot, entries: list[Entry]) -> tuple[int, int]:
     """Return a log's last term and index. As in an election, the log with the greater pair is more up to date."""
     last = entries[-1] if entries else start
     return last.term, last.index
@@ -261,16 +268,18 @@ def end_of(start: Snapshot, entries: list[Entry]) -> tuple[int, int]:
 
 def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snapshot]], reached: int) -> Remains:
     named = list(listed_snapshots(folder))
-    pieces = read_pieces(folder, cluster_id, {0, *(number for number, _ in named)}, reached)
+    pieces = read_fragments(folder, cluster_id, {0, *(number for number, _ in named)}, reached)
     groups, usable, losses, closed_state = {}, {}, [], None
     for number, log in sorted(pieces.items()):
         starts = [*reversed(snapshots.get(number, [])), Snapshot(0, 0)]
-        start, entries = max(((snapshot, log.behind(snapshot)) for snapshot in starts), key=lambda pair: end_of(*pair))
+        start, entries = max(
+            ((snapshot, log.behind(snapshot)) for snapshot in starts), key=lambda pair: last_term_and_index(*pair)
+        )
         usable[number] = [start] if start.index else []
-        for closed, state in closed_states(folder) if number == 0 else ():
-            if end_of(closed, log.behind(closed)) > end_of(start, entries):
+        for closed, state in intact_closing_snapshots(folder) if number == 0 else ():
+            if last_term_and_index(closed, log.behind(closed)) > last_term_and_index(start, entries):
                 start, entries, closed_state, usable[number] = closed, log.behind(closed), state, []
-        term, last = end_of(start, entries)
+        term, last = last_term_and_index(start, entries)
         if last:
             commit = min(max(log.hard.commit, start.index), last)
             hard = log.hard._replace(term=max(log.hard.term, term), commit=commit)
@@ -278,7 +287,7 @@ def salvage(folder: Path, cluster_id: uuid.UUID, snapshots: dict[int, list[Snaps
         known = max(
             log.last_index, log.hard.commit, *(snapshot.index for group, snapshot in named if group == number), 0
         )
-        loss = describe_loss(start.index, last, known, may_go_on=log.may_go_on)
+        loss = describe_loss(start.index, last, known, may_go_on=log.may_have_more_entries)
         losses.append(loss if len(pieces) == 1 else f"Group {number}: {loss}")
     return Remains(groups, usable, tuple(losses), is_salvaged=True, closed_state=closed_state)
 

@@ -2,10 +2,10 @@
 
 The new files are built in one subdirectory, and the old ones are kept in another. The stages are:
 
-    BUILT/ is being built      the old files are untouched; the next attempt starts over
-    BUILT/complete exists      the new files are durable; the old ones are moved out, starting with `identity`
-    BUILT/moved exists         no old file is left; the new ones are moved in, ending with `identity`
-    no BUILT/identity          done, except for the cleanup
+    STAGING_FOLDER/ is being built    the old files are untouched; the next attempt starts over
+    STAGING_FOLDER/complete exists    the new files are durable; the old ones are moved out, starting with `identity`
+    STAGING_FOLDER/moved exists       no old file is left; the new ones are moved in, ending with `identity`
+    no STAGING_FOLDER/identity        done, except for the cleanup
 
 A directory that has files but no `identity` file cannot be opened until the swap is complete.
 """
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 __all__ = ["complete", "exchange", "pending", "told"]
 
 COMPLETE, MOVED = "complete", "moved"
-IDENTITY = "identity"
-STAY = ("lock", COMPLETE, MOVED)
+IDENTITY_FILE = "identity"
+UNMOVED_FILES = ("lock", COMPLETE, MOVED)
 
 
 def pending(folder: Path, built: str) -> bool:
     """Whether an interrupted swap must be finished before the directory can be used."""
     new = folder / built
     if (new / MOVED).exists():
-        return (new / IDENTITY).exists()
-    return (new / COMPLETE).exists() and not (folder / IDENTITY).exists()
+        return (new / IDENTITY_FILE).exists()
+    return (new / COMPLETE).exists() and not (folder / IDENTITY_FILE).exists()
 
 
 def complete(folder: Path, built: str, kept: str, about: dict[str, Any]) -> None:
@@ -71,10 +71,10 @@ def exchange(folder: Path, built: str, goes: Callable[[str], bool] = lambda _: T
         kept = folder / metadata["kept"]
         kept.mkdir(0o775, exist_ok=True)
         keep_owner(kept)
-        move(folder, kept, goes, first=IDENTITY)
+        move(folder, kept, goes, first=IDENTITY_FILE)
         (new / COMPLETE).rename(new / MOVED)
         sync_directory(new)
-    move(new, folder, last=IDENTITY)
+    move(new, folder, last=IDENTITY_FILE)
     shutil.rmtree(new)
     sync_directory(folder)
     return metadata
@@ -89,7 +89,9 @@ def move(
     last: str | None = None,
 ) -> None:
     """Durably move the files from `source` to `target`, starting with `first` and ending with `last`."""
-    names = [file.name for file in source.iterdir() if file.is_file() and file.name not in STAY and goes(file.name)]
+    names = [
+        file.name for file in source.iterdir() if file.is_file() and file.name not in UNMOVED_FILES and goes(file.name)
+    ]
     for name in sorted(names, key=lambda file: (file != first, file == last, file)):
         if name == last:
             sync_directory(source)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["meet"]
 
 TIMEOUT_NS = 5_000_000_000  # long enough to detect that a host is unreachable
-TURNED_AWAY = "turned_away"  # the host rejected the handshake; keep polling to find out why
+HANDSHAKE_REJECTED = "turned_away"  # the host rejected the handshake; keep polling to find out why
 
 
 def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], deadline_ns: int) -> None:
@@ -69,6 +69,6 @@ def meet(core: HostCore, id: int, address: str, pause: Callable[[int], None], de
         if other is not None and (other.greeted or other.refused_there):
             return
         errors = {peer: error for peer, _, _, _, _, error, _ in core.peers(end_ns) or ()}
-        if errors.get(id) not in (None, TURNED_AWAY):
+        if errors.get(id) not in (None, HANDSHAKE_REJECTED):
             return
         pause(end_ns)

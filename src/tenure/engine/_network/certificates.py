@@ -17,22 +17,22 @@ if TYPE_CHECKING:
 __all__ = ["certificate_notices", "expiry_of"]
 
 DAY_S = 86_400
-WARNED_DAYS = 30
+EXPIRY_WARNING_DAYS = 30
 BEGIN, END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
 VERSION, UTC_TIME = 0xA0, 0x17
 
 
 def certificate_notices(member_id: int, expiries: Mapping[str, float]) -> tuple[Notice, ...]:
-    """Return a notice for each file whose certificate has expired or expires within WARNED_DAYS."""
+    """Return a notice for each file whose certificate has expired or expires within EXPIRY_WARNING_DAYS."""
     now = time.time()
     return tuple(
-        Notice("certificate", (member_id,), sentence(path, expiry, now))
+        Notice("certificate", (member_id,), expiry_warning(path, expiry, now))
         for path, expiry in expiries.items()
-        if expiry - now < WARNED_DAYS * DAY_S
+        if expiry - now < EXPIRY_WARNING_DAYS * DAY_S
     )
 
 
-def sentence(path: str, expiry: float, now: float) -> str:
+def expiry_warning(path: str, expiry: float, now: float) -> str:
     """Format the warning for an expired or expiring certificate."""
     date = datetime.fromtimestamp(expiry, UTC).date().isoformat()
     if expiry <= now:
@@ -69,22 +69,22 @@ def certificates(text: str) -> Iterator[str]:
 
 def not_after(der: bytes) -> float:
     """Return a certificate's expiry as Unix time (RFC 5280, 4.1)."""
-    _, certificate, _ = element(der, 0)
-    _, body, _ = element(certificate, 0)
+    _, certificate, _ = parse_der_element(der, 0)
+    _, body, _ = parse_der_element(certificate, 0)
     at = 0
     skipped = 4 if body[0] == VERSION else 3  # version (optional), serial number, algorithm, issuer
     for _ in range(skipped):
-        _, _, at = element(body, at)
-    _, validity, _ = element(body, at)
-    _, _, second = element(validity, 0)
-    kind, written, _ = element(validity, second)
+        _, _, at = parse_der_element(body, at)
+    _, validity, _ = parse_der_element(body, at)
+    _, _, second = parse_der_element(validity, 0)
+    kind, written, _ = parse_der_element(validity, second)
     text = written.decode("ascii")
     if kind == UTC_TIME:  # UTCTime has a two-digit year, which covers 1950 to 2049
         text = ("20" if text[:2] < "50" else "19") + text
     return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC).timestamp()
 
 
-def element(der: bytes, at: int) -> tuple[int, bytes, int]:
+def parse_der_element(der: bytes, at: int) -> tuple[int, bytes, int]:
     """Parse the DER element at offset `at`. Returns its tag, its content and the next offset."""
     tag, length = der[at], der[at + 1]
     at += 2

@@ -18,8 +18,8 @@ from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.events import slice_end_ns
 from tenure.engine._runtime.object_machine import ObjectMachine
 from tenure.engine._runtime.outcome import Code
-from tenure.engine._runtime.rollbacks import is_from_environment, summary_of
-from tenure.engine._runtime.starting_state import restore_unless_reached
+from tenure.engine._runtime.rollbacks import is_from_environment, summarize_error
+from tenure.engine._runtime.starting_state import restore_tolerating_same_state
 from tenure.errors import Refused
 from tenure.machine import Command, WrongAnswer, refusal_to_bytes
 
@@ -43,11 +43,12 @@ __all__ = ["ApplyPump"]
 logger = get_logger("tenure.engine")
 
 ENTRY_NORMAL, ENTRY_HOST = 0, 4  # see `_raft/types.pxd`
-HASH_EVERY = 4096  # entries between state hashes; all members must agree, so that they hash at the same indexes
+# Entries between state hashes; all members must agree, so that they hash at the same indexes.
+HASH_INTERVAL_ENTRIES = 4096
 # How long to wait between stopping reads and rolling back, so that readers that bypass the lock can finish. Only a
 # custom `StateMachine` has such readers.
-GRACE_S = 0.1
-MARK_EVERY_S = 0.4  # throttles `store_passed`, since a wait for work can return early under load
+READER_GRACE_S = 0.1
+SAVE_APPLIED_INTERVAL_S = 0.4  # throttles `save_applied_index`, since a wait for work can return early under load
 
 
 class ApplyPump:
@@ -74,7 +75,7 @@ class ApplyPump:
         self._edge = edge
         self._lifecycle = lifecycle
         self._machine = machine
-        self._object = machine.machine if isinstance(machine.machine, ObjectMachine) else None
+        self._object_machine = machine.machine if isinstance(machine.machine, ObjectMachine) else None
         self._guard = guard
         self._start = start
         self._history = history
@@ -83,11 +84,11 @@ class ApplyPump:
         self._member = member
         self._applied, self._term = start.snapshot_index, 0
         self.closed_index = start.closed_index
-        self._hashed = max(self._applied, self.closed_index)
-        self._next_mark_s = 0.0
+        self._hashed_index = max(self._applied, self.closed_index)
+        self._next_save_s = 0.0
         self._limit_ns = round(config.apply_limit_s * 1e9)
         # Commands up to this index are applied one at a time, to find the one that raises.
-        self._singly_to = config.skip_failing_up_to
+        self._apply_singly_up_to = config.skip_failing_up_to
 
     @property
     def position(self) -> tuple[int, int]:
@@ -101,8 +102,8 @@ class ApplyPump:
             try:
                 work = self._edge.next_work(slice_end_ns(self._lifecycle), min(self._machine.max_batch, sys.maxsize))
                 if work is None:
-                    self._rest()
-                elif not self._do(*work):
+                    self._on_idle()
+                elif not self._dispatch(*work):
                     break
             except Exception:  # out of memory; the host will not resend the batch, so the member must stop
                 logger.exception("failed to deliver committed commands or their results")
@@ -110,20 +111,20 @@ class ApplyPump:
                 break
         self._guard.end_applying()
 
-    def _rest(self) -> None:
+    def _on_idle(self) -> None:
         """Do the housekeeping when there is nothing to apply."""
-        self._hash(self._applied)
+        self._report_state_hash(self._applied)
         self._guard.rest()
-        if monotonic_s() >= self._next_mark_s and not self._lifecycle.closing.is_set():
-            self._next_mark_s = monotonic_s() + MARK_EVERY_S
-            self._history.store_passed(self._applied)
+        if monotonic_s() >= self._next_save_s and not self._lifecycle.closing.is_set():
+            self._next_save_s = monotonic_s() + SAVE_APPLIED_INTERVAL_S
+            self._history.save_applied_index(self._applied)
 
-    def _do(self, kind: int, what: object) -> bool:
+    def _dispatch(self, kind: int, what: object) -> bool:
         if kind == ENTRIES:
             return self._apply(what)  # type: ignore[arg-type]
         if kind == DUMP:
             self._history.store_note()
-            self._rollbacks.snapshot_begins()
+            self._rollbacks.on_snapshot_start()
             self._snapshots.take(self._applied)
         elif kind == RESTORE:
             return self._restore(*what)  # type: ignore[misc]
@@ -137,10 +138,13 @@ class ApplyPump:
         for index, term, kind, data in entries:
             if kind != ENTRY_NORMAL or data is None or index <= self.closed_index:
                 if kind == ENTRY_HOST and data is not None:
-                    self._history.see_host_entry(term, data)
+                    self._history.on_host_entry(term, data)
                 continue
-            max_batch = 1 if index <= self._singly_to else self._machine.max_batch
-            if group and (len(group) >= max_batch or (index - 1) // HASH_EVERY != (group[-1].index - 1) // HASH_EVERY):
+            max_batch = 1 if index <= self._apply_singly_up_to else self._machine.max_batch
+            if group and (
+                len(group) >= max_batch
+                or (index - 1) // HASH_INTERVAL_ENTRIES != (group[-1].index - 1) // HASH_INTERVAL_ENTRIES
+            ):
                 yield group
                 group = []
             group.append(Command(index, term, data))
@@ -153,11 +157,11 @@ class ApplyPump:
         results: list[object] = [None] * len(entries)
         if first <= (failed := self._rollbacks.undecided_index) <= last and entries[failed - first][3] is None:
             results[failed - first] = self._rollbacks.skipped()
-        if self._object is not None:
-            return self._apply_calls(self._object, entries, results)
+        if self._object_machine is not None:
+            return self._apply_calls(self._object_machine, entries, results)
         for group in self._groups(entries):
             begin = group[0].index
-            self._hash((begin - 1) // HASH_EVERY * HASH_EVERY)
+            self._report_state_hash((begin - 1) // HASH_INTERVAL_ENTRIES * HASH_INTERVAL_ENTRIES)
             if not self._guard.lock_for_commands(begin - 1):
                 return False
             try:
@@ -165,7 +169,7 @@ class ApplyPump:
             except BaseException as error:  # noqa: BLE001 - a command that calls exit() would stop every member
                 if begin > first:
                     self._edge.applied(begin - 1, results[: begin - first])
-                self._raised(group, error)
+                self._on_apply_error(group, error)
                 return True
             for command, answer in zip(group, answers, strict=True):
                 results[command.index - first] = answer_for_host(answer)
@@ -185,14 +189,14 @@ class ApplyPump:
         for index, term, kind, data in entries:
             if kind != ENTRY_NORMAL or data is None or index <= self.closed_index:
                 if kind == ENTRY_HOST and data is not None:
-                    history.see_host_entry(term, data)
+                    history.on_host_entry(term, data)
                 continue
             if term == history.other_code_term:
                 history.check_replay(Command(index, term, data), machine)
             if index > next_hash_index or readers:
                 edge.end_call()
-                self._hash(hash_index := (index - 1) // HASH_EVERY * HASH_EVERY)
-                next_hash_index = hash_index + HASH_EVERY
+                self._report_state_hash(hash_index := (index - 1) // HASH_INTERVAL_ENTRIES * HASH_INTERVAL_ENTRIES)
+                next_hash_index = hash_index + HASH_INTERVAL_ENTRIES
                 if not guard.lock_for_commands(index - 1):
                     return False
             begin_call(index, limit_ns)
@@ -202,10 +206,10 @@ class ApplyPump:
                 results[index - first] = answer_for_host(refusal)
             except BaseException as error:  # noqa: BLE001 - as in `_apply`
                 edge.end_call()
-                guard.was_whole_at(index - 1)
+                guard.record_failure_after(index - 1)
                 if index > first:
                     edge.applied(index - 1, results[: index - first])
-                self._raised([Command(index, term, data)], error)
+                self._on_apply_error([Command(index, term, data)], error)
                 return True
         edge.end_call()
         self._finish(entries, results)
@@ -223,13 +227,13 @@ class ApplyPump:
                 "member %d is falling back to %s, since replaying the calls did not reproduce their results (%s)",
                 self._member,
                 fallback.closed.path,
-                summary_of(error),
+                summarize_error(error),
                 extra={"event": "closing_snapshot_incomplete", "member": self._member, "index": index},
             )
         self._edge.end_call()  # loading a large state may exceed the time limit for a command
         self._machine.restore(fallback.closed.read())
         self._start = self._start._replace(closed=fallback.closed, fallback=None)
-        self._hashed = self.closed_index = fallback.closed.last_index
+        self._hashed_index = self.closed_index = fallback.closed.last_index
         return None
 
     def _finish(self, entries: Sequence[Entry], results: list[object]) -> None:
@@ -250,7 +254,7 @@ class ApplyPump:
         finally:
             self._edge.end_call()
 
-    def _raised(self, group: list[Command], error: BaseException) -> None:
+    def _on_apply_error(self, group: list[Command], error: BaseException) -> None:
         index = group[0].index
         if len(group) > 1 and not self._machine.dumps:
             logger.error(
@@ -264,29 +268,29 @@ class ApplyPump:
             self._fail(Code.STATE_MACHINE_BATCH)
             return
         if len(group) > 1:
-            self._singly_to = group[-1].index
+            self._apply_singly_up_to = group[-1].index
             logger.warning(
                 "member %d: %s raised an exception for one of the commands at index %d to %d, which are now applied "
                 "one by one (returning a Refused is cheaper than raising it)",
                 self._member,
                 self._machine.name,
                 index,
-                self._singly_to,
+                self._apply_singly_up_to,
                 exc_info=error,
             )
             self._edge.went_wrong(0, False, False)
             return
         self._rollbacks.raised(group[0], error)
-        wants_snapshot = self._object is not None and self._rollbacks.wants_snapshot(self._snapshots.cost_s)
+        wants_snapshot = self._object_machine is not None and self._rollbacks.wants_snapshot(self._snapshots.cost_s)
         self._edge.went_wrong(index, is_from_environment(error), wants_snapshot)
 
     # -------------------------------------------------------------------------------------------- hashing and restoring
 
-    def _hash(self, index: int) -> None:
+    def _report_state_hash(self, index: int) -> None:
         """Report the state hash for `index`, at most once per index."""
-        if not self._machine.hashes or index <= self._hashed:
+        if not self._machine.hashes or index <= self._hashed_index:
             return
-        self._hashed = index
+        self._hashed_index = index
         try:
             state_hash = self._machine.state_hash()
         except BaseException:
@@ -298,27 +302,27 @@ class ApplyPump:
         self._edge.hashed(index, int.from_bytes(state_hash[:8], "little"))
 
     def _restore(self, index: int, term: int, back: bool) -> bool:
-        if back and self._object is None:
-            time.sleep(GRACE_S)
+        if back and self._object_machine is None:
+            time.sleep(READER_GRACE_S)
         if not self._guard.lock_for_restore():
             return False
         try:
             if back:
-                self._machine.restore(self._pieces(index, term))
+                self._machine.restore(self._chunks_to_restore(index, term))
             else:
-                restore_unless_reached(self._machine, lambda: self._pieces(index, term))
+                restore_tolerating_same_state(self._machine, lambda: self._chunks_to_restore(index, term))
         except BaseException:
             logger.exception("member %d: %s could not be restored", self._member, self._machine.name)
             self._fail(Code.STATE_MACHINE_RESTORE)
             return False
         if back:
             self._rollbacks.restored()
-        self._applied, self._term, self._hashed = index, term, max(index, self.closed_index)
+        self._applied, self._term, self._hashed_index = index, term, max(index, self.closed_index)
         self._guard.unlock(index)
         self._edge.applied(index, [])
         return True
 
-    def _pieces(self, index: int, term: int) -> Iterable[bytes]:
+    def _chunks_to_restore(self, index: int, term: int) -> Iterable[bytes]:
         """Return the chunks to restore. To avoid replaying calls, use the closing snapshot if it is newer."""
         if self._start.closed is not None and index < self.closed_index:
             return self._start.closed.read()

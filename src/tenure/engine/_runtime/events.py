@@ -25,7 +25,7 @@ from tenure.engine._runtime.outcome import (
     directory_removed,
     failure_name,
     leader_lacks_writes,
-    log_is_newer,
+    log_too_new_error,
     state_diverged,
 )
 from tenure.engine.protocol import Notice, State
@@ -56,23 +56,23 @@ EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT
 EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER, EVENT_BACKLOG = 7, 8, 9, 10
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
-SLICE_NS = 500_000_000  # how often an idle thread checks whether to exit
-CLOSING_SLICE_NS = 10_000_000
+IDLE_POLL_NS = 500_000_000  # how often an idle thread checks whether to exit
+CLOSING_POLL_NS = 10_000_000
 
 
 # Failures whose log message needs details.
-EXPLAINED: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
+FAILURE_ERROR_BUILDERS: Mapping[int, Callable[[Mapping[str, int]], MemberFailed]] = {
     Code.LEADER_LACKS: leader_lacks_writes,
     Code.DIVERGED: state_diverged,
     Code.RAISED: command_raised,
-    Code.NEWER: log_is_newer,
+    Code.NEWER: log_too_new_error,
     Code.STORAGE_REMOVED: directory_removed,
 }
 
 
 def slice_end_ns(lifecycle: Lifecycle) -> int:
     """Return the deadline for a thread's next wait on the host."""
-    return monotonic_ns() + (CLOSING_SLICE_NS if lifecycle.closing.is_set() else SLICE_NS)
+    return monotonic_ns() + (CLOSING_POLL_NS if lifecycle.closing.is_set() else IDLE_POLL_NS)
 
 
 def hang_notices(member: int, index: int) -> tuple[Notice, ...]:
@@ -112,7 +112,7 @@ class Leadership:
         self._hung_index = 0
         self._seen = (State.FOLLOWER, 0, 0)
         self._group = group
-        self._of_group = f" of group {group}" if group else ""  # messages omit the group number for group 0
+        self._group_suffix = f" of group {group}" if group else ""  # messages omit the group number for group 0
 
     def register(self, fn: Callable[[], None]) -> Callable[[], None]:
         """Call `fn` after each loss of leadership. Returns an idempotent function that unregisters it."""
@@ -130,18 +130,18 @@ class Leadership:
         """Handle one event for this group."""
         member = self._core.member_id
         if kind == EVENT_ROLE:
-            self._role_changed(ROLES[role], term, leader)
+            self._on_role_changed(ROLES[role], term, leader)
         elif kind == EVENT_LEADER_LOST:
             self._led_term = self._led_term or term
             self.lose()
         elif kind == EVENT_FAILED:
-            self._failed(code)
+            self._on_failed(code)
             self.lose()
         elif kind == EVENT_STALLED:
             logger.error(
                 "member %d%s: %s%s",
                 member,
-                self._of_group,
+                self._group_suffix,
                 cause_of_stall(),
                 ", so this member stepped down as leader" if code else "",
                 extra={"event": "stalled", "member": member, "term": term, "group": self._group},
@@ -151,7 +151,7 @@ class Leadership:
                 "member %d%s: writes are being delayed by this member's disk, which is slower than the others': "
                 "leadership is being handed over",
                 member,
-                self._of_group,
+                self._group_suffix,
                 extra={"event": "slow_disk", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_BACKLOG:
@@ -160,11 +160,11 @@ class Leadership:
                 "were paused or suspended, there is nothing to do; otherwise check the bandwidth between the members, "
                 "and the size of the writes",
                 member,
-                self._of_group,
+                self._group_suffix,
                 extra={"event": "backlog", "member": member, "term": term, "group": self._group},
             )
         elif kind == EVENT_HUNG_APPLY:
-            self._hang_changed()
+            self._on_hang_changed()
         elif kind == EVENT_SILENT_PEER:
             logger.warning(
                 "member %d: nothing has arrived from member %d for six seconds, so this member is reconnecting; if "
@@ -175,7 +175,7 @@ class Leadership:
             )
         self._follow(kind, code)
 
-    def _hang_changed(self) -> None:
+    def _on_hang_changed(self) -> None:
         member, index = self._core.member_id, self._core.gauges()["hung_index"]
         before, self._hung_index = self._hung_index, index
         if index and index != before:
@@ -185,24 +185,24 @@ class Leadership:
             extra = {"event": "apply_returned", "member": member}
             logger.warning("member %d: the apply call that exceeded apply_limit_s has returned", member, extra=extra)
 
-    def _failed(self, code: int) -> None:
+    def _on_failed(self, code: int) -> None:
         failure = failure_name(code)
         if failure is None:
             return
         member = self._core.member_id
         details = describe_failed_file(self._core.failed_file())
-        if explain := EXPLAINED.get(code):
+        if explain := FAILURE_ERROR_BUILDERS.get(code):
             details = f" ({explain(self._core.gauges())})"
         logger.error(
             "member %d%s has failed: %s%s",
             member,
-            self._of_group,
+            self._group_suffix,
             failure,
             details,
             extra={"event": "failed", "member": member, "cause": failure, "group": self._group},
         )
 
-    def _role_changed(self, state: State, term: int, leader: int) -> None:
+    def _on_role_changed(self, state: State, term: int, leader: int) -> None:
         if self._led_term and (state is not State.LEADER or term != self._led_term):
             self.lose()
         if state is State.LEADER:
@@ -217,7 +217,7 @@ class Leadership:
             logging.DEBUG if self._group else logging.INFO,  # avoid flooding the log if there are hundreds of groups
             "member %d%s is %s in term %d, leader %s",
             member,
-            self._of_group,
+            self._group_suffix,
             state,
             term,
             leader or "unknown",
@@ -234,7 +234,7 @@ class Leadership:
             logging.INFO if self._lifecycle.closing.is_set() or self._group else logging.WARNING,
             "member %d%s is no longer the leader (term %d)",
             member,
-            self._of_group,
+            self._group_suffix,
             term,
             extra={"event": "leader_lost", "member": member, "term": term, "group": self._group},
         )

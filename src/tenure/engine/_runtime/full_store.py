@@ -21,8 +21,8 @@ __all__: list[str] = []
 
 logger = get_logger("tenure.engine")
 
-FULL = 0.95  # the fraction of the limit at which a store counts as full
-CALM = 0.9  # warn again only after usage has dropped below this fraction
+WARN_FRACTION = 0.95  # the fraction of the limit at which a store counts as full
+REARM_FRACTION = 0.9  # warn again only after usage has dropped below this fraction
 
 
 class StoreUse(NamedTuple):
@@ -51,7 +51,7 @@ class StoreUse(NamedTuple):
         )
 
 
-def fullest(machines: Iterable[object]) -> StoreUse | None:
+def fullest_store_usage(machines: Iterable[object]) -> StoreUse | None:
     """Return the usage of the store that is closest to its limit, or None if no machine is a key-value store."""
     uses = []
     for group, machine in enumerate(machines):
@@ -67,7 +67,7 @@ def evicted_keys(machines: Iterable[object]) -> int:
     return sum(evicted_keys_of(machine) for machine in machines if isinstance(machine, KeyValueMachine))
 
 
-class FullStore:
+class StoreUsageMonitor:
     """Monitors the memory usage of a member's stores. `notices` is thread-safe, but `check` is not."""
 
     def __init__(self, member_id: int, machines: Iterable[object]) -> None:
@@ -77,21 +77,21 @@ class FullStore:
 
     def notices(self) -> tuple[Notice, ...]:
         """Return a notice if a store is full."""
-        use = fullest(self._machines)
-        if use is None or use.share < FULL:
+        use = fullest_store_usage(self._machines)
+        if use is None or use.share < WARN_FRACTION:
             return ()
         return (Notice("store_full", (self._member_id,), use.explained(self._member_id)),)
 
     def check(self) -> None:
         """Log when a store fills up, and when it has free space again."""
-        use = fullest(self._machines)
+        use = fullest_store_usage(self._machines)
         if use is None:
             return
         extra = {"member": self._member_id, "group": use.group, "used": use.used_bytes, "limit": use.limit_bytes}
-        if use.share >= FULL and not self._reported:
+        if use.share >= WARN_FRACTION and not self._reported:
             self._reported = True
             logger.warning("%s", use.explained(self._member_id), extra=extra | {"event": "store_full"})
-        elif use.share < CALM and self._reported:
+        elif use.share < REARM_FRACTION and self._reported:
             self._reported = False
             logger.info(
                 "the store of member %d has free space again", self._member_id, extra=extra | {"event": "store_free"}

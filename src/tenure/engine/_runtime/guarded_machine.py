@@ -5,9 +5,9 @@ state has been rolled back and the preceding commands have been replayed. This e
 inconsistent state, or a state older than one they have already seen.
 
 Releasing the lock after every command would cause too many thread switches. Instead, the apply thread holds it for a
-whole batch, and pauses between commands once a reader has waited for `TURN_S`. Since a reader in a busy event loop may
-be slow to react, the pause can last as long as the reader has already waited. For fairness, commands then run for at
-least as long as the pause took.
+whole batch, and pauses between commands once a reader has waited for `READER_TURN_S`. Since a reader in a busy event
+loop may be slow to react, the pause can last as long as the reader has already waited. For fairness, commands then run
+for at least as long as the pause took.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ __all__ = ["GuardedMachine"]
 
 logger = get_logger("tenure.engine")
 
-TURN_S = 0.002
+READER_TURN_S = 0.002
 MIN_PAUSE_S, MAX_PAUSE_S = 0.01, 1.0  # bounds on a pause's time limit; a reader that misses one pause uses the next
-POLL_S = 0.0001
+POLL_INTERVAL_S = 0.0001
 SLOW_READER_S = 1.0
 REMINDER_STEPS = 30  # repeat the warning after this many `SLOW_READER_S` intervals
-FAILURE_CHECK_S = 0.1  # readers poll at this interval, since they are not woken when the member fails
+FAILURE_CHECK_INTERVAL_S = 0.1  # readers poll at this interval, since they are not woken when the member fails
 
 
 class GuardedMachine:
@@ -59,10 +59,13 @@ class GuardedMachine:
     ) -> None:
         """Guard `machine`, which has applied the log up to `index`."""
         current_greenlet = None if gevent_monkey() is None else sys.modules["gevent"].getcurrent
-        self._object = machine if isinstance(machine, ObjectMachine) else None
+        self._object_machine = machine if isinstance(machine, ObjectMachine) else None
         self.changes = StateChanges()
         self.lock = StateLock(
-            machine if self._object is None else self._object.owner, index, report_slow, current_greenlet
+            machine if self._object_machine is None else self._object_machine.owner,
+            index,
+            report_slow_reader,
+            current_greenlet,
         )
         self.call_timeout_s = config.call_timeout_s
         self._applied = applied
@@ -92,8 +95,8 @@ class GuardedMachine:
 
     def rest(self) -> None:
         """Run the checks that are due when the apply thread is idle."""
-        if self._object is not None and not self._is_locked:
-            self._object.check_readers()
+        if self._object_machine is not None and not self._is_locked:
+            self._object_machine.check_readers()
         if self.has_stopped():
             self.changes.notify()
 
@@ -107,23 +110,23 @@ class GuardedMachine:
         if index >= self._newest_index:
             self._newest_index = index
             if self.waiting and now_s() >= self._next_pause_s:
-                self._pause(index)
+                self._yield_to_readers(index)
         return self._is_locked or self.lock_for_restore()
 
-    def was_whole_at(self, index: int) -> None:
+    def record_failure_after(self, index: int) -> None:
         """Record that the command after `index` failed, so that readers never see a state older than `index`."""
         self._newest_index = max(self._newest_index, index)
 
     def lock_for_restore(self) -> bool:
         """Lock readers out of a state that may be inconsistent. Returns False if the engine stops first."""
         was_locked, self._is_locked = self._is_locked, True
-        if not (self.lock.lock() or self._drain()):
+        if not (self.lock.lock() or self._wait_for_readers()):
             return False
-        if self._object is not None and not was_locked:
-            self._object.check_readers()
+        if self._object_machine is not None and not was_locked:
+            self._object_machine.check_readers()
         return True
 
-    def _drain(self) -> bool:
+    def _wait_for_readers(self) -> bool:
         steps = 0
         while not self.lock.drain(round(SLOW_READER_S * 1e9)):
             if self._lifecycle.stopped:
@@ -144,26 +147,26 @@ class GuardedMachine:
         """Let readers access the state at `index`, unless commands are still being replayed after a rollback."""
         if index >= self._newest_index:
             self._newest_index = index
-            if self._object is not None and self._is_locked:
-                self._object.admitting_readers()
+            if self._object_machine is not None and self._is_locked:
+                self._object_machine.admitting_readers()
             self._is_locked = False
             self.lock.unlock(index)
             self._unlocked.notify()
             self.changes.notify()
 
-    def _pause(self, index: int) -> None:
+    def _yield_to_readers(self, index: int) -> None:
         began_s, readers = now_s(), set(self.waiting)
         waited_s = began_s - min(readers, default=began_s)
-        if waited_s < TURN_S:
-            self._next_pause_s = began_s + TURN_S - waited_s
+        if waited_s < READER_TURN_S:
+            self._next_pause_s = began_s + READER_TURN_S - waited_s
             return
         self.unlock(index)
         until_s = began_s + min(max(waited_s, MIN_PAUSE_S), MAX_PAUSE_S)
         while not readers.isdisjoint(self.waiting) and now_s() < until_s:
-            self._sleep(POLL_S)
+            self._sleep(POLL_INTERVAL_S)
         self.waiting.difference_update(readers)  # otherwise a reader in a blocked event loop would cause endless pauses
         ended_s = now_s()
-        self._next_pause_s = ended_s + max(TURN_S, ended_s - began_s)
+        self._next_pause_s = ended_s + max(READER_TURN_S, ended_s - began_s)
 
     # ----------------------------------------------------------------------------------------------------- readers
 
@@ -176,7 +179,7 @@ class GuardedMachine:
         """Whether the caller is one of the machine's own methods."""
         return thread_id() == self.apply_thread and not self._lifecycle.stopped
 
-    def is_changing_it(self) -> bool:
+    def is_inside_apply(self) -> bool:
         """Whether the caller is the machine's own `apply` or `restore`."""
         return self._is_locked and self.is_apply_thread()
 
@@ -197,17 +200,19 @@ class GuardedMachine:
 
         The reader must call `stop_waiting` after its last attempt.
         """
-        self._unlocked.wait_for(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
+        self._unlocked.wait_for(lambda: self._admit_or_enqueue(index, since_s), min(limit_s, FAILURE_CHECK_INTERVAL_S))
 
     async def wait_async(self, index: int, since_s: float, limit_s: float) -> None:
         """Like `wait`, for asyncio."""
-        await self._unlocked.wait_for_async(lambda: self._admits(index, since_s), min(limit_s, FAILURE_CHECK_S))
+        await self._unlocked.wait_for_async(
+            lambda: self._admit_or_enqueue(index, since_s), min(limit_s, FAILURE_CHECK_INTERVAL_S)
+        )
 
     def stop_waiting(self, since_s: float) -> None:
         """Unregister the reader that started waiting at `since_s`."""
         self.waiting.discard(since_s)
 
-    def _admits(self, index: int, since_s: float) -> bool:
+    def _admit_or_enqueue(self, index: int, since_s: float) -> bool:
         """Return whether the reader can take the lock. If not, add the reader to `waiting`."""
         if self.lock.admits(index):
             return True
@@ -215,6 +220,6 @@ class GuardedMachine:
         return False
 
 
-def report_slow(function: object) -> None:
+def report_slow_reader(function: object) -> None:
     """Log which reader function blocked the apply thread."""
     logger.warning("the function that kept commands from being applied was %r", function, extra={"event": "slow_read"})

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeAlias
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure.engine._runtime.fingerprint import Reach
+    from tenure.engine._runtime.fingerprint import ReachableCode
     from tenure.engine.protocol import Notice
     from tenure.machine import Command
 
@@ -38,7 +38,7 @@ class ObjectMachine(ABC):
         """Return the attributes of a class that the user has excluded from the state."""
 
     @abstractmethod
-    def open(self, reach: Reach | None, member_id: int) -> None:
+    def open(self, reach: ReachableCode | None, member_id: int) -> None:
         """Prepare the machine for an engine, before its state is loaded.
 
         `reach` lists the user-defined classes and assigned names found in the object's code.

@@ -10,7 +10,7 @@ import os
 from typing import TYPE_CHECKING
 
 from tenure._process.clock import monotonic_s
-from tenure.engine._runtime.outcome import PASSING_FAILURES
+from tenure.engine._runtime.outcome import TRANSIENT_FAILURES
 from tenure.engine.protocol import State
 from tenure.errors import Closed, DiskFull
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 __all__ = ["Reopening", "transient_failure"]
 
 FIRST_PAUSE_S = 1.0
-LONGEST_PAUSE_S = 30.0
-CALM_S = 120.0  # the backoff resets after this long without an attempt
+MAX_PAUSE_S = 30.0
+BACKOFF_RESET_S = 120.0  # the backoff resets after this long without an attempt
 SPARE_BYTES = 256 << 10  # for the small files that are rewritten at startup
 
 
@@ -31,7 +31,7 @@ def transient_failure(engine: NativeEngine) -> str | None:
         cause = engine.status().failure if engine.state is State.FAILED else None
     except Closed:
         return None
-    return cause if cause in PASSING_FAILURES else None
+    return cause if cause in TRANSIENT_FAILURES else None
 
 
 def has_files(engine: NativeEngine) -> bool:
@@ -54,18 +54,18 @@ class Reopening:
 
     def __init__(self) -> None:
         self._pause_s = FIRST_PAUSE_S
-        self._attempt_s = -math.inf
+        self._last_attempt_s = -math.inf
         self._due_s: float | None = None
 
     def is_due(self, engine: NativeEngine, cause: str) -> bool:
         """Whether to reopen the member now. Call this periodically. Returning True counts as an attempt to reopen."""
         now = monotonic_s()
         if self._due_s is None:
-            if now - self._attempt_s > CALM_S:
+            if now - self._last_attempt_s > BACKOFF_RESET_S:
                 self._pause_s = FIRST_PAUSE_S
             self._due_s = now + self._pause_s
         if now < self._due_s or not has_files(engine) or (cause == DiskFull.code and not has_disk_space(engine)):
             return False
-        self._attempt_s, self._due_s = now, None
-        self._pause_s = min(2 * self._pause_s, LONGEST_PAUSE_S)
+        self._last_attempt_s, self._due_s = now, None
+        self._pause_s = min(2 * self._pause_s, MAX_PAUSE_S)
         return True

@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
     from tenure.machine import CheckedMachine, Command
 
-__all__ = ["Rollbacks", "is_from_environment", "summary_of"]
+__all__ = ["Rollbacks", "is_from_environment", "summarize_error"]
 
 logger = get_logger("tenure.engine")
 
-FROM_ENVIRONMENT = (MemoryError, RecursionError, ImportError, OSError)
+ENVIRONMENT_ERRORS = (MemoryError, RecursionError, ImportError, OSError)
 MAX_MESSAGE_CHARACTERS = 500
 MIN_REPLAY_S = 0.02  # for shorter replays, syncing a snapshot would take more time than it saves
 WINDOW_S, NOTICE_SHARE = 10.0, 0.2  # show a notice if several rollbacks take this fraction of the window
@@ -29,10 +29,10 @@ WINDOW_S, NOTICE_SHARE = 10.0, 0.2  # show a notice if several rollbacks take th
 
 def is_from_environment(error: BaseException) -> bool:
     """Whether `error` may depend on the environment, so that the same command could succeed in another process."""
-    return isinstance(error, FROM_ENVIRONMENT) or isinstance(error.__cause__, FROM_ENVIRONMENT)
+    return isinstance(error, ENVIRONMENT_ERRORS) or isinstance(error.__cause__, ENVIRONMENT_ERRORS)
 
 
-def summary_of(error: BaseException) -> str:
+def summarize_error(error: BaseException) -> str:
     """Return an exception's class and the beginning of its message."""
     return f"{type(error).__name__}: {text_of(error)[:MAX_MESSAGE_CHARACTERS]}".removesuffix(": ")
 
@@ -67,7 +67,7 @@ class Rollbacks:
         else:
             self._name, remedy = self._machine.name, "To reject a command, raise Refused before changing any state"
         self._exception_name = type(error).__name__
-        description = f"{self._name} raised {summary_of(error)}"
+        description = f"{self._name} raised {summarize_error(error)}"
         self._explanation = f"{description}. {remedy}"
         self._note_exception(command.index, description)
         self.undecided_index, self._began_s = command.index, now_s()
@@ -85,7 +85,7 @@ class Rollbacks:
         """Start timing the replay that follows a rollback."""
         self._replay_began_s = time.thread_time()
 
-    def snapshot_begins(self) -> None:
+    def on_snapshot_start(self) -> None:
         """Reset the replay cost, since later rollbacks will start from the new snapshot."""
         self._replay_s = self._replay_began_s = 0.0
 

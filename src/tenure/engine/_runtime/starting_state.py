@@ -19,7 +19,7 @@ from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory import closing_snapshots, initial_state_file
 from tenure.engine._runtime.object_machine import IncompleteState, ObjectMachine
-from tenure.engine._runtime.rollbacks import summary_of
+from tenure.engine._runtime.rollbacks import summarize_error
 from tenure.errors import StorageError
 from tenure.machine import text_of
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from tenure.engine._runtime.object_machine import ApplyOne
     from tenure.machine import CheckedMachine
 
-__all__ = ["Fallback", "Start", "restore_unless_reached", "start_machine", "usable_closing_snapshots"]
+__all__ = ["Fallback", "Start", "restore_tolerating_same_state", "start_machine", "usable_closing_snapshots"]
 
 logger = get_logger("tenure.engine")
 
@@ -73,7 +73,7 @@ def usable_closing_snapshots(edge: MachineEdge, directory: str) -> list[ClosingS
     Must be called before the host starts.
     """
     usable = []
-    for snapshot in closing_snapshots.listed(directory):
+    for snapshot in closing_snapshots.list_snapshots(directory):
         if snapshot.last_index > edge.first_index and edge.term_at(snapshot.last_index) == snapshot.term:
             usable.append(snapshot)
         else:
@@ -95,8 +95,8 @@ def start_machine(
         load_newest(machine.machine, closed) if isinstance(machine.machine, ObjectMachine) else (None, None)
     )
     if loaded is None and edge.first_index:
-        with refusing(f"restore raised an exception for the snapshot at index {edge.first_index}:"):
-            restore_unless_reached(machine, edge.first_pieces)
+        with as_startup_error(f"restore raised an exception for the snapshot at index {edge.first_index}:"):
+            restore_tolerating_same_state(machine, edge.first_pieces)
     elif loaded is None and closed:
         machine.restore(initial)
     with contextlib.suppress(TypeError):  # a class with `__slots__` may not support weak references
@@ -107,7 +107,7 @@ def start_machine(
 def reset_to_initial_state(
     machine: CheckedMachine, edge: MachineEdge, directory: str, *, is_reused: bool, sync: bool
 ) -> list[bytes]:
-    with refusing("snapshot raised"):
+    with as_startup_error("snapshot raised"):
         initial = machine.snapshot()
     if not edge.last_index and not is_reused:
         initial_state_file.write(directory, initial, sync=sync)
@@ -115,7 +115,7 @@ def reset_to_initial_state(
         if stored != initial:
             path = f"{directory}/{initial_state_file.FILE_NAME}"
             remedy = ". Make restore accept that snapshot, or delete the file to begin with this object's own state"
-            with refusing(f"restore raised an exception for {path}:", remedy):
+            with as_startup_error(f"restore raised an exception for {path}:", remedy):
                 machine.restore(stored)
         return stored
     elif is_reused:
@@ -123,7 +123,7 @@ def reset_to_initial_state(
     return initial
 
 
-def restore_unless_reached(machine: CheckedMachine, pieces: Callable[[], Iterable[bytes]]) -> None:
+def restore_tolerating_same_state(machine: CheckedMachine, pieces: Callable[[], Iterable[bytes]]) -> None:
     """Restore a snapshot, ignoring a failure if the machine already has exactly that state.
 
     A new member may receive a snapshot of the empty state, which `restore` is not required to handle.
@@ -150,7 +150,7 @@ def load_newest(
             logger.warning(
                 "%s cannot be loaded (%s), so the member starts from an earlier state, and replays the later calls",
                 snapshot.path,
-                summary_of(error),
+                summarize_error(error),
                 extra={"event": "closing_snapshot_unreadable"},
             )
             if fallback is None and isinstance(error, IncompleteState):
@@ -161,7 +161,7 @@ def load_newest(
 
 
 @contextlib.contextmanager
-def refusing(what: str, remedy: str = "") -> Iterator[None]:
+def as_startup_error(what: str, remedy: str = "") -> Iterator[None]:
     """Convert an exception from the state machine to an `InvalidArgument` that aborts startup."""
     try:
         yield

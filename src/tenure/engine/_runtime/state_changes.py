@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 __all__ = ["StateChanges"]
 
-LONGEST_SLEEP_S = 3600.0
+MAX_SLEEP_S = 3600.0
 
 
 class StateChanges:
     """Wakes waiters when the state changes. Thread-safe."""
 
     def __init__(self) -> None:
-        self._threads = Notifier()
+        self._thread_notifier = Notifier()
         # Each set is accessed only from its own event loop.
         self._tasks: dict[asyncio.AbstractEventLoop, set[asyncio.Future[None]]] = {}
         self._is_used = False
@@ -34,7 +34,7 @@ class StateChanges:
         """Wake all waiters, so that they recheck their conditions."""
         if not self._is_used:
             return
-        self._threads.notify()
+        self._thread_notifier.notify()
         for loop in list(self._tasks):
             with contextlib.suppress(KeyError, RuntimeError):  # the loop is closed, or another thread woke it
                 loop.call_soon_threadsafe(wake, self._tasks.pop(loop))
@@ -42,7 +42,7 @@ class StateChanges:
     def wait(self, condition: Callable[[], object], limit_s: float) -> None:
         """Block until `condition()` is true, or for at most `limit_s`."""
         self._is_used = True
-        self._threads.wait_for(condition, limit_s)
+        self._thread_notifier.wait_for(condition, limit_s)
 
     async def wait_async(self, condition: Callable[[], object], limit_s: float) -> None:
         """Like `wait`, but may return before the condition is true."""
@@ -51,7 +51,7 @@ class StateChanges:
         keep_open_in_children(loop)
         woken, waiting = loop.create_future(), self._tasks.setdefault(loop, set())
         waiting.add(woken)
-        timer = loop.call_later(min(limit_s, LONGEST_SLEEP_S), wake, (woken,))
+        timer = loop.call_later(min(limit_s, MAX_SLEEP_S), wake, (woken,))
         try:
             if not condition():
                 await woken

@@ -9,7 +9,7 @@ from tenure.engine.protocol import Notice
 
 __all__ = ["clock_notices"]
 
-TOLERATED_MS = 1000
+MAX_CLOCK_SKEW_MS = 1000
 
 
 def clock_notices(member_id: int, machine: object) -> tuple[Notice, ...]:
@@ -17,7 +17,7 @@ def clock_notices(member_id: int, machine: object) -> tuple[Notice, ...]:
     if not isinstance(machine, KeyValueMachine):
         return ()
     ahead_ms = time.time_ns() // 1_000_000 - machine.date_ms()
-    if abs(ahead_ms) <= TOLERATED_MS:
+    if abs(ahead_ms) <= MAX_CLOCK_SKEW_MS:
         return ()
     direction = "ahead of" if ahead_ms > 0 else "behind"
     message = (

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.expressions import syntax
 from tenure.adapters.dynamodb.expressions.lexer import expression_error
-from tenure.adapters.dynamodb.expressions.path_tree import found, shown
+from tenure.adapters.dynamodb.expressions.path_tree import format_path, value_at
 from tenure.adapters.dynamodb.expressions.syntax import Call, Path, Placeholder
 from tenure.adapters.dynamodb.values import KINDS, Item, Value, binary_size
 
@@ -22,15 +22,15 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
     from tenure.adapters.dynamodb.expressions.syntax import Condition, Operand, Test
 
-__all__ = ["Predicate", "bind", "kind_of", "names", "ordered", "written"]
+__all__ = ["Predicate", "bind", "format_value", "kind_of", "referenced_attributes", "sort_key"]
 
 Predicate: TypeAlias = Callable[[Item], bool]
-Source: TypeAlias = Callable[[Item], Value | None]
+OperandGetter: TypeAlias = Callable[[Item], Value | None]
 
-ORDERED = frozenset({"S", "N", "B"})
-COUNTED = frozenset({"SS", "NS", "BS", "L", "M"})
-CONTAINERS = frozenset({"S", "B", "SS", "NS", "BS", "L"})
-ORDERS: dict[str, Callable[[Any, Any], bool]] = {
+ORDERED_TYPES = frozenset({"S", "N", "B"})
+COLLECTION_TYPES = frozenset({"SS", "NS", "BS", "L", "M"})
+CONTAINER_TYPES = frozenset({"S", "B", "SS", "NS", "BS", "L"})
+ORDER_OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
     "<": operator.lt,
     "<=": operator.le,
     ">": operator.gt,
@@ -43,11 +43,11 @@ def kind_of(value: Value) -> str:
     return next(iter(value))
 
 
-def ordered(value: Value) -> tuple[str, Any] | None:
+def sort_key(value: Value) -> tuple[str, Any] | None:
     """Return a sort key for comparing values of the same type, or None if the type is unordered."""
     ((kind, content),) = value.items()
     if kind == "N":
-        return kind, numbers.decimal(content)
+        return kind, numbers.parse_decimal(content)
     if kind == "S":
         return kind, content  # code point order is the same as UTF-8 byte order
     if kind == "B":
@@ -55,7 +55,7 @@ def ordered(value: Value) -> tuple[str, Any] | None:
     return None
 
 
-def shortened(binary: Value, other: Value) -> Value:
+def truncate_for_comparison(binary: Value, other: Value) -> Value:
     """Truncate `binary` to the prefix needed for comparison with `other`, to avoid decoding the whole value."""
     return {"B": binary["B"][: len(other["B"]) + 4]}
 
@@ -81,7 +81,7 @@ def bind(which: str, tree: Condition, substitutions: Substitutions) -> Predicate
     return joined
 
 
-def names(which: str, tree: Condition, substitutions: Substitutions) -> set[str]:
+def referenced_attributes(which: str, tree: Condition, substitutions: Substitutions) -> set[str]:
     """Return the attributes that a condition reads."""
     found_names: set[str] = set()
     stack: list[Condition | Operand] = [tree]
@@ -121,10 +121,10 @@ class TestBinder:
                     raise expression_error(
                         which,
                         "The first operand must be distinct from the remaining operands for this operator or function; "
-                        f"operator: {test.operator}, first operand: {shown(resolved)}",
+                        f"operator: {test.operator}, first operand: {format_path(resolved)}",
                     )
 
-    def source(self, operand: Operand) -> Source:
+    def source(self, operand: Operand) -> OperandGetter:
         """Return the function that finds an operand's value in an item."""
         if isinstance(operand, Placeholder):
             value = self.substitutions.value(self.which, operand)
@@ -134,18 +134,18 @@ class TestBinder:
             if isinstance(measured, Placeholder):
                 return self.size_of(self.substitutions.value(self.which, measured))
             inner = self.source(measured)
-            return lambda item: counted(inner(item))
+            return lambda item: evaluate_size(inner(item))
         resolved = self.substitutions.resolve(self.which, operand)
         if len(resolved) == 1:
             name: str = resolved[0]  # type: ignore[assignment] # a path begins with a name
             return lambda item: item.get(name)
-        return lambda item: found(item, resolved)
+        return lambda item: value_at(item, resolved)
 
-    def size_of(self, value: Value) -> Source:
+    def size_of(self, value: Value) -> OperandGetter:
         """Evaluate `size` for a constant in the request. Raises if `size` does not support the constant's type."""
-        size = counted(value)
+        size = evaluate_size(value)
         if size is None:
-            raise wrong_operand(self.which, "size", value)
+            raise operand_type_error(self.which, "size", value)
         return lambda _: size
 
     def allow(self, kinds: frozenset[str], *operands: int) -> None:
@@ -153,12 +153,12 @@ class TestBinder:
         for at in operands or range(len(self.constants)):
             constant = self.constants[at]
             if constant is not None and kind_of(constant) not in kinds:
-                raise wrong_operand(self.which, self.operator, constant)
+                raise operand_type_error(self.which, self.operator, constant)
 
     def predicate(self) -> Predicate:
         """Return the predicate for this test."""
         name = self.operator
-        if name in ORDERS:
+        if name in ORDER_OPERATORS:
             return self.comparison()
         if name == "BETWEEN":
             return self.between()
@@ -178,42 +178,42 @@ class TestBinder:
             self.allow(frozenset({"S", "B"}))
             return lambda item: begins_with(first(item), second(item))
         if name == "contains":
-            self.allow(CONTAINERS, 0)
+            self.allow(CONTAINER_TYPES, 0)
             return lambda item: contains(first(item), second(item))
-        return self.type_test()
+        return self.bind_attribute_type()
 
     def comparison(self) -> Predicate:
         """Build the predicate for <, <=, > or >=."""
-        self.allow(ORDERED)
+        self.allow(ORDERED_TYPES)
         left, right = self.sources
-        holds = ORDERS[self.operator]
+        holds = ORDER_OPERATORS[self.operator]
 
         def predicate(item: Item) -> bool:
             first, second = left(item), right(item)
             if first is None or second is None or first.keys() != second.keys():
                 return False
             if "B" in first:
-                first, second = shortened(first, second), shortened(second, first)
-            low, high = ordered(first), ordered(second)
+                first, second = truncate_for_comparison(first, second), truncate_for_comparison(second, first)
+            low, high = sort_key(first), sort_key(second)
             return low is not None and high is not None and holds(low[1], high[1])
 
         return predicate
 
     def between(self) -> Predicate:
         """Build the predicate for BETWEEN, validating the bounds if both are constants."""
-        self.allow(ORDERED)
+        self.allow(ORDERED_TYPES)
         _, low, high = self.constants
         if low is not None and high is not None:
             bounds = (
-                f"lower bound operand: AttributeValue: {written(low)}, "
-                f"upper bound operand: AttributeValue: {written(high)}"
+                f"lower bound operand: AttributeValue: {format_value(low)}, "
+                f"upper bound operand: AttributeValue: {format_value(high)}"
             )
             if kind_of(low) != kind_of(high):
                 raise expression_error(
                     self.which,
                     f"The BETWEEN operator requires same data type for lower and upper bounds; {bounds}",
                 )
-            if ordered(low) > ordered(high):  # type: ignore[operator] # neither is None
+            if sort_key(low) > sort_key(high):  # type: ignore[operator] # neither is None
                 raise expression_error(
                     self.which,
                     f"The BETWEEN operator requires upper bound to be greater than or equal to lower bound; {bounds}",
@@ -227,13 +227,13 @@ class TestBinder:
             if not value.keys() == lowest.keys() == highest.keys():
                 return False
             if "B" in value:
-                lowest, highest = shortened(lowest, value), shortened(highest, value)
-            here, low, high = ordered(value), ordered(lowest), ordered(highest)
+                lowest, highest = truncate_for_comparison(lowest, value), truncate_for_comparison(highest, value)
+            here, low, high = sort_key(value), sort_key(lowest), sort_key(highest)
             return here is not None and low is not None and high is not None and low[1] <= here[1] <= high[1]
 
         return predicate
 
-    def type_test(self) -> Predicate:
+    def bind_attribute_type(self) -> Predicate:
         """Build the predicate for attribute_type, whose second operand is a type name."""
         self.allow(frozenset({"S"}), 1)
         first, _ = self.sources
@@ -253,7 +253,7 @@ class TestBinder:
         return lambda item: (value := first(item)) is not None and wanted in value
 
 
-def wrong_operand(which: str, name: str, value: Value) -> Exception:
+def operand_type_error(which: str, name: str, value: Value) -> Exception:
     """Build the error for a constant operand of the wrong type."""
     return expression_error(
         which,
@@ -262,13 +262,13 @@ def wrong_operand(which: str, name: str, value: Value) -> Exception:
     )
 
 
-def written(value: Value) -> str:
+def format_value(value: Value) -> str:
     """Format a value for error messages."""
     ((kind, content),) = value.items()
     return f"{{{kind}:{content}}}"
 
 
-def counted(value: Value | None) -> Value | None:
+def evaluate_size(value: Value | None) -> Value | None:
     """Evaluate `size`, which counts UTF-16 code units, bytes or elements. Returns None for unsupported types."""
     if value is None:
         return None
@@ -277,7 +277,7 @@ def counted(value: Value | None) -> Value | None:
         units = len(content) if content.isascii() else len(content.encode("utf-16-le")) // 2
     elif kind == "B":
         units = binary_size(content)
-    elif kind in COUNTED:
+    elif kind in COLLECTION_TYPES:
         units = len(content)
     else:
         return None
@@ -290,8 +290,8 @@ def begins_with(value: Value | None, opening: Value | None) -> bool:
         return False
     if "S" in value:
         return bool(value["S"].startswith(opening["S"]))
-    return "B" in value and a2b_base64(shortened(value, opening)["B"]).startswith(
-        a2b_base64(shortened(opening, value)["B"])
+    return "B" in value and a2b_base64(truncate_for_comparison(value, opening)["B"]).startswith(
+        a2b_base64(truncate_for_comparison(opening, value)["B"])
     )
 
 
@@ -305,5 +305,5 @@ def contains(value: Value | None, sought: Value | None) -> bool:
     if kind == "S":
         return "S" in sought and sought["S"] in content
     if kind == "B":
-        return "B" in sought and a2b_base64(shortened(sought, value)["B"]) in a2b_base64(content)
+        return "B" in sought and a2b_base64(truncate_for_comparison(sought, value)["B"]) in a2b_base64(content)
     return len(kind) == 2 and kind[1] == "S" and sought.get(kind[0]) in content

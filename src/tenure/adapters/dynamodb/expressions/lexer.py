@@ -7,13 +7,13 @@ from typing import NamedTuple, NoReturn
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid
 
-__all__ = ["END", "Token", "Tokens", "expression_error"]
+__all__ = ["END_TOKEN", "Token", "Tokens", "expression_error"]
 
 MAX_EXPRESSION_BYTES = 4096
 MAX_TOKEN_BYTES = 255
 
-END = "<EOF>"
-PATTERN = re.compile(
+END_TOKEN = "<EOF>"
+TOKEN_PATTERN = re.compile(
     r"""
     (?P<blank>  [ \t\r\n]+ )
   | (?P<name>   [A-Za-z][A-Za-z0-9_]* )
@@ -57,7 +57,7 @@ class Tokens:
             raise self.refused(f"Expression size has exceeded the maximum allowed size; expression size: {length}")
         self.tokens = [
             Token(match.lastgroup or "", match[0], match.start(), match.end())
-            for match in PATTERN.finditer(text)
+            for match in TOKEN_PATTERN.finditer(text)
             if match.lastgroup != "blank"
         ]
         if not self.tokens:
@@ -68,7 +68,7 @@ class Tokens:
                     "The expression contains a substitution token that is too long; "
                     f"token length: {len(token.text)}, maximum: {MAX_TOKEN_BYTES}"
                 )
-        self.tokens.append(Token("end", END, len(text), len(text)))
+        self.tokens.append(Token("end", END_TOKEN, len(text), len(text)))
         self.at = 0
 
     @property

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure.adapters.dynamodb.expressions import syntax
 from tenure.adapters.dynamodb.expressions.lexer import Tokens
-from tenure.adapters.dynamodb.expressions.reserved import RESERVED
+from tenure.adapters.dynamodb.expressions.reserved import RESERVED_WORDS
 from tenure.adapters.dynamodb.expressions.syntax import Action, Alias, Call, Condition, Operand, Path, Placeholder, Test
 
 if TYPE_CHECKING:
@@ -21,24 +21,30 @@ __all__ = ["condition", "projection", "update"]
 
 MAX_OPERATORS = 300
 MAX_IN_OPERANDS = 100
-MAX_LEVELS = 32
-KEPT = 1024  # the number of parse trees to cache for each kind of expression
+MAX_NESTING_DEPTH = 32
+CACHE_SIZE = 1024  # the number of parse trees to cache for each kind of expression
 
 COMPARISONS = frozenset({"=", "<>", "<", "<=", ">", ">="})
-TESTS = {"attribute_exists": 1, "attribute_not_exists": 1, "attribute_type": 2, "begins_with": 2, "contains": 2}
-OF_PATHS = frozenset({"attribute_exists", "attribute_not_exists"})  # functions whose argument must be a path
-VALUES = {"if_not_exists": 2, "list_append": 2}
-STRENGTH = {"OR": 1, "AND": 2, "NOT": 3}
+TEST_FUNCTIONS = {
+    "attribute_exists": 1,
+    "attribute_not_exists": 1,
+    "attribute_type": 2,
+    "begins_with": 2,
+    "contains": 2,
+}
+PATH_FUNCTIONS = frozenset({"attribute_exists", "attribute_not_exists"})  # functions whose argument must be a path
+VALUE_FUNCTIONS = {"if_not_exists": 2, "list_append": 2}
+PRECEDENCE = {"OR": 1, "AND": 2, "NOT": 3}
 SECTIONS = ("SET", "REMOVE", "ADD", "DELETE")
 
 
-@lru_cache(KEPT)
+@lru_cache(CACHE_SIZE)
 def condition(which: str, text: str) -> Condition:
     """Parse a condition. `which` names the request parameter."""
     return Parser(Tokens(which, text)).condition()
 
 
-@lru_cache(KEPT)
+@lru_cache(CACHE_SIZE)
 def projection(which: str, text: str) -> tuple[Path, ...]:
     """Parse a projection into its paths."""
     parser = Parser(Tokens(which, text))
@@ -49,7 +55,7 @@ def projection(which: str, text: str) -> tuple[Path, ...]:
     return tuple(paths)
 
 
-@lru_cache(KEPT)
+@lru_cache(CACHE_SIZE)
 def update(which: str, text: str) -> tuple[Action, ...]:
     """Parse an update into its actions."""
     return Parser(Tokens(which, text)).update()
@@ -89,7 +95,7 @@ class Parser:
             ready.append(self.test())
             while tokens.next.text == ")" and any(entry.operator == "(" for entry in waiting):
                 while waiting[-1].operator != "(":
-                    join(waiting.pop().operator, ready)
+                    reduce_operator(waiting.pop().operator, ready)
                 pair = (waiting.pop().at, tokens.at)
                 if closed == (pair[0] + 1, pair[1] - 1):
                     raise tokens.refused("The expression has redundant parentheses;")
@@ -98,8 +104,8 @@ class Parser:
             operator = tokens.word()
             if operator not in {"AND", "OR"}:
                 break
-            while waiting and STRENGTH.get(waiting[-1].operator, 0) >= STRENGTH[operator]:
-                join(waiting.pop().operator, ready)
+            while waiting and PRECEDENCE.get(waiting[-1].operator, 0) >= PRECEDENCE[operator]:
+                reduce_operator(waiting.pop().operator, ready)
             waiting.append(Open(operator, tokens.at))
             tokens.take()
             self.count()
@@ -108,7 +114,7 @@ class Parser:
             last = waiting.pop()
             if last.operator == "(":
                 tokens.fail()
-            join(last.operator, ready)
+            reduce_operator(last.operator, ready)
         (tree,) = ready
         return tree
 
@@ -117,7 +123,7 @@ class Parser:
         tokens = self.tokens
         at = tokens.at
         if tokens.next.kind == "name" and tokens.tokens[at + 1].text == "(" and tokens.next.text != "size":
-            return self.function_test()
+            return self.boolean_function()
         left = self.operand()
         token = tokens.take()
         word = token.text.upper() if token.kind == "name" else ""
@@ -140,22 +146,22 @@ class Parser:
                 )
             return Test("IN", (left, *members))
         if isinstance(left, Call) and tokens.tokens[at + 1].text == "(":
-            raise self.misused(left.function)
+            raise self.misused_function_error(left.function)
         return tokens.fail(tokens.at if token.kind == "end" else tokens.at - 1)
 
-    def function_test(self) -> Test:
+    def boolean_function(self) -> Test:
         """Read a call to a boolean function."""
         tokens = self.tokens
         name = tokens.take().text
         tokens.take()
-        if name in VALUES:
+        if name in VALUE_FUNCTIONS:
             raise tokens.refused(f"The function is not allowed in a condition expression; function: {name}")
-        if name not in TESTS:
+        if name not in TEST_FUNCTIONS:
             raise tokens.refused(f"Invalid function name; function: {name}")
         self.count()
         operands = self.operands()
-        self.check_number(name, operands, TESTS[name])
-        if name in OF_PATHS and not isinstance(operands[0], Path):
+        self.check_operand_count(name, operands, TEST_FUNCTIONS[name])
+        if name in PATH_FUNCTIONS and not isinstance(operands[0], Path):
             raise tokens.refused(f"Operator or function requires a document path; operator or function: {name}")
         return Test(name, operands)
 
@@ -175,8 +181,8 @@ class Parser:
         if tokens.next.kind == "name" and tokens.tokens[tokens.at + 1].text == "(":
             name = tokens.take().text
             tokens.take()
-            if name in TESTS or name in VALUES:
-                raise self.misused(name)
+            if name in TEST_FUNCTIONS or name in VALUE_FUNCTIONS:
+                raise self.misused_function_error(name)
             if name != "size":
                 raise tokens.refused(f"Invalid function name; function: {name}")
             self.count()
@@ -184,7 +190,7 @@ class Parser:
             while tokens.took(","):
                 measured.append(self.measured())
             tokens.expect(")")
-            self.check_number(name, measured, 1)
+            self.check_operand_count(name, measured, 1)
             return Call(name, tuple(measured))
         return self.path()
 
@@ -194,7 +200,7 @@ class Parser:
         if tokens.next.kind == "value":
             return Placeholder(tokens.take().text)
         if tokens.next.kind == "name" and tokens.tokens[tokens.at + 1].text == "(":
-            raise self.misused(tokens.next.text)
+            raise self.misused_function_error(tokens.next.text)
         return self.path()
 
     def path(self) -> Path:
@@ -214,7 +220,7 @@ class Parser:
                 tokens.expect("]")
             else:
                 break
-        if len(parts) > MAX_LEVELS:
+        if len(parts) > MAX_NESTING_DEPTH:
             raise tokens.refused(f"The document path has too many nesting elements; nesting levels: {len(parts)}")
         return Path(tuple(parts))
 
@@ -226,7 +232,7 @@ class Parser:
             return Alias(tokens.take().text)
         if token.kind != "name":
             tokens.fail()
-        if token.text.upper() in RESERVED:
+        if token.text.upper() in RESERVED_WORDS:
             raise tokens.refused(f"Attribute name is a reserved keyword; reserved keyword: {token.text}")
         return tokens.take().text
 
@@ -274,7 +280,7 @@ class Parser:
                 right = self.new_value()
                 if is_sum(left) or is_sum(right):
                     self.tokens.fail(at)
-                self.refuse_lists(left, right)
+                self.reject_list_append(left, right)
                 return Call(operator, (left, right))
         return left
 
@@ -282,7 +288,7 @@ class Parser:
         """Read an operand of an update: path | :value | if_not_exists(path, v) | list_append(v, v) | ( v )."""
         tokens = self.tokens
         self.level += 1
-        if self.level > MAX_LEVELS:
+        if self.level > MAX_NESTING_DEPTH:
             raise tokens.refused(f"The expression has too many nesting levels; nesting levels: {self.level}")
         if tokens.took("("):
             if tokens.next.text == "(":
@@ -303,8 +309,8 @@ class Parser:
         tokens = self.tokens
         name = tokens.take().text
         tokens.take()
-        if name not in VALUES:
-            known = name in TESTS or name == "size"
+        if name not in VALUE_FUNCTIONS:
+            known = name in TEST_FUNCTIONS or name == "size"
             reason = "The function is not allowed in an update expression" if known else "Invalid function name"
             raise tokens.refused(f"{reason}; function: {name}")
         self.count()
@@ -315,24 +321,24 @@ class Parser:
             if is_sum(operands[-1]):
                 tokens.fail(at)
         tokens.expect(")")
-        self.check_number(name, operands, VALUES[name])
-        self.refuse_lists(*operands)
+        self.check_operand_count(name, operands, VALUE_FUNCTIONS[name])
+        self.reject_list_append(*operands)
         if name == "if_not_exists" and not isinstance(operands[0], Path):
             raise tokens.refused(f"Operator or function requires a document path; operator or function: {name}")
         return Call(name, tuple(operands))
 
-    def refuse_lists(self, *operands: Operand) -> None:
+    def reject_list_append(self, *operands: Operand) -> None:
         """Reject list_append as an operand: it is only allowed as the whole right side of SET."""
         if any(isinstance(operand, Call) and operand.function == "list_append" for operand in operands):
-            raise self.misused("list_append")
+            raise self.misused_function_error("list_append")
 
-    def misused(self, name: str) -> ApiError:
+    def misused_function_error(self, name: str) -> ApiError:
         """Build the error for a known function in a position where it is not allowed."""
         return self.tokens.refused(
             f"The function is not allowed to be used this way in an expression; function: {name}"
         )
 
-    def check_number(self, name: str, operands: tuple[Operand, ...] | list[Operand], wanted: int) -> None:
+    def check_operand_count(self, name: str, operands: tuple[Operand, ...] | list[Operand], wanted: int) -> None:
         """Reject a function that was given too few or too many operands."""
         if len(operands) != wanted:
             raise self.tokens.refused(
@@ -357,7 +363,7 @@ def is_sum(operand: Operand) -> bool:
     return isinstance(operand, Call) and operand.function in {"+", "-"}
 
 
-def join(operator: str, ready: list[Condition]) -> None:
+def reduce_operator(operator: str, ready: list[Condition]) -> None:
     """Replace the operands on top of `ready` with a node for `operator`. Chains of AND or OR are flattened."""
     last = ready.pop()
     if operator == "NOT":

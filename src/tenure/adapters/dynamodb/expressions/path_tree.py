@@ -13,11 +13,11 @@ if TYPE_CHECKING:
     from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
     from tenure.adapters.dynamodb.values import Item, Value
 
-__all__ = ["Branch", "PathTree", "found", "project"]
+__all__ = ["Branch", "PathTree", "project", "value_at"]
 
 T = TypeVar("T")
 
-FEW_NAMES = 64
+MAX_EXTRA_LOOKUPS = 64
 
 
 class Branch(Generic[T]):
@@ -63,16 +63,16 @@ class PathTree(Generic[T]):
         return expression_error(
             self.which,
             f"Two document paths {how} with each other; must remove or rewrite one of these paths; "
-            f"path one: {shown(other)}, path two: {shown(resolved)}",
+            f"path one: {format_path(other)}, path two: {format_path(resolved)}",
         )
 
 
-def shown(resolved: ResolvedPath) -> str:
+def format_path(resolved: ResolvedPath) -> str:
     """Format a path for error messages."""
     return "[" + ", ".join(f"[{part}]" if isinstance(part, int) else part for part in resolved) + "]"
 
 
-def found(item: Item, resolved: ResolvedPath) -> Value | None:
+def value_at(item: Item, resolved: ResolvedPath) -> Value | None:
     """Return the value at the given path in `item`, or None if there is none."""
     value = item.get(resolved[0])  # type: ignore[arg-type] # a path begins with a name
     for part in resolved[1:]:
@@ -91,17 +91,17 @@ def project(item: Item, branch: Branch[T]) -> Item:
     chosen: Item = {}
     branches = branch.branches
     # AttributesToGet can be arbitrarily long. If the item has far fewer attributes, iterate over the item instead.
-    if len(branches) > len(item) + FEW_NAMES:
+    if len(branches) > len(item) + MAX_EXTRA_LOOKUPS:
         branches = {name: branches[name] for name in item if name in branches}
     for name, inner in branches.items():
         value = item.get(name)  # type: ignore[arg-type]
-        picked = None if value is None else part_of(value, inner)
+        picked = None if value is None else project_value(value, inner)
         if picked is not None:
             chosen[name] = picked  # type: ignore[index]
     return chosen
 
 
-def part_of(value: Value, branch: Branch[T]) -> Value | None:
+def project_value(value: Value, branch: Branch[T]) -> Value | None:
     """Apply a projection to one value. Elements selected from a list keep their order, without gaps."""
     if branch.leaf is not None:
         return value
@@ -111,7 +111,7 @@ def part_of(value: Value, branch: Branch[T]) -> Value | None:
     elements = value.get("L", ())
     picked = []
     for index in sorted(index for index in branch.branches if isinstance(index, int) and index < len(elements)):
-        element = part_of(elements[index], branch.branches[index])
+        element = project_value(elements[index], branch.branches[index])
         if element is not None:
             picked.append(element)
     return {"L": picked} if picked else None

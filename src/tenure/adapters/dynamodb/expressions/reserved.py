@@ -1,8 +1,8 @@
 """DynamoDB's case-insensitive reserved words, which cannot be bare attribute names. The misspellings come from AWS."""
 
-__all__ = ["RESERVED"]
+__all__ = ["RESERVED_WORDS"]
 
-RESERVED = frozenset(
+RESERVED_WORDS = frozenset(
     """
     ABORT ABSOLUTE ACTION ADD AFTER AGENT AGGREGATE ALL ALLOCATE ALTER ANALYZE AND ANY ARCHIVE ARE ARRAY AS ASC
     ASCII ASENSITIVE ASSERTION ASYMMETRIC AT ATOMIC ATTACH ATTRIBUTE AUTH AUTHORIZATION AUTHORIZE AUTO AVG BACK

@@ -8,9 +8,9 @@ from django.core.management import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
 from tenure._api.services import dedicated
-from tenure._configuration.empty_members import empty_member, group_member
+from tenure._configuration.empty_members import empty_member, resolve_group_member
 from tenure.django._stores import is_command, opened, options, project_value, store_of
-from tenure.django.apps import SCHEDULES
+from tenure.django.apps import SCHEDULES_MODULE
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -36,11 +36,11 @@ class Command(BaseCommand):
             raise CommandError(str(error)) from error
 
     def _declare(self) -> None:
-        member = group_member(project_value(), options()) if None not in opened and is_command() else None
+        member = resolve_group_member(project_value(), options()) if None not in opened and is_command() else None
         if member and (empty := empty_member(*member)):
             empty.await_server(self._echo)  # management commands never start a member that has no data
         store_of(None)  # open the store explicitly, since declaring schedules does not
-        autodiscover_modules(SCHEDULES)
+        autodiscover_modules(SCHEDULES_MODULE)
 
     def _echo(self, line: str) -> None:
         self.stdout.write(line)

@@ -14,10 +14,10 @@ from typing import NamedTuple
 
 __all__ = ["Command", "Flag", "Opcode", "parse"]
 
-HEAD = struct.Struct("<BBHIQq")
+COMMAND_HEADER = struct.Struct("<BBHIQq")
 SIZE = struct.Struct("<I")
 VERSION = 1
-LARGEST_ARGUMENT = 64 << 20
+MAX_ARGUMENT_BYTES = 64 << 20
 DELTA_BYTES = 8
 
 
@@ -56,7 +56,7 @@ class Flag(IntEnum):
 
 
 # The opcodes that take a fixed number of arguments. All others take one or more.
-EXACTLY = {
+FIXED_ARGUMENT_COUNTS = {
     Opcode.SET: 2,
     Opcode.GETSET: 2,
     Opcode.SETNX: 2,
@@ -69,13 +69,13 @@ EXACTLY = {
     Opcode.FLUSHALL: 0,
     Opcode.CEILING: 0,
 }
-ALLOWED = {
+ALLOWED_FLAGS = {
     Opcode.SET: Flag.NX | Flag.XX | Flag.GET | Flag.KEEPTTL,
     Opcode.CAS: Flag.KEEPTTL | Flag.ABSENT,
     Opcode.EXPIREAT: Flag.ENDLESS | Flag.ENDING | Flag.LATER | Flag.EARLIER,
 }
-WITH_INSTANT = (Opcode.SET, Opcode.CAS, Opcode.EXPIREAT, Opcode.CEILING)
-NEEDS_INSTANT = (Opcode.EXPIREAT, Opcode.CEILING)
+OPCODES_WITH_TIME = (Opcode.SET, Opcode.CAS, Opcode.EXPIREAT, Opcode.CEILING)
+OPCODES_REQUIRING_TIME = (Opcode.EXPIREAT, Opcode.CEILING)
 
 
 class Command(NamedTuple):
@@ -90,32 +90,34 @@ class Command(NamedTuple):
 
 def parse(data: bytes, *, inside: bool = False) -> Command | None:
     """Parse a command, or return None if it is malformed. Set `inside` for a command nested in a batch."""
-    if len(data) < HEAD.size or data[0] != VERSION:
+    if len(data) < COMMAND_HEADER.size or data[0] != VERSION:
         return None
-    _, number, flags, count, hint, instant = HEAD.unpack_from(data)
+    _, number, flags, count, hint, instant = COMMAND_HEADER.unpack_from(data)
     if not Opcode.SET <= number <= Opcode.BATCH or hint >> 63 or instant < 0:
         return None
     opcode = Opcode(number)
-    if not fits(opcode, flags, count, instant) or (inside and opcode in (Opcode.BATCH, Opcode.CEILING)):
+    if not is_valid_header(opcode, flags, count, instant) or (inside and opcode in (Opcode.BATCH, Opcode.CEILING)):
         return None
     arguments = split(data, count)
-    if arguments is None or not arguments_fit(opcode, flags, arguments):
+    if arguments is None or not are_arguments_valid(opcode, flags, arguments):
         return None
     return Command(opcode, flags, hint, instant, arguments)
 
 
-def fits(opcode: Opcode, flags: int, count: int, instant: int) -> bool:
+def is_valid_header(opcode: Opcode, flags: int, count: int, instant: int) -> bool:
     """Whether the header is valid for the opcode."""
-    if flags & ~ALLOWED.get(opcode, 0) or (count != EXACTLY[opcode] if opcode in EXACTLY else count == 0):
+    if flags & ~ALLOWED_FLAGS.get(opcode, 0) or (
+        count != FIXED_ARGUMENT_COUNTS[opcode] if opcode in FIXED_ARGUMENT_COUNTS else count == 0
+    ):
         return False
     if opcode is Opcode.MSET and count % 2:
         return False
-    if instant == 0 and opcode in NEEDS_INSTANT:
+    if instant == 0 and opcode in OPCODES_REQUIRING_TIME:
         return False
-    return (instant == 0 or opcode in WITH_INSTANT) and flags_agree(opcode, flags, instant)
+    return (instant == 0 or opcode in OPCODES_WITH_TIME) and are_flags_consistent(opcode, flags, instant)
 
 
-def flags_agree(opcode: Opcode, flags: int, instant: int) -> bool:
+def are_flags_consistent(opcode: Opcode, flags: int, instant: int) -> bool:
     """Whether the flags are consistent with each other and with the expiry time."""
     if opcode is Opcode.EXPIREAT:
         alone = not flags & Flag.ENDLESS or flags == Flag.ENDLESS
@@ -127,7 +129,7 @@ def flags_agree(opcode: Opcode, flags: int, instant: int) -> bool:
 def split(data: bytes, count: int) -> list[bytes] | None:
     """Return the command's arguments, or None if their sizes do not match the length of `data`."""
     arguments = []
-    offset = HEAD.size
+    offset = COMMAND_HEADER.size
     for _ in range(count):
         if len(data) - offset < SIZE.size:
             return None
@@ -140,11 +142,11 @@ def split(data: bytes, count: int) -> list[bytes] | None:
     return arguments if offset == len(data) else None
 
 
-def arguments_fit(opcode: Opcode, flags: int, arguments: list[bytes]) -> bool:
+def are_arguments_valid(opcode: Opcode, flags: int, arguments: list[bytes]) -> bool:
     """Whether the arguments are valid for the opcode."""
     if opcode is Opcode.BATCH:
         return all(parse(argument, inside=True) is not None for argument in arguments)
-    if any(len(argument) > LARGEST_ARGUMENT for argument in arguments):
+    if any(len(argument) > MAX_ARGUMENT_BYTES for argument in arguments):
         return False
     if opcode is Opcode.INCRBY:
         return len(arguments[1]) == DELTA_BYTES

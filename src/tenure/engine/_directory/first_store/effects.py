@@ -15,7 +15,7 @@ __all__ = ["Effects", "dump", "entry"]
 ENTRY_FORMAT = b"\x01"
 UNIT, TIME, STRING, DROP, END, SPLICE, FLUSH = b"\x01", b"\x02", b"\x03\0", b"\x04\0", b"\x05\0", b"\x06\0", b"\x0b\0"
 CHUNK_BYTES = 4 << 20
-UNITS_AT_ONCE = 16 << 20
+MAX_UNITS_PER_ENTRY = 16 << 20
 
 
 def text(value: bytes) -> bytes:
@@ -80,7 +80,7 @@ def dump(items: Iterable[tuple[bytes, bytes, int]], size: int, *, version: int, 
         apply(store, version, entry(1, time, changes))
         time = None
     while store.version < version:
-        apply(store, version, entry(min(version - store.version, UNITS_AT_ONCE), time, b""))
+        apply(store, version, entry(min(version - store.version, MAX_UNITS_PER_ENTRY), time, b""))
         time = None
     assert store.version == version
     return iter(store.dump())

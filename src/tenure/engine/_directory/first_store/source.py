@@ -41,8 +41,8 @@ BATCH_HEAD = struct.Struct("<IIQQQQQIIII")
 RECORD_HEAD = struct.Struct("<IHBBII")  # length, record kind, flags, entry kind, group, unused
 RECORD_ENTRY = 2
 POSITION = struct.Struct("<QQ")  # term, index
-NORMAL = 0
-LOOKED_BACK = 1000
+ENTRY_NORMAL = 0
+LOOK_BACK_ENTRIES = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +139,9 @@ def read(folder: Path) -> Source:
     hard, base, entries = groups[0] if groups else (HardState(), None, [])
     snapshot = newest_snapshot(SnapshotFolder(folder, cluster_id), base, entries)
     index = 0 if snapshot is None else snapshot.index
-    command, certain = (0, True) if snapshot is None else last_command(snapshot, kinds(segments, index), roster)
+    command, certain = (
+        (0, True) if snapshot is None else last_command_index(snapshot, read_entry_kinds(segments, index), roster)
+    )
     return Source(
         folder=folder,
         cluster_id=cluster_id,
@@ -217,7 +219,7 @@ def segment_bytes(segments: list[Path]) -> int:
 # ---------------------------------------------------------------------------------------- entries covered by a snapshot
 
 
-def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
+def last_command_index(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: Roster) -> tuple[int, bool]:
     """Return the index of the snapshot's last entry, ignoring membership changes, and whether the index is reliable.
 
     The log usually still contains the snapshot's last entries. If not (say, a new member got the snapshot from the
@@ -227,7 +229,7 @@ def last_command(snapshot: Snapshot, known: dict[int, tuple[int, int]], roster: 
     index = snapshot.index
     if known.get(index, (0, 0))[0] != snapshot.term:
         known = {}  # these entries are stale: they came from a deposed leader, or long predate the snapshot
-    while index > 1 and (known[index][1] != NORMAL if index in known else index in changes):
+    while index > 1 and (known[index][1] != ENTRY_NORMAL if index in known else index in changes):
         index -= 1
     return index, index in known or voters_are_founders(snapshot, roster)
 
@@ -242,21 +244,21 @@ def voters_are_founders(snapshot: Snapshot, roster: Roster) -> bool:
     return not removed and not snapshot.outgoing and set(snapshot.voters) == founders
 
 
-def kinds(segments: list[Path], last: int) -> dict[int, tuple[int, int]]:
+def read_entry_kinds(segments: list[Path], last: int) -> dict[int, tuple[int, int]]:
     """Return `{index: (term, kind)}` for entry `last` and those just before it, omitting any no longer on disk."""
     entries: dict[int, tuple[int, int]] = {}
     newest = 0
     for path in segments:
-        for term, index, kind in positions(path):
+        for term, index, kind in read_entry_headers(path):
             for overwritten in range(index + 1, newest + 1):
                 entries.pop(overwritten, None)
             newest = index
-            if last - LOOKED_BACK < index <= last:
+            if last - LOOK_BACK_ENTRIES < index <= last:
                 entries[index] = (term, kind)
     return entries
 
 
-def positions(path: Path) -> Iterator[tuple[int, int, int]]:
+def read_entry_headers(path: Path) -> Iterator[tuple[int, int, int]]:
     """Yield the term, index and kind of each entry in a segment."""
     with path.open("rb") as stream:
         salt = stream.read(SEGMENT_HEAD_BYTES)[SALT_AT:CAPACITY_AT]

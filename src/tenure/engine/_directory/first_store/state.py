@@ -22,7 +22,7 @@ DUMP_ITEM = struct.Struct("<IIqQ")  # key size, value size, expiry, timestamp
 DUMP_NAME, DUMP_VERSION = b"TENUREKV", 1
 COUNTER_BITS = 16
 LEAST, MOST = -(1 << 63), (1 << 63) - 1
-LONGEST_APPENDED = 4 << 20
+MAX_APPENDED_BYTES = 4 << 20
 MAX_DIGITS = 19
 
 
@@ -114,7 +114,7 @@ class FirstStore:
                     assert nested is not None, "the batch was already validated"
                     self.carry_out(nested)
             case Opcode.SET | Opcode.CAS:
-                self.set_where(command)
+                self.set_conditionally(command)
             case Opcode.MSET | Opcode.GETSET:
                 for key, value in zip(command.arguments[::2], command.arguments[1::2], strict=True):
                     self.put(key, value, 0)
@@ -133,7 +133,7 @@ class FirstStore:
             case Opcode.INCRBY:
                 self.add(*command.arguments)
             case Opcode.EXPIREAT | Opcode.PERSIST:
-                self.set_end(command)
+                self.set_expiry(command)
             case Opcode.FLUSHALL:
                 self.items.clear()
                 self.effects.flush()
@@ -141,7 +141,7 @@ class FirstStore:
                 if command.instant <= MOST >> COUNTER_BITS:
                     self.ceiling = max(self.ceiling, command.instant << COUNTER_BITS | (1 << COUNTER_BITS) - 1)
 
-    def set_where(self, command: Command) -> None:
+    def set_conditionally(self, command: Command) -> None:
         """Execute SET or CAS. The key is set only if its current value meets the command's condition."""
         key, value, flags = command.arguments[0], command.arguments[-1], command.flags
         before = self.find(key)
@@ -157,7 +157,7 @@ class FirstStore:
     def append(self, key: bytes, tail: bytes) -> None:
         """Execute APPEND, with the legacy store's limit on value size."""
         before = self.find(key)
-        if len(tail) + (len(before[0]) if before else 0) > LONGEST_APPENDED:
+        if len(tail) + (len(before[0]) if before else 0) > MAX_APPENDED_BYTES:
             return
         if before is None:
             self.put(key, tail, 0)
@@ -168,18 +168,18 @@ class FirstStore:
     def add(self, key: bytes, delta: bytes) -> None:
         """Execute INCRBY. Does nothing if the value is not a number or would overflow."""
         before = self.find(key)
-        value = 0 if before is None else integer(before[0])
+        value = 0 if before is None else parse_integer(before[0])
         if value is None:
             return
         total = value + int.from_bytes(delta, "little", signed=True)
         if LEAST <= total <= MOST:
             self.put(key, b"%d" % total, 0 if before is None else before[1])
 
-    def set_end(self, command: Command) -> None:
+    def set_expiry(self, command: Command) -> None:
         """Execute EXPIREAT or PERSIST. For PERSIST, the expiry time is 0."""
         key = command.arguments[0]
         before = self.find(key)
-        if before is None or not may_end(command, before[1]):
+        if before is None or not may_change_expiry(command, before[1]):
             return
         if 0 < command.instant <= self.now_ms:
             self.drop(key)
@@ -188,7 +188,7 @@ class FirstStore:
             self.effects.end(key, command.instant)
 
 
-def may_end(command: Command, end: int) -> bool:
+def may_change_expiry(command: Command, end: int) -> bool:
     """Whether the command's flags allow changing the key's expiry. `end` is the current expiry, or 0 for none."""
     if end == 0 and (command.opcode is Opcode.PERSIST or command.flags & Flag.ENDING):
         return False
@@ -201,7 +201,7 @@ def may_end(command: Command, end: int) -> bool:
     return True
 
 
-def integer(value: bytes) -> int | None:
+def parse_integer(value: bytes) -> int | None:
     """Parse a 64-bit decimal integer without spaces or leading zeros. Returns None for anything else."""
     digits = value.removeprefix(b"-")
     if not digits.isdigit() or len(digits) > MAX_DIGITS or (digits[:1] == b"0" and value != b"0"):

@@ -45,8 +45,8 @@ __all__ = ["KEPT", "Upgraded", "is_first", "pending", "upgrade"]
 
 BUILT, KEPT = "upgraded", "before-upgrade"
 BATCH_BYTES, BATCH_ENTRIES = 4 << 20, 10_000
-LEAST_SEGMENT_BYTES = 64 << 10
-FULL = (errno.ENOSPC, errno.EDQUOT)
+MIN_SEGMENT_BYTES = 64 << 10
+DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,19 +108,19 @@ def upgrade(
     try:
         if not pending(folder) and not is_first(folder):
             if not dry_run:
-                remove_built(folder)  # an earlier conversion may have crashed just before cleaning up
+                remove_staging(folder)  # an earlier conversion may have crashed just before cleaning up
             return None
         with DirectoryLock(folder):
             if pending(folder):
                 summary = swap.told(folder, BUILT)
                 check_owner(folder, owner, uuid.UUID(summary["cluster_id"]).bytes, summary["member_id"])
-                return described(summary, None) if dry_run else finish(folder)
+                return build_result(summary, None) if dry_run else finish(folder)
             if not is_first(folder):
                 return None  # another process converted it first
             check_owner(folder, owner, *sources.owner_of(folder))
             return convert(folder, dry_run=dry_run, progress=progress)
     except OSError as error:
-        if error.errno in FULL:
+        if error.errno in DISK_FULL_ERRNOS:
             raise DiskFull(f"no space left for {folder}", path=str(folder), errno=error.errno) from error
         raise StorageError(f"{folder}: {error.strerror or error}", path=str(folder), errno=error.errno) from error
 
@@ -144,16 +144,16 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
     if dry_run:
         for done, _ in enumerate(translation.entries, 1):
             progress(done, len(source.entries))
-        return described(outcome(translation), None)
-    remove_built(folder)
+        return build_result(outcome(translation), None)
+    remove_staging(folder)
     try:
         build(translation, folder / BUILT, progress)
         swap.complete(folder, BUILT, KEPT, outcome(translation))
         sync_directory(folder)
     except BaseException as error:
         with contextlib.suppress(OSError):
-            remove_built(folder)  # free the disk space so that the old version of tenure can still run
-        if isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno in FULL):
+            remove_staging(folder)  # free the disk space so that the old version of tenure can still run
+        if isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno in DISK_FULL_ERRNOS):
             raise DiskFull(
                 f"no space left for {folder}: the new files need as much space as the old ones; nothing was changed",
                 path=str(folder),
@@ -163,7 +163,7 @@ def convert(folder: Path, *, dry_run: bool, progress: Progress) -> Upgraded:
     return finish(folder)
 
 
-def remove_built(folder: Path) -> None:
+def remove_staging(folder: Path) -> None:
     """Remove the files left behind by an interrupted conversion."""
     with contextlib.suppress(FileNotFoundError):
         shutil.rmtree(folder / BUILT)
@@ -172,7 +172,7 @@ def remove_built(folder: Path) -> None:
 def finish(folder: Path) -> Upgraded:
     """Swap the new files in. The caller must hold the lock."""
     summary = swap.exchange(folder, BUILT, belongs_to_store)
-    return described(summary, folder / summary["kept"])
+    return build_result(summary, folder / summary["kept"])
 
 
 def outcome(translation: Translation) -> dict[str, Any]:
@@ -186,7 +186,7 @@ def outcome(translation: Translation) -> dict[str, Any]:
     }
 
 
-def described(summary: dict[str, Any], kept: Path | None) -> Upgraded:
+def build_result(summary: dict[str, Any], kept: Path | None) -> Upgraded:
     """Build an `Upgraded` from the summary that `outcome` returned."""
     return Upgraded(
         uuid.UUID(summary["cluster_id"]), summary["member_id"], summary["last_index"], summary["keys"], kept
@@ -232,7 +232,7 @@ def translate(source: Source) -> Translation:
 def build(translation: Translation, built: Path, progress: Progress) -> None:
     """Write the complete new directory and sync it to disk."""
     source = translation.source
-    size = max(source.segment_bytes, LEAST_SEGMENT_BYTES)
+    size = max(source.segment_bytes, MIN_SEGMENT_BYTES)
     with WriteAheadLog(built, source.cluster_id, source.member_id, segment_bytes=size) as log:
         if source.snapshot is not None:
             copy_snapshot(translation, SnapshotFolder(built, source.cluster_id))
