@@ -1,8 +1,12 @@
-"""Compares command metadata with Redis. Clients use it for routing and retries."""
+"""The command table. Its metadata is compared with Redis, since clients use it for routing and retries."""
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from typing import TYPE_CHECKING, Any
+
+from tests.harness.waiting import HANG_S
 
 from tenure._redis.table import commands
 
@@ -60,3 +64,18 @@ def test_command_metadata_matches_redis(real_server: RealServer):
     assert ours == {name: theirs.get(name) for name in ours}
     families = ("hash", "list", "set", "sorted-set", "string", "bitmap", "stream", "hyperloglog", "geo")
     assert {row["group"] for row in commands()} >= set(families)
+
+
+def test_starting_a_redis_server_does_not_change_the_table_under_a_running_member(tmp_path):
+    """A new row moves the others, so the first member could look up one command and run another."""
+    program = """if True:
+        import sys, tenure
+        from tenure._redis.table import commands
+
+        with tenure.open(sys.argv[1] + "/plain"):
+            print(len(commands()))
+            with tenure.open(sys.argv[1] + "/server", redis="127.0.0.1:0"):
+                print(len(commands()))
+    """
+    before, after = subprocess.check_output([sys.executable, "-c", program, tmp_path], timeout=HANG_S).split()
+    assert before == after

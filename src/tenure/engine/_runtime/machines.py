@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._core.state_machine import NativeMachine
-from tenure._process.fork_gate import get_logger
+from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure._store.tree.space import with_shared_addresses
 from tenure.config import refuse
@@ -66,11 +66,17 @@ def warn_about_groups(groups: int, member_id: int, config: Config, *, serves_red
 
 
 def load_request_languages() -> None:
-    """Register all request formats, since other members may forward requests that this process never makes itself."""
-    import tenure._redis.codec
-    import tenure._store.deduplication
-    import tenure._store.locks
-    import tenure._store.transaction  # noqa: F401 - importing a request format registers it with the store
+    """Register all request formats, since other members may forward requests that this process never makes itself.
+
+    This includes the Redis server's own commands, even if no server is wanted. Declaring them later would move the rows
+    of the command table while this store reads it without the GIL.
+    """
+    with delaying_forks():
+        import tenure._redis.codec
+        import tenure._redis.connections.edge
+        import tenure._store.deduplication
+        import tenure._store.locks
+        import tenure._store.transaction  # noqa: F401 - importing a request format registers it with the store
 
 
 def machines_of_other_groups(groups: object, state_machine: object) -> tuple[KeyValueMachine, ...]:
