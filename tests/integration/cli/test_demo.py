@@ -95,26 +95,25 @@ def test_events_and_summary_fit_in_120_columns():
 def in_a_terminal(columns, lines, *arguments, until=None):
     """Run the demo in a pty. Return its output and the lines of each frame except the last.
 
-    Sends SIGINT once two complete frames contain `until`. Later output is dropped, because the signal can interrupt
-    a write in the middle of a frame, or even of a character.
+    Sends SIGINT once `until` has appeared in two frames.
     """
-    title, end = b"three members", None
     master, slave = pty.openpty()
     fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", lines, columns, 0, 0))
     variables = environment() | {"TERM": "xterm", "COLUMNS": str(columns), "LINES": str(lines)}
     with Process([*TENURE, "demo", *arguments], stdout=slave, stderr=slave, env=variables) as demo:
         os.close(slave)
-        drawn = b""
+        drawn, errors = b"", "strict"
         with contextlib.suppress(OSError):  # the other end is closed
             while part := os.read(master, 65536):
                 drawn += part
-                if until is not None and sum(until in frame for frame in drawn.split(title)[:-1]) >= 2:
+                if until is not None and drawn.count(until) >= 2:
                     demo.send_signal(signal.SIGINT)
-                    until, end = None, drawn.rindex(title) + len(title)
+                    # The signal can interrupt a write in the middle of a character or an escape sequence.
+                    until, errors = None, "ignore"
         demo.wait(HANG_S)
     os.close(master)
     assert demo.returncode == 0, drawn[-2000:].decode(errors="replace")
-    text = re.sub(r"\x1b\[[0-9;?]*[a-zA-Z]", "", drawn[:end].decode())
+    text = re.sub(r"\x1b(\[[0-9;?]*[a-zA-Z]?)?", "", drawn.decode(errors=errors))
     return text, [frame.splitlines() for frame in text.split(" tenure   three members")[1:-1]]
 
 
