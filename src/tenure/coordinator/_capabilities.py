@@ -14,6 +14,7 @@ from tenure._core.fence import Fence, FencedRead
 from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._process.fork_gate import get_logger
 from tenure.config import timeout_seconds
+from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine.protocol import LeaseProvider, LeaseReader
 from tenure.errors import InvalidArgument
 
@@ -45,6 +46,12 @@ def guarded_machine_of(engine: Engine) -> GuardedMachine | None:
 def has_directory(engine: Engine) -> bool:
     """Whether the engine exposes its cluster, directory and addresses, as tenure's own do."""
     return all(hasattr(engine, name) for name in ("cluster", "directory", "_addresses"))
+
+
+def is_stopping(engine: Engine) -> bool:
+    """Whether the engine's shutdown has begun. False if it is not one of tenure's own engines."""
+    lifecycle = getattr(engine, "_lifecycle", None)
+    return isinstance(lifecycle, Lifecycle) and lifecycle.closing.is_set()
 
 
 def has_aio(engine: Engine) -> bool:

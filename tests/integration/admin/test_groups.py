@@ -187,6 +187,9 @@ def test_admin_rejects_bare_engines_and_groups_from_different_engines(sharded):
         for take in (tenure.admin.serve, Collector):
             with pytest.raises(InvalidArgument, match="expected all groups of a single engine"):
                 take(apart)
+            for aio in (sharded.aio, sharded.groups[0].aio):
+                with pytest.raises(InvalidArgument, match="pass the coordinator itself"):
+                    take(aio)
         with pytest.raises(InvalidArgument, match="wrap an engine in a Coordinator"):
             tenure.admin.serve(other.engines[1])
 

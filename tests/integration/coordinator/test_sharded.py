@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
+from unittest import mock
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
@@ -229,3 +230,24 @@ def test_quorum_loss_in_one_group_does_not_affect_others() -> None:
             sharded.kv.set(mine[groups[0]], b"", timeout=0.5)
         sharded.kv.set(mine[groups[1]], b"there")
         assert sharded.kv[mine[groups[1]]] == sharded.kv.run(lambda txn: txn[mine[groups[1]]]) == b"there"
+
+
+@pytest.mark.parametrize("has_begun_to_stop", [True, False])
+def test_failed_close_waits_only_once_for_an_engine_with_many_groups(has_begun_to_stop: bool) -> None:
+    with LocalCluster(1, groups=4) as cluster:
+        engine = cluster.engines[1]
+        sharded, stop = ShardedCoordinator.over(engine), engine._lifecycle.close
+
+        def fail_once(**options):
+            if has_begun_to_stop or waits.call_count > 1:
+                stop(**options)
+            if waits.call_count == 1:
+                raise Timeout("the member has not stopped")
+
+        with mock.patch.object(engine._lifecycle, "close", side_effect=fail_once) as waits, pytest.raises(Timeout):
+            sharded.close()
+        assert waits.call_count == (1 if has_begun_to_stop else 2)
+        assert engine._lifecycle.ended
+        for group in sharded.groups:
+            with pytest.raises(Closed, match="coordinator"):
+                group.lease_read()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
+import threading
 from datetime import timedelta
 from unittest import mock
 
@@ -15,7 +17,7 @@ from tenure._store.reads.hash_slots import group_number
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import SLOTS, slot_of
 from tenure.engine.protocol import ProposalResult
-from tenure.errors import InvalidArgument, SpansGroups
+from tenure.errors import Closed, InvalidArgument, SpansGroups, Timeout
 
 from .single_process import DurationEngine
 
@@ -78,23 +80,125 @@ def test_multi_key_read_checks_all_leases_before_any_quorum_read(sharded):
     assert first.engine.quorum_reads == 1
 
 
-def test_multi_key_read_shares_one_timeout_across_groups(sharded):
+@pytest.mark.parametrize("call", [("lease_read_for_keys", KEYS), ("lease_read",), ("linearizable_read",)])
+def test_read_in_several_groups_shares_one_timeout(sharded, call):
     reads = [spy(group, "linearizable_read") for group in sharded.groups]
-    sharded.lease_read_for_keys(KEYS, timedelta(hours=1))
+    getattr(sharded, call[0])(*call[1:], timedelta(hours=1))
     first, second, third = (read.call_args.kwargs["timeout"] for read in reads)
     assert 3600 > first > second > third > 3600 - HANG_S
 
 
-def test_close_passes_its_options_to_every_group(sharded):
+def test_awaited_calls_reach_the_owning_group_with_their_timeouts(sharded):
+    read, propose = (spy(sharded.groups[1], method) for method in ("linearizable_read", "propose"))
+    assert asyncio.run(sharded.aio.lease_read_for_key(KEYS[1], 1.5)) == 1
+    assert asyncio.run(sharded.aio.dispatch(b"x", key=KEYS[1], timeout=2.5)) == ProposalResult(2, 1, b"X")
+    read.assert_called_once_with(timeout=1.5)
+    propose.assert_called_once_with(b"x", timeout=2.5)
+
+
+def test_awaited_read_uses_a_quorum_only_for_groups_without_a_lease(sharded):
+    first, second, last = sharded.groups
+    second.lease_read()
+    assert asyncio.run(sharded.aio.lease_read_for_keys(["a", "c"])) == {last: 2, second: 1}
+    assert [group.engine.quorum_reads for group in sharded.groups] == [0, 1, 1]
+    assert asyncio.run(sharded.aio.lease_read()) == first.engine.applied_index
+    assert [group.engine.quorum_reads for group in sharded.groups] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("call", [("lease_read_for_keys", KEYS), ("lease_read",), ("linearizable_read",)])
+def test_awaited_read_asks_the_quorums_concurrently(sharded, call):
+    all_asked = threading.Barrier(len(KEYS), timeout=HANG_S)
+    for group in sharded.groups:
+        group.engine.during_read = all_asked.wait
+    asyncio.run(getattr(sharded.aio, call[0])(*call[1:]))
+    assert [group.engine.quorum_reads for group in sharded.groups] == [1, 1, 1]
+
+
+def test_failure_in_one_group_ends_an_awaited_read_and_leaves_no_task(sharded):
+    may_answer = threading.Event()
+    sharded.groups[0].engine.during_read = lambda: may_answer.wait(HANG_S)
+    sharded.groups[2].engine.quorum_reachable = False
+
+    async def main():
+        with pytest.raises(Timeout, match="no quorum"):
+            await sharded.aio.lease_read()
+        assert asyncio.all_tasks() == {asyncio.current_task()}
+        may_answer.set()
+
+    asyncio.run(main())
+
+
+CLOSES = {
+    "blocking": lambda sharded, **options: sharded.close(**options),
+    "awaited": lambda sharded, **options: asyncio.run(sharded.aio.close(**options)),
+}
+
+
+@pytest.fixture(params=CLOSES)
+def close(request):
+    return CLOSES[request.param]
+
+
+def test_close_passes_its_options_to_every_group(sharded, close):
     closes = [spy(group, "close") for group in sharded.groups]
-    sharded.close(graceful=False, timeout=2.5)
+    close(sharded, graceful=False, timeout=2.5)
     assert [close.mock_calls for close in closes] == [[mock.call(graceful=False, timeout=2.5)]] * 3
+
+
+def test_close_with_an_invalid_timeout_closes_nothing(sharded, close):
+    with pytest.raises(InvalidArgument, match="timeout"):
+        close(sharded, timeout="soon")
+    assert sharded.lease_read() == 0
+
+
+def test_close_reaches_every_group_and_raises_the_first_error(sharded, close):
+    for group, error in zip(sharded.groups, (OSError("first"), OSError("second")), strict=False):
+        spy(group, "close").side_effect = error
+    with pytest.raises(OSError, match=r"first\nclosing another group failed too: OSError\('second'\)"):
+        close(sharded)
+    assert sharded.groups[2].engine.closed_with == [True]
+
+
+def test_ctrl_c_during_a_close_forces_the_remaining_groups_to_stop(sharded):
+    for group, error in zip(sharded.groups, (OSError(), KeyboardInterrupt()), strict=False):
+        spy(group, "close").side_effect = error
+    with pytest.raises(KeyboardInterrupt):
+        sharded.close()
+    assert sharded.groups[2].engine.closed_with == [False]
+
+
+def test_cancelled_close_refuses_reads_at_once_and_still_closes_every_group(sharded):
+    may_close = threading.Event()
+    spy(sharded.groups[0], "close").side_effect = lambda **_: may_close.wait(HANG_S) and mock.DEFAULT
+    sharded.lease_read()
+
+    async def main():
+        closing = asyncio.create_task(sharded.aio.close())
+        await asyncio.sleep(0)
+        closing.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await closing
+        with pytest.raises(Closed):
+            await sharded.aio.lease_read_for_key(KEYS[2])
+        may_close.set()
+
+    asyncio.run(main())
+    assert [group.engine.closed_with for group in sharded.groups] == [[True]] * 3
 
 
 def test_a_with_block_closes_every_group_gracefully(sharded):
     with sharded as entered:
         assert entered is sharded
     assert [group.engine.closed_with for group in sharded.groups] == [[True]] * 3
+
+
+def test_an_async_with_block_closes_every_group_gracefully(sharded):
+    async def main():
+        async with sharded as entered:
+            assert entered is sharded
+        assert [group.engine.closed_with for group in sharded.groups] == [[True]] * 3
+
+    asyncio.run(main())
 
 
 def test_empty_oversized_or_duplicate_group_list_is_rejected(sharded):
