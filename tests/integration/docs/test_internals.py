@@ -1,4 +1,4 @@
-"""The source map in `index.md` and the references in `origin.md` are up to date."""
+"""The source map in `index.md` and the references in `origin.md` and `lease-safety.md` are up to date."""
 
 from __future__ import annotations
 
@@ -33,3 +33,16 @@ def test_files_and_tests_cited_on_the_origin_page_exist() -> None:
         [path] = [root / name for root in (*SOURCES, ROOT / "tests") if (root / name).exists()]
         for test in re.findall(r"test_\w+", tests):
             assert f"def {test}(" in path.read_text(encoding="utf-8"), f"{name} has no {test}"
+
+
+def test_every_lease_rule_links_to_files_that_exist() -> None:
+    folder = ROOT / "docs/internals"
+    stated = re.findall(r"^(\d+)\. \*\*", (folder / "lease-safety.md").read_text(encoding="utf-8"), re.MULTILINE)
+    files = {int(row[0].partition(".")[0]): row[1] for row in rows("lease-safety.md") if re.match(r"\d+\. ", row[0])}
+    assert list(files) == list(range(1, max(map(int, stated)) + 1))
+    for rule, cell in files.items():
+        links = re.findall(r"\[`(.+?)`]\((.+?)\)", cell)
+        assert links, f"rule {rule} has no file"
+        for name, target in links:
+            assert target.endswith(f"/tenure/{name}")
+            assert (folder / target).is_file(), f"rule {rule}: {target} does not exist"
