@@ -44,7 +44,7 @@ MARK = "<!-- made by `make reference` -->\n"
 END = "<!-- until here -->\n"
 
 FAMILIES = {  # top-level commands by section; options shared by a whole section are shown once
-    "Running members": ("demo", "serve", "status", "secret", "run-schedules"),
+    "Running members": ("demo", "init", "serve", "status", "secret", "certificate", "run-schedules"),
     "Keys and locks": ("get", "set", "delete", "ttl", "keys", "watch", "locks", "revoke", "schedules", "page"),
     "Membership and leadership": ("members", "transfer-leader", "snapshot"),
     "Backups, recovery and upgrades": ("backup", "restore", "recover", "upgrade", "log", "postgresql"),
