@@ -12,13 +12,14 @@ import pytest
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.awaited import Awaited
-from tests.integration.store.ways import WAYS, connection, plain_sandbox
+from tests.integration.store.ways import WAYS, attached, connection, plain_sandbox
 
 import tenure
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import encode
 from tenure._api.reads import PinningBackend
 from tenure._remote.backend import RemoteBackend
+from tenure.errors import Conflict
 from tenure.testing import Sandbox
 
 TAG = b"{a}"  # keeps a transaction in one group
@@ -183,3 +184,89 @@ def test_limited_listing_over_a_connection_skips_collections_in_few_round_trips(
             ) as pages:
                 assert list(source.items(limit=1)) == [(b"b", b"1")]
             assert pages.call_count == 4
+
+
+SESSIONS = [b"session/%04d" % number for number in range(5000)]
+
+
+@pytest.fixture(scope="module", params=["connection", "attached without mapping"])
+def without_replica(request, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("store")
+    with connection(folder) if request.param == "connection" else attached(folder, mapped=False) as store:
+        store.set_many(dict.fromkeys(SESSIONS, b"old"))
+        yield store
+
+
+async def collect(listing):
+    return [item async for item in listing]
+
+
+def page_sizes(call):
+    """Return the number of pairs in each page that `call` fetches, and the total size of their values."""
+    pages, parse = [], CheckedState._parse_page
+
+    def record(*arguments):
+        pages.append((parsed := parse(*arguments))[0])
+        return parsed
+
+    with mock.patch.object(CheckedState, "_parse_page", record):
+        call()
+    return [len(page) for page in pages], sum(len(value) for page in pages for _, value in page)
+
+
+LISTINGS = {
+    "first key": (lambda store: next(store.keys("session/")), [32], 0),
+    "keys": (lambda store: list(store.keys("session/")), [32, 4968], 0),
+    "items": (lambda store: list(store.items("session/", reverse=True)), [32, 4968], 15_000),
+    "small limit": (lambda store: list(store.items("session/", limit=100)), [100], 300),
+    "large limit": (lambda store: list(store.items("session/", limit=1 << 40)), [5000], 15_000),
+    "awaited keys": (lambda store: asyncio.run(collect(store.aio.keys("session/"))), [5000], 0),
+    "awaited items": (lambda store: asyncio.run(collect(store.aio.items("session/"))), [5000], 15_000),
+}
+
+
+@pytest.mark.parametrize(("call", "sizes", "value_bytes"), LISTINGS.values(), ids=LISTINGS)
+def test_listing_without_a_replica_takes_few_pages(without_replica, call, sizes, value_bytes):
+    assert page_sizes(lambda: call(without_replica)) == (sizes, value_bytes)
+
+
+def test_listing_without_a_replica_conflicts_only_with_writes_to_earlier_pages(without_replica):
+    def overwrite_while_listing(keys, changed):
+        for key in keys:
+            if key == changed:
+                without_replica[key] = b"new"
+            yield key
+
+    assert list(overwrite_while_listing(without_replica.keys("session/"), SESSIONS[100])) == SESSIONS
+    with pytest.raises(Conflict, match=r"call `list\(\.\.\.\)` on the listing first"):
+        list(overwrite_while_listing(without_replica.keys("session/"), SESSIONS[0]))
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+def test_listing_without_a_replica_continues_after_a_full_reply(without_replica, reverse):
+    model = {b"large/%02d" % number: bytes([number]) * 100_000 for number in range(30)}
+    without_replica.set_many(model)
+    pairs = sorted(model.items(), reverse=reverse)
+    for limit in (None, 11, 12, 25, 30, 31):
+        arguments = {"prefix": "large/", "reverse": reverse, "limit": limit}
+        assert list(without_replica.items(**arguments)) == pairs[:limit]
+        assert asyncio.run(collect(without_replica.aio.items(**arguments))) == pairs[:limit]
+
+
+def test_awaited_keys_over_a_connection_use_an_overridden_items_and_let_other_tasks_run(without_replica):
+    aio = without_replica.aio
+
+    async def main():
+        listing = aio.keys("session/")
+        await anext(listing)
+        other_task = asyncio.ensure_future(asyncio.sleep(0))
+        await collect(listing)
+        assert other_task.done()
+
+        with pytest.raises(tenure.errors.InvalidArgument, match="max_age"):
+            await collect(aio.keys(max_age=-1))
+        items = aio.items
+        with mock.patch.object(type(aio), "items", lambda _, prefix, **options: items(prefix, limit=2, **options)):
+            assert await collect(aio.keys("session/")) == SESSIONS[:2]
+
+    asyncio.run(main())
