@@ -36,7 +36,7 @@ def random_arguments(chance, prefix):
         "prefix": chance.choice([prefix, prefix, random_key(chance, prefix, 2)]),
         "start": chance.choice([None, None, random_key(chance)]),
         "stop": chance.choice([None, None, random_key(chance)]),
-        "reverse": chance.random() < 0.5,
+        "reverse": chance.choice([False, True, None, "desc"]),
         "limit": chance.choice([None, 0, 1, 2, 31, 32, 33, 64, 65, chance.randrange(200), 1 << 40]),
     }
 
