@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tenure.engine._network.addresses import check_is_text
 from tenure.engine._network.urls import without_password
 
 __all__ = ["split_address"]
@@ -13,6 +14,7 @@ def split_address(address: str) -> tuple[str, int]:
     Raises:
         ValueError: the address is invalid.
     """
+    check_is_text("address", address)
     host, colon, port = address.rpartition(":")
     if "://" in address:
         raise ValueError("expected host:port, not a URL")
