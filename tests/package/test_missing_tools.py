@@ -37,6 +37,16 @@ def test_missing_standard_headers_are_reported_before_cython_runs(tmp_path, opti
     assert "translating" not in printed
 
 
+def test_missing_kernel_headers_are_reported_before_cython_runs(tmp_path):
+    """On Alpine, the compiler's package does not include them."""
+    header = tmp_path / "broken" / "linux" / "futex.h"
+    header.parent.mkdir(parents=True)
+    header.write_text("#error No such file or directory\n")
+    printed = Project(tmp_path).build(CXX=f"g++ -I{header.parent.parent}")
+    assert "apk add g++ linux-headers" in printed
+    assert "translating" not in printed
+
+
 def make(folder, target, *, without_ensurepip=False):
     """Run `make` and return its stderr. pip has no index, so it fails at the first download."""
     for name in ("Makefile", "pyproject.toml", "setup.py"):
