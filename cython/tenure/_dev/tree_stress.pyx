@@ -148,6 +148,11 @@ def slabs_taken(KeyValueMachine machine not None) -> int:
     return region.slabs_high_water - region.slabs_free
 
 
+def limit_allocator(KeyValueMachine machine not None, uint64_t limit_bytes) -> None:
+    """Make a store, and each load that it begins afterwards, run out of memory at `limit_bytes`."""
+    machine.store.space.limit = limit_bytes
+
+
 @cython.final
 cdef class NumberQueue:
     """A `BlockQueue` of numbers."""

@@ -1,4 +1,4 @@
 """The Python exports of `tree_stress.pyx`."""
 
 # ruff: noqa: F401
-from tenure._dev.compiled import HeldMap, NumberQueue, VersionedMap, slabs_taken, store_fault
+from tenure._dev.compiled import HeldMap, NumberQueue, VersionedMap, limit_allocator, slabs_taken, store_fault
