@@ -7,6 +7,7 @@ include "lua.pyx"             # loads LuaJIT
 include "lua_limits.pyx"      # time and stack limits
 include "lua_replies.pyx"     # converts replies and Lua values
 include "lua_commands.pyx"    # the `redis` table
+include "lua_fields.pyx"      # the order in which a table's fields are encoded
 include "lua_json.pyx"        # `cjson`
 include "lua_msgpack.pyx"     # `cmsgpack`
 include "lua_patterns.pyx"    # pattern matching with a time limit

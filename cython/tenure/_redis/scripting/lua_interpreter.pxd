@@ -46,6 +46,19 @@ cdef enum ScriptOutcome:
     OUTCOME_TIME_LIMIT = 3      # the script exceeded its time limit
     OUTCOME_GIVEN_UP = 4        # the script was killed, or its caller gave up
 
+cdef enum FieldKind:
+    # The types of a table's keys, in the order in which they are encoded.
+    FIELD_NUMBER, FIELD_STRING, FIELD_OTHER
+
+cdef struct Field:
+    # One encoded field of a table (lua_fields.pyx).
+    uint64_t head               # orders the keys of one kind; if two heads are equal, the bytes decide
+    const char* key             # null unless the key is a string
+    uint32_t key_size
+    uint32_t offset             # where the encoded key and value are in `Interpreter.text`
+    uint32_t size
+    FieldKind kind
+
 cdef struct Interpreter:
     State* main
     State* thread                         # the coroutine that scripts run in
@@ -83,6 +96,7 @@ cdef struct Interpreter:
     Vec[char] number_texts      # the text of the arguments that were Lua numbers
     Vec[char] reply
     Vec[char] text              # a scratch buffer
+    Vec[Field] fields           # the fields of the tables that are being encoded, outermost first
     int32_t function_reference  # registry reference to the script, or to the library table that holds `function_name`
     Key function_name           # in lower case; valid only until the function starts; empty for EVAL
     Vec[char] name              # the script's name in error messages

@@ -1,7 +1,8 @@
 """Implements the `cjson` library for Lua scripts. It writes and reads JSON as lua-cjson 2.1 does.
 
 Output is built in the interpreter's scratch buffer, up to MAX_JSON_BYTES bytes. Both encoding and decoding limit the depth of
-nesting. A table is encoded as an array if all its keys are positive integers and it is not too sparse.
+nesting. A table is encoded as an array if all its keys are positive integers and it is not too sparse. Unlike lua-cjson,
+this writes the fields of an object in sorted order.
 """
 
 from libc.math cimport floor, isinf, isnan
@@ -137,14 +138,12 @@ cdef void put_array(State* L, Interpreter* i, int depth, int count) noexcept nog
 
 
 cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
-    cdef bint first = True
+    cdef size_t first = i.fields.size, offset
     cdef int type
     put_json_literal(L, i, b"{")
     lua.pushnil(L)
     while lua.next(L, -2):
-        if not first:
-            put_json_literal(L, i, b",")
-        first = False
+        offset = i.text.size
         type = lua.type(L, -2)
         if type == LUA_NUMBER:
             put_json_literal(L, i, b'"')
@@ -159,6 +158,11 @@ cdef void put_object(State* L, Interpreter* i, int depth) noexcept nogil:
             raise_cannot_serialise(L, type_name(type), b"table key must be a number or string")
         put_json_value(L, i, depth)
         pop(L, 1)
+        put_json_literal(L, i, b",")
+        add_field(L, i, offset)
+    if i.fields.size != first:
+        sort_fields(L, i, first)
+        i.text.size -= 1        # the comma after the last field
     put_json_literal(L, i, b"}")
 
 
@@ -195,6 +199,7 @@ cdef int json_encode(State* L) noexcept nogil:
     if lua.gettop(L) != 1:
         return lua.argument_error(L, 1, b"expected 1 argument")
     i.text.clear()
+    i.fields.clear()
     put_json_value(L, i, 0)
     lua.pushlstring(L, i.text.data, i.text.size)
     if i.text.capacity > 1 << 20:

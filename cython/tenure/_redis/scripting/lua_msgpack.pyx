@@ -3,7 +3,7 @@
 A whole number is written as an integer. A table whose keys are exactly 1 to n is an array, even when it is empty.
 Tables nested more than 16 deep are written as nil. All Lua strings are written with MessagePack's str type.
 
-The encoding matches lua-cmsgpack 0.4.
+The encoding matches lua-cmsgpack 0.4, except that the fields of a map are sorted.
 """
 
 from libc.math cimport NAN, isinf, isnan
@@ -96,6 +96,7 @@ cdef bint is_array(State* L, uint64_t* count) noexcept nogil:
 
 cdef void put_table(State* L, Interpreter* i, int level) noexcept nogil:
     cdef uint64_t count, at
+    cdef size_t first = i.fields.size, offset
     if not lua.checkstack(L, 6):
         lua.raise_(L, b"in function mp_encode_lua_table")
     if is_array(L, &count):
@@ -107,9 +108,12 @@ cdef void put_table(State* L, Interpreter* i, int level) noexcept nogil:
     put_length_header(L, i, 0x80, 16, 0xDE, count)
     lua.pushnil(L)
     while lua.next(L, -2):
+        offset = i.text.size
         lua.pushvalue(L, -2)
         put_packed_value(L, i, level + 1)
         put_packed_value(L, i, level + 1)
+        add_field(L, i, offset)
+    sort_fields(L, i, first)
 
 
 cdef void put_packed_value(State* L, Interpreter* i, int level) noexcept nogil:
@@ -142,6 +146,7 @@ cdef int msgpack_pack(State* L) noexcept nogil:
     if count == 0:
         return lua.argument_error(L, 0, b"MessagePack pack needs input.")
     i.text.clear()
+    i.fields.clear()
     for at in range(count):
         lua.pushvalue(L, at + 1)
         put_packed_value(L, i, 0)
