@@ -161,6 +161,26 @@ def test_listing_keys_does_not_copy_values(source):
     assert peak_bytes(lambda: list(source.keys("large/"))) < 1 << 19
 
 
+@pytest.mark.parametrize("reverse", [False, True])
+def test_listing_continues_after_its_first_page_in_the_same_state(tmp_path, reverse):
+    pairs = [(b"%03d" % number, b"old") for number in range(70)]
+    with tenure.open(tmp_path, config=STABLE) as store:
+        store.set_many(dict(pairs))
+        listings = {
+            (count, limit): store.items(stop=b"%03d" % count, reverse=reverse, limit=limit)
+            for count in (0, 31, 32, 33, 64, 65)
+            for limit in (None, 0, 31, 32, 33, 64, 65)
+        }
+        store.set_many({key: b"new" for key, _ in pairs})
+        for (count, limit), listing in listings.items():
+            assert list(listing) == sorted(pairs[:count], reverse=reverse)[:limit]
+
+
+def test_listing_continues_after_a_first_page_that_large_values_cut_short(filled):
+    assert [key for key, _ in filled.items("large/", limit=2)] == [b"large/0", b"large/1"]
+    assert [key for key, _ in filled.items("large/", reverse=True)] == [b"large/2", b"large/1", b"large/0"]
+
+
 def test_keys_uses_an_overridden_items_method(filled):
     async def pairs(*arguments, **options):
         yield b"replaced", b""
