@@ -7,7 +7,6 @@ not nested creates an `Acquisition`, which `Renewals` renews on tenure's backgro
 from __future__ import annotations
 
 import functools
-import inspect
 import math
 import sys
 import weakref
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 from tenure._api import problems, spans
 from tenure._api.backend import backend_of
 from tenure._api.codec import locks
+from tenure._api.deferred_bodies import await_checked, check_decorated, check_has_run
 from tenure._api.holders import decode_owner, holders_command
 from tenure._api.locks.acquisitions import Acquisition, AsyncLoss, LockOptions, Loss, logger
 from tenure._api.locks.blocks import Block, Caller, Entry, ExitDescriptor
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from tenure._api.holders import LockOwner
     from tenure.config import Duration
 
-__all__ = ["AsyncLock", "Lock", "check_decorated", "release_acquisition", "release_acquisition_async"]
+__all__ = ["AsyncLock", "Lock", "release_acquisition", "release_acquisition_async"]
 
 L = TypeVar("L", Loss, AsyncLoss)
 P = ParamSpec("P")
@@ -303,7 +303,7 @@ class Lock(LockObject[Loss]):
         @functools.wraps(function)
         def locked(*args: P.args, **kwargs: P.kwargs) -> R:
             with self:
-                return function(*args, **kwargs)
+                return check_has_run(function(*args, **kwargs), function, "lock")
 
         return locked
 
@@ -390,7 +390,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         @functools.wraps(function)
         async def locked(*args: P.args, **kwargs: P.kwargs) -> R:
             async with self:
-                return await function(*args, **kwargs)
+                return await await_checked(function(*args, **kwargs), function, "lock")
 
         return locked
 
@@ -494,20 +494,3 @@ def may_wait() -> bool:
     """
     hubs = sys.modules.get("gevent.hub")
     return not background().is_current_thread() and (hubs is None or not isinstance(hubs.getcurrent(), hubs.Hub))
-
-
-def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
-    """Raise `InvalidArgument` if a lock, used as a decorator, would be released before `function`'s body runs.
-
-    This applies to generator functions, and to coroutine functions decorated with a blocking lock.
-    """
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        problem = (
-            "cannot decorate a generator function, because its body runs after the call has returned: "
-            "use `with` inside it"
-        )
-    elif inspect.iscoroutinefunction(function) and not is_async:
-        problem = f"a coroutine function must be decorated with `store.aio.{call}`"
-    else:
-        return
-    raise InvalidArgument(f"function: {problem}", field="function")

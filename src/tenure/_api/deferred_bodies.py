@@ -1,0 +1,136 @@
+"""Detects decorated functions whose body would run only after the call has returned, or never.
+
+A lock would not protect such a body, and a schedule would not run it. A bare generator or coroutine function is
+refused when it is decorated. If another decorator wraps it, only the result of a call shows whether that decorator ran
+the body, as `async_to_sync` does. A result is refused only if it is an unstarted call of the wrapped function, so a
+plain function can still return any generator or coroutine.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import opcode
+import sys
+from contextlib import asynccontextmanager, contextmanager
+from types import AsyncGeneratorType, CoroutineType, FunctionType, GeneratorType, MethodType
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from tenure.config import refuse
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+    from types import CodeType, FrameType
+
+__all__ = ["await_checked", "check_decorated", "check_has_run", "is_deferred_call", "wraps_generator"]
+
+R = TypeVar("R")
+
+GENERATOR_FLAGS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+MAX_LAYERS = 100  # a chain of `__wrapped__` can be circular or endless
+# The classes of the results of `@contextmanager` and `@asynccontextmanager` functions have no public names.
+SYNC_MANAGER, ASYNC_MANAGER = (type(make(lambda: None)()) for make in (contextmanager, asynccontextmanager))  # type: ignore[arg-type,return-value]
+
+
+def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
+    """Raise `InvalidArgument` if a lock, used as a decorator, would be released before `function`'s body runs.
+
+    This applies to generator functions, and to coroutine functions decorated with a blocking lock.
+    """
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        problem = (
+            "cannot decorate a generator function, because its body runs after the call has returned: "
+            "use `with` inside it"
+        )
+    elif inspect.iscoroutinefunction(function) and not is_async:
+        problem = f"a coroutine function must be decorated with `store.aio.{call}`"
+    else:
+        return
+    raise refuse("function", problem)
+
+
+def check_has_run(result: R, function: Callable[..., object], call: str, *, is_async: bool = False) -> R:
+    """Return the `result` of `function`, or raise `InvalidArgument` if the body would run after the lock's release."""
+    if not is_deferred_call(result, function):
+        return result
+    name = getattr(function, "__qualname__", type(function).__qualname__)
+    if not isinstance(result, CoroutineType):
+        problem = (
+            f"{name} is a generator function or a context manager, whose body would run after the {call} is "
+            "released: use `with` inside it"
+        )
+    else:
+        result.close()
+        remedy = "make its other decorators await it" if is_async else f"decorate it with `store.aio.{call}`"
+        problem = f"{name} is a coroutine function, whose body would run after the {call} is released: {remedy}"
+    raise refuse("function", problem)
+
+
+async def await_checked(result: Awaitable[R], function: Callable[..., object], call: str) -> R:
+    """Await the `result` of `function`, and apply `check_has_run`."""
+    if not inspect.isawaitable(result):
+        check_has_run(result, function, call)
+    return check_has_run(await result, function, call, is_async=True)
+
+
+def wraps_generator(function: Callable[..., object]) -> bool:
+    """Whether `function` or a function that it wraps is a generator function."""
+    return any(code.co_flags & GENERATOR_FLAGS for code in wrapped_code(function))
+
+
+def is_deferred_call(result: object, function: Callable[..., object]) -> bool:
+    """Whether `result` is an unstarted call of `function` or of a function that it wraps.
+
+    A coroutine or generator that has yet to start such a call counts too, as in `asyncio.wait_for(call(), 5)`.
+    """
+    if (frame := unstarted_frame(result)) is None:
+        return False
+    wrapped = [code for code in wrapped_code(function) if code.co_flags & (GENERATOR_FLAGS | inspect.CO_COROUTINE)]
+    if not wrapped:
+        return False
+    codes = [frame.f_code]
+    for value in frame.f_locals.values():
+        if type(value) is FunctionType:
+            codes.append(value.__code__)
+        elif (inner := unstarted_frame(value)) is not None:
+            codes.append(inner.f_code)
+    return any(code is other for code in codes for other in wrapped)
+
+
+def unstarted_frame(result: Any) -> FrameType | None:
+    """Return the frame of a generator, coroutine or generator-based context manager, or None if it has started."""
+    kind = type(result)  # `isinstance` would evaluate a lazy object
+    frame: FrameType | None = None
+    if kind is SYNC_MANAGER or kind is ASYNC_MANAGER:
+        frame = unstarted_frame(result.gen)
+    elif kind is GeneratorType and inspect.getgeneratorstate(result) == inspect.GEN_CREATED:
+        frame = result.gi_frame
+    elif kind is CoroutineType and inspect.getcoroutinestate(result) == inspect.CORO_CREATED:
+        frame = result.cr_frame
+    elif kind is AsyncGeneratorType and not has_started(result):
+        frame = result.ag_frame
+    return frame
+
+
+def has_started(generator: AsyncGeneratorType[Any, Any]) -> bool:
+    if sys.version_info >= (3, 12):
+        return inspect.getasyncgenstate(generator) != inspect.AGEN_CREATED
+    frame = generator.ag_frame
+    return frame is None or opcode.opname[frame.f_code.co_code[frame.f_lasti]] != "RETURN_GENERATOR"
+
+
+def wrapped_code(function: Any) -> Iterator[CodeType]:
+    """Yield the code of `function` and of each callable below it, through decorators, partials and bound methods."""
+    for _ in range(MAX_LAYERS):
+        if isinstance(function, functools.partial):
+            function = function.func
+        elif isinstance(function, MethodType):
+            function = function.__func__
+        elif callable(function):
+            body = function if isinstance(function, FunctionType) else type(function).__call__
+            if isinstance(body, FunctionType):
+                yield body.__code__
+            # A callable object can be a decorator itself, or have a decorated `__call__`.
+            function = getattr(function, "__wrapped__", None) or getattr(body, "__wrapped__", None)
+        else:
+            return
