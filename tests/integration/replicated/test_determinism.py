@@ -1,0 +1,194 @@
+"""The warning about commands that read a clock or draw a random number."""
+
+import dataclasses
+import datetime
+import logging
+import random
+import secrets
+import subprocess
+import sys
+import threading
+import time
+import uuid
+
+import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+
+from tenure.replicated import Replicated, _determinism, command
+
+
+@dataclasses.dataclass
+class Visit:
+    at: datetime.datetime = dataclasses.field(default_factory=datetime.datetime.now)
+
+
+# Keyed by the name that the warning gives.
+SOURCES = {
+    "uuid.uuid4": lambda: uuid.uuid4().hex,
+    "datetime.now": lambda: Visit().at,
+    "date.today": lambda: datetime.date.today().day,  # noqa: DTZ011
+    "time.time": lambda: time.time() + 60,
+    "time.perf_counter": lambda: time.perf_counter() + 60,
+    "time.strftime": lambda: time.strftime("%Y"),
+    "time.localtime": lambda: time.localtime().tm_year,
+    "random.choice": lambda: random.choice("abc"),
+    "random.random": lambda: random.random() < 0.5,
+    "secrets.token_hex": lambda: secrets.token_hex(4),
+}
+HARMLESS = {
+    "logging": lambda: logging.getLogger("shop").error("sold"),
+    "seeded generator": lambda: random.Random(7).choice("abc"),
+    "derived id": lambda: uuid.uuid5(uuid.NAMESPACE_DNS, "shop.example"),
+    "given time": lambda: (time.strftime("%Y", time.gmtime(0)), datetime.datetime.fromtimestamp(0, datetime.UTC)),
+    "much work": lambda: sum(abs(number) for number in range(30_000)),
+}
+
+
+class Shop:
+    def __init__(self):
+        self.count = 0
+
+    @command
+    def order(self, name):
+        (SOURCES | HARMLESS)[name]()
+        self.count += 1
+        return self.count
+
+    @command(raises=KeyError)
+    def fail(self):
+        raise KeyError(time.time())
+
+    @command
+    def is_profiled(self):
+        return sys.getprofile() is not None
+
+    @command
+    def start_profiler(self):
+        sys.setprofile(profiler)
+
+    @command
+    def has_profiler(self):
+        return sys.getprofile() is profiler
+
+
+def profiler(*_):
+    pass
+
+
+def join_warnings():
+    for thread in threading.enumerate():
+        if thread.name == "tenure-warning":
+            thread.join(HANG_S)
+
+
+def warnings(caplog):
+    join_warnings()
+    return [record for record in caplog.records if getattr(record, "event", None) == "command_not_deterministic"]
+
+
+@pytest.fixture
+def shop(tmp_path):
+    join_warnings()
+    with Replicated(Shop, tmp_path, config=STABLE) as member:
+        yield member
+    join_warnings()
+
+
+@pytest.mark.parametrize("name", SOURCES)
+def test_command_that_uses_a_clock_or_randomness_gets_one_warning(shop, caplog, name):
+    assert [shop.call(Shop.order, name) for _ in range(3)] == [1, 2, 3]
+    (record,) = warnings(caplog)
+    assert (record.name, record.levelname) == ("tenure.replicated", "WARNING")
+    assert record.getMessage().startswith(f"member 1: Shop.order calls {name} at {__file__}:")
+
+
+@pytest.mark.parametrize("name", HARMLESS)
+def test_deterministic_command_gets_no_warning(shop, caplog, name):
+    assert shop.call(Shop.order, name) == 1
+    assert warnings(caplog) == []
+
+
+def test_each_command_gets_its_own_warning_even_if_it_raises(shop, caplog):
+    shop.call(Shop.order, "derived id")
+    shop.call(Shop.order, "time.time")
+    with pytest.raises(KeyError):
+        shop.call(Shop.fail)
+    assert sorted(record.getMessage().split()[2] for record in warnings(caplog)) == ["Shop.fail", "Shop.order"]
+
+
+def test_command_runs_directly_after_its_first_calls(shop):
+    watched = _determinism.WATCHED_CALLS
+    assert [shop.call(Shop.is_profiled) for _ in range(watched + 2)] == [True] * watched + [False] * 2
+    assert shop.engine.state_machine._methods["is_profiled"] is Shop.is_profiled
+
+
+def test_profiler_of_the_user_is_left_alone(shop):
+    shop.call(Shop.start_profiler)
+    assert all(shop.call(Shop.has_profiler) for _ in range(_determinism.WATCHED_CALLS))
+    assert shop.engine.state_machine._methods["has_profiler"] is Shop.has_profiler
+
+
+@pytest.mark.parametrize("part", ["source_name", "describe_call", "start_like_the_host"])
+def test_failure_of_the_check_does_not_reach_the_command(shop, monkeypatch, part):
+    def fail(*_):
+        raise RuntimeError("failed")
+
+    monkeypatch.setattr(_determinism, part, fail)
+    assert shop.call(Shop.order, "time.time") == 1
+
+
+@pytest.mark.parametrize("hook", ["handler", "filter"])
+@pytest.mark.parametrize("action", ["raise", "call the group"])
+def test_log_hook_changes_no_outcome_even_during_a_replay(tmp_path, monkeypatch, hook, action):
+    members, seen, errors, is_open = [], [], [], threading.Event()
+
+    def react(record):
+        if getattr(record, "event", None) != "command_not_deterministic":
+            return True
+        if action == "raise":
+            seen.append(False)
+            raise RuntimeError("the log is down")
+        assert is_open.wait(HANG_S)
+        seen.append(members[-1].call(Shop.has_profiler))
+        return True
+
+    logger = logging.getLogger("tenure.replicated")
+    handler = logging.Handler()
+    handler.emit = react
+    monkeypatch.setattr(logger, f"{hook}s", [handler if hook == "handler" else react])
+    monkeypatch.setattr(threading, "excepthook", lambda failure: errors.append(str(failure.exc_value)))
+    for count in (1, 2):  # the second member replays the first call, since there is no snapshot
+        is_open.clear()
+        members.append(member := Replicated(Shop, tmp_path, config=STABLE))
+        try:
+            assert member.call(Shop.order, "uuid.uuid4" if count == 1 else "derived id") == count
+            is_open.set()
+            join_warnings()
+        finally:
+            member.close(graceful=False)
+    assert seen == [False, False]
+    assert errors == ["the log is down"] * 2 * (action == "raise")
+
+
+PROGRAM = """
+import sys, time
+from tenure.replicated import Replicated, command
+
+class Clock:
+    @command
+    def tick(self):
+        return time.time() > 0
+
+def forbid(event, arguments):
+    if event == "sys.setprofile":
+        raise RuntimeError("profiling is forbidden")
+
+sys.addaudithook(forbid)
+with Replicated(Clock, sys.argv[1]) as clock:
+    print(clock.call(Clock.tick))
+"""
+
+
+def test_command_runs_if_an_audit_hook_forbids_profiling(tmp_path):
+    assert subprocess.check_output([sys.executable, "-c", PROGRAM, tmp_path], timeout=2 * HANG_S) == b"True\n"
