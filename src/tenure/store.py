@@ -136,11 +136,16 @@ class Store(KeyValue):
 
     async def __aexit__(self, *exc_info: Any) -> None:
         try:
-            await self._end_services_async()
-        finally:
-            self._prepare_to_close()
-            await self._backend.close_async()
+            await self._end_services_async(self.close)
+        except Exception:  # not a cancellation, after which the locks still need the backend
+            await self._close_backends_async()
+            raise
+        await self._close_backends_async()
         self.close()  # nothing is left to wait for, but a subclass may have more to close
+
+    async def _close_backends_async(self) -> None:
+        self._prepare_to_close()
+        await self._backend.close_async()
 
     def __repr__(self) -> str:
         return f"<Store of {self.engine!r}>"
