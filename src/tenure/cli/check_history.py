@@ -14,6 +14,7 @@ from typing import IO, NoReturn
 
 import click
 
+from tenure.cli.standard_streams import open_input
 from tenure.sim import HistoryError, Report, Verdict, check, read_history
 from tenure.sim.linearizability import MAX_BYTES, MAX_STEPS
 
@@ -49,7 +50,7 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
     """
     try:
         if file == "-":
-            report = check_stream(sys.stdin.buffer, max_steps, max_bytes)
+            report = check_stream(open_input(), max_steps, max_bytes)
         else:
             with Path(file).open("rb") as stream:
                 report = check_stream(stream, max_steps, max_bytes)
@@ -57,7 +58,8 @@ def check_history(file: str, max_steps: int, max_bytes: int) -> None:
         where = "" if error.path is not None else f"{file}: "
         exit_with(f"tenure: {where}{error}", EXIT_BAD_INPUT)
     except OSError as error:
-        exit_with(f"tenure: cannot read {file}: {error.strerror or error}", EXIT_BAD_INPUT)
+        name = "standard input" if file == "-" else file
+        exit_with(f"tenure: cannot read {name}: {error.strerror or error}", EXIT_BAD_INPUT)
     except KeyboardInterrupt:
         exit_with("tenure: interrupted", EXIT_INTERRUPTED)
     except Exception:  # noqa: BLE001 - a crash must not be mistaken for a result of the check

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure.cli.directory_type import Directory
+from tenure.cli.standard_streams import OutputError, check_output_is_open
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -134,6 +135,7 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
 
     code = Exit.WHOLE
     with other_errors_exit_undecided(directory), LogReader(directory) as reader:
+        check_output_is_open()
         try:
             number = 0
             for segment, batch in batches(reader, data=data):
@@ -339,7 +341,7 @@ def other_errors_exit_undecided(directory: str) -> Iterator[None]:
         sys.stdout = io.StringIO()  # the pipe is closed
         sys.exit(Exit.NO_RESULT)
     except (TenureError, OSError) as error:
-        warn(f"{directory}: {error}")
+        warn(error if isinstance(error, OutputError) else f"{directory}: {error}")
         sys.exit(Exit.NO_RESULT)
     except KeyboardInterrupt:
         warn("interrupted")

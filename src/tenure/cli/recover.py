@@ -185,7 +185,7 @@ def confirm(directory: str, survivor: Survivor) -> None:
     )
     wanted = f"recover member {survivor.member_id}"
     click.echo(f"\nTo continue, type: {wanted}", err=True)
-    if sys.stdin.readline().strip() != wanted:
+    if sys.stdin is None or sys.stdin.readline().strip() != wanted:
         exit_with("tenure: not confirmed; nothing was changed", EXIT_USAGE)
 
 
