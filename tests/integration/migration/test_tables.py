@@ -236,3 +236,24 @@ def test_source_without_tables_fails_unless_allow_empty(clients, standing_in):
 def test_non_dynamodb_endpoint_gives_a_clear_error(standing_in):
     with pytest.raises(MigrationError, match="does not respond like DynamoDB"):
         standing_in(lambda _: (200, b"<html>Welcome</html>"))
+
+
+def test_vector_index_is_reported_and_the_items_are_copied(clients, standing_in):
+    create_plain(clients[0])
+    clients[0].put_item(TableName="plain", Item={"id": {"S": "a"}})
+    table = {
+        "TableName": "plain",
+        "TableArn": clients[0].describe_table(TableName="plain")["Table"]["TableArn"],
+        "TableStatus": "ACTIVE",
+        "KeySchema": key("id"),
+        "AttributeDefinitions": attributes(id="S", topic="S"),
+        "VectorIndexes": [{"IndexName": "similar", "SearchSchema": [{"AttributeName": "topic"}]}],
+    }
+
+    def described(operation):
+        return (200, json.dumps({"Table": table}).encode()) if operation == "DescribeTable" else None
+
+    report = standing_in(source=described)
+    assert report.refused == {"the index similar of table plain": "tenure does not support vector indexes"}
+    assert report.copied == 1
+    assert standing_in(source=described, target=described).refused == {}  # the target has the index already

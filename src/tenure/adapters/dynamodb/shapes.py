@@ -374,6 +374,7 @@ class CreateTable(TableSettings, kw_only=True):
     local_secondary_indexes: list[NewIndex] | None = None
     global_secondary_indexes: list[NewIndex] | None = None
     tags: list[Tag] | None = None
+    vector_indexes: Any = None  # ignored with a warning, so not validated
 
 
 class ChangedIndex(Shape):
@@ -404,6 +405,7 @@ class UpdateTable(TableSettings):
 
     attribute_definitions: list[AttributeDefinition] | None = None
     global_secondary_index_updates: list[IndexUpdate] | None = None
+    vector_index_updates: Any = None  # never applied, so not validated
 
 
 class OfTable(Shape):
