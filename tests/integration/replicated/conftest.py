@@ -39,6 +39,7 @@ def deploy(monkeypatch):
 
     def run(source, *changes):
         monkeypatch.setitem(sys.modules, "service", module := types.ModuleType("service"))
+        del module.__spec__  # if it is None, Python 3.15 warns whenever it formats a traceback through this module
         for old, new in changes:
             assert old in source
             source = source.replace(old, new)
