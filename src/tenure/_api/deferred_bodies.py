@@ -14,7 +14,7 @@ import opcode
 import sys
 from contextlib import asynccontextmanager, contextmanager
 from types import AsyncGeneratorType, CoroutineType, FunctionType, GeneratorType, MethodType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from tenure.config import refuse
 
@@ -29,7 +29,8 @@ R = TypeVar("R")
 GENERATOR_FLAGS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 MAX_LAYERS = 100  # a chain of `__wrapped__` can be circular or endless
 # The classes of the results of `@contextmanager` and `@asynccontextmanager` functions have no public names.
-SYNC_MANAGER, ASYNC_MANAGER = (type(make(lambda: None)()) for make in (contextmanager, asynccontextmanager))  # type: ignore[arg-type,return-value]
+SYNC_MANAGER: type = type(contextmanager(iter)(()))
+ASYNC_MANAGER: type = type(asynccontextmanager(cast("Any", iter))(()))
 
 
 def check_decorated(function: Callable[..., object], *, is_async: bool, call: str = "lock") -> None:
@@ -68,7 +69,7 @@ def check_has_run(result: R, function: Callable[..., object], call: str, *, is_a
 
 async def await_checked(result: Awaitable[R], function: Callable[..., object], call: str) -> R:
     """Await the `result` of `function`, and apply `check_has_run`."""
-    if not inspect.isawaitable(result):
+    if not inspect.isawaitable(cast("object", result)):  # the decorated function may not match its annotation
         check_has_run(result, function, call)
     return check_has_run(await result, function, call, is_async=True)
 

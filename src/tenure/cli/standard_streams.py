@@ -11,7 +11,7 @@ import io
 import os
 import select
 import sys
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, TextIO, cast
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
@@ -58,17 +58,18 @@ class WaitingReader(io.RawIOBase):
 
     def readinto(self, buffer: WriteableBuffer, /) -> int:
         """Read at least one byte, or return 0 at the end of the input."""
-        while (count := self._stream.readinto1(buffer)) is None:
+        while (count := cast("int | None", self._stream.readinto1(buffer))) is None:
             select.select([self._stream], [], [])
         return count
 
 
 def replace_output() -> None:
     """Replace `sys.stdout` with a stream that loses nothing. If it is closed, discard the output."""
-    old = sys.stdout
+    old = cast("TextIO | None", sys.stdout)
+    is_original = old is sys.__stdout__
     if old is None:
         sys.stdout = io.TextIOWrapper(io.FileIO(os.devnull, "w"), "utf-8", "replace")
-    elif old is sys.__stdout__ and os.name == "posix":
+    elif is_original and os.name == "posix":
         old.flush()
         file = CompleteWriter(old.fileno(), "w", closefd=False)
         sys.stdout = io.TextIOWrapper(file, old.encoding, old.errors, line_buffering=True)
