@@ -107,7 +107,9 @@ def test_members_added_only_in_settings_do_not_bootstrap_a_second_group(
         cluster.start(1)
     cluster.start_all((2, 3))
     for id in (2, 3):
-        assert f'add_voter({id}, "{everybody[id]}")' in told(cluster, id, "outside")
+        advice = told(cluster, id, "outside")
+        assert f'add_voter({id}, "{everybody[id]}")' in advice
+        assert f"`tenure members add {id} {everybody[id]}`" in advice
     assert "does not belong to the group" in told(cluster, 1, "refuses")
     time.sleep(QUIET_S)
     assert list(cluster.leaders()) == [1]

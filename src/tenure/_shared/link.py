@@ -107,6 +107,7 @@ class Link:
         self.keeper_first = keeper_first
         self._is_gevent_arbiter = is_gevent_arbiter()
         self._wants_keeper = keeper_first or bool(handshake) or is_uwsgi_master() or self._is_gevent_arbiter
+        self._keeper_failure: str | None = None  # why no keeper could be started, until that has been logged
         self._releases: set[bytes] = set()  # lock releases for the holder to submit if this process dies
         self._yields_until: float | None = None
         self._holder: Holder | None = None
@@ -202,6 +203,11 @@ class Link:
         if attachment is None:
             time.sleep(POLL_INTERVAL_S)
             return
+        reason, self._keeper_failure = self._keeper_failure, None
+        if reason is not None and not attachment.handshake.get("is_keeper"):
+            logger.warning(
+                "no keeper could be started for %s, so a worker holds the member: %s", self.directory.path, reason
+            )
         self._mark_attached(None if is_uwsgi_master() or self._is_gevent_arbiter else attachment)
         self.last_error, self.handshake, self.attachment = None, attachment.handshake, attachment
         self._wants_keeper, self._farewell, self.delay = True, {}, ""
@@ -291,9 +297,8 @@ class Link:
             reason = "the keeper exited during startup"
         finally:
             self.opening = False
-        logger.warning(
-            "no keeper could be started for %s, so a worker will hold the member: %s", self.directory.path, reason
-        )
+        # Report this later. If a worker cannot open the member either, its error is the real cause.
+        self._keeper_failure = reason
         return None
 
     def _attach(self, connection: socket.socket, pid: int | None) -> Attachment | None:

@@ -289,3 +289,15 @@ def test_join_exits_with_status_2_when_the_cluster_is_unreachable(tmp_path):
     assert done.returncode == 2
     assert "could not fetch the cluster's configuration" in done.stderr
     assert not (tmp_path / "4").exists()
+
+
+def test_change_without_a_majority_names_the_unreachable_voters(hosts_with_elections):
+    hosts = hosts_with_elections
+    hosts.whole()
+    admins = hosts.admins()
+    hosts.kill(2)
+    hosts.kill(3)
+    cause = "cannot reach members 2 and 3, and no call can succeed with fewer than 2 of the 3 voters"
+    wait_until(lambda: hosts.status(1)["leader"] is None, "member 1 gives up on the leader", ignoring=NO_ANSWER)
+    for order in (admins, admins[::-1]):
+        wait_until(lambda order=order: cause in tenure("members", "remove", "2", "--timeout", "1", *order).stderr)

@@ -144,4 +144,4 @@ def test_non_loopback_dynamodb_address_requires_tls(tmp_path, keys):
         *("--member", f"1=127.0.0.1:{peer}", "--dynamodb", f"0.0.0.0:{port}", "--dynamodb-keys-file", keys),
     )
     assert done.returncode == 2
-    assert "can reach needs TLS" in done.stderr
+    assert "needs certificate_file with its key_file." in done.stderr

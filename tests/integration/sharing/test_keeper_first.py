@@ -79,6 +79,13 @@ def test_h49_keeper_startup_errors_propagate_and_frozen_apps_use_no_keeper(worke
     assert one.do(f"sys.frozen = True; {OPEN} == os.getpid()")
 
 
+def test_worker_that_holds_the_member_says_why_there_is_no_keeper(directory, monkeypatch, caplog):
+    monkeypatch.setattr("sys.frozen", True, raising=False)
+    with tenure.open(directory, shared=True, keeper=True):
+        wait_until(lambda: "is not a Python interpreter" in caplog.text)
+    assert caplog.text.count("no keeper could be started") == 1
+
+
 @pytest.mark.parametrize("ending", ["server", "SIGTERM", "time"])
 def test_h53_idle_keeper_exits_on_server_exit_sigterm_or_timeout(worker, directory, tmp_path, ending):
     first = worker(SERVER)

@@ -11,7 +11,7 @@ from tests.harness.waiting import HANG_S
 from tests.unit.admin.fake_members import FakeMembers
 
 from tenure.admin import AdminClient, AdminServer, MemberControl
-from tenure.errors import NotLeader
+from tenure.errors import NotLeader, Timeout
 
 REMOVAL = ("/v1/members", {"change": "remove", "id": 3})
 
@@ -56,3 +56,18 @@ def test_unresponsive_host_uses_only_part_of_the_timeout(dead, monkeypatch, is_l
     with endpoint(engine, {3: dead}) as alive:
         AdminClient([dead, alive] if is_listed else [alive]).post(*REMOVAL, timeout=60)
     assert 0 < sum(waits_s) < 40
+
+
+def test_timeout_at_a_dead_machine_keeps_the_refusal_of_a_running_member(dead, monkeypatch):
+    connect = socket.create_connection
+
+    def connect_or_time_out(address, *rest):
+        if dead.endswith(f":{address[1]}"):
+            raise TimeoutError
+        return connect(address, *rest)
+
+    monkeypatch.setattr(socket, "create_connection", connect_or_time_out)
+    engine = FakeMembers()
+    engine.refusals = [NotLeader("there is no majority")]
+    with endpoint(engine, {}) as alive, pytest.raises(Timeout, match=f"^there is no majority; {dead} did not answer"):
+        AdminClient([alive, dead]).post(*REMOVAL, timeout=0)

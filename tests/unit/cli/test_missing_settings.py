@@ -38,6 +38,13 @@ def test_cli_error_suggests_only_options_of_that_command(file, missing, command)
     assert options_in(said) == ({"--id"} if missing == "id" and "restore" in command else set())
 
 
+@pytest.mark.parametrize("missing", ["id"])
+def test_command_without_redis_addresses_says_where_it_works(file):
+    said = CliRunner().invoke(app, ["get", "k", "--url", str(file)]).stderr
+    assert "no `redis` addresses" in said
+    assert "on a member's machine, and set TENURE_MEMBER_ID" in said
+
+
 def test_python_api_error_suggests_no_cli_options(file, missing):
     with pytest.raises(InvalidArgument, match=f"^{missing}: ") as caught:
         tenure.open(file)
