@@ -49,5 +49,13 @@ def free_ports(count: int) -> list[int]:
     return [free_port() for _ in range(count)]
 
 
+def consecutive_free_ports(count: int) -> list[int]:
+    ports = [free_port()]
+    while len(ports) < count:
+        port = free_port()
+        ports = [*ports, port] if port == ports[-1] + 1 else [port]
+    return ports
+
+
 def free_addresses(ids):
     return {id: f"127.0.0.1:{free_port()}" for id in ids}

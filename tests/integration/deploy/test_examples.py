@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
 import ssl
 import subprocess
 import sys
@@ -19,10 +21,11 @@ from typing import Any
 
 import pytest
 import yaml
-from tests.harness.certificates import Authority
+from tests.harness.certificates import Authority, openssl
 from tests.harness.names import Names, own_names
-from tests.harness.processes import Process
+from tests.harness.processes import TENURE, Process
 from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.docs.documents import commands, parsed
 
 from tenure._configuration.settings_file import parse_settings
 from tenure.engine._network.credentials import new_secret
@@ -94,37 +97,38 @@ def test_startup_probe_allows_slow_loading_and_does_not_require_a_quorum() -> No
     assert startup["httpGet"] == container["livenessProbe"]["httpGet"] != container["readinessProbe"]["httpGet"]
 
 
-def lines_of(text: str, start: str) -> list[str]:
-    """The commands in a text that begin with one of these program names."""
-    return [line.strip("#$ \n") for line in text.splitlines() if line.strip("#$ ").startswith(start)]
+def verify_strictly(folder: Path, *expectation: str) -> None:
+    """Verify the certificate in `folder` as Python 3.13 and later do."""
+    openssl("verify", "-x509_strict", *expectation, "-CAfile", f"{folder}/authority.crt", f"{folder}/member.crt")
 
 
 @pytest.mark.uninstrumented  # bash cannot run with a sanitizer's library
-def test_documented_certificate_covers_every_host_name_in_the_manifest(tmp_path) -> None:
-    """Uses strict verification, like Python 3.13 and later."""
-    manual, manifest_text = (DEPLOY.parent / "docs/security.md").read_text(), (DEPLOY / "kubernetes.yaml").read_text()
-    commands = lines_of(manual, ("ec=", "signs=", "openssl req", "names=", "printf '%s", "by=", "openssl x509"))
-    at = next(position for position, one in enumerate(commands) if one.startswith("names="))
-    commands[at : at + 1] = lines_of(manifest_text, "names=")
-    subprocess.run(["bash", "-ec", "\n".join(commands)], cwd=tmp_path, check=True, capture_output=True)
+def test_openssl_recipe_covers_the_manuals_hosts(tmp_path) -> None:
+    script = "\n".join(commands(parsed("docs/security.md", "Your own authority")))
+    subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True)
+    for host in ("10.0.0.1", "10.0.0.2", "10.0.0.3"):
+        verify_strictly(tmp_path, "-verify_ip", host)
+    verify_strictly(tmp_path, "-verify_hostname", "shop.example.com")
+
+
+def test_documented_credentials_cover_every_file_and_host_name_in_the_manifest(tmp_path) -> None:
+    pytest.importorskip("cryptography")
+    comment = (DEPLOY / "kubernetes.yaml").read_text().replace("\\\n#", "")
+    [arguments] = re.findall(r"^# +tenure (init .*)$", comment, re.MULTILINE)
+    subprocess.run([*TENURE, *shlex.split(arguments)], cwd=tmp_path, check=True, capture_output=True)
+    [folder] = [tmp_path / name for name in re.findall(r"--from-file=(\S+)", comment)]
     settings, pod_names = pods()
-    table = tomllib.loads(settings)
+    table, files = tomllib.loads(settings), {path.name for path in folder.iterdir()}
+    assert {Path(file).name for name, file in table.items() if name.endswith("_file")} < files
     names = {one[kind].rpartition(":")[0] for one in table["members"].values() for kind in ("peer", "redis", "admin")}
     assert names == set(pod_names)
     names |= {"tenure-redis", *(f"{name}.default.svc.cluster.local" for name in (*names, "tenure-redis"))}
     for name in sorted(names):
-        done = subprocess.run(
-            ["openssl", "verify", "-x509_strict", "-verify_hostname", name, "-CAfile", "authority.crt", "member.crt"],
-            cwd=tmp_path,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        assert done.returncode == 0, f"{name}: {done.stderr}"
+        verify_strictly(folder, "-verify_hostname", name)
 
 
 def make_secrets(folder: Path) -> Path:
-    """Create the secret files listed in the manifest's comment."""
+    """Create the files of the manifest's secret."""
     authority = Authority(folder)
     own = authority.issue()
     assert [authority.certificate, own.certificate, own.key] == [
