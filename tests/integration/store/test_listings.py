@@ -279,9 +279,10 @@ def test_awaited_keys_over_a_connection_use_an_overridden_items_and_let_other_ta
     async def main():
         listing = aio.keys("session/")
         await anext(listing)
-        other_task = asyncio.ensure_future(asyncio.sleep(0))
+        other_work = asyncio.Event()
+        asyncio.get_running_loop().call_soon(other_work.set)
         await collect(listing)
-        assert other_task.done()
+        assert other_work.is_set()
 
         with pytest.raises(tenure.errors.InvalidArgument, match="max_age"):
             await collect(aio.keys(max_age=-1))

@@ -174,8 +174,7 @@ def test_cancelled_close_refuses_reads_at_once_and_still_closes_every_group(shar
 
     async def main():
         closing = asyncio.create_task(sharded.aio.close())
-        await asyncio.sleep(0)
-        closing.cancel()
+        asyncio.get_running_loop().call_soon(closing.cancel)  # after the task's first step
         with pytest.raises(asyncio.CancelledError):
             await closing
         with pytest.raises(Closed):
