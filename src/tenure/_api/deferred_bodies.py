@@ -20,7 +20,7 @@ from tenure.config import refuse
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
-    from types import CodeType, FrameType
+    from types import FrameType
 
 __all__ = ["await_checked", "check_decorated", "check_has_run", "is_deferred_call", "wraps_generator"]
 
@@ -76,7 +76,7 @@ async def await_checked(result: Awaitable[R], function: Callable[..., object], c
 
 def wraps_generator(function: Callable[..., object]) -> bool:
     """Whether `function` or a function that it wraps is a generator function."""
-    return any(code.co_flags & GENERATOR_FLAGS for code in wrapped_code(function))
+    return any(layer.__code__.co_flags & GENERATOR_FLAGS for layer in wrapped_functions(function))
 
 
 def is_deferred_call(result: object, function: Callable[..., object]) -> bool:
@@ -86,16 +86,28 @@ def is_deferred_call(result: object, function: Callable[..., object]) -> bool:
     """
     if (frame := unstarted_frame(result)) is None:
         return False
-    wrapped = [code for code in wrapped_code(function) if code.co_flags & (GENERATOR_FLAGS | inspect.CO_COROUTINE)]
+    flags = GENERATOR_FLAGS | inspect.CO_COROUTINE
+    wrapped = [layer for layer in wrapped_functions(function) if layer.__code__.co_flags & flags]
     if not wrapped:
         return False
-    codes = [frame.f_code]
+    frames = [frame]
     for value in frame.f_locals.values():
-        if type(value) is FunctionType:
-            codes.append(value.__code__)
-        elif (inner := unstarted_frame(value)) is not None:
-            codes.append(inner.f_code)
-    return any(code is other for code in codes for other in wrapped)
+        if type(value) is FunctionType and value in wrapped:
+            return True
+        if (inner := unstarted_frame(value)) is not None:
+            frames.append(inner)
+    return any(is_call_of(layer, call) for layer in wrapped for call in frames)
+
+
+def is_call_of(function: FunctionType, frame: FrameType) -> bool:
+    """Whether `frame` runs `function`. All wrappers from one decorator share their code, but not their closure."""
+    if frame.f_code is not function.__code__:
+        return False
+    values, cells = frame.f_locals, zip(frame.f_code.co_freevars, function.__closure__ or (), strict=True)
+    try:
+        return all(values[name] is cell.cell_contents for name, cell in cells if name in values)
+    except ValueError:  # only the function's cell is empty
+        return False
 
 
 def unstarted_frame(result: Any) -> FrameType | None:
@@ -120,8 +132,8 @@ def has_started(generator: AsyncGeneratorType[Any, Any]) -> bool:
     return frame is None or opcode.opname[frame.f_code.co_code[frame.f_lasti]] != "RETURN_GENERATOR"
 
 
-def wrapped_code(function: Any) -> Iterator[CodeType]:
-    """Yield the code of `function` and of each callable below it, through decorators, partials and bound methods."""
+def wrapped_functions(function: Any) -> Iterator[FunctionType]:
+    """Yield the body of `function` and of each callable below it, through decorators, partials and bound methods."""
     for _ in range(MAX_LAYERS):
         if isinstance(function, functools.partial):
             function = function.func
@@ -130,7 +142,7 @@ def wrapped_code(function: Any) -> Iterator[CodeType]:
         elif callable(function):
             body = function if isinstance(function, FunctionType) else type(function).__call__
             if isinstance(body, FunctionType):
-                yield body.__code__
+                yield body
             # A callable object can be a decorator itself, or have a decorated `__call__`.
             function = getattr(function, "__wrapped__", None) or getattr(body, "__wrapped__", None)
         else:

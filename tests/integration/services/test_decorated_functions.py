@@ -159,6 +159,22 @@ def test_plain_function_may_return_a_coroutine_a_generator_or_a_file(member, gua
         assert file.write("text") == 4
 
 
+def test_function_may_return_a_call_of_another_function_with_the_same_decorator(member, guard):
+    def traced(function):
+        @functools.wraps(function)
+        async def wrapper():
+            return await function()
+
+        return wrapper
+
+    @guard(member.aio)
+    @traced
+    async def prepare():
+        return traced(coroutine)()
+
+    assert asyncio.run(asyncio.run(prepare())) == 1
+
+
 def test_decorator_that_runs_the_body_is_accepted(member, guard):
     def primed(numbers):
         next(numbers)
