@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from tenure.cli.directory_type import Directory
-from tenure.cli.standard_streams import OutputError, check_output_is_open
+from tenure.cli.standard_streams import OutputError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -135,7 +135,6 @@ def dump(directory: str, as_json: bool, group: int | None, first: int, last: int
 
     code = Exit.WHOLE
     with other_errors_exit_undecided(directory), LogReader(directory) as reader:
-        check_output_is_open()
         try:
             number = 0
             for segment, batch in batches(reader, data=data):

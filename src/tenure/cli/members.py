@@ -8,7 +8,6 @@ import click
 
 from tenure.cli.admin_options import call_or_exit, console_for_tables, echo_json
 from tenure.cli.cluster_options import cluster_options, resolve_endpoints
-from tenure.cli.standard_streams import check_output_is_open
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -38,7 +37,6 @@ def list_members(
     addresses: tuple[str, ...], url: str | None, token_file: Path | None, ca: Path | None, timeout: float, as_json: bool
 ) -> None:
     """List the cluster's members, as seen by the member that answers."""
-    check_output_is_open()
     client = resolve_endpoints(addresses, url, token_file, ca).client()
     show(call_or_exit(lambda: client.get(PATH, timeout=timeout), as_json=as_json), as_json=as_json)
 

@@ -8,7 +8,6 @@ import click
 
 from tenure._configuration.variables import variable
 from tenure.cli.admin_options import EXIT_REFUSED, call_or_exit, echo_json, url_source_name
-from tenure.cli.standard_streams import check_output_is_open
 from tenure.cli.store_options import open_postgres_store, parse_location
 from tenure.engine._network.urls import PostgresqlUrl
 
@@ -40,7 +39,6 @@ def schema(name: str, role: str | None) -> None:
 
         return script(name, role)
 
-    check_output_is_open()
     click.echo(call_or_exit(script, as_json=False), nl=False)
 
 

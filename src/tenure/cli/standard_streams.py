@@ -76,7 +76,7 @@ def replace_output() -> None:
 
 
 def check_output_is_open() -> None:
-    """Raise `OutputError` if standard output is closed. For commands whose only result is what they print."""
+    """Raise `OutputError` if standard output is closed."""
     if sys.__stdout__ is None:
         raise OutputError(errno.EBADF, "it is closed")
 

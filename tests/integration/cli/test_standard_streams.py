@@ -70,22 +70,24 @@ def test_full_disk_is_reported_once_with_buffered_output(shell, command):
     assert result == (OUTPUT_FAILED, "tenure: cannot write to standard output: No space left on device\n")
 
 
+def test_get_fails_if_output_is_closed(shell):
+    assert shell("tenure get report >&-") == (OUTPUT_FAILED, "tenure: cannot write to standard output: it is closed\n")
+    assert shell("tenure get missing >&-") == (1, "tenure: the key 'missing' does not exist\n")
+
+
 @pytest.mark.parametrize(
-    "command", ["get report", "keys", "watch", "locks", "schedules", "members list", "postgresql schema"]
+    "command", ["set a 1", "ttl report", "status", "keys", "locks", "schedules", "members list", "postgresql schema"]
 )
-def test_command_that_only_prints_fails_if_output_is_closed(shell, command):
-    assert shell(f"tenure {command} >&-") == (OUTPUT_FAILED, "tenure: cannot write to standard output: it is closed\n")
-
-
-@pytest.mark.parametrize("command", ["set a 1", "ttl report", "status"])
-def test_command_with_another_result_works_if_output_is_closed(shell, command):
+def test_other_commands_work_if_output_is_closed(shell, command):
     code, errors = shell(f"tenure {command} >&-")
     assert code == 0, errors
 
 
 def test_failed_output_is_not_mistaken_for_a_verdict_on_a_log(shell, tmp_path):
     tenure.open(tmp_path / "data", config=STABLE).close()
-    assert shell("tenure log dump data >&-") == (4, "tenure: cannot write to standard output: it is closed\n")
+    result = shell("tenure log dump data > /dev/full")
+    assert result == (4, "tenure: cannot write to standard output: No space left on device\n")
+    assert shell("tenure log dump data >&-") == (0, "")
 
 
 def unread_bytes(descriptor):
