@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+import types
 import uuid
 
 import pytest
@@ -64,12 +65,23 @@ class Shop:
         return sys.getprofile() is not None
 
     @command
+    def deepest_call(self):
+        return free_depth()
+
+    @command
     def start_profiler(self):
         sys.setprofile(profiler)
 
     @command
     def has_profiler(self):
         return sys.getprofile() is profiler
+
+
+def free_depth():
+    try:
+        return free_depth() + 1
+    except RecursionError:
+        return 0
 
 
 def profiler(*_):
@@ -120,13 +132,22 @@ def test_each_command_gets_its_own_warning_even_if_it_raises(shop, caplog):
 def test_command_runs_directly_after_its_first_calls(shop):
     watched = _determinism.WATCHED_CALLS
     assert [shop.call(Shop.is_profiled) for _ in range(watched + 2)] == [True] * watched + [False] * 2
-    assert shop.engine.state_machine._methods["is_profiled"] is Shop.is_profiled
+    assert "is_profiled" not in shop.engine.state_machine._watched
+
+
+def test_watched_command_can_recurse_as_deeply_as_later(shop):
+    assert len({shop.call(Shop.deepest_call) for _ in range(_determinism.WATCHED_CALLS + 2)}) == 1
+
+
+def test_command_is_not_watched_if_yappi_is_imported(shop, monkeypatch):
+    monkeypatch.setitem(sys.modules, "yappi", types.ModuleType("yappi"))
+    assert not shop.call(Shop.is_profiled)
 
 
 def test_profiler_of_the_user_is_left_alone(shop):
     shop.call(Shop.start_profiler)
     assert all(shop.call(Shop.has_profiler) for _ in range(_determinism.WATCHED_CALLS))
-    assert shop.engine.state_machine._methods["has_profiler"] is Shop.has_profiler
+    assert "has_profiler" not in shop.engine.state_machine._watched
 
 
 @pytest.mark.parametrize("part", ["source_name", "describe_call", "start_like_the_host"])
