@@ -147,9 +147,18 @@ def test_deliberate_use_of_loopback_causes_no_warning(names):
     assert warnings_about_loopback(f"alpha:{free_port()}", "beta", listen="127.0.0.1:0") == []
 
 
-def test_hint_for_another_machines_address_keeps_its_port():
-    with pytest.raises(AddressUnavailable, match=r'such as "0\.0\.0\.0:7345"'):
+def test_hint_for_another_machines_address_keeps_its_port_and_mentions_the_member_id():
+    with pytest.raises(AddressUnavailable, match=r'such as "0\.0\.0\.0:7345", .* member id'):
         tenure.open("data", cluster="shop", members={1: "192.0.2.1:7345"}, config=tenure.Config(secret=SECRET))
+
+
+@pytest.mark.parametrize("name", ["admin", "dynamodb"])
+def test_hint_for_another_machines_client_address_names_its_listen_setting(name):
+    file = Path(write_settings(host="127.0.0.1"))
+    file.write_text(f'{file.read_text()}\n{name} = "192.0.2.1:7345"\n[config]\ninsecure = true')
+    done = command("serve", str(file))
+    assert "cannot listen on 192.0.2.1:7345: not an address of this machine" in done.stderr
+    assert f'such as "0.0.0.0:7345" (the setting `{name}_listen`)' in done.stderr
 
 
 @pytest.mark.parametrize(
