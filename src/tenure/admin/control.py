@@ -23,6 +23,7 @@ from tenure.errors import InvalidArgument, NotLeader, Overloaded, TenureError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from tenure._observation.schema import MemberAddresses
     from tenure.engine.native import NativeEngine
     from tenure.engine.protocol import Engine, MemberChange, Membership
 
@@ -75,7 +76,7 @@ class MemberControl:
             **self._membership_json(self._engine.configuration()),
         }
 
-    def _membership_json(self, membership: Membership) -> dict[str, Any]:
+    def _membership_json(self, membership: Membership) -> dict[str, object]:
         share = getattr(self._engine, "_share", None)
         return wire.membership_json(membership, self.admins) | ({} if share is None else {"share": list(share)})
 
@@ -177,7 +178,7 @@ class MemberControl:
         The entry of a member that rejoined under a new id also has `settings_id`: the original id in the settings.
         """
         admins, membership = self.admins, self._engine.configuration()
-        by_id: dict[str, dict[str, Any]] = {}
+        by_id: dict[str, MemberAddresses] = {}
         for member in membership.members:
             by_id[str(member.id)] = {
                 "peer": member.address,
@@ -188,7 +189,7 @@ class MemberControl:
             settings_id = self._configured_ids.get(member.address or "")
             if settings_id is not None and settings_id < member.id and membership.member(settings_id) is None:
                 by_id[str(member.id)]["settings_id"] = settings_id
-        return by_id
+        return {id: dict(addresses) for id, addresses in by_id.items()}
 
     def leader_hint(self, error: NotLeader) -> tuple[int | None, str | None]:
         """Return the leader's id and admin address, according to `error` or the engine. Each is None if unknown."""
@@ -216,7 +217,7 @@ class MemberControl:
             yield engine
 
 
-def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[str, Any]:
+def move_leaders(leaders: Leaders, target: int | None, *, spread: bool) -> dict[str, object]:
     """Transfer leadership on a host with several groups."""
     if spread:
         leaders.spread()

@@ -5,11 +5,15 @@ from __future__ import annotations
 import contextlib
 import shutil
 from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from tenure._observation.schema import Disk
 
 __all__: list[str] = []
 
 
-def disk_usage(directory: str) -> dict[str, int]:
+def disk_usage(directory: str) -> Disk:
     """Return the disk usage in bytes. Raises `OSError` if the directory cannot be read."""
     usage = shutil.disk_usage(directory)
     return {

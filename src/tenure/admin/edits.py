@@ -6,7 +6,7 @@ but without values that could be secret. All functions are thread-safe.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._api import reads
 from tenure._api.codec import encode, transaction
@@ -43,7 +43,7 @@ __all__: list[str] = []
 logger = get_logger("tenure.admin")
 
 
-def toggle_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def toggle_flag(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:
     """Toggle a flag if it still has the `expected` value. Keeps the key's TTL."""
     wire.check_known_fields(request, "database", "key", "expected")
     database, expected = number_field(request, "database", INTERNAL_DATABASE), text_field(request, "expected")
@@ -67,7 +67,7 @@ def toggle_flag(groups: Groups, request: Mapping[str, Any], client: str) -> dict
     return flag_json(key, value)
 
 
-def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def edit_setting(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:
     """Store `value` if the current value still matches `digest`. Keeps the key's TTL. A null value deletes the key."""
     wire.check_known_fields(request, "id", "digest", "value")
     key, deadline = hex_field(request, "id"), now_s() + INSPECT_TIMEOUT_S
@@ -96,7 +96,7 @@ def edit_setting(groups: Groups, request: Mapping[str, Any], client: str) -> dic
     return {}
 
 
-def request_extra_run(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def request_extra_run(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:
     """Request an extra run of a schedule. One of the processes that run the schedule will start it."""
     wire.check_known_fields(request, "id")
     name = hex_field(request, "id")
@@ -106,7 +106,7 @@ def request_extra_run(groups: Groups, request: Mapping[str, Any], client: str) -
     return {}
 
 
-def revoke_lock(groups: Groups, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+def revoke_lock(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:
     """Revoke a lock, role or permit if its fencing token still matches the request's `token`."""
     wire.check_known_fields(request, "id", "token")
     name, token, deadline = (

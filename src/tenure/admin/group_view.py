@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 import ssl
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from tenure._process.clock import monotonic_s
 from tenure.admin.client import ask_status
@@ -21,6 +21,7 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._observation.schema import Lapse, ObservedMember
     from tenure.admin.control import MemberControl
     from tenure.admin.report import MemberReport
 
@@ -42,7 +43,7 @@ class RemoteReport:
         self._address = address
         self._tls = tls
         self._requested_s = self._answered_s = -STALE_AFTER_S
-        self._answer: dict[str, Any] | str = ""
+        self._answer: ObservedMember | str = ""
         self._idle = threading.Event()
         self._idle.set()
 
@@ -55,7 +56,7 @@ class RemoteReport:
 
     def _ask(self, idle: threading.Event) -> None:
         try:
-            self._answer = ask_status(self._address, timeout=TIMEOUT_S, tls=self._tls())
+            self._answer = cast("ObservedMember", ask_status(self._address, timeout=TIMEOUT_S, tls=self._tls()))
         except TenureError as error:
             self._answer = str(error)
         except (OSError, ValueError) as error:
@@ -64,7 +65,7 @@ class RemoteReport:
             self._answered_s = monotonic_s()
             idle.set()
 
-    def latest(self) -> dict[str, Any] | str:
+    def latest(self) -> ObservedMember | str:
         """Return the latest report, or an error message. The report is marked `overdue` if its refresh is late."""
         on_time = self._idle.wait(max(0.0, self._requested_s + WAIT_S - monotonic_s()))
         if monotonic_s() - self._answered_s >= STALE_AFTER_S:
@@ -84,7 +85,7 @@ class GroupView:
         self._lock = threading.Lock()
         self._remotes: dict[str, RemoteReport] = {}
 
-    def current(self, *, shows_names: bool = False) -> dict[str, Any]:
+    def current(self, *, shows_names: bool = False) -> dict[str, object]:
         """Return the group's members, problem descriptions and lease lapses for the page.
 
         Each member has either a `report` field, or a `missing` field that explains why it has no report.
@@ -113,7 +114,7 @@ class GroupView:
             else:
                 # Reports fetched over loopback can include key names, which the viewer may not be allowed to see.
                 member["report"] = {name: value for name, value in answer.items() if name not in FIELDS_WITH_NAMES}
-        reports = [member["report"] for member in members.values() if "report" in member]
+        reports: list[ObservedMember] = [member["report"] for member in members.values() if "report" in member]
         stopped = [
             f"member {member['member_id']} has stopped: {member['failure']}"
             for member in reports
@@ -155,7 +156,7 @@ class GroupView:
         return self._system_tls
 
 
-def merge_lapses(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
+def merge_lapses(reports: list[ObservedMember]) -> list[Lapse]:
     """Merge the members' lease lapses, newest first. `holder` is the member that had the lease, or None if unknown.
 
     A change of leader can appear in two reports, which are combined: the old leader reports why its lease ended, and
@@ -168,7 +169,8 @@ def merge_lapses(reports: list[dict[str, Any]]) -> list[dict[str, Any]]:
     }
     for succession in (lapse for lapse in reported if lapse["cause"] in LEADER_CHANGE_CAUSES):
         if own := last_of_term.get((succession.get("group"), succession["term"])):
-            own |= {name: succession[name] for name in ("ago_s", "duration_s", "next_leader")}
+            own["ago_s"], own["duration_s"] = succession["ago_s"], succession["duration_s"]
+            own["next_leader"] = succession["next_leader"]
             own["quorum_reads"] += succession["quorum_reads"]
         else:
             lapses.append(succession | {"holder": None})

@@ -12,8 +12,9 @@ from tenure.admin.member_metrics import COUNTER_HELP
 from tenure.engine.protocol import Notice, State
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Sequence
 
+    from tenure._observation.schema import GroupState, Histogram, ObservedMember
     from tenure.engine.group import GroupEngine
     from tenure.engine.protocol import Status
 
@@ -32,20 +33,27 @@ MAX_LAPSES = 16
 MAX_LISTED_GROUPS = 8
 
 
-def groups_json(groups: Sequence[GroupEngine]) -> dict[str, Any]:
+def groups_json(groups: Sequence[GroupEngine]) -> ObservedMember:
     """Return the report fields that cover all groups. The host is reported as failed if any group has failed."""
     statuses = [group.status() for group in groups]
     counters = dict(statuses[0].counters)
     counters |= {name: sum(status.counters[name] for status in statuses) for name in SUMMED_COUNTERS & counters.keys()}
     counters["awaited_holder"] = max(status.counters["awaited_holder"] for status in statuses)
-    fields = {"groups": [group_json(status) for status in statuses], "counters": counters}
+    fields: ObservedMember = {"groups": [group_json(status) for status in statuses], "counters": counters}
     failed = next((status for status in statuses if status.state is State.FAILED), None)
     return fields if failed is None else fields | {"state": str(failed.state), "failure": failed.failure}
 
 
-def group_json(status: Status) -> dict[str, Any]:
-    fields = ("term", "leader", "commit_index", "applied_index", "lease_remaining_ns", "grant_remaining_ns")
-    return {"state": str(status.state), **{name: getattr(status, name) for name in fields}}
+def group_json(status: Status) -> GroupState:
+    return {
+        "state": str(status.state),
+        "term": status.term,
+        "leader": status.leader,
+        "commit_index": status.commit_index,
+        "applied_index": status.applied_index,
+        "lease_remaining_ns": status.lease_remaining_ns,
+        "grant_remaining_ns": status.grant_remaining_ns,
+    }
 
 
 def leaderless_notices(groups: Sequence[GroupEngine]) -> tuple[Notice, ...]:
@@ -79,7 +87,7 @@ def merge_histories(groups: Sequence[GroupEngine]) -> dict[str, Any]:
     }
 
 
-def sum_histograms(histograms: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
+def sum_histograms(histograms: Sequence[Histogram]) -> Histogram:
     counts = column_sums(histogram["counts"] for histogram in histograms)
     return {**histograms[0], "counts": counts, "sum_ns": sum(histogram["sum_ns"] for histogram in histograms)}
 

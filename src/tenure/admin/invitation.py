@@ -28,7 +28,7 @@ NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ())
 GROUP_GUARD_SETTING = "group"
 
 
-def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, Any]:
+def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, object]:
     """Build a member's invitation as JSON data.
 
     Args:

@@ -11,10 +11,12 @@ import threading
 import time
 from array import array
 from bisect import bisect_left
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from tenure._observation.schema import Histogram
 
 __all__ = ["Latencies", "LatencyRing", "measure_timer_cost_ns"]
 
@@ -82,7 +84,7 @@ class LeaseReadProbe:
         self._counts = [0] * (len(PROBE_BOUNDS_NS) + 1)
         self._sum_ns = 0
 
-    def sample(self) -> dict[str, Any]:
+    def sample(self) -> Histogram:
         """Time a few reads if this member holds the lease, then return the histogram of all reads timed so far."""
         read, clock, timer_ns = self._try_lease_read, time.perf_counter_ns, measure_timer_cost_ns()
         with self._lock:

@@ -7,17 +7,19 @@ from __future__ import annotations
 
 from itertools import accumulate
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Literal, cast
 
 from tenure._observation.families import Family, Sample, labelled_metric, scalar_metric
 from tenure.engine.protocol import State
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from tenure._observation.schema import GroupState, Histogram, MemberStatus
 
 __all__ = ["COUNTER_HELP", "STORE_HELP", "member_metrics"]
 
-LOG_HELP = {
+LOG_HELP: dict[Literal["term", "commit_index", "applied_index", "last_index"], str] = {
     "term": "the current term",
     "commit_index": "the last log index that is known to be committed",
     "applied_index": "the last log index applied to the state machine",
@@ -106,7 +108,7 @@ REDIS_HELP = {
 }
 
 
-def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def member_metrics(report: MemberStatus) -> Iterator[Family]:
     """Yield a member's metrics. A metric is omitted if the report lacks its field."""
     parts = (
         state_metrics,
@@ -121,7 +123,7 @@ def member_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield from part(report)
 
 
-def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def state_metrics(report: MemberStatus) -> Iterator[Family]:
     state = report["state"]
     yield scalar_metric("up", "gauge", "1 while the member is running", state not in ("failed", "closed"))
     meaning = "1 for the current state of the member, 0 for the others"
@@ -138,10 +140,10 @@ def state_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield Family("notice", "gauge", "1 for each problem that a member has; /status explains it", samples)
 
 
-def group_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def group_metrics(report: MemberStatus) -> Iterator[Family]:
     groups = list(enumerate(report.get("groups", ())))
 
-    def family(name: str, meaning: str, value_of: Callable[[Mapping[str, Any]], float]) -> Family:
+    def family(name: str, meaning: str, value_of: Callable[[GroupState], float]) -> Family:
         values = ((number, value_of(group)) for number, group in groups)
         return labelled_metric(f"group_{name}", "gauge", f"with several groups: {meaning}", "group", values)
 
@@ -149,35 +151,40 @@ def group_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield family("is_leader", "1 while this member leads the group", lambda group: group["state"] == State.LEADER)
         yield family("has_leader", "1 while this member knows the group's leader", lambda group: bool(group["leader"]))
         yield from (
-            family(name, LOG_HELP[name], itemgetter(name)) for name in ("term", "commit_index", "applied_index")
+            family(name, meaning, itemgetter(name)) for name, meaning in LOG_HELP.items() if name != "last_index"
         )
         yield family(
             "lease_remaining_seconds", TIME_REMAINING_HELP["lease"], lambda group: group["lease_remaining_ns"] / 1e9
         )
 
 
-def resource_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
-    for name, value in report.get("memory", {}).items():
+def sizes_of(section: Mapping[str, object]) -> Iterable[tuple[str, int]]:
+    """Return the fields of a section in which every value is a number of bytes."""
+    return cast("Mapping[str, int]", section).items()
+
+
+def resource_metrics(report: MemberStatus) -> Iterator[Family]:
+    for name, value in sizes_of(report.get("memory", {})):
         meaning = "memory that the process uses" if name == "resident_bytes" else "memory that the process may use"
         yield scalar_metric(f"memory_{name}", "gauge", meaning, value)
-    for name, value in report.get("store", {}).items():
+    for name, value in sizes_of(report.get("store", {})):
         yield scalar_metric(f"store_{name}", "gauge", STORE_HELP[name], value)
     if "evicted_keys" in report:
         meaning = "keys that this member evicted as the leader of any group"
         yield scalar_metric("store_evicted_keys_total", "counter", meaning, report["evicted_keys"])
-    for name, value in report.get("disk", {}).items():
+    for name, value in sizes_of(report.get("disk", {})):
         yield scalar_metric(f"disk_{name}", "gauge", DISK_HELP[name], value)
     if expiries := report.get("certificates"):
         meaning = "when the certificate expires, in Unix time"
         yield labelled_metric("certificate_expiry_timestamp_seconds", "gauge", meaning, "file", expiries.items())
 
 
-def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def read_metrics(report: MemberStatus) -> Iterator[Family]:
     for name, histogram in report.get("histograms", {}).items():
         yield Family(f"{name}_duration_seconds", "histogram", HISTOGRAM_HELP[name], list(histogram_samples(histogram)))
-    for name, meaning in TIME_REMAINING_HELP.items():
-        if f"{name}_remaining_ns" in report:
-            yield scalar_metric(f"{name}_remaining_seconds", "gauge", meaning, report[f"{name}_remaining_ns"] / 1e9)
+    for name, left_ns in (("lease", report.get("lease_remaining_ns")), ("grant", report.get("grant_remaining_ns"))):
+        if left_ns is not None:
+            yield scalar_metric(f"{name}_remaining_seconds", "gauge", TIME_REMAINING_HELP[name], left_ns / 1e9)
     for reader, counts in report.get("lease_reads", {}).items():
         for name, count in counts.items():
             yield scalar_metric(f"{reader}_lease_{name}_total", "counter", LEASE_READ_HELP[reader, name], count)
@@ -186,7 +193,7 @@ def read_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
     yield from (scalar_metric(name, "gauge", meaning, counters[name]) for name, meaning in gauges if name in counters)
 
 
-def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:
+def histogram_samples(histogram: Histogram) -> Iterator[Sample]:
     """Yield a histogram in Prometheus' format: cumulative buckets, the sum and the count."""
     bounds = [*(f"{bound / 1e9:g}" for bound in histogram["bounds_ns"]), "+Inf"]
     for bound, count in zip(bounds, accumulate(histogram["counts"]), strict=True):
@@ -195,7 +202,7 @@ def histogram_samples(histogram: Mapping[str, Any]) -> Iterator[Sample]:
     yield Sample({}, sum(histogram["counts"]), "_count")
 
 
-def peer_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def peer_metrics(report: MemberStatus) -> Iterator[Family]:
     if peers := [({"peer": str(peer["id"]), "address": peer["address"]}, peer) for peer in report.get("peers", ())]:
         reached = [Sample(labels, peer["connected"]) for labels, peer in peers]
         yield Family("peer_connected", "gauge", "1 while this member is connected to the peer", reached)
@@ -205,7 +212,7 @@ def peer_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         yield Family("peer_trouble", "gauge", "1 for the reason why the peer cannot be reached", peer_errors)
 
 
-def counter_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def counter_metrics(report: MemberStatus) -> Iterator[Family]:
     counters = sorted(report.get("counters", {}).items())
     if lapses := [(name.removeprefix("lapses_"), count) for name, count in counters if name.startswith("lapses_")]:
         meaning = "leases that ended: at their deadline, or withdrawn by the leader"
@@ -219,7 +226,7 @@ def counter_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
         )
 
 
-def client_metrics(report: Mapping[str, Any]) -> Iterator[Family]:
+def client_metrics(report: MemberStatus) -> Iterator[Family]:
     for name, value in sorted(report.get("redis", {}).items()):
         if name == "clients":
             yield scalar_metric("redis_clients", "gauge", "Redis clients connected now", value)

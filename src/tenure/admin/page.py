@@ -10,7 +10,7 @@ from __future__ import annotations
 import ipaddress
 from functools import partial
 from importlib import resources
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from tenure._observation.store_report import StoreReport
@@ -66,7 +66,7 @@ class Page:
         name: str | None = None,
     ) -> None:
         self._report = report
-        self._view: Callable[..., dict[str, Any]] = (
+        self._view: Callable[..., dict[str, object]] = (
             partial(store_view, report)
             if isinstance(report, StoreReport)
             else GroupView(report, control, https=https).current
@@ -81,7 +81,7 @@ class Page:
         }
         self.files["/"] = self.files.pop("/page/index.html")
 
-    def group(self, *, shows_names: bool) -> dict[str, Any]:
+    def group(self, *, shows_names: bool) -> dict[str, object]:
         """Return the group's state for the page."""
         return self._view(shows_names=shows_names) | {"needs_token": self._has_token}
 
@@ -109,7 +109,7 @@ class Page:
             http_code="forbidden",
         )
 
-    def answer(self, path: str, request: Mapping[str, Any], client: str) -> dict[str, Any]:
+    def answer(self, path: str, request: Mapping[str, object], client: str) -> dict[str, object]:
         """Handle a request for stored data. The caller must already have checked access."""
         if path in LISTING_ROUTES:
             return LISTING_ROUTES[path](self._stores(), request)

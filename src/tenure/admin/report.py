@@ -1,7 +1,6 @@
 """`MemberReport`: a member's status, as JSON and in Prometheus' text format.
 
-Building a report never contacts other members. The JSON field names are part of the interface: new ones may be added,
-but existing ones never change.
+Building a report never contacts other members. `_observation/schema.py` describes its fields.
 """
 
 from __future__ import annotations
@@ -11,11 +10,12 @@ import dataclasses
 import os
 import time
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from tenure._core.clock import now_ns
 from tenure._observation.families import format_metrics
 from tenure._observation.metrics import service_metrics
+from tenure._observation.schema import add_fields
 from tenure._observation.service import build_summary
 from tenure._process.clock import monotonic_s
 from tenure._version import __version__
@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from tenure._api.groups import Groups
+    from tenure._observation.schema import Lapse, MemberDetails, MemberStatus, NoticeStatus, PeerStatus, StoreMemory
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.protocol import PeerInfo
 
@@ -70,7 +71,7 @@ class MemberReport:
             extras: a function that returns additional fields, called for every report.
         """
         self.coordinator = coordinator
-        self._static_fields = dict(facts)
+        self._static_fields = cast("MemberDetails", dict(facts))
         self._extra_fields = extras
         self.further_notices: Callable[[], Iterable[Notice]] = tuple  # notices from outside the engine
         self._is_replaced: Callable[[], bool] = bool  # whether `tenure recover` has replaced this member's cluster
@@ -89,8 +90,11 @@ class MemberReport:
 
     def status(self) -> dict[str, Any]:
         """Return the member's status as JSON data. A closed member reports only basic fields, such as its id."""
+        return cast("dict[str, Any]", self._status())
+
+    def _status(self) -> MemberStatus:
         engine = self.coordinator.engine
-        report: dict[str, Any] = {
+        report: MemberStatus = {
             "version": __version__,
             "pid": os.getpid(),
             "uptime_s": round(monotonic_s() - self._started, 3),
@@ -123,20 +127,20 @@ class MemberReport:
             "notices": notices_json((*status.notices, *self._own_notices())),
             "counters": dict(status.counters),
             "memory": {"resident_bytes": resident_bytes(), "limit_bytes": limit_bytes()},
-            **group_fields,
         }
+        add_fields(report, group_fields)
         with contextlib.suppress(TenureError):  # the member was closed during the request
-            report["peers"] = self.peers()
+            report["peers"] = cast("list[PeerStatus]", self.peers())
         if isinstance(engine, NativeEngine):
-            report |= self._measurements(engine)
-        report |= self._extra_fields()
+            add_fields(report, self._measurements(engine))
+        add_fields(report, cast("MemberDetails", self._extra_fields()))
         return report
 
-    def _measurements(self, engine: NativeEngine) -> dict[str, Any]:
-        fields: dict[str, Any] = {"certificates": dict(engine.certificate_expiries)}
+    def _measurements(self, engine: NativeEngine) -> MemberDetails:
+        fields: MemberDetails = {"certificates": dict(engine.certificate_expiries)}
         fields["lease_reads"] = sum_read_counts(engine.groups)
         if (use := fullest_store_usage(group.state_machine for group in engine.groups)) is not None:
-            fields["store"] = {name: getattr(use, name) for name in STORE_HELP}
+            fields["store"] = cast("StoreMemory", {name: getattr(use, name) for name in STORE_HELP})
             fields["evicted_keys"] = evicted_keys(group.state_machine for group in engine.groups)
         with contextlib.suppress(OSError):  # a disk failure must not break the report
             fields["disk"] = disk_usage(engine.directory)
@@ -144,7 +148,7 @@ class MemberReport:
             history = merge_histories(engine.groups)
             fields["lapses"] = [lapse_json(lapse, now_ns()) for lapse in history["lapses"]]
             fields["histograms"] = {"lease_read": self._probe.sample(), **history["histograms"]}
-            fields |= build_summary(inspect_groups(self.stores), shows_names=False)
+            add_fields(fields, build_summary(inspect_groups(self.stores), shows_names=False))
         return fields
 
     def peers(self) -> list[dict[str, Any]]:
@@ -179,9 +183,10 @@ class MemberReport:
     def notices(self) -> list[dict[str, Any]]:
         """Return this member's current notices, or an empty list if the member is closed."""
         try:
-            return notices_json((*self.coordinator.engine.status().notices, *self._own_notices()))
+            notices = notices_json((*self.coordinator.engine.status().notices, *self._own_notices()))
         except TenureError:
             return []
+        return [dict(notice) for notice in notices]
 
     def _own_notices(self) -> tuple[Notice, ...]:
         return (*leaderless_notices(self._groups), *self._import_notices(), *self.further_notices())
@@ -198,23 +203,23 @@ class MemberReport:
         return ()
 
 
-def status_for(report: MemberReport, *, shows_names: bool) -> dict[str, Any]:
+def status_for(report: MemberReport, *, shows_names: bool) -> MemberStatus:
     """Return a member's status. `shows_names` adds problem details, and is only for clients allowed to see keys."""
-    status = report.status()
+    status = cast("MemberStatus", report.status())
     if shows_names and "problems" in status:
         with contextlib.suppress(TenureError):  # the member was closed during the request
-            status |= build_summary(inspect_groups(report.stores), shows_names=True)
+            add_fields(status, build_summary(inspect_groups(report.stores), shows_names=True))
     return status
 
 
-def notices_json(notices: Iterable[Notice]) -> list[dict[str, Any]]:
+def notices_json(notices: Iterable[Notice]) -> list[NoticeStatus]:
     """Format notices for reports."""
     return [{"code": notice.code, "members": list(notice.members), "message": notice.message} for notice in notices]
 
 
-def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
+def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> Lapse:
     """Format a lease lapse. Times are given as ages, because clock readings mean nothing on another machine."""
-    return {
+    fields: Lapse = {
         "ago_s": (clock_ns - lapse["began_ns"]) / 1e9,
         "duration_s": ((lapse["ended_ns"] or clock_ns) - lapse["began_ns"]) / 1e9,
         "term": lapse["term"],
@@ -222,9 +227,13 @@ def lapse_json(lapse: Mapping[str, Any], clock_ns: int) -> dict[str, Any]:
         "reason": LAPSE_REASONS[lapse["cause"]],
         "quorum_reads": lapse["quorum_reads"],
         "next_leader": lapse["next_leader"] or None,
-    } | ({"group": lapse["group"]} if "group" in lapse else {})
+    }
+    if "group" in lapse:
+        fields["group"] = lapse["group"]
+    return fields
 
 
 def metrics_text(report: Mapping[str, Any]) -> str:
     """Format one member's report in Prometheus' text format."""
-    return format_metrics([*member_metrics(report), *service_metrics(report)])
+    status = cast("MemberStatus", report)
+    return format_metrics([*member_metrics(status), *service_metrics(status)])

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure.engine._network.peer_errors import PEER_ERRORS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
+
+    from tenure._observation.schema import AnyMemberStatus, ServiceSummary
 
 __all__: list[str] = []
 
@@ -53,7 +55,7 @@ LATE_RUN_HINT = (
 MAX_JOB_LINES = 10
 
 
-def format_headline(report: dict[str, Any]) -> str | None:
+def format_headline(report: ServiceSummary) -> str | None:
     """Return a headline about failed jobs and invalid settings, or None if there are none."""
     jobs = [job["name"] for job in report.get("schedules", ()) if job["is_failing"]]
     count = report.get("problem_counts", {}).get("setting_invalid", 0)
@@ -71,12 +73,12 @@ def format_headline(report: dict[str, Any]) -> str | None:
     return text[:1].upper() + text[1:] or None
 
 
-def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+def job_lines(reports: Iterable[ServiceSummary]) -> list[str]:
     """Return a line for each failed or late schedule in the newest report."""
     candidates = [report for report in reports if "schedules" in report]
     with_errors = [report for report in candidates if any("error" in job for job in report["schedules"])]
     lines = []
-    for job in max(with_errors or candidates, key=applied_index, default={}).get("schedules", ()):
+    for job in newest_of(with_errors or candidates).get("schedules", ()):
         if job["is_failing"] and job["state"] == "running":
             lines.append(f"job {job['name']}: its last run has failed, and another is in progress")
         elif job["is_failing"]:
@@ -88,15 +90,19 @@ def job_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     return lines if more <= 0 else [*lines[:MAX_JOB_LINES], f"and {more} more job warnings: see `tenure schedules`"]
 
 
-def applied_index(report: dict[str, Any]) -> int:
+def newest_of(reports: list[ServiceSummary]) -> ServiceSummary:
+    return max(reports, key=applied_index) if reports else {}
+
+
+def applied_index(report: ServiceSummary) -> int:
     return int(report.get("applied_index", 0))
 
 
-def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+def problem_lines(reports: Iterable[ServiceSummary]) -> list[str]:
     """Return a line for each problem posted by a running process, from the newest report that lists problems."""
     candidates = [report for report in reports if "problems" in report]
     with_names = [report for report in candidates if any("message" in problem for problem in report["problems"])]
-    newest = max(with_names or candidates, key=applied_index, default={})
+    newest = newest_of(with_names or candidates)
     lines = []
     for kind, count in newest.get("problem_counts", {}).items():
         summary, listed = (
@@ -112,7 +118,7 @@ def problem_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     return lines
 
 
-def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+def notice_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
     """Return one line for each distinct notice, prefixed with the ids of the members that report it."""
     reporters: dict[str, list[int]] = {}
     for report in reports:
@@ -121,7 +127,7 @@ def notice_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     return [f"{', '.join(map(str, ids))}: {message}" for message, ids in reporters.items()]
 
 
-def newest_member_ids(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
+def newest_member_ids(reports: Iterable[AnyMemberStatus]) -> dict[str, set[int]]:
     """Return a group's member ids according to the host with the highest applied index.
 
     The result is keyed by cluster name, because a command may be given hosts from several clusters.
@@ -130,13 +136,13 @@ def newest_member_ids(reports: Iterable[dict[str, Any]]) -> dict[str, set[int]]:
     return {report.get("cluster", ""): set(map(int, report["members"])) for report in candidates}
 
 
-def is_non_member(report: dict[str, Any], members: dict[str, set[int]]) -> bool:
+def is_non_member(report: AnyMemberStatus, members: dict[str, set[int]]) -> bool:
     """Whether a host responded but is known not to be a member. `members` is the result of `newest_member_ids`."""
     ids = members.get(report.get("cluster", ""))
     return ids is not None and "error" not in report and report["member_id"] not in ids
 
 
-def non_member_lines(reports: Collection[dict[str, Any]]) -> list[str]:
+def non_member_lines(reports: Collection[AnyMemberStatus]) -> list[str]:
     """Return a line for each running host that is not a member of its group, unless a notice already says so.
 
     In the status table, these hosts look like ordinary followers.
@@ -156,7 +162,7 @@ def non_member_lines(reports: Collection[dict[str, Any]]) -> list[str]:
     ]
 
 
-def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+def unreachable_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
     """Return a line, with a suggested fix, for each peer that a member cannot reach."""
     return [
         f"member {report['member_id']} cannot reach member {peer['id']} at {peer['address']} "
@@ -168,13 +174,13 @@ def unreachable_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     ]
 
 
-def configured_ids(reports: Iterable[dict[str, Any]]) -> dict[int, int]:
+def configured_ids(reports: Iterable[AnyMemberStatus]) -> dict[int, int]:
     """Map the current id of each replacement member to its original id in the settings."""
     members = (item for report in reports for item in report.get("members", {}).items())
     return dict(sorted((int(id), member["settings_id"]) for id, member in members if "settings_id" in member))
 
 
-def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+def replacement_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
     """Return a line for each member whose current id differs from its configured id."""
     return [
         f"member {id} has replaced member {former}, and still has id {former} in the settings. Start it as {former}, "
@@ -183,7 +189,7 @@ def replacement_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
     ]
 
 
-def version_lines(reports: Iterable[dict[str, Any]]) -> list[str]:
+def version_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
     """List the members by tenure version. Returns no lines if they all run the same version."""
     by_version: dict[str, list[int]] = {}
     for report in reports:

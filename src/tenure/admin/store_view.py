@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._observation.families import format_metrics
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 __all__: list[str] = []
 
 
-def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, Any]:
+def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, object]:
     """Like `GroupView.current`, but return an overview of the backend instead of a list of members."""
     status, overview = report.status(shows_names=shows_names), report.backend.monitor.overview()
     return {
@@ -28,5 +28,10 @@ def store_metrics_text(report: StoreReport) -> str:
     """Return the response body for /metrics."""
     status = report.status()
     return format_metrics(
-        [up_metric(report.store), *store_metrics(status), *service_metrics(status), *process_metrics(report.store)]
+        [
+            up_metric(report.store),
+            *store_metrics(status["error"], status["metrics"]),
+            *service_metrics(status),
+            *process_metrics(report.store),
+        ]
     )

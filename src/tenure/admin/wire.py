@@ -96,7 +96,7 @@ def http_status(error: TenureError) -> int:
     return HTTP_STATUS_BY_CODE.get(code_of(error), 500 if isinstance(error, errors.StorageError) else 503)
 
 
-def error_json(error: TenureError, **more: Any) -> dict[str, Any]:
+def error_json(error: TenureError, **more: Any) -> dict[str, object]:
     """Format an error as a response body. Keyword arguments are added to the error's details."""
     details = {name: value for name, value in {**error.details, **more}.items() if value is not None}
     details.pop("http_code", None)
@@ -115,7 +115,7 @@ def is_json_value(value: object) -> bool:
     return isinstance(value, str | int | float | bool)
 
 
-def error_code(body: Mapping[str, Any]) -> str | None:
+def error_code(body: Mapping[str, object]) -> str | None:
     """Return the error code in a response, or None if there is none."""
     error = body.get("error")
     code = error.get("code") if isinstance(error, dict) else None
@@ -148,7 +148,7 @@ def error_from_json(body: Any) -> TenureError | None:
 # ------------------------------------------------------------------------------------------------------------ requests
 
 
-def parse_body(body: bytes) -> dict[str, Any]:
+def parse_body(body: bytes) -> dict[str, object]:
     """Parse a request body as a JSON object. An empty body counts as an empty object."""
     if len(body) > MAX_BODY_BYTES:
         raise TooLarge("the body is too large", size_bytes=len(body), limit_bytes=MAX_BODY_BYTES)
@@ -161,14 +161,14 @@ def parse_body(body: bytes) -> dict[str, Any]:
     return request
 
 
-def check_known_fields(request: Mapping[str, Any], *known: str) -> None:
+def check_known_fields(request: Mapping[str, object], *known: str) -> None:
     """Refuse a request with unknown fields."""
     unknown = sorted(set(request) - set(known))
     if unknown:
         raise InvalidArgument(f"unknown fields: {', '.join(unknown)}", field=unknown[0])
 
 
-def parse_timeout(request: Mapping[str, Any]) -> float:
+def parse_timeout(request: Mapping[str, object]) -> float:
     """Return the request's `timeout_s`, validated, or the default."""
     value = request.get("timeout_s", DEFAULT_TIMEOUT_S)
     if isinstance(value, bool) or not isinstance(value, int | float):
@@ -178,7 +178,7 @@ def parse_timeout(request: Mapping[str, Any]) -> float:
     return float(value)
 
 
-def parse_member_id(request: Mapping[str, Any], field: str) -> int:
+def parse_member_id(request: Mapping[str, object], field: str) -> int:
     """Return a field of the request, validated as a member id."""
     value = request.get(field)
     if isinstance(value, bool) or not isinstance(value, int) or not 0 < value < 1 << 64:
@@ -186,12 +186,12 @@ def parse_member_id(request: Mapping[str, Any], field: str) -> int:
     return value
 
 
-def parse_transfer_target(request: Mapping[str, Any]) -> int | None:
+def parse_transfer_target(request: Mapping[str, object]) -> int | None:
     """Return the target of a leadership transfer, or None to let the leader choose."""
     return None if request.get("target") is None else parse_member_id(request, "target")
 
 
-def parse_address_field(request: Mapping[str, Any], field: str) -> str:
+def parse_address_field(request: Mapping[str, object], field: str) -> str:
     """Return a field of the request, after checking that it is a valid "host:port" to connect to."""
     value = request.get(field)
     try:
@@ -202,7 +202,7 @@ def parse_address_field(request: Mapping[str, Any], field: str) -> str:
     return value
 
 
-def parse_changes(request: Mapping[str, Any]) -> tuple[list[MemberChange], dict[int, str]]:
+def parse_changes(request: Mapping[str, object]) -> tuple[list[MemberChange], dict[int, str]]:
     """Parse a request into its membership changes and the admin addresses of any new members."""
     if "changes" not in request:
         items: Any = [{name: value for name, value in request.items() if name != "timeout_s"}]
@@ -221,7 +221,7 @@ def is_object(value: object) -> bool:
     return isinstance(value, dict)
 
 
-def parse_change(request: Mapping[str, Any]) -> MemberChange:
+def parse_change(request: Mapping[str, object]) -> MemberChange:
     """Parse one membership change."""
     check_known_fields(request, "change", "id", "address", "admin")
     try:
@@ -240,7 +240,7 @@ def parse_change(request: Mapping[str, Any]) -> MemberChange:
 # ------------------------------------------------------------------------------------------------------------- answers
 
 
-def membership_json(membership: Membership, admins: Mapping[int, str]) -> dict[str, Any]:
+def membership_json(membership: Membership, admins: Mapping[int, str]) -> dict[str, object]:
     """Convert a membership to JSON data, adding the known admin addresses from `admins`."""
     return {
         "index": membership.index,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._core.clock import now_ns
 from tenure.admin.latency import Latencies, measure_timer_cost_ns
@@ -18,6 +18,7 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure._observation.schema import MemberDetails
     from tenure._store.machine import KeyValueMachine
     from tenure.coordinator import Coordinator
 
@@ -56,7 +57,7 @@ class Exerciser:
         self._stop.set()
         self._thread.join(2 * CALL_TIMEOUT_S)
 
-    def report(self) -> dict[str, Any]:
+    def report(self) -> MemberDetails:
         """Return the counters and latencies so far. Thread-safe."""
         return {
             "fences": dict(self._counts),

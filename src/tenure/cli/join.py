@@ -87,7 +87,7 @@ class Invitation:
     config: dict[str, Any]
 
 
-def invitation_json(settings: Settings) -> dict[str, Any]:
+def invitation_json(settings: Settings) -> dict[str, object]:
     """Build the invitation for a joining host. The result does not include the current membership.
 
     Raises:

@@ -205,7 +205,7 @@ def bare_message(error: CorruptLog) -> str:
     return text.replace(f" at offset {error.offset}", "").removeprefix("is ")
 
 
-def summarize_segment(reader: LogReader, sequence: int) -> dict[str, Any]:
+def summarize_segment(reader: LogReader, sequence: int) -> dict[str, object]:
     reader.open_segment(sequence)
     while reader.next_batch() is not None:
         pass
@@ -223,7 +223,7 @@ def check_snapshots(result: CheckResult, cluster_id: bytes, groups: dict[int, Re
         if (match := SNAPSHOT_NAME_PATTERN.fullmatch(path.name)) is None:
             continue
         group, index, term = (int(number, 16) for number in match.groups())
-        snapshot: dict[str, Any] = {"name": path.name, "group": group, "index": index, "term": term}
+        snapshot: dict[str, object] = {"name": path.name, "group": group, "index": index, "term": term}
         try:
             _, size, state = folder.verify(group, index, term)
             snapshot |= {
@@ -294,7 +294,7 @@ def batches(reader: LogReader, *, data: bool) -> Iterator[tuple[Segment, Batch]]
             yield reader.segment, batch
 
 
-def record_fields(record: Record, data: bool) -> dict[str, Any]:
+def record_fields(record: Record, data: bool) -> dict[str, object]:
     from tenure._storage.records import Entry
 
     value = record.value

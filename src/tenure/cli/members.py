@@ -98,7 +98,7 @@ def remove(member_id: int, **how: Any) -> None:
 
 
 def change(
-    request: dict[str, Any],
+    request: dict[str, object],
     *,
     addresses: tuple[str, ...],
     url: str | None,

@@ -68,13 +68,10 @@ def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> 
         report, overview = StoreReport(store).status(shows_names=True), store._backend.monitor.overview()
     facts = [(label, text) for label, text in overview.facts if label != "This instance"]
     if as_json:
-        echo_json(report | {"headline": overview.headline, "facts": dict(facts)})
+        echo_json({**report, "headline": overview.headline, "facts": dict(facts)})
     else:
-        facts += [
-            (label, f"{report[field]:,}")
-            for label, field in (("Keys", "keys"), ("Locks", "locks_held"))
-            if not report["error"]
-        ]
+        if not report["error"]:
+            facts += [("Keys", f"{report['keys']:,}"), ("Locks", f"{report['locks_held']:,}")]
         click.echo(report["error"] or overview.headline)
         for label, text in facts:
             click.echo(f"  {label:<10}{text}")

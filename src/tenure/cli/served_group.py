@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from tenure._configuration.groups import Layout
     from tenure._configuration.settings_file import Settings
+    from tenure._observation import schema
     from tenure.adapters.dynamodb.routing import Router
     from tenure.config import Config
 
@@ -90,10 +91,10 @@ class ServedGroup:
         forwarder = Forwarder(self._addresses("dynamodb"), self.map, self._peer_tls_context, timeout_s)
         return Router(self._layout.store, self._layout.share, forwarder)
 
-    def report(self) -> dict[str, Any]:
+    def report(self) -> schema.Layout:
         """Return the `layout` field of this member's status."""
         layout = self._layout
-        groups = [
+        groups: list[schema.GroupLayout] = [
             {
                 "first_slot": (slots := slots_of(number, layout.share.groups))[0],
                 "last_slot": slots[-1],

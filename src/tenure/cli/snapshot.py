@@ -96,7 +96,7 @@ def snapshot_targets(reports: Reports) -> Iterator[dict[str, Any]]:
             yield {"group": group[1], "member": None, "admin": None, "error": NO_GROUP_ADDRESS_ERROR}
 
 
-def request_snapshot(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, Any]:
+def request_snapshot(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, object]:
     """Request a snapshot from one member. Returns its reply, or a dict with an `error`."""
     from tenure.admin import AdminClient
 

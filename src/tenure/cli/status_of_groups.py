@@ -6,12 +6,14 @@ and configured admin addresses. Each group is a separate cluster, so member ids 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
     from rich.table import Table
+
+    from tenure._observation.schema import GroupLayout, ObservedMember
 
 __all__ = [
     "Group",
@@ -25,11 +27,11 @@ __all__ = [
     "unqueried_leaders",
 ]
 
-Reports: TypeAlias = "dict[str, dict[str, Any]]"  # by admin address
+Reports: TypeAlias = "dict[str, ObservedMember]"  # by admin address
 Group: TypeAlias = "tuple[str, int] | None"  # (store name, group number), or None if the store is a single cluster
 
 
-def group_of(report: Mapping[str, Any]) -> Group:
+def group_of(report: ObservedMember) -> Group:
     """Return the group that a member belongs to. An unresponsive member's group is taken from its peers' reports."""
     layout = report.get("layout")
     return None if layout is None else (layout["store"], layout["group"])
@@ -43,7 +45,7 @@ def reports_by_group(reports: Reports) -> dict[Group, Reports]:
     return clusters
 
 
-def described_groups(reports: Reports) -> Iterator[tuple[tuple[str, int], dict[str, Any]]]:
+def described_groups(reports: Reports) -> Iterator[tuple[tuple[str, int], GroupLayout]]:
     """Yield ((store name, group number), description) for every group listed in every report."""
     for report in reports.values():
         for number, group in enumerate(report.get("layout", {}).get("groups", ())):

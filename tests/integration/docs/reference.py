@@ -156,7 +156,7 @@ def metric_tables() -> dict[str, str]:
         run_here(store.every("@daily", name="job", take_part=False)(lambda: None))
         store.settings("flags/", dataclasses.make_dataclass("Flags", []))
         status = StoreReport(store).status()
-        of_process = format_metrics([*store_metrics(status), *process_metrics(store)])
+        of_process = format_metrics([*store_metrics(status["error"], status["metrics"]), *process_metrics(store)])
     of_member = metrics_text(full_report() | {"schedules": status["schedules"]})
     sections: dict[str, list[tuple[str, str]]] = {subject: [] for subject in SUBJECTS}
     for name, text in metric_rows(of_member):

@@ -15,9 +15,10 @@ import sys
 import threading
 import time
 from dataclasses import dataclass, field
-from typing import IO, TYPE_CHECKING, Any, Self
+from typing import IO, TYPE_CHECKING, Any, Self, cast
 
 from tenure._core.clock import now_ns
+from tenure._observation.schema import ObservedMember
 from tenure.admin.client import ask_status
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import TenureError
@@ -52,7 +53,7 @@ class Member:
     group: int = 0
     dynamodb: str | None = None
     process: subprocess.Popen[str] | None = None
-    report: dict[str, Any] = field(default_factory=dict)
+    report: ObservedMember = field(default_factory=ObservedMember)
     heard_ns: int = 0
     paused: bool = False
 
@@ -303,7 +304,7 @@ def ask(member: Member) -> bool:
     if member.paused or member.process is None or member.process.poll() is not None:
         return False
     try:
-        report = ask_status(member.admin, timeout=POLL_TIMEOUT_S)
+        report = cast("ObservedMember", ask_status(member.admin, timeout=POLL_TIMEOUT_S))
     except (TenureError, OSError):
         return False
     if report.get("pid") == member.process.pid and "term" in report and not member.paused:

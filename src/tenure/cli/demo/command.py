@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Literal
 
 import click
 
@@ -25,6 +25,7 @@ from tenure.engine._directory.share import MAX_GROUPS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    from tenure._observation.schema import ObservedMember
     from tenure.cli.demo.cluster import DemoCluster, Member
     from tenure.cli.demo.redis import RedisClients
     from tenure.cli.demo.view import Failover, Scene
@@ -151,7 +152,7 @@ class Demo:
         self.plain = plain
         self.only_events = only_events
         self.failover: Failover | None = None
-        self._killed_reports: list[dict[str, Any]] = []  # final reports of the processes that the demo killed
+        self._killed_reports: list[ObservedMember] = []  # final reports of the processes that the demo killed
         self._latencies: dict[str, dict[str, int]] = {}
         self._latencies_member_id = 0
         self._began = time.monotonic()

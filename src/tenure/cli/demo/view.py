@@ -6,7 +6,7 @@ Everything here is a pure function of the members' reports.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from rich import box
 from rich.console import Group
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from rich.console import RenderableType
 
+    from tenure._observation.schema import ObservedMember
     from tenure.cli.demo.cluster import Member
 
 __all__ = [
@@ -168,7 +169,7 @@ class Scene:
     failover: Failover | None = None
 
 
-def totals(reports: Sequence[dict[str, Any]]) -> Totals:
+def totals(reports: Sequence[ObservedMember]) -> Totals:
     """Sum the counters in the last report of each process."""
     total = Totals()
     for report in reports:
@@ -446,7 +447,7 @@ def connect_panel(commands: Sequence[tuple[str, str]]) -> Panel:
 def plain_line(scene: Scene) -> str:
     """Format the scene as one line of `name=value` pairs."""
     leader = next((member for member in scene.members if member.leads), None)
-    report = {} if leader is None else leader.report
+    report: ObservedMember = {} if leader is None else leader.report
     total = scene.totals
     facts = [
         f"t={scene.elapsed_s:.1f}s",
