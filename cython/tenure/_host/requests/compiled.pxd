@@ -2,6 +2,8 @@
 
 include "evaluator.pxd"
 include "request_numbers.pxd"
+include "deliveries.pxd"
+include "peer_answers.pxd"
 include "forwarder.pxd"
 include "peer_requests.pxd"
 include "replica.pxd"

@@ -15,7 +15,7 @@ cdef enum SubmitFlags:
     # known or its caller is gone.
     REPEATABLE = 2
     # A deduplicated request that does not block. If its outcome is unknown, it is resent, unless a later request of its
-    # connection already has an answer. MAX_IN_DOUBT_TERMS in forwarder.pyx limits these resends.
+    # connection already has an answer. MAX_IN_DOUBT_TERMS in deliveries.pyx limits these resends.
     ONCE = 4
     # Together with REPEATABLE or ONCE: a request to the native store that has no deduplication number yet. The
     # forwarder numbers the request when sending it to another process. A request that this member runs as leader needs

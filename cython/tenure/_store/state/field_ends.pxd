@@ -3,7 +3,7 @@
 # TTLs are stored separately, so a hash without TTLs has no overhead. Each database has a second *keyspace*, a separate set
 # of keys, for these TTLs (`field_expiry_keyspace`). There, under the hash's own key, is a sorted set: the fields that have
 # a TTL, ordered by their expiry. That key expires with its first field, so the keyspace's expiry tree finds the next field
-# to expire in any hash. `effects.pyx` keeps these invariants:
+# to expire in any hash. The effects keep these invariants:
 #
 #     a sorted set there belongs to a hash, and each of its members is a field of that hash;
 #     its key's expiry is that of its first member.

@@ -1,0 +1,87 @@
+"""The effects that set, change or remove a whole value, or change its expiry."""
+
+from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.string cimport memcpy, memset
+
+from tenure._store.tree.compiled cimport (
+    FORM_BLOB, FORM_PLAIN, SORT_PREFIX_BYTES, StoredBlob, byteswap64, digest_bytes, item_content, item_value, put_bytes,
+    put_varint, space_offset,
+)
+
+
+cdef bint put_string(Head* h, uint32_t database, Key key, int64_t expiry_ms, Key value) noexcept nogil:
+    cdef uint64_t sort_prefix = byteswap64(<uint64_t>expiry_ms)
+    if not check_value_size(h, database, value.size, 0) or not reserve_for_effect(h, <uint64_t>key.size * 2 + value.size, 3):
+        return False
+    log_key_effect(h, EFFECT_STRING, database, key)
+    if h.log_entry != NULL:
+        put_varint(h.log_entry, <uint64_t>expiry_ms)
+        put_bytes(h.log_entry, value)
+    put_item(h, database, string_item_new(h.versions, <char*>&sort_prefix, key, TYPE_STRING, value), True)
+    return True
+
+
+cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
+    if find_in_head(h, database, key) == NULL:
+        return True
+    if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, key.size, 2):
+        return False
+    log_key_effect(h, EFFECT_DROP, database, key)
+    remove_item(h, database, key, True)
+    return True
+
+
+cdef bint set_expiry(Head* h, uint32_t database, Key key, int64_t expiry_ms) noexcept nogil:
+    cdef Item* item = find_in_head(h, database, key)
+    if item == NULL or read_item_expiry(item) == expiry_ms:
+        return True
+    if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, <uint64_t>key.size * 2, 3):
+        return False
+    log_key_effect(h, EFFECT_EXPIRY, database, key)
+    if h.log_entry != NULL:
+        put_varint(h.log_entry, <uint64_t>expiry_ms)
+    put_item(h, database, clone_item(h.versions, item, expiry_ms, key), False)
+    return True
+
+
+cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64_t gone, Key bytes) noexcept nogil:
+    cdef Item* item = find_in_head(h, database, key)
+    cdef Versions* v = h.versions
+    cdef Key before = Key(b"", 0)
+    cdef uint64_t sort_prefix = 0, size, kept
+    cdef uint32_t offset
+    cdef StoredBlob* blob
+    cdef Item* fresh
+    cdef char* into
+    if item != NULL:
+        before = value_bytes(v.base, item)
+        memcpy(&sort_prefix, item_content(item), SORT_PREFIX_BYTES)
+    gone = min(gone, before.size - at if before.size > at else 0)
+    kept = before.size - at - gone if before.size > at + gone else 0
+    size = at + bytes.size + kept
+    if not check_value_size(h, database, size, before.size) or not reserve_for_effect(h, <uint64_t>key.size * 2 + size, 3):
+        return False
+    log_key_effect(h, EFFECT_SPLICE, database, key)
+    if h.log_entry != NULL:
+        put_varint(h.log_entry, at)
+        put_varint(h.log_entry, gone)
+        put_bytes(h.log_entry, bytes)
+    if size <= MAX_INLINE_BYTES:
+        fresh = item_new(v, <char*>&sort_prefix, key, TYPE_STRING, FORM_PLAIN, NULL, <uint32_t>size)
+        into = item_value(fresh)
+        blob = NULL
+    else:
+        blob = stored_blob_new(v, size)
+        offset = space_offset(v.base, blob)
+        fresh = item_new(v, <char*>&sort_prefix, key, TYPE_STRING, FORM_BLOB, <char*>&offset, sizeof(offset))
+        into = <char*>(blob + 1)
+    memcpy(into, before.bytes, min(at, <uint64_t>before.size))
+    if at > before.size:
+        memset(into + before.size, 0, at - before.size)
+    memcpy(into + at, bytes.bytes, bytes.size)
+    if kept:
+        memcpy(into + at + bytes.size, before.bytes + at + gone, kept)
+    if blob != NULL:
+        blob.digest = digest_bytes(into, size, 0)
+    put_item(h, database, fresh, True)
+    return True
