@@ -29,7 +29,7 @@ Rows = dict[str, list[str]]  # first cell -> remaining cells
 BENCHMARKS, MORE_FIGURES = "docs/benchmarks.md", "docs/internals/figures.md"
 MACHINE = re.compile(r"(?<=`make figures` measured them on ).*(?=\.$)", re.MULTILINE)
 FIGURE = re.compile(r"([\d,.]+) (\S+)(?: \((.*)\))?")
-SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0}
+SECONDS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 CALLS = {"get": "`get`", "Redis GET": "Redis `GET`", "Lua script": "Lua script", "GetItem": "`GetItem`"}
 FAILOVERS = {  # keyed by kind and metric in `benchmarks/failover.py`
     ("kill", "write_ms"): "leader killed, until the next write",
@@ -123,7 +123,7 @@ def rounded(cell: str) -> str:
     if unit in SECONDS:
         unit = max((one for one in SECONDS if float(f"{value:.2g}") >= SECONDS[one]), key=SECONDS.__getitem__)
         value /= SECONDS[unit]
-    return f"{two_digits(value)} {unit.replace('us', 'µs')}" + (f" ({REFERENCES.get(name, name)})" if name else "")
+    return f"{two_digits(value)} {unit}" + (f" ({REFERENCES.get(name, name)})" if name else "")
 
 
 def compared(meaning: str, ours: str, theirs: str, *, is_tie: bool = False) -> tuple[str, ...]:
@@ -139,10 +139,11 @@ def compared(meaning: str, ours: str, theirs: str, *, is_tie: bool = False) -> t
 
 def of_bench(findings: list[dict[str, Any]]) -> Rows:
     def cells(one: dict[str, Any]) -> list[str]:
-        value = f"{number(one['value'])} {one['unit']}"
+        unit = "µs" if one["unit"] == "us" else one["unit"]
+        value = f"{number(one['value'])} {unit}"
         if one["reference"] is None:
             return [value, "", ""]
-        reference = f"{number(one['reference'])} {one['unit']} ({one['reference_name']})"
+        reference = f"{number(one['reference'])} {unit} ({one['reference_name']})"
         ratio = format_ratio(one["value"] / one["reference"])
         return [value, reference, f"{ratio} ({SAME})" if rounds_disagree(one["turns"]) else ratio]
 
@@ -150,7 +151,7 @@ def of_bench(findings: list[dict[str, Any]]) -> Rows:
 
 
 def duration(nanoseconds: float | None) -> str:
-    return "" if nanoseconds is None else format_duration(nanoseconds).replace("µ", "u")
+    return "" if nanoseconds is None else format_duration(nanoseconds)
 
 
 def of_leases(found: dict[str, Any]) -> Rows:

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-FIGURE = re.compile(r"(1/)?([\d,]+(?:\.(\d+))?)(?: (ns|us|ms|s)\b)?")
-SECONDS = {"ns": 1e-9, "us": 1e-6, "ms": 1e-3, "s": 1.0, None: 1.0}
+FIGURE = re.compile(r"(1/)?([\d,]+(?:\.(\d+))?)(?: (ns|µs|ms|s)\b)?")
+SECONDS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0, None: 1.0}
 
 
 def bounds(cell: str) -> tuple[float, float]:
@@ -60,14 +60,14 @@ def test_is_quotient_tolerates_only_rounding_errors() -> None:
     assert not is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.90")
     assert is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,596")
     assert not is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,620")
-    assert not is_quotient("623 ns", "2.86 us (ReadIndex)", "1/4,596")
+    assert not is_quotient("623 ns", "2.86 µs (ReadIndex)", "1/4,596")
 
 
 @pytest.mark.parametrize(
     ("ours", "theirs", "shown"),
     [
         ("121.8 ns", "78,730 ns (ReadIndex)", ("120 ns", "79 µs (ReadIndex)", "650 times faster")),
-        ("998 us", "500 us", ("1.0 ms", "500 µs", "2.0 times slower")),
+        ("998 µs", "500 µs", ("1.0 ms", "500 µs", "2.0 times slower")),
         ("14,068 requests/s", "32,345 requests/s", ("14,000 requests/s", "32,000 requests/s", "2.3 times slower")),
         ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "about the same")),
     ],

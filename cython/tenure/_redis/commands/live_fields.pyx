@@ -37,7 +37,7 @@ cdef bint peek_field(Call* c, const Item* hash, Key field, Element* element) noe
 
 cdef bint find_field_for_write(Call* c, const Item* hash, Key field, Element* element) noexcept nogil:
     """Like `peek_field`, for a command that writes to `hash`, which must be its first key. An expired field is removed,
-    which may move the hash. If the removal runs out of memory, the call is `full`.
+    which may move the hash. If the removal runs out of memory, `c.store_full` is set.
     """
     if hash == NULL or not element_find(c.base, hash, field, element):
         return False
