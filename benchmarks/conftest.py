@@ -18,7 +18,7 @@ from statistics import median
 import pytest
 import pytest_benchmark.table
 
-from tenure._bench.picture import format_duration, marks, write_png
+from tenure._bench.plots import format_duration, marks, write_png
 from tenure._bench.results import Shape, times
 from tenure._bench.timing import measure_clock_cost_ns, time_each_call_ns
 from tenure.errors import NotLeader, OutcomeUnknown, ProposalRefused

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from tenure._bench.picture import STEPS_PER_DECADE
+from tenure._bench.plots import STEPS_PER_DECADE
 
 RESAMPLES = 10_000
 CONFIDENCE = 0.95

@@ -13,10 +13,10 @@ from itertools import islice
 
 import pytest
 
-from tenure._bench.bare import BareMember
 from tenure._bench.live import KEY_SPACE, LiveMember
 from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.skeleton import READ, WRITE
+from tenure._bench.skeleton_cluster import BareMember
 from tenure.coordinator import Coordinator
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import NotLeader, TenureError

@@ -11,7 +11,7 @@ import math
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
-from tenure._api import commands, spans
+from tenure._api import commands, tracing
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.errors import InvalidArgument
@@ -31,7 +31,7 @@ mark_due_at: WeakKeyDictionary[Backend, dict[tuple[int, bool | None], float]] = 
 
 def try_send_mark(backend: Backend, request: bytes, timeout_s: float | None) -> bool:
     try:
-        commands.outcome(spans.send(backend, request, timeout_s))
+        commands.outcome(tracing.send(backend, request, timeout_s))
     except InvalidArgument:
         return False
     return True
@@ -52,7 +52,7 @@ async def mark_async(backend: Backend, database: int, evictable: bool | None, ti
     if is_due(backend, database, evictable):
         request = commands.mark_evictable_request(database, EVICTABLE_ARGUMENTS[evictable])
         try:
-            commands.outcome(await spans.send_async(backend, request, timeout_s))
+            commands.outcome(await tracing.send_async(backend, request, timeout_s))
         except InvalidArgument:
             record_mark_result(backend, database, evictable, accepted=False)
         else:
@@ -79,7 +79,7 @@ def mark_for_older_leader(backend: Backend, database: int, timeout_s: float | No
     Call this after a write has raised `StoreFull`. It has no effect if the leader runs any other release.
     """
     try:
-        commands.outcome(spans.send(backend, commands.mark_evictable_request(database, b"?"), timeout_s))
+        commands.outcome(tracing.send(backend, commands.mark_evictable_request(database, b"?"), timeout_s))
     except InvalidArgument as error:
         # Only the older release rejects "?" as an extra argument. Newer ones reject it as an invalid value.
         if "wrong number of arguments" in str(error):

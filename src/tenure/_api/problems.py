@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, Held, held_from, holders_command, notice_request, own_note
-from tenure._process import ending
+from tenure._process import exit_hooks
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError
@@ -183,4 +183,4 @@ class NoticePublisher:
 
 
 notice_publisher = PerProcess(NoticePublisher).get
-ending.release_steps.append(lambda: notice_publisher().write_log_records())
+exit_hooks.release_steps.append(lambda: notice_publisher().write_log_records())

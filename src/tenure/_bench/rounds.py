@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from array import array
     from collections.abc import Callable, Iterator, Sequence
 
-    from tenure._bench.bare import BareCluster
     from tenure._bench.live import LiveCluster
     from tenure._bench.placement import Placement
+    from tenure._bench.skeleton_cluster import BareCluster
 
 __all__ = ["Compared", "measure_rounds"]
 

@@ -16,13 +16,13 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
 from tenure._bench import encryption, etcd, lmdb_comparison, load, redis
-from tenure._bench.bare import BareCluster
 from tenure._bench.etcd_clients import Clients
 from tenure._bench.etcd_cluster import running_cluster
 from tenure._bench.live import LiveCluster
 from tenure._bench.processes import Remote
 from tenure._bench.results import GET_HEADLINE, HEADLINE, Finding, Goal, Shape, finding_from_rounds, ratio_at_most
 from tenure._bench.rounds import measure_rounds
+from tenure._bench.skeleton_cluster import BareCluster
 from tenure._bench.timing import alternating_rounds, call_ns, summarize
 from tenure._core import clock
 from tenure._core.applied_index import AppliedIndex

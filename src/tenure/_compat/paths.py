@@ -116,7 +116,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.coordinator.signals": "tenure._process.signals",
     "tenure.coordinator.space": "tenure.adapters.space",
     "tenure.engine.addresses": ("tenure.engine._network.addresses", "tenure.engine._network.ports"),
-    "tenure.engine.applying": "tenure.engine._runtime.applying",
+    "tenure.engine.applying": "tenure.engine._machines.apply_thread",
     "tenure.engine.builds": "tenure.engine._directory.version_file",
     "tenure.engine.certificates": "tenure.engine._network.certificates",
     "tenure.engine.cluster_name": "tenure.engine._directory.cluster_name",
@@ -136,7 +136,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.lifecycle": "tenure.engine._runtime.lifecycle",
     "tenure.engine.membership": "tenure.engine._membership.changes",
     "tenure.engine.membership_status": "tenure.engine._membership.status",
-    "tenure.engine.memory_limit": ("tenure.engine._runtime.memory_limit",),
+    "tenure.engine.memory_limit": ("tenure.engine._notices.memory_limit",),
     "tenure.engine.newcomers": "tenure.engine._membership.identity_check",
     "tenure.engine.outcome": "tenure.engine._runtime.outcome",
     "tenure.engine.ports": "tenure.engine._network.ports",
@@ -146,7 +146,7 @@ MOVED: dict[str, str | tuple[str, ...]] = RECORDED | {
     "tenure.engine.replacement": "tenure.engine._membership.replacement",
     "tenure.engine.roster": "tenure.engine._directory.members_file",
     "tenure.engine.submissions": "tenure.engine._runtime.submissions",
-    "tenure.engine.wall_clock": "tenure.engine._runtime.wall_clock",
+    "tenure.engine.wall_clock": "tenure.engine._notices.wall_clock",
 }
 
 # Split modules that must keep supporting `mock.patch`, which worked in an earlier release where they were aliases.

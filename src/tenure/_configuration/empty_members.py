@@ -17,8 +17,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from tenure._configuration import doubts
-from tenure._configuration.values import Directory, SettingsFile, has_member_data, location_of
+from tenure._configuration import setting_warnings
+from tenure._configuration.locations import Directory, SettingsFile, has_member_data, location_of
 from tenure._installation import require_compiled_core
 from tenure._process.clock import monotonic_s
 from tenure.config import refuse
@@ -28,7 +28,7 @@ from tenure.errors import Closed, InvalidArgument, Timeout
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from tenure._configuration.values import Value
+    from tenure._configuration.locations import Value
     from tenure.engine._probe import Probe
     from tenure.store import Store
 
@@ -84,7 +84,7 @@ class EmptyMember(NamedTuple):
 
 def resolve_group_member(value: Value | None, options: Mapping[str, Any]) -> tuple[str, MemberArguments] | None:
     """Return the directory and arguments that `tenure.open` would use, or None unless it opens a member with peers."""
-    with doubts.collect_warnings():  # discard the warnings, which `tenure.open` will log
+    with setting_warnings.collect_warnings():  # discard the warnings, which `tenure.open` will log
         if not isinstance(location := location_of(value), Directory | SettingsFile):
             return None
         require_compiled_core()

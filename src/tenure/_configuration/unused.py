@@ -7,7 +7,7 @@ import os
 from typing import TYPE_CHECKING
 
 from tenure._configuration import variables
-from tenure._configuration.doubts import report
+from tenure._configuration.setting_warnings import report
 from tenure._configuration.variables import full_name, variable
 from tenure.engine._network.urls import MembersUrl, without_password
 

@@ -19,12 +19,12 @@ from tenure._api.monitor import Monitor
 from tenure._api.reads import unknown_outcome_as_timeout
 from tenure._api.views import count_keys
 from tenure._postgresql import report
-from tenure._postgresql.asking import CLOSE_TIMEOUT_S, close_instance, submit_and_wait, submit_and_wait_async
 from tenure._postgresql.author import is_upgraded
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, timeout_error, too_large_error
 from tenure._postgresql.instance import Instance
+from tenure._postgresql.instance_calls import CLOSE_TIMEOUT_S, close_instance, submit_and_wait, submit_and_wait_async
 from tenure._postgresql.refresher import Refresher, watched_age_s
-from tenure._process import ending
+from tenure._process import exit_hooks
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
@@ -90,7 +90,7 @@ class InstanceBackend(Backend):
         return ("postgresql", self._terms.address.name)
 
     def _begin(self) -> Local:
-        ending.install_exit_hooks()
+        exit_hooks.install_exit_hooks()
         fill_standard_streams()
         machine = KeyValueMachine()
         instance = Instance(self._terms, machine)
@@ -253,4 +253,4 @@ def finish_all() -> None:
 
 
 instances = PerProcess(WeakSet[Instance]).get
-ending.release_steps.append(finish_all)
+exit_hooks.release_steps.append(finish_all)

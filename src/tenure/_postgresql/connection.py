@@ -14,7 +14,7 @@ import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
 
 from tenure._postgresql.errors import UNREACHABLE_HINT, ServerError, Silence, one_line, statement_error
-from tenure._postgresql.naps import InterruptibleSleep
+from tenure._postgresql.sleep import InterruptibleSleep
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process

@@ -26,16 +26,16 @@ from tenure._postgresql.copy import Copy
 from tenure._postgresql.errors import MISSING_OBJECT_STATES, READ_ONLY, STANDBY_ERROR, ServerError
 from tenure._postgresql.installer import Installer
 from tenure._postgresql.maintenance import Maintenance
-from tenure._postgresql.naps import InterruptibleSleep
 from tenure._postgresql.rows import ROW_FORMAT_VERSION, Unknown
 from tenure._postgresql.servers import ServerTracker
+from tenure._postgresql.sleep import InterruptibleSleep
 from tenure._postgresql.switchover import Switchover, check_continuation
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
-from tenure.engine._runtime.machines import load_request_languages
+from tenure.engine._machines.validation import load_request_languages
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
 
 if TYPE_CHECKING:

@@ -32,7 +32,7 @@ from tenure._process.clock import monotonic_s, now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import start_like_the_host, unpatched
-from tenure._process.hosts import block_uwsgi_signals, may_keep_threads, unblock_signals
+from tenure._process.server_detection import block_uwsgi_signals, may_keep_threads, unblock_signals
 from tenure._process.signals import is_from_signal_handler
 from tenure._process.stacks import stack_of
 from tenure._process.streams import fill_standard_streams

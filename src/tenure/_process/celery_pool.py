@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any
 
-from tenure._process import ending
+from tenure._process import exit_hooks
 from tenure._process.stacks import is_called_by, module_of, running_frames
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def prepare_child(start: Callable[[], object]) -> None:
         start()
 
     def end(**_: object) -> None:
-        ending.run_steps(ending.finish_steps)  # the child skips Python's exit hooks
+        exit_hooks.run_steps(exit_hooks.finish_steps)  # the child skips Python's exit hooks
 
     signals.worker_process_init.connect(begin, weak=False)
     signals.worker_process_shutdown.connect(end, weak=False)

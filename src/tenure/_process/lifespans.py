@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-from tenure._process.hosts import is_spawning
+from tenure._process.server_detection import is_spawning
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames
 

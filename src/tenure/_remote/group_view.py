@@ -11,7 +11,7 @@ import math
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._remote.identities import may_be_replaced
-from tenure._remote.sightings import Seen, Sighting
+from tenure._remote.observer import Seen, Sighting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

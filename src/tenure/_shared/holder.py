@@ -22,11 +22,11 @@ from tenure._core.reserve import must_refuse
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import this_process
-from tenure._shared.deaths import DeathWatch
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
 from tenure._shared.directory import have_all_reattached, new_generation
-from tenure._shared.entrance import HolderListener
+from tenure._shared.listener import HolderListener
 from tenure._shared.messages import PROTOCOL, encode_frame, receive, send
+from tenure._shared.release_on_death import DeathWatch
 from tenure._shared.succession import Guest, Plan, choose_keeper_starters, next_plan, this_build
 from tenure._shared.tenants import MemberTenant
 from tenure._version import __version__

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
-from tenure._shared.deaths import open_parent_pidfd
 from tenure._shared.descriptors import call_with_forks_blocked, private_pair
 from tenure._shared.keeper import SIGNALS
 from tenure._shared.messages import send
+from tenure._shared.release_on_death import open_parent_pidfd
 
 if TYPE_CHECKING:
     import socket

@@ -25,12 +25,12 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._api.sessions import Session
 from tenure._core.clock import now_ns
-from tenure._process import ending
+from tenure._process import exit_hooks
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, is_dedicated_uwsgi_master, is_uwsgi_master, this_process
-from tenure._process.hosts import block_uwsgi_signals, is_gevent_arbiter, is_server_worker, unblock_signals
 from tenure._process.mutex import new_mutex
+from tenure._process.server_detection import block_uwsgi_signals, is_gevent_arbiter, is_server_worker, unblock_signals
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
@@ -404,7 +404,7 @@ class Links:
         `keeper` says whether to run the member in its own process from the start. If None, it defaults to true in the
         workers of an application server.
         """
-        ending.watch_sigterm()
+        exit_hooks.watch_sigterm()
         with self.lock:
             link = self._links.get(directory.identity)
             if link is None or link.closed:
@@ -434,7 +434,7 @@ class Links:
     def close_all(self) -> None:
         """Detach from every member at process exit."""
         if self._here[0]:
-            ending.finish()
+            exit_hooks.finish()
             for link in list(self._links.values()):
                 link.close()
 
@@ -442,7 +442,7 @@ class Links:
 links = PerProcess(Links)
 # Registered now, so that a forked child closes its stores after the exit handlers that it inherits.
 atexit.register(lambda: links.get().close_all())
-ending.closing.append(lambda: links.get().close_all())
+exit_hooks.closing.append(lambda: links.get().close_all())
 
 
 def links_of_process() -> Links:

@@ -1,4 +1,4 @@
-"""`ReleaseSender`: tells the holder which locks to release if this process dies. See `deaths.py`."""
+"""`ReleaseSender`: tells the holder which locks to release if this process dies. See `release_on_death.py`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import socket
 from typing import TYPE_CHECKING
 
 from tenure._process.background import background
-from tenure._shared.deaths import try_open_pidfd
 from tenure._shared.messages import send
+from tenure._shared.release_on_death import try_open_pidfd
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

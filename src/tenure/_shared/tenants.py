@@ -11,10 +11,10 @@ from tenure._host.attached.exporter import Exporter
 from tenure._host.attached.local_front import LocalFrontEnd
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks
-from tenure._shared import deaths
+from tenure._shared import release_on_death
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
-from tenure.engine._runtime.passing_failures import Reopening, transient_failure
+from tenure.engine._runtime.transient_failures import Reopening, transient_failure
 from tenure.engine.protocol import State, Status
 from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
 
@@ -158,7 +158,7 @@ class MemberTenant:
             "shutdown_timeout_s": config.shutdown_timeout_s,
             "max_unit_bytes": config.options()["max_unit_bytes"],
             "max_frame_bytes": config.max_frame_bytes,
-            deaths.RELEASE_ON_DEATH_FEATURE: True,
+            release_on_death.RELEASE_ON_DEATH_FEATURE: True,
         }
 
     def answer(self, name: str, arguments: tuple[Any, ...], named: dict[str, Any]) -> object:

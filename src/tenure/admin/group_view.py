@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tenure._process.clock import monotonic_s
 from tenure.admin.client import ask_status
+from tenure.admin.messages import format_headline, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.report import status_for
-from tenure.admin.sentences import format_headline, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
 

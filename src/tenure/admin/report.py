@@ -24,9 +24,9 @@ from tenure.admin.disk import disk_usage
 from tenure.admin.host_report import groups_json, leaderless_notices, merge_histories, sum_read_counts
 from tenure.admin.latency import LeaseReadProbe
 from tenure.admin.member_metrics import STORE_HELP, member_metrics
-from tenure.admin.sentences import LAPSE_REASONS
-from tenure.engine._runtime.full_store import evicted_keys, fullest_store_usage
-from tenure.engine._runtime.memory_limit import limit_bytes, resident_bytes
+from tenure.admin.messages import LAPSE_REASONS
+from tenure.engine._notices.memory_limit import limit_bytes, resident_bytes
+from tenure.engine._notices.store_usage import evicted_keys, fullest_store_usage
 from tenure.engine.group import GroupEngine
 from tenure.engine.native import NativeEngine
 from tenure.engine.protocol import Notice, State, healthy

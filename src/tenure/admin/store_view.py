@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from tenure._observation.families import format_metrics
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
-from tenure.admin.sentences import format_headline, job_lines, problem_lines
+from tenure.admin.messages import format_headline, job_lines, problem_lines
 
 if TYPE_CHECKING:
     from tenure._observation.store_report import StoreReport

@@ -138,7 +138,8 @@ def compare_leases(
     console: Console, directory: Path | None, json_file: Path | None, plots: Path | None, *, short: bool, goals: bool
 ) -> list[Finding]:
     """Run `--leases`, then print and save the results. Exits with an error if any read was stale."""
-    from tenure._bench.leases import comparison, pictures
+    from tenure._bench.leases import comparison
+    from tenure._bench.leases.plots import write_delay_plot, write_timeline_plot
     from tenure._bench.leases.tables import show_comparison
 
     results = run_with_progress(
@@ -151,8 +152,8 @@ def compare_leases(
     if json_file is not None:
         write_json(console, results.as_dict(), json_file)
     if plots is not None:
-        pictures.write_delay_plot(results, plots / "delays.png")
-        pictures.write_timeline_plot(results.timeline, plots / "timeline.png")
+        write_delay_plot(results, plots / "delays.png")
+        write_timeline_plot(results.timeline, plots / "timeline.png")
         show_labelled(console, "pictures", f"{plots / 'delays.png'}, {plots / 'timeline.png'}")
     if stale := results.timeline.stale_reads:
         exit_with(
@@ -208,7 +209,7 @@ def run_with_progress(console: Console, suite: Callable[[Callable[[str, float], 
 
 def show(console: Console, report: Report, *, goals: bool) -> None:
     """Print the results table and its legend."""
-    from tenure._bench.picture import format_duration
+    from tenure._bench.plots import format_duration
     from tenure._bench.results import HEADLINE, glossary_for, times
 
     for finding in report.findings:
@@ -274,7 +275,7 @@ def goal_text(finding: Finding) -> str:
 
 def draw(console: Console, report: Report, into: Path, *, goals: bool) -> None:
     """Write the latency plots as PNG and HTML."""
-    from tenure._bench.picture import write_html, write_png
+    from tenure._bench.plots import write_html, write_png
 
     write_png(report.shapes, into / "latency.png")
     write_html(report.shapes, report.findings, into / "latency.html", goals=goals)

@@ -30,7 +30,7 @@ class Directory(click.Path):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         """Expand `~` and reject URLs."""
-        from tenure.engine._directory.names import has_member_files, resolve_directory
+        from tenure.engine._directory.paths import has_member_files, resolve_directory
 
         try:
             name = resolve_directory(value, in_use=self._in_use or has_member_files)

@@ -61,7 +61,7 @@ def upgrade(url: str | None) -> None:
 def show_status(location: PostgresqlUrl, timeout_s: float, *, as_json: bool) -> None:
     """Open the store, print its status and exit. The exit code is 0 if the store answers within the timeout."""
     from tenure._observation.store_report import StoreReport
-    from tenure.admin.sentences import job_lines, problem_lines
+    from tenure.admin.messages import job_lines, problem_lines
 
     with call_or_exit(lambda: open_postgres_store(location, timeout_s), as_json=as_json) as store:
         store.is_ready(timeout=timeout_s)

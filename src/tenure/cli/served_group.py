@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
-from tenure._remote.sightings import Contact
+from tenure._remote.observer import Contact
 from tenure._remote.store import make_tls_context
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh

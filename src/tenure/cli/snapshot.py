@@ -68,7 +68,7 @@ def snapshot(
 
 def snapshot_targets(reports: Reports) -> Iterator[dict[str, Any]]:
     """Yield each member's id, admin address and group, where known. Unreachable members also have an `error`."""
-    from tenure.admin.sentences import is_non_member, newest_member_ids
+    from tenure.admin.messages import is_non_member, newest_member_ids
 
     clusters = reports_by_group(reports)
     members = {group: newest_member_ids(cluster.values()) for group, cluster in clusters.items()}

@@ -20,7 +20,7 @@ from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from tenure.config import Duration
-    from tenure.engine._runtime.guarded_machine import GuardedMachine
+    from tenure.engine._machines.guarded_machine import GuardedMachine
     from tenure.engine.aio import AsyncEngine
     from tenure.engine.group import LeaseRead
     from tenure.engine.protocol import Engine

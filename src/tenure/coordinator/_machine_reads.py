@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tenure.config import Duration
-    from tenure.engine._runtime.guarded_machine import GuardedMachine
+    from tenure.engine._machines.guarded_machine import GuardedMachine
     from tenure.engine.protocol import Engine
 
 __all__ = ["MachineReads"]

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from tenure._api.caching.outages import REQUEST_SKIPPED_ERROR, is_outage, logger
+from tenure._api.caching.circuit_breaker import REQUEST_SKIPPED_ERROR, is_outage, logger
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
-from tenure._process.hosts import may_keep_threads
+from tenure._process.server_detection import may_keep_threads
 from tenure.django._stores import opened, store_of
 from tenure.errors import TenureError, Timeout
 

@@ -14,9 +14,9 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 
 import tenure
-from tenure._api import stand_in
-from tenure._configuration import doubts
-from tenure._configuration.values import Directory, SettingsFile, location_of
+from tenure._api import store_override
+from tenure._configuration import setting_warnings
+from tenure._configuration.locations import Directory, SettingsFile, location_of
 from tenure._installation import require_compiled_core
 from tenure._open import check_options
 from tenure.django._stores import is_testing, opened, options, project_value, refuse_address
@@ -28,7 +28,7 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tenure._configuration.values import Value
+    from tenure._configuration.locations import Value
 
 __all__ = ["check_caches", "check_deployment", "check_store"]
 
@@ -82,12 +82,12 @@ def machine_warnings(found: tuple[str, MemberArguments] | None, subject: str) ->
 
 def check_store(**_: object) -> list[Any]:
     """Check `TENURE_URL`, `TENURE_OPTIONS` and the environment variables, unless the test sandbox is in use."""
-    if stand_in.is_installed():
+    if store_override.is_installed():
         return []
     if None in opened and is_testing():
         hint = "Use the store only inside tests, or call tenure.testing.sandbox() before django.setup()."
         return [checks.Error("Tests would modify the real store, which is already open.", hint, id="tenure.E004")]
-    with doubts.collect_warnings() as messages:
+    with setting_warnings.collect_warnings() as messages:
         try:
             problems = machine_warnings(resolve_store_member(project_value(), options()), "The store")
         except (TenureError, ImportError) as error:
@@ -106,7 +106,7 @@ def check_store(**_: object) -> list[Any]:
 def check_location(alias: str, location: Value) -> list[Any]:
     """Check the store named by a cache's `LOCATION`. Warnings about environment variables are left to `check_store`."""
     try:
-        with doubts.collect_warnings():
+        with setting_warnings.collect_warnings():
             return machine_warnings(
                 resolve_store_member(location, {"shared": True}), f"The store of the cache {alias!r}"
             )
@@ -118,7 +118,7 @@ def check_location(alias: str, location: Value) -> list[Any]:
 def check_deployment(**_: object) -> list[Any]:
     """Warn in `check --deploy` if the store is not shared between machines."""
     try:
-        with doubts.collect_warnings():
+        with setting_warnings.collect_warnings():
             local_member = resolve_store_member(project_value(), options())
             is_in_memory = isinstance(location_of(project_value()), MemoryUrl)
     except (TenureError, ImportError, TypeError):  # reported by `check_store`
@@ -146,7 +146,7 @@ def check_caches(**_: object) -> list[Any]:
         except ImproperlyConfigured as error:
             problems.append(checks.Error(f"The cache {alias!r} is invalid: {error}", id="tenure.E003"))
             continue
-        if cache._location is not None and not stand_in.is_installed():
+        if cache._location is not None and not store_override.is_installed():
             problems += check_location(alias, cache._location)
         if (owner := owners.setdefault((cache._location, cache.database), alias)) != alias:
             message = f"The caches {owner!r} and {alias!r} share database {cache.database}, so clear() empties both."

@@ -7,7 +7,7 @@ from typing import Any
 from django.conf import settings
 from django.core.signals import request_started
 
-from tenure._configuration.values import URL_VARIABLE
+from tenure._configuration.locations import URL_VARIABLE
 from tenure.engine._network.urls import without_password
 
 __all__ = ["hide_passwords"]

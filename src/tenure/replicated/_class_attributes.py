@@ -21,17 +21,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
-from tenure.engine._runtime.fingerprint import MAX_ITEMS, SCALAR_TYPES, counter_of, is_special
+from tenure.engine._machines.fingerprint import MAX_ITEMS, SCALAR_TYPES, counter_of, is_special
 from tenure.replicated._counters import FieldCounter, field_counters
-from tenure.replicated._lengths import BUILTIN_LEN_METHODS, CONTAINERS
 from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
+from tenure.replicated._mutating_reads import BUILTIN_LEN_METHODS, CONTAINERS
 from tenure.replicated._pickling import Writer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from tenure.engine._runtime.fingerprint import ReachableCode
+    from tenure.engine._machines.fingerprint import ReachableCode
 
 __all__ = ["ClassAttributes", "Stored"]
 

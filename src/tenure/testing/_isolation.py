@@ -6,7 +6,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING
 
-from tenure._api import stand_in
+from tenure._api import store_override
 
 if TYPE_CHECKING:
     from tenure.testing._sandbox import Sandbox
@@ -20,7 +20,7 @@ is_in_test = False
 
 def isolate() -> None:
     """Have `tenure.open` and `tenure.connect` return the sandbox's store from now on."""
-    stand_in.install(lambda: sandbox().store)
+    store_override.install(lambda: sandbox().store)
 
 
 def sandbox() -> Sandbox:

@@ -14,7 +14,7 @@ from tenure._api.schedules.jobs import Run, logger
 from tenure._api.schedules.records import Record
 from tenure._api.schedules.scheduler import Scheduler
 from tenure._api.schedules.timetables import date_of
-from tenure._process.hosts import importing_frame
+from tenure._process.server_detection import importing_frame
 from tenure._process.waiting import Flag
 from tenure.errors import InvalidArgument, Timeout
 from tenure.machine import text_of

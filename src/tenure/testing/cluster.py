@@ -19,7 +19,7 @@ from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._store.machine import KeyValueMachine
 from tenure.config import timeout_seconds
 from tenure.engine import NativeEngine, State
-from tenure.engine._directory.names import has_member_files, resolve_directory
+from tenure.engine._directory.paths import has_member_files, resolve_directory
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import InvalidArgument, Timeout
 from tenure.replicated import Replicated

@@ -15,7 +15,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure.admin
 from tenure._api import problems
 from tenure._process.background import background
-from tenure.admin.sentences import PROBLEM_MESSAGES
+from tenure.admin.messages import PROBLEM_MESSAGES
 from tenure.cli.app import app
 
 from .endpoints import BEARER, TOKEN, ask

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from tenure._bench import picture, placement
-from tenure._bench.bare import BareCluster
+from tenure._bench import placement, plots
 from tenure._bench.load import Commands, apply_all, evaluated
 from tenure._bench.processes import Remote, RemoteFailure
 from tenure._bench.results import Finding, Goal, Shape, finding_from_rounds
 from tenure._bench.rounds import P50, P99, Series, percentile_findings
 from tenure._bench.skeleton import READ, SkeletonHost
+from tenure._bench.skeleton_cluster import BareCluster
 from tenure._bench.timing import Rounds, alternating_rounds, median_round, percentile, processor_seconds, summarize
 from tenure._store.machine import KeyValueMachine
 
@@ -64,9 +64,9 @@ def test_median_round_picks_the_median_ratio_and_prefers_the_earlier_round(round
 
 def test_lease_and_read_index_always_get_the_same_plot_colours():
     for names in (["lease read", "ReadIndex"], ["ReadIndex", "a", "b", "c", "d", "durable write", "lease read"]):
-        colours = {shape.name: colour for shape, colour in picture.assign_colours([Shape(name, [1]) for name in names])}
-        assert (colours.pop("lease read"), colours.pop("ReadIndex")) == (picture.LEASE, picture.READ_INDEX)
-        assert not {picture.LEASE, picture.READ_INDEX} & set(colours.values())
+        colours = {shape.name: colour for shape, colour in plots.assign_colours([Shape(name, [1]) for name in names])}
+        assert (colours.pop("lease read"), colours.pop("ReadIndex")) == (plots.LEASE, plots.READ_INDEX)
+        assert not {plots.LEASE, plots.READ_INDEX} & set(colours.values())
 
 
 def test_candidates_swap_order_in_each_round():
@@ -256,5 +256,5 @@ def test_more_distinct_keys_than_the_key_space_is_rejected():
 )
 def test_plot_marks_a_percentile_only_with_ten_samples_above_it(count, named):
     timings = range(1, count + 1)
-    assert [name for name, _ in picture.marks(timings)] == named
-    assert picture.tail_points(timings)[-1][1] in ([1] if count == 1 else range(count - 13, count - 8))
+    assert [name for name, _ in plots.marks(timings)] == named
+    assert plots.tail_points(timings)[-1][1] in ([1] if count == 1 else range(count - 13, count - 8))

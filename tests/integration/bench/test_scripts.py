@@ -146,18 +146,18 @@ def test_lease_check_cost_stays_close_to_its_baseline(name, row, bound, tmp_path
 
 
 def test_numpy_density_matches_the_pure_python_version():
-    from tenure._bench import picture
+    from tenure._bench import plots
 
     density = runpy.run_path(FOLDER / "distributions.py")["density"]
     timings = [101 + number**2 % 977 for number in range(2000)] + [54_321] * 300
-    for ours, plain in zip(density(timings, 2, 5), picture.density(timings, 2, 5), strict=True):
+    for ours, plain in zip(density(timings, 2, 5), plots.density(timings, 2, 5), strict=True):
         assert ours == pytest.approx(plain)
 
 
 def test_density_plot_stays_within_the_sample_range():
-    from tenure._bench import picture
+    from tenure._bench import plots
 
-    drawn = [10**power for power, height in picture.density(range(170, 184), 2, 5) if height]
+    drawn = [10**power for power, height in plots.density(range(170, 184), 2, 5) if height]
     assert (min(drawn), max(drawn)) == pytest.approx((170, 183), rel=0.025)
 
 

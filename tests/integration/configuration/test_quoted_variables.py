@@ -9,8 +9,8 @@ import pytest
 from tests.integration.docs.documents import ROOT
 
 from tenure._api.schedules.participation import read_schedules_variable
+from tenure._configuration.locations import Directory, location_of
 from tenure._configuration.members import listen_flags, resolve_member, settings_table
-from tenure._configuration.values import Directory, location_of
 from tenure._configuration.variables import CONFIG_VARIABLES, MEMBER, OTHER_VARIABLES
 from tenure.cli.app import app
 from tenure.engine._arguments import MemberArguments

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import tenure
-from tenure._configuration.values import Directory, location_of
+from tenure._configuration.locations import Directory, location_of
 from tenure.engine._network.urls import MembersUrl, PostgresqlUrl, parse_url, without_password
 from tenure.errors import CredentialsError, InvalidArgument
 

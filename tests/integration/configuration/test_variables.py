@@ -11,9 +11,9 @@ from tests.harness.ports import free_addresses
 from tests.harness.waiting import HANG_S
 
 import tenure
-from tenure._configuration import doubts
+from tenure._configuration import setting_warnings
+from tenure._configuration.locations import location_of
 from tenure._configuration.members import resolve_member
-from tenure._configuration.values import location_of
 from tenure.cli.app import app
 from tenure.engine._arguments import MemberArguments
 from tenure.errors import ForeignCluster, InvalidArgument
@@ -24,7 +24,7 @@ FILE = 'cluster = "{}"\n[members.1]\npeer = "127.0.0.1:1"\ndirectory = "data"\n[
 
 def resolved(value=None, **given):
     """Return the resolved member arguments and any warnings."""
-    with doubts.collect_warnings() as messages:
+    with setting_warnings.collect_warnings() as messages:
         _, arguments = resolve_member(location_of(value), MemberArguments(**given))
     return arguments, "\n".join(messages)
 

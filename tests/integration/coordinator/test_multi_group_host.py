@@ -23,7 +23,7 @@ from tenure._api.caching.keys import PREFIX as CACHED
 from tenure.adapters import dynamodb
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Closed, InvalidArgument
-from tenure.migration.left_out import OWN_PREFIXES
+from tenure.migration.skipped_keys import OWN_PREFIXES
 
 
 @pytest.fixture

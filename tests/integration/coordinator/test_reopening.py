@@ -25,7 +25,7 @@ import tenure
 from tenure._dev import file_faults
 from tenure.adapters.space import StoreSpace
 from tenure.engine import State, _opening
-from tenure.engine._runtime import passing_failures
+from tenure.engine._runtime import transient_failures
 from tenure.errors import Closed, InvalidArgument, MemberFailed, OutcomeUnknown, TenureError
 
 SMALL = replace(STABLE, max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
@@ -40,7 +40,7 @@ class Flags:
 
 @pytest.fixture(autouse=True)
 def quickly(monkeypatch):
-    monkeypatch.setattr(passing_failures, "FIRST_PAUSE_S", 0.05)
+    monkeypatch.setattr(transient_failures, "FIRST_PAUSE_S", 0.05)
     yield
     file_faults.clear()
 
@@ -55,8 +55,8 @@ def obstacles(monkeypatch):
             found.append(check.__name__)
         return has_passed
 
-    for check in (passing_failures.has_files, passing_failures.has_disk_space):
-        monkeypatch.setattr(passing_failures, check.__name__, partial(noting, check))
+    for check in (transient_failures.has_files, transient_failures.has_disk_space):
+        monkeypatch.setattr(transient_failures, check.__name__, partial(noting, check))
     return found
 
 
@@ -250,7 +250,7 @@ def test_member_is_not_reopened_after_a_permanent_failure(tmp_path, monkeypatch)
     causes = []
 
     def noting(engine):
-        causes.append(passing_failures.transient_failure(engine))
+        causes.append(transient_failures.transient_failure(engine))
         return causes[-1]
 
     monkeypatch.setattr("tenure._open.reopener.transient_failure", noting)

@@ -16,7 +16,7 @@ from pathlib import Path
 from statistics import median
 from typing import TYPE_CHECKING, Any
 
-from tenure._bench.picture import format_duration
+from tenure._bench.plots import format_duration
 from tenure._bench.results import GET_HEADLINE, HEADLINE, format_ratio, number, times
 
 from .documents import ROOT

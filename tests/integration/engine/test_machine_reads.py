@@ -19,7 +19,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import Coordinator
-from tenure.engine._runtime import guarded_machine
+from tenure.engine._machines import guarded_machine
 from tenure.engine.protocol import healthy
 from tenure.errors import Closed, CommandFailed, InvalidArgument, MemberFailed, Refused, TenureError, Timeout
 

@@ -13,7 +13,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import Coordinator
-from tenure.engine._runtime import snapshot_taking
+from tenure.engine._machines import snapshots
 from tenure.errors import InvalidArgument, Timeout
 from tenure.replicated import command
 
@@ -59,7 +59,7 @@ class Box:
 @pytest.fixture
 def box(clusters, monkeypatch):
     """A replicated object whose snapshots fail, and are retried only on request."""
-    monkeypatch.setattr(snapshot_taking, "FIRST_RETRY_S", 3600.0)
+    monkeypatch.setattr(snapshots, "FIRST_RETRY_S", 3600.0)
     loading.clear()
     may_fail.set()
     member = clusters(1, machine=Box).replicas[1]

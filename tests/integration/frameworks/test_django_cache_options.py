@@ -18,7 +18,7 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api.activity import activity_of
-from tenure._api.caching import outages
+from tenure._api.caching import circuit_breaker
 from tenure._process.forks import PerProcess
 from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, Timeout
 from tenure.testing import Sandbox
@@ -96,7 +96,7 @@ def test_reads_miss_during_an_outage_even_under_a_lease():
         cache = cache_over(cluster.leader, fail_open=True, timeout=HANG_S)  # a real outage's probe would interfere
         cache_over(cluster.leader).set("a", 1)
         wait_until(lambda: cache.get("a") == 1)
-        outage = outages.get_circuit_breaker(cluster.leader._backend)
+        outage = circuit_breaker.get_circuit_breaker(cluster.leader._backend)
         with mock.patch.multiple(outage, _skips_reads=True, _probe_checked_at=math.inf):
             assert (cache.get("a"), cache.get_many(["a"]), cache.has_key("a")) == (None, {}, False)
             assert asyncio.run(cache.aget("a")) is None
@@ -132,12 +132,12 @@ def test_failed_store_open_is_retried_in_the_background(monkeypatch):
 
 
 def test_without_background_threads_a_later_call_detects_recovery(monkeypatch):
-    for module in ("_process.background", "_api.caching.outages", "django._cache_opening"):
+    for module in ("_process.background", "_api.caching.circuit_breaker", "django._cache_opening"):
         monkeypatch.setattr(sys.modules[f"tenure.{module}"], "may_keep_threads", lambda: False)
-    monkeypatch.setattr(outages, "SLOW_FAILURE_S", 0)
-    monkeypatch.setattr(outages, "COOLDOWN_WITHOUT_PROBE_S", math.inf)
+    monkeypatch.setattr(circuit_breaker, "SLOW_FAILURE_S", 0)
+    monkeypatch.setattr(circuit_breaker, "COOLDOWN_WITHOUT_PROBE_S", math.inf)
     monkeypatch.setattr(
-        outages.CircuitBreaker, "_start_probe", lambda *_: None
+        circuit_breaker.CircuitBreaker, "_start_probe", lambda *_: None
     )  # an earlier test's thread may still run
     box = Sandbox()
     monkeypatch.setattr(_cache_opening, "store_of", mock.Mock(side_effect=[Timeout("no answer"), box.store]))
@@ -148,7 +148,7 @@ def test_without_background_threads_a_later_call_detects_recovery(monkeypatch):
     with box.unavailable():
         assert cache.get("a") is None
     assert cache.get("a") is None
-    monkeypatch.setattr(outages, "COOLDOWN_WITHOUT_PROBE_S", 0)
+    monkeypatch.setattr(circuit_breaker, "COOLDOWN_WITHOUT_PROBE_S", 0)
     assert (cache.get("a"), cache.set("a", 2)) == (1, True)
 
 

@@ -76,10 +76,10 @@ class Calls:
 
     def semaphore(self, nested):
         """Acquire a permit directly, and then through the waitlist."""
-        from tenure._api.locks import entering
+        from tenure._api.locks import permit_acquirer
 
         for most in (1, 0):
-            entering.MAX_DIRECT_ATTEMPTS = most
+            permit_acquirer.MAX_DIRECT_ATTEMPTS = most
             with self.store.semaphore(self.name() if nested else "one", 1, ttl=600, timeout=HANG_S) as permit:
                 assert permit.token
 

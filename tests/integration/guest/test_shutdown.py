@@ -117,7 +117,7 @@ def test_schedules_stay_active_at_exit_while_a_thread_pool_is_busy(run):
         runs = []
         store.every(0.1, name="job")(runs.append)
         def consume():
-            while not tenure._process.ending.install_exit_hooks().has_begun:
+            while not tenure._process.exit_hooks.install_exit_hooks().has_begun:
                 time.sleep(0.01)
             wanted = len(runs) + 3
             while len(runs) < wanted:
@@ -181,7 +181,7 @@ def test_multiprocessing_child_keeps_locks_and_schedules_while_a_pool_is_busy(me
     said = run(f"""
         import multiprocessing
         def consume(lock, runs):
-            while not tenure._process.ending.install_exit_hooks().has_begun:
+            while not tenure._process.exit_hooks.install_exit_hooks().has_begun:
                 time.sleep(0.01)
             wanted = len(runs) + 3
             while len(runs) < wanted and not lock.lost.is_set():
@@ -246,7 +246,7 @@ def test_reentrant_close_from_a_signal_handler_does_not_deadlock(tmp_path):
     """A tracer simulates the handler at each line of `Thread.join` after the joined thread has ended."""
     program = """
         import faulthandler, sys, threading, tenure
-        from tenure._process import ending
+        from tenure._process import exit_hooks
         faulthandler.dump_traceback_later(float(sys.argv[2]), exit=True)
         store = tenure.open(sys.argv[1], shared=True)
         [link] = [one for one in threading.enumerate() if one.name == "tenure-link"]
@@ -254,12 +254,12 @@ def test_reentrant_close_from_a_signal_handler_does_not_deadlock(tmp_path):
         def handler(frame, event, _):
             if frame.f_code.co_filename == threading.__file__:
                 if event == "line" and link not in threading.enumerate():
-                    ending.run_steps(ending.closing)
+                    exit_hooks.run_steps(exit_hooks.closing)
                     print("closed again")
                 return handler
 
         sys.settrace(handler)
-        ending.run_steps(ending.closing)
+        exit_hooks.run_steps(exit_hooks.closing)
         sys.settrace(None)
     """
     command = [sys.executable, "-c", textwrap.dedent(program), tmp_path / "data", str(HANG_S)]

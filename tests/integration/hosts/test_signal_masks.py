@@ -9,14 +9,14 @@ from tests.harness.waiting import HANG_S
 
 PROGRAM = f"""
 import os, signal, threading, time
-from tenure._process import hosts
+from tenure._process import server_detection
 
-hosts.PENDING_S, blocked, has_looked = {HANG_S}, {{signal.SIGHUP}}, threading.Event()
+server_detection.PENDING_S, blocked, has_looked = {HANG_S}, {{signal.SIGHUP}}, threading.Event()
 signal.signal(signal.SIGHUP, lambda *_: None)
 signal.pthread_sigmask(signal.SIG_BLOCK, blocked)  # stands for a main thread that the kernel has not run yet
 os.kill(os.getpid(), signal.SIGHUP)
 time.sleep = lambda _: has_looked.set()
-job = threading.Thread(target=lambda: (hosts.unblock_signals(blocked), has_looked.set()))
+job = threading.Thread(target=lambda: (server_detection.unblock_signals(blocked), has_looked.set()))
 job.start()
 has_looked.wait()
 print(signal.sigpending() == blocked)

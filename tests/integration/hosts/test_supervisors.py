@@ -191,9 +191,9 @@ def test_second_ctrl_c_stops_workers_after_sigterm_during_lifespan(start, tmp_pa
 EXITING_WORKER = """
 import signal, threading, uvicorn, uvicorn._subprocess
 store.lock("export", ttl=3600).acquire()
-ending = pkgutil.resolve_name("tenure._process.ending")
-ending.closing.insert(0, Path("closed").touch)
-starting.append(ending.watch_sigterm)
+exit_hooks = pkgutil.resolve_name("tenure._process.exit_hooks")
+exit_hooks.closing.insert(0, Path("closed").touch)
+starting.append(exit_hooks.watch_sigterm)
 config = uvicorn.Config(app, port=0, limit_max_requests=0)
 uvicorn._subprocess.subprocess_started(config, uvicorn.Server(config).run, None, None)
 with threading._active_limbo_lock:  # as in `threading.enumerate`; no thread can end without it

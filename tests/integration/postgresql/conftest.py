@@ -14,11 +14,11 @@ from tests.integration.postgresql.sites import ENDLESS_S, Site
 def _long_time_limits():
     """Keep stalls from dropping connections or cutting `open` short. Unaffected by `monkeypatch.undo`."""
     pytest.importorskip("psycopg", exc_type=ImportError)
-    from tenure._postgresql import asking, session
+    from tenure._postgresql import instance_calls, session
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("tenure._api.locks.acquisitions.GRACE_S", HANG_S)
-        patch.setattr(asking, "OPEN_TIMEOUT_S", HANG_S)
+        patch.setattr(instance_calls, "OPEN_TIMEOUT_S", HANG_S)
         patch.setattr(session, "RENEWAL_S", ENDLESS_S)
         patch.setattr(session, "SILENCE_S", ENDLESS_S)
         yield

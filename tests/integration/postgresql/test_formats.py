@@ -84,7 +84,7 @@ def test_decoding_corrupt_bytes_raises_no_unexpected_error(at, gone, put):
     some.binary(max_size=5),
 )
 def test_adjusting_a_lock_request_changes_only_its_durations(name, holder, ttl_ms, timeout_ms, note):
-    from tenure._api.repetitions import mark_as_retry
+    from tenure._api.retries import mark_as_retry
 
     for mark in (bytes, mark_as_retry):
         adjusted = parse_lock_request(mark(locks.encode(locks.TAKE, name, holder, ttl_ms, timeout_ms, note))).adjusted(

@@ -10,7 +10,7 @@ from tests.harness.waiting import wait_until
 from tests.integration.postgresql.sites import ENDLESS_S, statements
 
 import tenure
-from tenure._api.caching import outages
+from tenure._api.caching import circuit_breaker
 from tenure._postgresql import refresher
 from tenure._store.reads.copy_reads import CopyCell
 from tenure.errors import InvalidArgument, Timeout
@@ -65,7 +65,7 @@ def test_cache_recovers_from_an_outage_without_waiting_for_the_poll_interval(sit
     wait_until(is_hit)
     network.point()
     assert not is_hit()
-    time.sleep(outages.PROBE_TIMEOUT_S + 0.2)  # the first probe fails
+    time.sleep(circuit_breaker.PROBE_TIMEOUT_S + 0.2)  # the first probe fails
     network.point(site.server.port)
     wait_until(is_hit)
 

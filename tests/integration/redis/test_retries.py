@@ -10,7 +10,7 @@ import pytest
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-from tenure._api.repetitions import mark_as_retry
+from tenure._api.retries import mark_as_retry
 from tenure._host.python.host_core import DELIVER
 from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction

@@ -12,7 +12,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
-from tenure.engine._runtime import applying, rollbacks
+from tenure.engine._machines import apply_thread, rollbacks
 from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, _machine, command, workload
 from tenure.sim import PROFILES, Simulation
@@ -164,7 +164,7 @@ def test_simulator_treats_declared_exceptions_as_results():
 
 
 def test_undeclared_exception_error_suggests_declaring_it(three, call, monkeypatch):
-    monkeypatch.setattr(applying, "READER_GRACE_S", 3600)  # only custom state machines wait for this
+    monkeypatch.setattr(apply_thread, "READER_GRACE_S", 3600)  # only custom state machines wait for this
     for member in three.replicas.values():
         with pytest.raises(CommandFailed, match=r"Stock.spoil raised KeyError: 'hat'\. .*@command\(raises=KeyError\)"):
             call(member, Stock.spoil)

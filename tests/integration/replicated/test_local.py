@@ -6,7 +6,7 @@ import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 
-from tenure.engine._runtime.fingerprint import ReachableCode
+from tenure.engine._machines.fingerprint import ReachableCode
 from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, local
 from tenure.replicated._machine import ReplicatedMachine

@@ -26,7 +26,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure.config import Config, UsualValue
 from tenure.engine._directory import pieces_file
 from tenure.engine._directory.recovery import recover
-from tenure.engine._runtime import snapshot_taking
+from tenure.engine._machines import snapshots
 from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, command
 
@@ -140,7 +140,7 @@ def test_failed_snapshot_is_retried_with_exponential_backoff(tmp_path, monkeypat
                 self.edge.checked(index, is_sound, rest_ns // 1000)
 
         monkeypatch.setattr(taker, "_edge", Recording())
-        monkeypatch.setattr(snapshot_taking, "SNAPSHOT_PAUSE_FACTOR", 0)
+        monkeypatch.setattr(snapshots, "SNAPSHOT_PAUSE_FACTOR", 0)
         member.call(Maker.make, "Node()")
         with pytest.raises(InvalidArgument):
             member.engine.take_snapshot()
@@ -302,7 +302,7 @@ def test_take_snapshot_raises_if_snapshots_are_disabled(tmp_path):
 @pytest.mark.parametrize("variable", [False, True])
 @pytest.mark.parametrize("is_given", [False, True])
 def test_snapshots_are_throttled_by_cost_unless_snapshot_every_is_set(tmp_path, monkeypatch, is_given, variable):
-    monkeypatch.setattr(snapshot_taking, "SNAPSHOT_PAUSE_FACTOR", 1e9)
+    monkeypatch.setattr(snapshots, "SNAPSHOT_PAUSE_FACTOR", 1e9)
     if variable:
         monkeypatch.setenv("TENURE_URL", str(tmp_path))
         monkeypatch.setenv("TENURE_APPLY_LIMIT_S", "20")

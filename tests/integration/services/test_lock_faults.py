@@ -17,8 +17,8 @@ from tests.integration.sharing.workers import Worker
 
 import tenure
 from tenure._api.codec import locks
-from tenure._api.locks import acquisitions, faces, renewals
-from tenure._api.repetitions import mark_as_retry
+from tenure._api.locks import acquisitions, renewals
+from tenure._api.retries import mark_as_retry
 from tenure._api.services import calls
 from tenure._process import clock
 from tenure.errors import LockHeld, OutcomeUnknown, Timeout
@@ -200,7 +200,7 @@ def test_lock_wait_raises_lock_held_error_even_if_last_reply_is_lost(store, is_a
 
 @both_faces
 def test_with_block_exits_during_an_outage_and_releases_the_lock_later(cluster, proxy, is_async, monkeypatch):
-    monkeypatch.setattr(faces, "LEAVING_S", 0.1)
+    monkeypatch.setattr("tenure._api.locks.lock.LEAVING_S", 0.1)
     with tenure.connect(proxy.address, timeout=ENDLESS_S) as store:
         hold(store, is_async, lambda lock: proxy.point(), ttl=10 * ENDLESS_S)
         assert cluster.leader.lock("till").owner()
@@ -285,11 +285,11 @@ def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
 
 def test_an_exit_on_the_background_thread_releases_roles(cluster, addresses):
     program = """
-        from tenure._process import background, ending
+        from tenure._process import background, exit_hooks
         import threading
         (thread := threading.Thread(target=store.elected("chief", ttl=600).acquire)).start()
         thread.join()
-        background.background().post(lambda: (ending.finish(), os._exit(0)))
+        background.background().post(lambda: (exit_hooks.finish(), os._exit(0)))
         time.sleep(600)
     """
     run_program(addresses, program)

@@ -9,7 +9,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 import tenure
-from tenure._api import spans
+from tenure._api import tracing
 from tenure._api.schedules import runner as schedule_runner
 from tenure.errors import InvalidArgument, LockHeld
 
@@ -117,7 +117,7 @@ def test_scheduled_async_job_starts_its_own_trace(connect, recorder, monkeypatch
 
 
 def test_tracing_is_off_without_a_provider_or_when_disabled(request, monkeypatch):
-    assert spans.tracer() is None
+    assert tracing.tracer() is None
     monkeypatch.setenv("OTEL_PYTHON_DISABLED_INSTRUMENTATIONS", "redis, tenure")
     request.getfixturevalue("recorder")
-    assert spans.tracer() is None
+    assert tracing.tracer() is None

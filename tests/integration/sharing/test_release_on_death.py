@@ -14,7 +14,7 @@ from tests.integration.sharing.workers import OPEN
 
 import tenure
 from tenure._api.codec import locks
-from tenure._shared import deaths, release_sender
+from tenure._shared import release_on_death, release_sender
 from tenure.errors import InvalidArgument, LockHeld
 
 TERMS = "ttl=3600, release_on_death=True"
@@ -80,7 +80,7 @@ def test_released_or_failed_acquisition_is_unregistered(victim):
 
 
 def test_h54_disconnected_or_frozen_process_keeps_its_locks(holder, store, victim):
-    holder.do("from tenure._shared import deaths; deaths.EXIT_TIMEOUT_S = 0.05")
+    holder.do("from tenure._shared import release_on_death; release_on_death.EXIT_TIMEOUT_S = 0.05")
     guests = "len(store._backend.link()._holder._guests)"
     victim.do(TAKE)
     victim.do("link = store._backend.link(); link._try_to_attach = lambda: time.sleep(0.1)")
@@ -157,7 +157,7 @@ def test_keeper_releases_the_last_workers_locks_before_exiting(holder, victim, d
 
 
 def test_h58_release_on_death_only_warns_if_the_holder_lacks_support(holder, directory, monkeypatch, caplog):
-    monkeypatch.setattr(deaths, "RELEASE_ON_DEATH_FEATURE", "a feature that this holder lacks")
+    monkeypatch.setattr(release_on_death, "RELEASE_ON_DEATH_FEATURE", "a feature that this holder lacks")
     monkeypatch.setattr(release_sender, "send", lambda *_, **__: pytest.fail("a message was sent"))
     with tenure.open(directory, shared=True) as store, store.lock("job", release_on_death=True):
         assert is_held(store)
@@ -184,7 +184,7 @@ def test_release_on_death_works_without_os_pidfd_open(store, victim):
 def test_an_attached_process_warns_only_if_it_gets_no_pidfd(store, monkeypatch, caplog, is_refused):
     if is_refused:
         monkeypatch.delattr(os, "pidfd_open", raising=False)
-        monkeypatch.setattr(deaths, "SYS_PIDFD_OPEN", 1 << 20)
+        monkeypatch.setattr(release_on_death, "SYS_PIDFD_OPEN", 1 << 20)
     with store.lock("job", release_on_death=True):
         assert ("does not allow pidfd_open" in caplog.text) == ("release_on_death" in caplog.text) == is_refused
 

@@ -18,8 +18,8 @@ from tenure.admin import AdminServer, Latencies, ask_status
 from tenure.admin import server as server_module
 from tenure.admin.client import split_address
 from tenure.admin.latency import MAX_SAMPLES, LatencyRing
+from tenure.admin.messages import unreachable_lines
 from tenure.admin.report import MemberReport, metrics_text
-from tenure.admin.sentences import unreachable_lines
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine
 from tenure.errors import AddressUnavailable, ProtocolError, Timeout

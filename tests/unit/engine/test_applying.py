@@ -9,14 +9,14 @@ import pytest
 from tenure._core.applied_index import AppliedIndex
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure.config import Config
-from tenure.engine._runtime import applying
-from tenure.engine._runtime.applying import ApplyPump
-from tenure.engine._runtime.guarded_machine import GuardedMachine
+from tenure.engine._machines import apply_thread
+from tenure.engine._machines.apply_thread import ApplyPump
+from tenure.engine._machines.guarded_machine import GuardedMachine
+from tenure.engine._machines.rollbacks import Rollbacks
+from tenure.engine._machines.snapshots import SnapshotTaker
+from tenure.engine._machines.starting_state import Start
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine._runtime.outcome import Code
-from tenure.engine._runtime.rollbacks import Rollbacks
-from tenure.engine._runtime.snapshot_taking import SnapshotTaker
-from tenure.engine._runtime.starting_state import Start
 from tenure.errors import InvalidArgument, Refused
 from tenure.machine import CheckedMachine, Command, refusal_from_bytes, refusal_to_bytes
 
@@ -279,14 +279,14 @@ def test_restore_can_call_next_regardless_of_chunk_count():
 
 def test_restore_loads_the_requested_snapshot_or_the_initial_state(monkeypatch):
     slept = []
-    monkeypatch.setattr(applying.time, "sleep", slept.append)
+    monkeypatch.setattr(apply_thread.time, "sleep", slept.append)
     machine = Dumped()
     assert run(machine, (RESTORE, (9, 2, False))) == [("applied", 9, [])]
     assert machine.held == b"9 of term 2"
     assert slept == []
     assert run(machine, (RESTORE, (0, 0, True))) == [("applied", 0, [])]
     assert machine.held == b"the first"
-    assert slept == [applying.READER_GRACE_S], "a reader that passed the fence before has time to read"
+    assert slept == [apply_thread.READER_GRACE_S], "a reader that passed the fence before has time to read"
 
 
 def test_failed_restore_stops_the_member(caplog):
@@ -305,7 +305,7 @@ class Hashed(Machine):
 
 
 def test_state_is_hashed_at_the_same_indexes_regardless_of_batching():
-    every = applying.HASH_INTERVAL_ENTRIES
+    every = apply_thread.HASH_INTERVAL_ENTRIES
     commands = [b"x"] * (2 * every + 5)
     hashed = set()
     for size in (1000, every, 3 * every):

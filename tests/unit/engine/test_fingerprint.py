@@ -10,7 +10,7 @@ import types
 import pytest
 
 from tenure import machine
-from tenure.engine._runtime.fingerprint import ReachableCode
+from tenure.engine._machines.fingerprint import ReachableCode
 from tenure.replicated._local import local_names
 
 RULES = """
@@ -108,7 +108,7 @@ def test_fingerprint_includes_functions_in_instance_attributes():
 
 @pytest.mark.system
 def test_fingerprint_is_independent_of_hash_seed_path_and_entry_point(tmp_path):
-    show = "from tenure.engine._runtime.fingerprint import ReachableCode; print(ReachableCode(Shop()).fingerprint)"
+    show = "from tenure.engine._machines.fingerprint import ReachableCode; print(ReachableCode(Shop()).fingerprint)"
     printed = set()
     for seed, start in enumerate((["program.py"], ["-c", "import program"], ["-m", "program"])):
         (folder := tmp_path / str(seed)).mkdir()

@@ -13,8 +13,8 @@ from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
 from tenure.engine._directory import version_file
 from tenure.engine._membership.status import Handshake, Other, Refusal, Report, Situation, notices_of
+from tenure.engine._notices.wall_clock import clock_notices
 from tenure.engine._runtime.events import EVENT_BACKLOG, Leadership
-from tenure.engine._runtime.wall_clock import clock_notices
 
 MEMBER, OTHER = 1, 2
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tenure._remote.group_view import GroupView
-from tenure._remote.sightings import Seen, Sighting
+from tenure._remote.observer import Seen, Sighting
 from tenure.engine._directory import replaced_file
 
 OLD, NEW, BLANK, UNNAMED = 11, 22, 0, None

@@ -9,7 +9,7 @@ from tenure._raft.types cimport NO_MEMBER, OK
 
 cdef enum:
     # Longer than it takes to replace a silent connection, so that a transient fault does not make clients fail over.
-    # `engine/_runtime/health.py` mentions this value.
+    # `engine/_notices/health.py` mentions this value.
     UNHEALTHY_AFTER_NS = 10_000_000_000
 
 

@@ -1,9 +1,9 @@
-"""A *code note* is a log entry with the fingerprint of the leader's state machine (`engine/_runtime/fingerprint.py`).
+"""A *code note* is a log entry with the fingerprint of the leader's state machine (`engine/_machines/fingerprint.py`).
 
 A leader appends a note when it is elected. The note therefore needs no extra write, and every log with a command of that term
 also has the note. A note describes its term, so it stays valid even if its entry is overwritten.
 
-Compaction discards notes. So a member stores the last note before it takes a snapshot (`engine/_runtime/code_history.py`),
+Compaction discards notes. So a member stores the last note before it takes a snapshot (`engine/_machines/code_history.py`),
 and a leader repeats its note when it offers a snapshot to a peer.
 """
 

@@ -14,7 +14,7 @@ cdef enum HostEntryKind:
     HOST_CODE_NOTE = 2          # `value` is a fingerprint (`code_notes.pyx`). Releases up to 3dd9f532 ignore this kind.
 
 cdef struct HostEntry:
-    # The payload of an ENTRY_HOST entry. `engine/_runtime/code_history.py` reads it, too.
+    # The payload of an ENTRY_HOST entry. `engine/_machines/code_history.py` reads it, too.
     uint32_t kind
     uint32_t unused
     uint64_t value

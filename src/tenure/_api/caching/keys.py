@@ -16,8 +16,8 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, Literal
 from uuid import UUID
 
+from tenure._api.caching.circuit_breaker import warn_once
 from tenure._api.caching.names import default_names_of, qualified_name
-from tenure._api.caching.outages import warn_once
 from tenure._api.commands import key_bytes
 from tenure.config import refuse
 from tenure.errors import InvalidArgument

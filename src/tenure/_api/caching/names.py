@@ -12,7 +12,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
-from tenure._api.caching.outages import warn_once
+from tenure._api.caching.circuit_breaker import warn_once
 
 __all__ = ["default_names_of", "qualified_name"]
 

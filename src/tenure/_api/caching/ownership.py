@@ -14,8 +14,8 @@ import inspect
 import weakref
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from tenure._api.caching.circuit_breaker import warn_once, warned
 from tenure._api.caching.closures import Captures, captured_values
-from tenure._api.caching.outages import warn_once, warned
 
 if TYPE_CHECKING:
     from collections.abc import Callable

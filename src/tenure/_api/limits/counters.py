@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from tenure._api import commands, spans
+from tenure._api import commands, tracing
 from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
 from tenure._api.limits.credit import NO_GRANT
@@ -70,7 +70,9 @@ def run_steps(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
             result: T = end.value
             return result
         left_s = seconds_until(deadline)
-        reply = outcome(spans.send(backend, step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
+        reply = (
+            outcome(tracing.send(backend, step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
+        )
 
 
 async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
@@ -83,7 +85,7 @@ async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | N
             result: T = end.value
             return result
         if isinstance(step, bytes):
-            reply = outcome(await spans.send_async(backend, step, seconds_until(deadline)))
+            reply = outcome(await tracing.send_async(backend, step, seconds_until(deadline)))
         else:
             reply = await read_async(backend, *step, seconds_until(deadline))
 

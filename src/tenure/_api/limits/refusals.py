@@ -22,7 +22,7 @@ from tenure._api.limits.windows import window_ms
 from tenure._api.locks.acquisitions import MAX_NAME_BYTES
 from tenure._process.background import background
 from tenure._process.clock import now_s
-from tenure._process.hosts import may_keep_threads
+from tenure._process.server_detection import may_keep_threads
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ from tenure._api.codec import locks
 from tenure._api.holders import held_from, holders_command
 from tenure._api.locks import acquisitions
 from tenure._api.locks.acquisitions import Acquisition, LockOptions
-from tenure._api.locks.faces import release_acquisition, release_acquisition_async
+from tenure._api.locks.lock import release_acquisition, release_acquisition_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
 from tenure._process.clock import now_s

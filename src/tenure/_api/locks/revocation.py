@@ -8,7 +8,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from tenure._api import spans
+from tenure._api import tracing
 from tenure._api.codec import locks
 from tenure._api.commands import deadline_after, seconds_until
 from tenure._api.holders import decode_owner, holders_command
@@ -50,8 +50,8 @@ def revoke(backend: Backend, name: bytes, token: int, timeout_s: float | None, *
     check_arguments(token, force)
     deadline = deadline_after(timeout_s)
     with translate_refusals(force):
-        owner = decode_owner(spans.query(backend, holders_command(name, name + b"\0"), timeout_s)) if force else None
-        answer = spans.send(backend, request_for(name, token, force), seconds_until(deadline))
+        owner = decode_owner(tracing.query(backend, holders_command(name, name + b"\0"), timeout_s)) if force else None
+        answer = tracing.send(backend, request_for(name, token, force), seconds_until(deadline))
     return is_revoked(answer) or (owner is not None and owner.token == token)
 
 
@@ -62,8 +62,8 @@ async def revoke_async(
     check_arguments(token, force)
     deadline, command = deadline_after(timeout_s), holders_command(name, name + b"\0")
     with translate_refusals(force):
-        owner = decode_owner(await spans.query_async(backend, command, timeout_s)) if force else None
-        answer = await spans.send_async(backend, request_for(name, token, force), seconds_until(deadline))
+        owner = decode_owner(await tracing.query_async(backend, command, timeout_s)) if force else None
+        answer = await tracing.send_async(backend, request_for(name, token, force), seconds_until(deadline))
     return is_revoked(answer) or (owner is not None and owner.token == token)
 
 

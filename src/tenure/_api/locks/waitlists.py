@@ -30,7 +30,7 @@ from tenure._api.locks import acquisitions
 from tenure._api.locks.acquisitions import Acquisition, LockOptions
 from tenure._api.locks.admission import Attempt, Listing
 from tenure._api.locks.blocks import Entry
-from tenure._api.locks.faces import release_acquisition_async
+from tenure._api.locks.lock import release_acquisition_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
 from tenure._process.background import background

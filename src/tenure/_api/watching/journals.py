@@ -23,7 +23,7 @@ from tenure._api.changes import Change, ChangePage, parse_change_page
 from tenure._api.codec import watching
 from tenure._process.background import background, sleep
 from tenure._process.clock import now_s
-from tenure._process.hosts import may_keep_threads
+from tenure._process.server_detection import may_keep_threads
 from tenure.errors import Compacted, MemberFailed
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.table import Table
 
 from tenure._bench.leases.comparison import WRITERS
-from tenure._bench.picture import format_duration
+from tenure._bench.plots import format_duration
 from tenure._bench.results import times
 
 if TYPE_CHECKING:

@@ -7,12 +7,12 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from tenure._postgresql import report
-from tenure._postgresql.asking import CLOSE_TIMEOUT_S, await_first_copy, close_instance, submit_and_wait
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, MAX_VALUE_BYTES
 from tenure._postgresql.instance import Instance
+from tenure._postgresql.instance_calls import CLOSE_TIMEOUT_S, await_first_copy, close_instance, submit_and_wait
 from tenure._process.background import Overdue, background
-from tenure._shared.postgresql.front import ChannelServer
-from tenure._shared.postgresql.meeting import SECRET_ARGUMENT_NAMES, CopyArguments
+from tenure._shared.postgresql.channel_server import ChannelServer
+from tenure._shared.postgresql.rendezvous import SECRET_ARGUMENT_NAMES, CopyArguments
 from tenure._shared.tenants import END_SESSION_TIMEOUT_S, create_exporter
 from tenure._store.machine import KeyValueMachine
 

@@ -1,4 +1,4 @@
-"""The Python thread that handles a host's events. For the thread that runs Python state machines, see `applying.py`.
+"""The Python thread that handles a host's events. For the thread that runs Python state machines, see `_machines`.
 
 The host never calls into Python, so this thread fetches the events. It exits soon after the host stops, and holds no
 reference to the engine. Exceptions from callbacks are logged and dropped.
@@ -12,12 +12,12 @@ import logging
 import os
 from typing import TYPE_CHECKING
 
-from tenure._process import ending
+from tenure._process import exit_hooks
 from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
+from tenure.engine._notices.memory_limit import MemoryMonitor
 from tenure.engine._runtime.leadership_watch import LeadershipWatch
-from tenure.engine._runtime.memory_limit import MemoryMonitor
 from tenure.engine._runtime.outcome import (
     Code,
     command_raised,
@@ -288,7 +288,7 @@ class EventPump(Leadership):
                     logger.exception("an event could not be handled")
             self._memory_monitor.check()
             self._check()
-            ending.watch_sigterm()
+            exit_hooks.watch_sigterm()
             if not self._lifecycle.closing.is_set():
                 self._explain(self._seen[2] != 0)
             if last_round:

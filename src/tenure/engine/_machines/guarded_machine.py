@@ -21,8 +21,8 @@ from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.greenlets import gevent_monkey, unpatched
 from tenure._process.waiting import Notifier, thread_id
-from tenure.engine._runtime.object_machine import ObjectMachine
-from tenure.engine._runtime.state_changes import StateChanges
+from tenure.engine._machines.object_machine import ObjectMachine
+from tenure.engine._machines.state_changes import StateChanges
 
 if TYPE_CHECKING:
     from collections.abc import Callable

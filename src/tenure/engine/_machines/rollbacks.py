@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
-from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine._machines.object_machine import ObjectMachine
 from tenure.engine.protocol import Notice
 from tenure.machine import text_of
 

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory import closing_snapshots, initial_state_file
-from tenure.engine._runtime.object_machine import IncompleteState, ObjectMachine
-from tenure.engine._runtime.rollbacks import summarize_error
+from tenure.engine._machines.object_machine import IncompleteState, ObjectMachine
+from tenure.engine._machines.rollbacks import summarize_error
 from tenure.errors import StorageError
 from tenure.machine import text_of
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from tenure._host.python.machine_edge import MachineEdge
     from tenure.engine._directory.closing_snapshots import ClosingSnapshot
-    from tenure.engine._runtime.object_machine import ApplyOne
+    from tenure.engine._machines.object_machine import ApplyOne
     from tenure.machine import CheckedMachine
 
 __all__ = ["Fallback", "Start", "restore_tolerating_same_state", "start_machine", "usable_closing_snapshots"]

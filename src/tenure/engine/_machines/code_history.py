@@ -23,7 +23,7 @@ from tenure.errors import StorageError
 
 if TYPE_CHECKING:
     from tenure._host.python.machine_edge import MachineEdge
-    from tenure.engine._runtime.object_machine import ObjectMachine
+    from tenure.engine._machines.object_machine import ObjectMachine
     from tenure.machine import Command
 
 __all__ = ["CodeHistory"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from tenure._api import spans
+from tenure._api import tracing
 from tenure._api.activity import activity_of, count
 from tenure._api.locks.acquisitions import split_stored_name
 from tenure._process.clock import now_s
@@ -24,11 +24,11 @@ class WaitRecorder:
     def __init__(self, terms: LockOptions) -> None:
         self._activity = activity_of(terms.backend)
         self._began = now_s()
-        self._span = spans.NO_SPAN
-        if spans.tracer() is not None:
+        self._span = tracing.NO_SPAN
+        if tracing.tracer() is not None:
             kind, name = split_stored_name(terms.name)
             attributes = {"tenure.lock.name": name.decode(errors="backslashreplace")}
-            self._span = spans.client_span("elected" if kind == "role" else kind, attributes)
+            self._span = tracing.client_span("elected" if kind == "role" else kind, attributes)
 
     def __enter__(self) -> None:
         self._span.__enter__()

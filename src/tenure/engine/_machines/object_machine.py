@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeAlias
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tenure.engine._runtime.fingerprint import ReachableCode
+    from tenure.engine._machines.fingerprint import ReachableCode
     from tenure.engine.protocol import Notice
     from tenure.machine import Command
 

@@ -12,7 +12,7 @@ import sys
 import weakref
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeVar
 
-from tenure._api import problems, spans
+from tenure._api import problems, tracing
 from tenure._api.backend import backend_of
 from tenure._api.codec import locks
 from tenure._api.deferred_bodies import await_checked, check_decorated, check_has_run
@@ -21,7 +21,7 @@ from tenure._api.locks.acquisitions import Acquisition, AsyncLoss, LockOptions, 
 from tenure._api.locks.blocks import Block, Caller, Entry, ExitDescriptor
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.revocation import revoke, revoke_async
-from tenure._api.locks.waits import WaitRecorder
+from tenure._api.locks.wait_metrics import WaitRecorder
 from tenure._docstrings import complete_docstrings
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -240,7 +240,7 @@ class Lock(LockObject[Loss]):
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return decode_owner(spans.query(self._terms.backend, self._owner_query(), limit_s))
+        return decode_owner(tracing.query(self._terms.backend, self._owner_query(), limit_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
         """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
@@ -363,7 +363,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         See `Lock.owner`.
         """
         limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return decode_owner(await spans.query_async(self._terms.backend, self._owner_query(), limit_s))
+        return decode_owner(await tracing.query_async(self._terms.backend, self._owner_query(), limit_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
@@ -452,7 +452,7 @@ def release_acquisition(acquisition: Acquisition | None) -> None:
         keeper.request_scan()
         return
     try:
-        spans.send(
+        tracing.send(
             acquisition.terms.backend,
             acquisition.request(locks.GIVE_BACK),
             min(acquisition.release_timeout_s, LEAVING_S),
@@ -474,7 +474,7 @@ async def release_acquisition_async(acquisition: Acquisition | None) -> None:
         keeper.request_scan()
         return
     try:
-        await spans.send_async(
+        await tracing.send_async(
             acquisition.terms.backend,
             acquisition.request(locks.GIVE_BACK),
             min(acquisition.release_timeout_s, LEAVING_S),

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 from tenure._host.python.machine_edge import MachineEdge
 from tenure._process.fork_gate import get_logger
 from tenure.engine._directory import closing_snapshots
-from tenure.engine._runtime.applying import ApplyPump
-from tenure.engine._runtime.code_history import CodeHistory
-from tenure.engine._runtime.fingerprint import ReachableCode
-from tenure.engine._runtime.guarded_machine import GuardedMachine
-from tenure.engine._runtime.object_machine import ObjectMachine
+from tenure.engine._machines.apply_thread import ApplyPump
+from tenure.engine._machines.code_history import CodeHistory
+from tenure.engine._machines.fingerprint import ReachableCode
+from tenure.engine._machines.guarded_machine import GuardedMachine
+from tenure.engine._machines.object_machine import ObjectMachine
+from tenure.engine._machines.rollbacks import Rollbacks
+from tenure.engine._machines.snapshots import SnapshotTaker
+from tenure.engine._machines.starting_state import start_machine, usable_closing_snapshots
 from tenure.engine._runtime.outcome import failure_name
-from tenure.engine._runtime.rollbacks import Rollbacks
-from tenure.engine._runtime.snapshot_taking import SnapshotTaker
-from tenure.engine._runtime.starting_state import start_machine, usable_closing_snapshots
 
 if TYPE_CHECKING:
     from collections.abc import Callable

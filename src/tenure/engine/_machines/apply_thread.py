@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
+from tenure.engine._machines.object_machine import ObjectMachine
+from tenure.engine._machines.rollbacks import is_from_environment, summarize_error
+from tenure.engine._machines.starting_state import restore_tolerating_same_state
 from tenure.engine._runtime.events import slice_end_ns
-from tenure.engine._runtime.object_machine import ObjectMachine
 from tenure.engine._runtime.outcome import Code
-from tenure.engine._runtime.rollbacks import is_from_environment, summarize_error
-from tenure.engine._runtime.starting_state import restore_tolerating_same_state
 from tenure.errors import Refused
 from tenure.machine import Command, WrongAnswer, refusal_to_bytes
 
@@ -28,12 +28,12 @@ if TYPE_CHECKING:
 
     from tenure._host.python.machine_edge import MachineEdge
     from tenure.config import Config
-    from tenure.engine._runtime.code_history import CodeHistory
-    from tenure.engine._runtime.guarded_machine import GuardedMachine
+    from tenure.engine._machines.code_history import CodeHistory
+    from tenure.engine._machines.guarded_machine import GuardedMachine
+    from tenure.engine._machines.rollbacks import Rollbacks
+    from tenure.engine._machines.snapshots import SnapshotTaker
+    from tenure.engine._machines.starting_state import Start
     from tenure.engine._runtime.lifecycle import Lifecycle
-    from tenure.engine._runtime.rollbacks import Rollbacks
-    from tenure.engine._runtime.snapshot_taking import SnapshotTaker
-    from tenure.engine._runtime.starting_state import Start
     from tenure.machine import CheckedMachine
 
     Entry = tuple[int, int, int, bytes | None]  # index, term, kind, command

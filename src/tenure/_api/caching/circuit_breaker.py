@@ -19,7 +19,7 @@ from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
-from tenure._process.hosts import may_keep_threads
+from tenure._process.server_detection import may_keep_threads
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, SpansGroups, StoreFull, TenureError, Timeout
 
 if TYPE_CHECKING:

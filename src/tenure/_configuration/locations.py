@@ -13,7 +13,7 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from tenure._configuration.doubts import check_text, report
+from tenure._configuration.setting_warnings import check_text, report
 from tenure._configuration.unused import record_use
 from tenure._configuration.variables import check_variables, unquoted
 from tenure._installation import has_compiled_core
@@ -153,6 +153,6 @@ def has_member_data(name: str) -> bool:
     """Whether the directory `name` contains a member's data."""
     if not os.path.isdir(name) or not has_compiled_core():  # noqa: PTH112 - `Path` raises for a name that is too long
         return False
-    from tenure.engine._directory.names import has_member_files
+    from tenure.engine._directory.paths import has_member_files
 
     return has_member_files(Path(name))

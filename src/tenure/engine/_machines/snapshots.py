@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._process.fork_gate import get_logger
 from tenure.config import UsualValue
+from tenure.engine._machines.object_machine import ObjectMachine
+from tenure.engine._machines.rollbacks import summarize_error
 from tenure.engine._runtime.greenlets import new_thread
-from tenure.engine._runtime.object_machine import ObjectMachine
-from tenure.engine._runtime.rollbacks import summarize_error
 from tenure.engine.protocol import Notice
 
 if TYPE_CHECKING:

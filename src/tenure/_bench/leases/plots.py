@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from tenure._bench.leases.comparison import CALLERS_WITH_WRITERS, ONE_CALLER
 from tenure._bench.leases.timeline import DELAY_MS
-from tenure._bench.picture import (
+from tenure._bench.plots import (
     BARE_COLOUR,
     GRID,
     INK,
