@@ -147,7 +147,7 @@ def processes(kind: type, url: str, *counts: int) -> Iterator[list[Remote]]:
 
 def together(remotes: list[Remote], name: str, *arguments: object) -> list[Any]:
     with ThreadPoolExecutor(len(remotes)) as pool:
-        return list(pool.map(lambda one: one.call(name, *arguments, limit_s=300), remotes))
+        return list(pool.map(lambda one: one.call(name, *arguments, timeout_s=300), remotes))
 
 
 def named(url: str) -> str:

@@ -247,7 +247,7 @@ def time_snapshots(machine, spent_s: list[float]) -> None:
 
     machine._attributes.dump = timed(machine._attributes.dump)
     if hasattr(machine._attributes, "trial"):
-        machine._attributes.trial.load = timed(machine._attributes.trial.load)
+        machine._attributes.load_tester.load = timed(machine._attributes.load_tester.load)
     elif hasattr(machine._attributes, "load_on_trial"):
         machine._attributes.load_on_trial = timed(machine._attributes.load_on_trial)
 

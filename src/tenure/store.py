@@ -67,9 +67,9 @@ class Store(KeyValue):
             raise InvalidArgument("engine: its state machine is not a KeyValueMachine", field="engine")
         self.engine = cast("_StoreEngine", engine)
         self.coordinator = Coordinator(engine)
-        self._own(self.coordinator._backend_over(machine))
+        self._take_ownership(self.coordinator._backend_over(machine))
 
-    def _own(self, backend: Backend) -> None:
+    def _take_ownership(self, backend: Backend) -> None:
         """Take ownership of `backend`. Every kind of store calls this from its constructor."""
         self._backend = backend
         super().__init__(backend, None)

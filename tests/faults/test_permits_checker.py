@@ -29,7 +29,7 @@ def forget_a_holder(monkeypatch):
 def revoke_with(monkeypatch, kind):
     def request_for(name, token, force):
         found = (one.request(kind) for one in dict(renewals().acquisitions) if one.token == token)
-        return next(found, locks.encode(locks.KEEP, name, 0))
+        return next(found, locks.encode(locks.RENEW, name, 0))
 
     monkeypatch.setattr(revocation, "request_for", request_for)
 
@@ -38,8 +38,8 @@ def revoke_with(monkeypatch, kind):
     ("plant", "revoked_share", "complaint"),
     [
         (forget_a_holder, 0, "semaphore had a holder too many"),
-        (lambda monkeypatch: revoke_with(monkeypatch, locks.GIVE_BACK), 1, "had a holder too many"),
-        (lambda monkeypatch: revoke_with(monkeypatch, locks.KEEP), 1, "was revoked"),
+        (lambda monkeypatch: revoke_with(monkeypatch, locks.RELEASE), 1, "had a holder too many"),
+        (lambda monkeypatch: revoke_with(monkeypatch, locks.RENEW), 1, "was revoked"),
     ],
     ids=["a holder is not counted", "a revocation ends the TTL", "a revocation is ignored"],
 )

@@ -32,7 +32,7 @@ opened: list[Callable[[], Any]] = []  # each returns a store, or None once garba
 def _note_opened_stores() -> Iterator[None]:
     from tenure.store import Store  # import after the stale-module check
 
-    own = Store._own
+    own = Store._take_ownership
 
     def own_and_note(store, backend):
         own(store, backend)
@@ -42,7 +42,7 @@ def _note_opened_stores() -> Iterator[None]:
             opened.append(weakref.ref(store))
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Store, "_own", own_and_note)
+        patch.setattr(Store, "_take_ownership", own_and_note)
         yield
 
 

@@ -69,7 +69,7 @@ cdef bint raft_is_blank(const Raft* r) noexcept nogil:
 
 
 cdef bint raft_has_lost_entries(const Raft* r) noexcept nogil:
-    return r.acked_term != 0
+    return r.lost_ack_term != 0
 
 
 cdef const Progress* find_progress(const Raft* r, uint64_t id) noexcept nogil:
@@ -109,11 +109,11 @@ cdef void lost_ack_record(Raft* r, uint64_t term, uint64_t index) noexcept nogil
     """
     if r.term == term and r.vote == NO_MEMBER:
         r.vote = r.config.id    # use up this term's vote, which may have been cast and forgotten
-    if r.acked_term == 0:
+    if r.lost_ack_term == 0:
         assume_longest_promise(r)
-    if term > r.acked_term or (term == r.acked_term and index > r.acked_index):
-        r.acked_term = term
-        r.acked_index = index
+    if term > r.lost_ack_term or (term == r.lost_ack_term and index > r.lost_ack_index):
+        r.lost_ack_term = term
+        r.lost_ack_index = index
 
 
 cdef void record_last_ack(Raft* r, Progress* p) noexcept nogil:
@@ -133,9 +133,9 @@ cdef void lost_ack_clear(Raft* r) noexcept nogil:
     its peers remember. A log with an entry of the current leader's term has all entries that were committed before that
     leader's election.
     """
-    if r.acked_term == 0 or log_ends_before(r, r.acked_term, r.acked_index) or log_last_term(&r.log) != r.term:
+    if r.lost_ack_term == 0 or log_ends_before(r, r.lost_ack_term, r.lost_ack_index) or log_last_term(&r.log) != r.term:
         return
-    r.acked_term = r.acked_index = 0
+    r.lost_ack_term = r.lost_ack_index = 0
     if r.vote == NO_MEMBER:
         r.vote = r.lead             # use up this term's vote, which may have been cast and forgotten
 

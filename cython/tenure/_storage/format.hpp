@@ -108,8 +108,8 @@ struct HardStatePayload {
     int64_t promise_bound_ns;
     uint64_t founders;
     uint64_t group_nonce;
-    uint64_t acked_term;
-    uint64_t acked_index;
+    uint64_t lost_ack_term;
+    uint64_t lost_ack_index;
 };
 
 struct SnapshotPayload {  // member ids follow: voters, outgoing, learners, learners_next

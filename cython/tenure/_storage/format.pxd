@@ -83,8 +83,8 @@ cdef extern from "tenure/_storage/format.hpp" namespace "tenure" nogil:
         int64_t promise_bound_ns
         uint64_t founders
         uint64_t group_nonce
-        uint64_t acked_term
-        uint64_t acked_index
+        uint64_t lost_ack_term
+        uint64_t lost_ack_index
 
     cdef struct SnapshotPayload:
         uint64_t index

@@ -66,8 +66,8 @@ cdef object decode_record(const RecordHeader* record, const char* at, bint with_
     if record.kind == RECORD_HARD_STATE and record.length == sizeof(hard):
         memcpy(&hard, at, sizeof(hard))
         return records.HardState(
-            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.acked_term,
-            hard.acked_index)
+            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.lost_ack_term,
+            hard.lost_ack_index)
     if record.kind == RECORD_SNAPSHOT and record.length >= sizeof(SnapshotPayload):
         return decode_snapshot_payload(at, record.length)
     if (record.kind == RECORD_LAST_INDEX or record.kind == RECORD_OLDEST_NEEDED) and record.length == sizeof(number):

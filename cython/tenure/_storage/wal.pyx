@@ -83,8 +83,8 @@ cdef bint put_hard_state(Vec[char]* into, uint8_t flags, uint32_t group, const H
     payload.promise_bound_ns = hard.promise_bound_ns
     payload.founders = hard.founders
     payload.group_nonce = hard.group_nonce
-    payload.acked_term = hard.acked_term
-    payload.acked_index = hard.acked_index
+    payload.lost_ack_term = hard.lost_ack_term
+    payload.lost_ack_index = hard.lost_ack_index
     return put_record(into, RECORD_HARD_STATE, flags, 0, group, &payload, sizeof(payload), NULL, 0)
 
 
@@ -630,7 +630,7 @@ cdef object recovered_group_to_python(RecoveredGroup* found):
         entries.append(shapes.Entry(entry.term, entry.index, data, entry.kind))
     hard = shapes.HardState(
         found.hard.term, found.hard.vote, found.hard.commit, found.hard.promise_bound_ns, found.hard.founders,
-        found.hard.group_nonce, found.hard.acked_term, found.hard.acked_index)
+        found.hard.group_nonce, found.hard.lost_ack_term, found.hard.lost_ack_index)
     return shapes.RecoveredGroup(hard, snapshot, entries)
 
 
@@ -692,7 +692,7 @@ cdef class WriteAheadLog:
             memset(&state, 0, sizeof(state))
             state.term, state.vote, state.commit, state.promise_bound_ns = hard[:4]
             if len(hard) > 4:
-                state.founders, state.group_nonce, state.acked_term, state.acked_index = hard[4:]
+                state.founders, state.group_nonce, state.lost_ack_term, state.lost_ack_index = hard[4:]
         try:
             for item in entries:
                 entry.term, entry.index = item[0], item[1]

@@ -74,7 +74,7 @@ def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
 
 
 def notice_request(kind: int, name: bytes, ttl_s: float = 0, note: bytes = b"") -> bytes:
-    """Build the request that publishes (`locks.TAKE`) or removes (`locks.GIVE_BACK`) a notice.
+    """Build the request that publishes (`locks.ACQUIRE`) or removes (`locks.RELEASE`) a notice.
 
     The holder id is derived from `name`, so all processes count as the same holder and share one notice.
     """

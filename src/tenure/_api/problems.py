@@ -142,7 +142,7 @@ class NoticePublisher:
 
     def remove(self, name: Name) -> None:
         if name in self._notices:
-            self._replace(name, REMOVED_PLACEHOLDER, self._send(name, locks.GIVE_BACK))
+            self._replace(name, REMOVED_PLACEHOLDER, self._send(name, locks.RELEASE))
 
     def _replace(self, name: Name, message: str, work: Any) -> None:
         if name in self._notices:
@@ -152,9 +152,9 @@ class NoticePublisher:
 
     async def _publish_notice(self, name: Name, message: str, *, lasting: bool) -> None:
         note = (own_note() + b"\n" + message.encode(errors="replace"))[:MAX_NOTE_BYTES]
-        await self._send(name, locks.GIVE_BACK)  # release first, because a renewal would keep the old note
+        await self._send(name, locks.RELEASE)  # release first, because a renewal would keep the old note
         while not name[0].is_closed():
-            await self._send(name, locks.TAKE, LASTING_TTL_S if lasting else TRANSIENT_TTL_S, note)
+            await self._send(name, locks.ACQUIRE, LASTING_TTL_S if lasting else TRANSIENT_TTL_S, note)
             await asyncio.sleep(RENEW_INTERVAL_S)
             if not lasting:
                 return

@@ -25,7 +25,7 @@ def mark_as_retry(request: bytes) -> bytes:
     """
     if head := NUMBERED_HEADER_PATTERN.match(request):
         end = head.end()
-    elif locks.kind_of(request) == locks.TAKE:
+    elif locks.kind_of(request) == locks.ACQUIRE:
         end = len(request)
     else:
         return request

@@ -72,38 +72,38 @@ class Remote:
         assert self._process.pid is not None
         return self._process.pid
 
-    def call(self, method: str, *arguments: Any, limit_s: float = CALL_TIMEOUT_S) -> Any:
+    def call(self, method: str, *arguments: Any, timeout_s: float = CALL_TIMEOUT_S) -> Any:
         """Call `method(*arguments)` in the child, and return the result.
 
         Raises:
             RemoteFailure: the method raised an exception, or the process has exited.
-            TimeoutError: the call took longer than `limit_s`.
+            TimeoutError: the call took longer than `timeout_s`.
         """
-        self.send(method, *arguments, limit_s=limit_s)
-        return self.result(limit_s)
+        self.send(method, *arguments, timeout_s=timeout_s)
+        return self.result(timeout_s)
 
-    def send(self, method: str, *arguments: Any, limit_s: float = CALL_TIMEOUT_S) -> None:
+    def send(self, method: str, *arguments: Any, timeout_s: float = CALL_TIMEOUT_S) -> None:
         """Start a call without waiting for its `result`."""
         if not self._ready:
-            self.result(limit_s)
+            self.result(timeout_s)
             self._ready = True
         elif self._is_answer_late:
             with contextlib.suppress(RemoteFailure):  # discard the late reply to a call that timed out
-                self.result(limit_s)
+                self.result(timeout_s)
         try:
             self._connection.send((method, arguments))
         except OSError as error:
             raise RemoteFailure(f"{self.name}: the process has exited: {error}") from None
 
-    def result(self, limit_s: float = CALL_TIMEOUT_S) -> Any:
+    def result(self, timeout_s: float = CALL_TIMEOUT_S) -> Any:
         """Wait for the latest call, and return its result."""
         try:
-            outcome = self._connection.recv() if self._connection.poll(limit_s) else None
+            outcome = self._connection.recv() if self._connection.poll(timeout_s) else None
         except (EOFError, OSError) as error:
             raise RemoteFailure(f"{self.name}: the process has exited: {error!r}") from None
         self._is_answer_late = outcome is None
         if outcome is None:
-            raise TimeoutError(f"{self.name}: no answer within {limit_s:g} s")
+            raise TimeoutError(f"{self.name}: no answer within {timeout_s:g} s")
         succeeded, answer = outcome
         if not succeeded:
             raise RemoteFailure(f"{self.name}: {answer}")

@@ -36,7 +36,7 @@ class MemoryStore(WithoutMember):
 
     def __init__(self) -> None:
         own_group()
-        self._own(MemoryBackend(own_group))
+        self._take_ownership(MemoryBackend(own_group))
 
     def __repr__(self) -> str:
         return "<Store: memory://>"

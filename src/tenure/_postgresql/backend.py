@@ -139,19 +139,21 @@ class InstanceBackend(Backend):
             raise too_large_error(len(request))
         return local.instance
 
-    def _limit_s(self, timeout_s: float | None) -> float:
+    def _resolve_timeout_s(self, timeout_s: float | None) -> float:
         if timeout_s is not None:
             check_seconds("timeout", timeout_s)
-        if (limit_s := self._timeout_s if timeout_s is None else timeout_s) <= 0:
+        if (timeout_s := self._timeout_s if timeout_s is None else timeout_s) <= 0:
             raise timeout_error("", is_sent=False)
-        return limit_s
+        return timeout_s
 
     def _ask(self, request: bytes, timeout_s: float | None, *, is_read: bool) -> bytes:
-        return submit_and_wait(self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read)
+        return submit_and_wait(
+            self._instance_for(request), request, self._resolve_timeout_s(timeout_s), is_read=is_read
+        )
 
     async def _ask_async(self, request: bytes, timeout_s: float | None, *, is_read: bool, leases: int = 0) -> bytes:
         return await submit_and_wait_async(
-            self._instance_for(request), request, self._limit_s(timeout_s), is_read=is_read, leases=leases
+            self._instance_for(request), request, self._resolve_timeout_s(timeout_s), is_read=is_read, leases=leases
         )
 
     def send(self, request: bytes, timeout_s: float | None) -> bytes:

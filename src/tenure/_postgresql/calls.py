@@ -97,7 +97,7 @@ class Call:
         self.id = new_id() if request else 0
         self.began = now_s()
         self.lock = lock = parse_lock_request(request)
-        is_taking = lock is not None and lock.kind == locks.TAKE
+        is_taking = lock is not None and lock.kind == locks.ACQUIRE
         self.lock_deadline = self.began + lock.timeout_ms / 1000 if lock is not None and is_taking else 0.0
         self.outcome: bytes | TenureError | None = None
         self.is_fenced = self.is_in_doubt = self.has_lost = False

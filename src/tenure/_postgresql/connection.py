@@ -56,7 +56,7 @@ class Connection:
     @classmethod
     async def to(cls, address: Address, factor: int, *, is_brief: bool = False) -> Connection:
         """Connect in another thread, since name resolution blocks. See `Address.connect` for the arguments."""
-        limit_s, is_awaited = CONNECT_TIMEOUT_S + 2 * address.connect_timeout_s(factor), True
+        timeout_s, is_awaited = CONNECT_TIMEOUT_S + 2 * address.connect_timeout_s(factor), True
 
         def connect() -> psycopg.Connection[Any]:
             connection = address.connect(factor, is_brief=is_brief)
@@ -65,10 +65,10 @@ class Connection:
             return connection
 
         try:
-            async with asyncio.timeout(limit_s):
+            async with asyncio.timeout(timeout_s):
                 return cls(await background().aside(connect))
         except TimeoutError:
-            raise Silence(f"could not connect within {limit_s:g} s: {UNREACHABLE_HINT}") from None
+            raise Silence(f"could not connect within {timeout_s:g} s: {UNREACHABLE_HINT}") from None
         except RuntimeError as error:
             raise ServerError(
                 f"could not start a thread to connect ({error}): raise the process's thread or memory limit"

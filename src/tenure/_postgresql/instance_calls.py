@@ -25,8 +25,8 @@ OPEN_TIMEOUT_S = 3.0  # `open` stops waiting after this long without progress
 CLOSE_TIMEOUT_S = 30.0  # how long `close` waits for pending writes and a snapshot
 
 
-def submit_and_wait(instance: Instance, request: bytes, limit_s: float, *, is_read: bool) -> bytes:
-    """Submit an encoded request to the instance, and wait up to about `limit_s` seconds for the answer.
+def submit_and_wait(instance: Instance, request: bytes, timeout_s: float, *, is_read: bool) -> bytes:
+    """Submit an encoded request to the instance, and wait up to about `timeout_s` seconds for the answer.
 
     An empty request only waits until the local copy of the store is up to date.
     """
@@ -34,7 +34,7 @@ def submit_and_wait(instance: Instance, request: bytes, limit_s: float, *, is_re
     call = Call(request, notifier.notify, is_read=is_read)
     try:
         helper.post(instance.add, call)
-        if not helper.wait_for(notifier, call.is_over, limit_s) and not call.withdraw():
+        if not helper.wait_for(notifier, call.is_over, timeout_s) and not call.withdraw():
             helper.post(instance.forsake, call)
             helper.wait_for(notifier, call.is_over, GRACE_S)
         return result_of(call, instance)
@@ -45,7 +45,7 @@ def submit_and_wait(instance: Instance, request: bytes, limit_s: float, *, is_re
 
 
 async def submit_and_wait_async(
-    instance: Instance, request: bytes, limit_s: float, *, is_read: bool, leases: int = 0
+    instance: Instance, request: bytes, timeout_s: float, *, is_read: bool, leases: int = 0
 ) -> bytes:
     """The asyncio form of `submit_and_wait`.
 
@@ -56,7 +56,7 @@ async def submit_and_wait_async(
     call = Call(request, notifier.notify, is_read=is_read, leases=leases)
     try:
         helper.post(instance.add, call)
-        if not await helper.wait_for_async(notifier, call.is_over, limit_s) and not call.withdraw():
+        if not await helper.wait_for_async(notifier, call.is_over, timeout_s) and not call.withdraw():
             helper.post(instance.forsake, call)
             await helper.wait_for_async(notifier, call.is_over, GRACE_S)
         return result_of(call, instance)
@@ -101,13 +101,13 @@ def await_first_copy(instance: Instance) -> None:
         raise failure.error(f"{instance.terms.address}: {failure}")
 
 
-def close_instance(instance: Instance, limit_s: float) -> None:
-    """Wait up to `limit_s` seconds for pending writes and snapshots, then close the instance."""
+def close_instance(instance: Instance, timeout_s: float) -> None:
+    """Wait up to `timeout_s` seconds for pending writes and snapshots, then close the instance."""
     helper = background()
     try:
         with contextlib.suppress(Overdue, RuntimeError):
-            if limit_s > 0:
-                helper.run(instance.finish, limit_s)
+            if timeout_s > 0:
+                helper.run(instance.finish, timeout_s)
             helper.run(instance.close, 1.0)
             return
     except BaseException:

@@ -34,10 +34,10 @@ POLL_EVENTS = {int(pq.PollingStatus.READING): select.POLLIN, int(pq.PollingStatu
 new_poll = unpatched("select", "poll")
 
 
-def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> ServerError:
+def diagnose(text: str, parameters: Mapping[str, Any], timeout_s: float) -> ServerError:
     """Repeat a failed login to get its SQLSTATE, and return the matching error. `text` is the original message.
 
-    This blocks for up to about `limit_s` seconds.
+    This blocks for up to about `timeout_s` seconds.
     """
     conninfo = make_conninfo("", **parameters).encode()
     connection = pq.PGconn.connect_start(conninfo)
@@ -46,7 +46,7 @@ def diagnose(text: str, parameters: Mapping[str, Any], limit_s: float) -> Server
             is_wrong = pq.PGconn.ping(conninfo) == pq.Ping.NO_ATTEMPT
             return invalid_option_error(one_line(text)) if is_wrong else connection_error(text)
         match = (
-            SQLSTATE_PATTERN.search(read_login_error(connection, now_s() + limit_s))
+            SQLSTATE_PATTERN.search(read_login_error(connection, now_s() + timeout_s))
             if make_verbose(connection)
             else None
         )

@@ -236,11 +236,11 @@ class Session:
         began, growth = now_s(), growth or self._statement_timeout
         # Rounded, because `pg_stat_statements` keeps an entry for each distinct timeout.
         shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)
-        limit_s = shortest_s * growth.factor
+        timeout_s = shortest_s * growth.factor
         self.statements += 1
         try:
-            text = b"SET LOCAL statement_timeout=%d;%b" % (limit_s * SERVER_TIMEOUT_FRACTION * 1000, text)
-            result = await connection.run(text, limit_s)
+            text = b"SET LOCAL statement_timeout=%d;%b" % (timeout_s * SERVER_TIMEOUT_FRACTION * 1000, text)
+            result = await connection.run(text, timeout_s)
         except Silence:
             growth.grow()
             raise

@@ -15,10 +15,10 @@ class InterruptibleSleep:
         self._timer: asyncio.TimerHandle | None = None
         self._ends_at = 0.0
 
-    def take(self, limit_s: float) -> asyncio.Future[bool]:
-        """Start waiting. The future resolves to True if `end` is called within `limit_s` seconds, otherwise False."""
+    def take(self, timeout_s: float) -> asyncio.Future[bool]:
+        """Start waiting. The future resolves to True if `end` is called within `timeout_s` seconds, otherwise False."""
         loop = asyncio.get_running_loop()
-        self._future, self._ends_at = loop.create_future(), loop.time() + limit_s
+        self._future, self._ends_at = loop.create_future(), loop.time() + timeout_s
         if self._timer is None or self._timer.when() > self._ends_at:
             self.close()
             self._timer = loop.call_at(self._ends_at, self._on_timer)

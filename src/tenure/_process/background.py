@@ -180,52 +180,52 @@ class Background:
         """Run `work()` as a background task, without waiting for it."""
         self.post(lambda: self.spawn(work()))
 
-    def run(self, work: Callable[[], Coroutine[Any, Any, T]], limit_s: float = math.inf) -> T:
+    def run(self, work: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = math.inf) -> T:
         """Run `work()` as a task, and wait for its result. The task is cancelled if the caller is interrupted.
 
         Raises:
-            Overdue: the task did not finish within `limit_s` seconds.
+            Overdue: the task did not finish within `timeout_s` seconds.
             RuntimeError: no thread can be started.
         """
         call = BackgroundCall(work)
         try:
             self._notes.append((call.begin, (self,)))
-            self.wait_for(call.notifier, call.is_done, limit_s)
+            self.wait_for(call.notifier, call.is_done, timeout_s)
             return call.result()
         finally:
             if not call.is_done():
                 self.post(call.cancel)
 
-    async def run_async(self, work: Callable[[], Coroutine[Any, Any, T]], limit_s: float = math.inf) -> T:
+    async def run_async(self, work: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = math.inf) -> T:
         """Like `run`, but awaitable from the application's event loop."""
         call = BackgroundCall(work)
         try:
             self._notes.append((call.begin, (self,)))
-            await self.wait_for_async(call.notifier, call.is_done, limit_s)
+            await self.wait_for_async(call.notifier, call.is_done, timeout_s)
             return call.result()
         finally:
             if not call.is_done():
                 self.post(call.cancel)
 
-    def wait_for(self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf) -> bool:
+    def wait_for(self, notifier: Notifier, condition: Callable[[], object], timeout_s: float = math.inf) -> bool:
         """Wait until a background task makes `condition()` true. If a signal handler forks, the child stops waiting."""
         if self.is_current_thread():
             raise RuntimeError(BACKGROUND_WAIT_ERROR)
         reason = object()
         try:
             self.need(reason)
-            return notifier.wait_for(lambda: condition() or not self.here[0], limit_s)
+            return notifier.wait_for(lambda: condition() or not self.here[0], timeout_s)
         finally:
             self.release_need(reason)
 
     async def wait_for_async(
-        self, notifier: Notifier, condition: Callable[[], object], limit_s: float = math.inf
+        self, notifier: Notifier, condition: Callable[[], object], timeout_s: float = math.inf
     ) -> bool:
         """See `wait_for`."""
         reason = object()
         try:
             self.need(reason)
-            return await notifier.wait_for_async(condition, limit_s)
+            return await notifier.wait_for_async(condition, timeout_s)
         finally:
             self.release_need(reason)
 

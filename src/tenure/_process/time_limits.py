@@ -13,12 +13,12 @@ __all__ = ["time_limit"]
 
 
 @contextlib.asynccontextmanager
-async def time_limit(limit_s: float | None) -> AsyncIterator[None]:
-    """Raise `TimeoutError` after `limit_s`, even in a task that is cleaning up after being cancelled.
+async def time_limit(timeout_s: float | None) -> AsyncIterator[None]:
+    """Raise `TimeoutError` after `timeout_s`, even in a task that is cleaning up after being cancelled.
 
     Before Python 3.11.3, `asyncio.timeout` raises `CancelledError` in such a task.
     """
-    task, limit = asyncio.current_task(), asyncio.timeout(limit_s)
+    task, limit = asyncio.current_task(), asyncio.timeout(timeout_s)
     cancellations = 0 if task is None else task.cancelling()
     try:
         async with limit:

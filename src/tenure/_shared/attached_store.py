@@ -22,8 +22,8 @@ __all__ = ["AttachedStore"]
 class AttachedStore(Store):
     """A store that caches its `aio` and `json` objects, which stay valid after a fork or a takeover."""
 
-    def _own(self, backend: Backend) -> None:
-        super()._own(backend)
+    def _take_ownership(self, backend: Backend) -> None:
+        super()._take_ownership(backend)
         self._kept_aio, self._kept_json = self._new_aio(), JsonValues(self)
         self._find_aio = weakref.ref(self._kept_aio)
 

@@ -31,7 +31,7 @@ class TurnedAway(ConnectionError):
 
 
 def perform_handshake(
-    connection: socket.socket, directory: SharedDirectory, guest: Mapping[str, Any], limit_s: float = math.inf
+    connection: socket.socket, directory: SharedDirectory, guest: Mapping[str, Any], timeout_s: float = math.inf
 ) -> tuple[dict[str, Any], list[Descriptor]]:
     """Perform the handshake, and return the reply and its descriptors. Raises `ConnectionError` if the holder exits.
 
@@ -39,7 +39,7 @@ def perform_handshake(
     that case, a duplicate reply arrives on `connection` later.
     """
     send(connection, ("attach", (), {"protocol": PROTOCOL, **guest}))
-    deadline = monotonic_s() + limit_s
+    deadline = monotonic_s() + timeout_s
     reply = None
     while reply is None:
         if wait_readable([connection], BUSY_TIMEOUT_MS):

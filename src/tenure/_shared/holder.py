@@ -110,10 +110,10 @@ class Holder:
             self._channel_listener, self._inside = map(stack.enter_context, private_pair(socket.SOCK_DGRAM))
             self.tenant = open_tenant(self._directory, running.arguments, self._inside.fileno())
             stack.callback(self.tenant.close, graceful=False)
-            self._entrance = HolderListener(
+            self._listener = HolderListener(
                 self._directory, self._channel_listener, self.tenant.exporter, encode_frame(self._introduction())
             )
-            stack.callback(self._entrance.close)
+            stack.callback(self._listener.close)
             self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
             self._acceptor.start()
             self._resources = stack.pop_all()
@@ -123,17 +123,17 @@ class Holder:
     def _accept(self) -> None:
         checked = monotonic_s()
         while True:
-            has_arrival = self._entrance.wait(CHECK_INTERVAL_MS)
+            has_arrival = self._listener.wait(CHECK_INTERVAL_MS)
             if self.closing or not self._here[0]:  # under gevent, this "thread" also runs in forked children
                 return
             try:
                 if has_arrival:
-                    self.serve(self._entrance.accept())
+                    self.serve(self._listener.accept())
                 if not has_arrival or monotonic_s() - checked > CHECK_INTERVAL_MS / 1000:
                     checked = monotonic_s()
                     self._reconsider()
                     self._reopen_if_due()
-                    self._entrance.restore_socket()
+                    self._listener.restore_socket()
             except OSError:  # out of descriptors, or the directory was deleted
                 time.sleep(RETRY_S)
 
@@ -315,11 +315,11 @@ class Holder:
         with self._close_lock:
             if self._has_ended:
                 return
-            self._entrance.wake()
+            self._listener.wake()
             self._acceptor.join()
             try:
                 with contextlib.closing(self._holder_lock), self._resources:
-                    self._entrance.close()
+                    self._listener.close()
                     self.tenant.close_endpoints()
                     if graceful:
                         self._end_sessions()

@@ -310,9 +310,9 @@ class Link:
         listens = not (is_dedicated_uwsgi_master() or self._is_gevent_arbiter)
         guest = Guest(listens, this_build(), this_service(), self._reported, self.session.last_word())
         try:
-            asked_ns, limit_s = now_ns(), HANDSHAKE_TIMEOUT_S if is_uwsgi_master() else math.inf
+            asked_ns, timeout_s = now_ns(), HANDSHAKE_TIMEOUT_S if is_uwsgi_master() else math.inf
             attachment = Attachment(
-                connection, *perform_handshake(connection, self.directory, vars(guest), limit_s), asked_ns
+                connection, *perform_handshake(connection, self.directory, vars(guest), timeout_s), asked_ns
             )
             # A keeper running the old version `3757888` never hands over, and exits only after all processes detach.
             if pid and "generation" not in attachment.handshake and is_keeper(pid):
@@ -351,7 +351,7 @@ class Link:
         self._close_options = {"graceful": graceful, "timeout": timeout}
         with self._tend_lock:
             self.closed = True
-        limit_s = self.handshake.get("shutdown_timeout_s", 0) + LAST_CALL_S
+        timeout_s = self.handshake.get("shutdown_timeout_s", 0) + LAST_CALL_S
         if (holder := self._holder) is not None:
             holder.closing = True
         if self._connection is not None:
@@ -359,21 +359,21 @@ class Link:
         if self.has_no_thread:
             if self._connection is not None and self.attachment is not None:
                 with contextlib.suppress(OSError):  # already closed
-                    self._connection.settimeout(limit_s)
+                    self._connection.settimeout(timeout_s)
             self._run()
             return
-        self._join(limit_s)
+        self._join(timeout_s)
         if self._connection is not None:  # a suspended holder would never close its end
             hang_up(self._connection)
         self._join(None)
 
-    def _join(self, limit_s: float | None) -> None:
+    def _join(self, timeout_s: float | None) -> None:
         """Join the thread, even from a signal handler that has interrupted another join.
 
         Before Python 3.13, `join` briefly takes the finished thread's lock, so a nested join could deadlock. This can
         only happen once the thread has left `threading.enumerate()`, so use a short timeout in that case.
         """
-        self._thread.join(limit_s if self._thread in threading.enumerate() else THREAD_EXIT_WAIT_S)
+        self._thread.join(timeout_s if self._thread in threading.enumerate() else THREAD_EXIT_WAIT_S)
 
 
 class Links:

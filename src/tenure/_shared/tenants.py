@@ -209,12 +209,12 @@ class MemberTenant:
 
     def expect_end(self) -> None:
         """Transfer leadership and release the read grant."""
-        limit_s = min(self.engine.config.election_timeout_s, self.engine.config.shutdown_timeout_s)
+        timeout_s = min(self.engine.config.election_timeout_s, self.engine.config.shutdown_timeout_s)
         with contextlib.suppress(TenureError):  # not the leader, or no other member can take over
             if len(self.engine.configuration().voters) > 1:
-                self.engine.transfer_leadership(timeout=limit_s)
+                self.engine.transfer_leadership(timeout=timeout_s)
         with contextlib.suppress(TenureError):
-            self.engine._release_grant(limit_s)
+            self.engine._release_grant(timeout_s)
 
     def close_endpoints(self) -> None:
         """See `Tenant`."""

@@ -298,12 +298,12 @@ class Joiner:
     """
 
     def __init__(
-        self, engine: Engine, client: AdminClient, own: MemberAddresses, *, learner: bool, limit_s: float
+        self, engine: Engine, client: AdminClient, own: MemberAddresses, *, learner: bool, timeout_s: float
     ) -> None:
         """Prepare to join the cluster. `own` holds this member's addresses. A `learner` is not promoted to voter.
 
-        A new member must finish joining within `limit_s` seconds. An existing member waits indefinitely for its group,
-        as it does after any restart.
+        A new member must finish joining within `timeout_s` seconds. An existing member waits indefinitely for its
+        group, as it does after any restart.
         """
         self._engine = engine
         self._client = client
@@ -313,7 +313,7 @@ class Joiner:
         self._learner = learner
         before = self._own_info()
         self.has_joined_before = before is not None and (before.voter or learner)
-        self._deadline = math.inf if before is not None else time.monotonic() + limit_s
+        self._deadline = math.inf if before is not None else time.monotonic() + timeout_s
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="tenure-join", daemon=True)
         self.done = threading.Event()

@@ -49,7 +49,7 @@ class MachineReads:
     def read(self, function: Callable[[Any], T], timeout: Duration | None, max_age: Duration | None) -> T:
         """See `Coordinator.read`."""
         began_s = now_s()
-        deadline_s, index = began_s + self._limit_s(timeout), self._local_index(max_age)
+        deadline_s, index = began_s + self._resolve_timeout_s(timeout), self._local_index(max_age)
         result: T = self._try_call(function, NESTED_READ_ONLY if index is None else index)
         if result is BUSY and index is None:
             index = self._engine.linearizable_read(timeout=deadline_s - now_s())
@@ -72,7 +72,7 @@ class MachineReads:
     async def read_async(self, function: Callable[[Any], T], timeout_s: Duration | None, max_age: Duration | None) -> T:
         """See `AsyncCoordinator.read`."""
         began_s = now_s()
-        deadline_s, index = began_s + self._limit_s(timeout_s), self._local_index(max_age)
+        deadline_s, index = began_s + self._resolve_timeout_s(timeout_s), self._local_index(max_age)
         result: T = self._try_call(function, NESTED_READ_ONLY if index is None else index)
         if result is BUSY and index is None:
             index = await async_api_of(self._engine).linearizable_read(timeout=deadline_s - now_s())
@@ -94,10 +94,10 @@ class MachineReads:
             self._machine.stop_waiting(began_s)
         return result
 
-    def wait_for(self, function: Callable[[Any], T], limit_s: float, max_age: Duration | None) -> T:
+    def wait_for(self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
         """See `Replicated.wait_for`. Only the first read needs a freshness check, since every later state is newer."""
-        deadline_s, seen = now_s() + limit_s, self._machine.newest_index
-        result = self.read(function, limit_s, max_age)
+        deadline_s, seen = now_s() + timeout_s, self._machine.newest_index
+        result = self.read(function, timeout_s, max_age)
         while not result:
             while not (has_changed := self._change_predicate(seen))():
                 self._machine.changes.wait(has_changed, self._change_wait_left_s(deadline_s))
@@ -106,10 +106,10 @@ class MachineReads:
             result = self._read_when_free(function, seen, now_s(), deadline_s)
         return result
 
-    async def wait_for_async(self, function: Callable[[Any], T], limit_s: float, max_age: Duration | None) -> T:
+    async def wait_for_async(self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
         """See `AsyncReplicated.wait_for`."""
-        deadline_s, seen = now_s() + limit_s, self._machine.newest_index
-        result = await self.read_async(function, limit_s, max_age)
+        deadline_s, seen = now_s() + timeout_s, self._machine.newest_index
+        result = await self.read_async(function, timeout_s, max_age)
         while not result:
             await asyncio.sleep(0)  # let other tasks run, since the loop below never waits if writes keep arriving
             while not (has_changed := self._change_predicate(seen))():
@@ -145,7 +145,7 @@ class MachineReads:
         self._is_closed = True
         self._machine.changes.notify()
 
-    def _limit_s(self, timeout: Duration | None) -> float:
+    def _resolve_timeout_s(self, timeout: Duration | None) -> float:
         return self._machine.call_timeout_s if timeout is None else as_seconds("timeout", timeout)
 
     def _local_index(self, max_age: Duration | None) -> int | None:
@@ -154,10 +154,10 @@ class MachineReads:
             raise Closed("the coordinator is closed")
         if self._machine.is_inside_apply():  # called from a command, where a quorum read would deadlock
             raise reentrant_read_error()
-        limit_s = 0.0 if max_age is None else max_age_s(max_age)
+        timeout_s = 0.0 if max_age is None else max_age_s(max_age)
         index = self._try_local_read()
-        if index is None and limit_s > 0:
-            index = self._machine.recent_index(limit_s)
+        if index is None and timeout_s > 0:
+            index = self._machine.recent_index(timeout_s)
         return index
 
     def _left_s(self, deadline_s: float) -> float:

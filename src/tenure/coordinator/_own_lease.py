@@ -56,10 +56,10 @@ class OwnLease:
         self._deregister = [provider.register_leader_loss_callback(fn) for fn in (self._on_leadership_lost, self.lease)]
         self._observed = Observation(self._leading_term(), 0)
 
-    def propose(self, data: bytes, *, timeout: Duration | None, **how: Any) -> ProposalResult:
+    def propose(self, data: bytes, *, timeout: Duration | None, **options: Any) -> ProposalResult:
         """See `Engine`."""
         with self.extend_on_commit() as committed:
-            committed(result := self._current_engine().propose(data, timeout=timeout_seconds(timeout), **how))
+            committed(result := self._current_engine().propose(data, timeout=timeout_seconds(timeout), **options))
         return result
 
     def linearizable_read(self, *, timeout: float | None) -> int:
@@ -147,11 +147,11 @@ class AsyncOwnLease(NamedTuple):
     own: OwnLease
     engine: AsyncEngine
 
-    async def propose(self, data: bytes, **how: Any) -> ProposalResult:
+    async def propose(self, data: bytes, **options: Any) -> ProposalResult:
         with self.own.extend_on_commit() as committed:
-            committed(result := await self.engine.propose(data, **how))
+            committed(result := await self.engine.propose(data, **options))
         return result
 
-    async def linearizable_read(self, **how: Any) -> int:
+    async def linearizable_read(self, **options: Any) -> int:
         with self.own.extend_on_quorum_read():
-            return await self.engine.linearizable_read(**how)
+            return await self.engine.linearizable_read(**options)

@@ -89,7 +89,7 @@ class CacheLock:
                     LockOptions(backend, self._name, self._timeout_s), Block(Entry(), reenters=False)
                 )
                 try:
-                    acquisition.take(now_s() + wait_s)
+                    acquisition.acquire(now_s() + wait_s)
                 except BaseException:  # the lock may still be granted later, and would block others until it expired
                     renewals().add(acquisition)
                     renewals().abandon(acquisition)
@@ -107,7 +107,7 @@ class CacheLock:
         if isinstance(held, Lock):
             held.release()
         else:
-            self._send(held.request(locks.GIVE_BACK))
+            self._send(held.request(locks.RELEASE))
 
     def extend(self, additional_time: float, replace_ttl: bool = False) -> bool:
         """Extend the TTL and return True. A lock without a `timeout` renews itself, and is not affected.
@@ -123,7 +123,7 @@ class CacheLock:
             asked_at = now_s()
             ttl_s = additional_time + (0 if replace_ttl else max(0.0, held.expires_at - asked_at))
             ttl_ms = checked_ttl_ms("additional_time", duration_ms("additional_time", ttl_s))
-            self._send(locks.encode(locks.KEEP, self._name, held.holder, ttl_ms))
+            self._send(locks.encode(locks.RENEW, self._name, held.holder, ttl_ms))
             held.expires_at = asked_at + ttl_s
         return True
 

@@ -88,18 +88,18 @@ class Announcements:
             ):
                 time.sleep(POLL_INTERVAL_S / 4)
 
-    def wait(self, limit_s: float) -> None:
-        """Wait up to `limit_s` for `is_ready` to become true."""
+    def wait(self, timeout_s: float) -> None:
+        """Wait up to `timeout_s` for `is_ready` to become true."""
         self._engine._calls.check()
         self._machine.is_awaited = True
-        self._ended.wait_for(self._has_ended, limit_s)
+        self._ended.wait_for(self._has_ended, timeout_s)
         self._check_ready()
 
-    async def wait_async(self, limit_s: float) -> None:
+    async def wait_async(self, timeout_s: float) -> None:
         """Like `wait`, for asyncio."""
         self._engine._calls.check()
         self._machine.is_awaited = True
-        await self._ended.wait_for_async(self._has_ended, limit_s)
+        await self._ended.wait_for_async(self._has_ended, timeout_s)
         self._check_ready()
 
     def _has_ended(self) -> bool:

@@ -212,7 +212,7 @@ def has_unknown_member(schedule: Schedule) -> bool:
     count = schedule.profile.members + schedule.profile.spares
     named = [max(fault.member, fault.other) for fault in schedule.faults]
     named += [call.target for call in schedule.calls]
-    named += [max(fate.from_, fate.to) for fate in schedule.fates]
+    named += [max(message_fault.from_, message_fault.to) for message_fault in schedule.fates]
     return max(named, default=0) > count
 
 
@@ -226,7 +226,7 @@ def truncate_at_failure(schedule: Schedule, report: SimulationReport) -> Schedul
         end_ns=end_ns,
         faults=tuple(fault for fault in schedule.faults if fault.at_ns <= end_ns),
         calls=tuple(call for call in schedule.calls if call.at_ns <= end_ns),
-        fates=tuple(fate for fate in schedule.fates if fate.at_ns <= end_ns),
+        fates=tuple(message_fault for message_fault in schedule.fates if message_fault.at_ns <= end_ns),
     )
 
 
@@ -248,9 +248,9 @@ def without_member(schedule: Schedule, gone: int) -> Schedule:
             dataclasses.replace(call, target=number(call.target)) for call in schedule.calls if call.target != gone
         ),
         fates=tuple(
-            dataclasses.replace(fate, from_=number(fate.from_), to=number(fate.to))
-            for fate in schedule.fates
-            if gone not in (fate.from_, fate.to)
+            dataclasses.replace(message_fault, from_=number(message_fault.from_), to=number(message_fault.to))
+            for message_fault in schedule.fates
+            if gone not in (message_fault.from_, message_fault.to)
         ),
     )
 
@@ -258,7 +258,7 @@ def without_member(schedule: Schedule, gone: int) -> Schedule:
 def gaps(schedule: Schedule) -> Iterator[tuple[int, int]]:
     """Yield the longest intervals without a decision, longest first."""
     decided = {fault.at_ns for fault in schedule.faults} | {call.at_ns for call in schedule.calls}
-    times = sorted(decided | {fate.at_ns for fate in schedule.fates} | {START_NS, schedule.end_ns})
+    times = sorted(decided | {message_fault.at_ns for message_fault in schedule.fates} | {START_NS, schedule.end_ns})
     intervals = [(before, after) for before, after in itertools.pairwise(times) if after - before >= 1 * MS]
     intervals.sort(key=lambda gap: gap[0] - gap[1])
     yield from intervals[:40]
@@ -282,7 +282,9 @@ def shift_earlier(schedule: Schedule, after_ns: int, by_ns: int) -> Schedule:
             dataclasses.replace(call, at_ns=moved(call.at_ns), deadline_ns=moved(call.deadline_ns))
             for call in schedule.calls
         ),
-        fates=tuple(dataclasses.replace(fate, at_ns=moved(fate.at_ns)) for fate in schedule.fates),
+        fates=tuple(
+            dataclasses.replace(message_fault, at_ns=moved(message_fault.at_ns)) for message_fault in schedule.fates
+        ),
     )
 
 

@@ -174,13 +174,13 @@ class SimulationReport:
     @property
     def schedule(self) -> Schedule:
         """The run so far, as a replayable `Schedule`. Requires `record=True`, unless the run is itself a replay."""
-        faults, calls, fates = self._simulator.record()
+        faults, calls, message_faults = self._simulator.record()
         return dataclasses.replace(
             self._world,
             end_ns=self.simulated_ns,
             faults=tuple(map(Fault.of, faults)),
             calls=tuple(map(Call.of, calls)),
-            fates=tuple(map(Fate.of, fates)),
+            fates=tuple(map(Fate.of, message_faults)),
         )
 
     @property
@@ -315,11 +315,11 @@ class Simulation:
         )
 
     def _check_history(self, violations: list[Finding]) -> list[int]:
-        verdict, key, operation, _, undecided = self._simulator.check()
-        if verdict == 1:
+        check_code, key, operation, _, undecided = self._simulator.check()
+        if check_code == 1:
             violations.append(StaleHistory(key, _row_to_operation(self._simulator.history()[operation])))
-        elif verdict < 0:
-            raise RuntimeError(f"the checker rejected the history at operation {operation} (error code {verdict})")
+        elif check_code < 0:
+            raise RuntimeError(f"the checker rejected the history at operation {operation} (error code {check_code})")
         return undecided
 
     def _check_machines(self, violations: list[Finding]) -> list[int]:

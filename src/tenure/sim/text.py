@@ -133,14 +133,14 @@ def format_call(call: Call) -> str:
     )
 
 
-def format_message_fault(fate: Fate) -> str:
+def format_message_fault(fault: Fate) -> str:
     """Format a message fault."""
     action = (
-        "drop" if fate.what & DROPPED else "+".join(name for name, bit in MESSAGE_FAULTS.items() if fate.what & bit)
+        "drop" if fault.what & DROPPED else "+".join(name for name, bit in MESSAGE_FAULTS.items() if fault.what & bit)
     )
-    lasts = f" lasts={format_span(fate.held_ns)}" if fate.what & HELD and not fate.what & DROPPED else ""
-    nth = f" nth={fate.nth}" if fate.nth else ""
-    return f"{clock(fate.at_ns)} {action} {fate.from_}->{fate.to} {fate.type}{lasts}{nth}"
+    lasts = f" lasts={format_span(fault.held_ns)}" if fault.what & HELD and not fault.what & DROPPED else ""
+    nth = f" nth={fault.nth}" if fault.nth else ""
+    return f"{clock(fault.at_ns)} {action} {fault.from_}->{fault.to} {fault.type}{lasts}{nth}"
 
 
 def line(one: Fault | Call | Fate) -> str:

@@ -152,14 +152,14 @@ class Sandbox:
         return [
             acquisition
             for acquisition in dict(renewals().acquisitions)
-            if acquisition.terms.backend is self._backend and acquisition.until
+            if acquisition.options.backend is self._backend and acquisition.valid_until
         ]
 
     def _advance_clock(self, by_ms: int) -> None:
         backend = self._backend
         for acquisition in () if backend.outages else self._held_acquisitions():
             renewal = locks.encode(
-                locks.KEEP, acquisition.terms.name, acquisition.holder, acquisition.terms.ttl_ms + by_ms
+                locks.RENEW, acquisition.options.name, acquisition.holder, acquisition.options.ttl_ms + by_ms
             )
             if not locks.decode(backend.send(renewal, None)):
                 acquisition.lose("it was revoked, or it expired during an outage")

@@ -51,7 +51,7 @@ class SandboxStore(WithoutMember):
     _no_member = NO_MEMBER_ERROR
 
     def __init__(self, backend: Backend, scheduler: DrivenScheduler) -> None:
-        self._own(backend)
+        self._take_ownership(backend)
         self._background = SandboxServices(self._groups, self, scheduler)
 
     def _limiter_of(self, key: Key) -> None:

@@ -175,10 +175,10 @@ class Cluster:
         Raises:
             Timeout: no leader was ready in time.
         """
-        limit_s = timeout_seconds(timeout)
-        if limit_s is None:
-            limit_s = max((engine.config.call_timeout_s for engine in self.engines.values()), default=0.0)
-        until = monotonic_s() + limit_s
+        timeout_s = timeout_seconds(timeout)
+        if timeout_s is None:
+            timeout_s = max((engine.config.call_timeout_s for engine in self.engines.values()), default=0.0)
+        until = monotonic_s() + timeout_s
         while True:
             for id, engine in self.engines.items():
                 if engine.state is State.LEADER and (engine.lease_duration_ns == 0 or engine.try_lease_read()):

@@ -118,7 +118,7 @@ def test_late_reply_is_not_mistaken_for_the_next_reply(tmp_path, late):
     try:
         assert remote.call("exists")
         with pytest.raises(TimeoutError, match="thing: no answer"):
-            remote.call("read_text", "ascii", limit_s=0.01)
+            remote.call("read_text", "ascii", timeout_s=0.01)
         pipe.write_bytes(late)
         assert remote.call("is_fifo") is True
         assert remote.call("is_dir") is False

@@ -23,7 +23,7 @@ import tenure
 from tenure._api.locks import acquisitions
 from tenure._process import clock
 from tenure._remote.connection import Connection
-from tenure._store.locks import FOR_EVER_MS, GIVE_BACK, TAKE, decode, encode
+from tenure._store.locks import ACQUIRE, RELEASE, WAIT_FOREVER_MS, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 
@@ -333,13 +333,13 @@ def test_duplicate_lock_requests_all_receive_the_same_token(cluster):
         with cluster.leader.lock("copied", ttl=TTL_S):
             for holder in (5, 6, 5):
                 link = stack.enter_context(contextlib.closing(Connection(where, None, None, HANG_S)))
-                take = encode(TAKE, b"copied", holder, TTL_S * 1000, FOR_EVER_MS)
+                take = encode(ACQUIRE, b"copied", holder, TTL_S * 1000, WAIT_FOREVER_MS)
                 answers.append(pool.submit(link.ask, [b"TENURE.TAKE", take], HANG_S))
                 wait_until(lambda: waiting(cluster) == len(answers))
         token = decode(answers[0].result())
         assert decode(answers[2].result()) == token > 0
         assert not answers[1].done()
-        link.ask([b"TENURE.CALL", encode(GIVE_BACK, b"copied", 5)], HANG_S)
+        link.ask([b"TENURE.CALL", encode(RELEASE, b"copied", 5)], HANG_S)
         assert decode(answers[1].result()) > token
 
 
@@ -372,10 +372,10 @@ def test_release_cancels_the_same_holders_pending_request(cluster):
         ThreadPoolExecutor(1) as pool,
         cluster.leader.lock("nightly", ttl=TTL_S),
     ):
-        take = encode(TAKE, b"nightly", 5, TTL_S * 1000, FOR_EVER_MS)
+        take = encode(ACQUIRE, b"nightly", 5, TTL_S * 1000, WAIT_FOREVER_MS)
         answer = pool.submit(waiter.ask, [b"TENURE.TAKE", take], HANG_S)
         wait_until(lambda: waiting(cluster))
-        other.ask([b"TENURE.CALL", encode(GIVE_BACK, b"nightly", 5)], HANG_S)
+        other.ask([b"TENURE.CALL", encode(RELEASE, b"nightly", 5)], HANG_S)
         assert decode(answer.result()) == 0
     assert gets_it_soon(cluster.leader)
 
@@ -429,7 +429,7 @@ def test_lock_granted_to_a_disconnected_client_is_released(cluster):
         for number in range(12):
             with store.lock("nightly", ttl=TTL_S):
                 killed = Connection(where, None, None, HANG_S)
-                take = encode(TAKE, b"nightly", number + 1, TTL_S * 1000, FOR_EVER_MS)
+                take = encode(ACQUIRE, b"nightly", number + 1, TTL_S * 1000, WAIT_FOREVER_MS)
                 killed._socket.sendall(b"*2\r\n$11\r\nTENURE.TAKE\r\n$%d\r\n%b\r\n" % (len(take), take))
                 wait_until(lambda: waiting(cluster))
                 killed.close()

@@ -99,7 +99,7 @@ class WithoutLeaseReads:
 def test_calls_use_an_engine_replaced_after_first_use(tmp_path, keeps_the_lease):
     engine = open_engine(tmp_path)
     with Coordinator(WithoutLeaseReads(engine) if keeps_the_lease else engine) as coordinator:
-        assert (coordinator._own is not None) == keeps_the_lease
+        assert (coordinator._own_lease is not None) == keeps_the_lease
         write_both_ways(coordinator.kv)
         with mock.patch.object(coordinator, "engine", wraps=engine) as wrapper:
             assert (coordinator.kv.increment("n"), asyncio.run(coordinator.kv.aio.increment("n"))) == (3, 4)

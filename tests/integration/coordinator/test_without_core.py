@@ -98,8 +98,8 @@ def test_python_and_compiled_codecs_agree(number, keys, ranges, writes):
             one.decode(b"*4\r\n:-%d\r\n$2\r\n\r\n\r\n_\r\n*1\r\n+OK\r\n" % number),
             transaction.encode(0, number, keys, ranges, writes),
             transaction.decode(codec_python.pack(1, number)),
-            (transaction.DONE, transaction.CHANGED, transaction.FULL, locks.KEEP, locks.GIVE_BACK),
-            locks.encode(locks.TAKE, b"".join(keys), number, 300, locks.FOR_EVER_MS),
+            (transaction.DONE, transaction.CHANGED, transaction.FULL, locks.RENEW, locks.RELEASE),
+            locks.encode(locks.ACQUIRE, b"".join(keys), number, 300, locks.WAIT_FOREVER_MS),
             locks.decode(codec_python.pack(number)),
         )
 

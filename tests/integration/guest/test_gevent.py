@@ -36,8 +36,8 @@ PROGRAM = """
     assert (flags.number, watcher.get(timeout={hang_s}).value) == (1, b"1")
 
     with store.lock("stock", ttl={hang_s}) as lock:
-        until = lock.lost.acquisition.until
-        while lock.lost.acquisition.until == until and not lock.lost.is_set():  # no other greenlet runs meanwhile
+        until = lock.lost.acquisition.valid_until
+        while lock.lost.acquisition.valid_until == until and not lock.lost.is_set():  # no other greenlet runs meanwhile
             pass
         assert not lock.lost.is_set()
 

@@ -61,9 +61,9 @@ def test_background_services_use_few_threads_and_descriptors(store, monkeypatch)
         async with store.aio.lock("popular", ttl=600):
             waiters = [asyncio.create_task(take_turn()) for _ in range(1000)]
             await asyncio.to_thread(wait_until, lambda: store.waiting() == len(ready) == 1000, "all wait")
-            until = max(lock.lost.acquisition.until for lock in held)
+            until = max(lock.lost.acquisition.valid_until for lock in held)
             await wait_until_async(
-                lambda: all(lock.lost.acquisition.until > until for lock in held), "they are renewed"
+                lambda: all(lock.lost.acquisition.valid_until > until for lock in held), "they are renewed"
             )
             during = counts()
         await store.aio.set_many({f"inbox/{number}/mail": b"%d" % number for number in range(1000)})

@@ -87,7 +87,7 @@ def test_adjusting_a_lock_request_changes_only_its_durations(name, holder, ttl_m
     from tenure._api.retries import mark_as_retry
 
     for mark in (bytes, mark_as_retry):
-        adjusted = parse_lock_request(mark(locks.encode(locks.TAKE, name, holder, ttl_ms, timeout_ms, note))).adjusted(
-            500, 200
-        )
-        assert adjusted == mark(locks.encode(locks.TAKE, name, holder, ttl_ms + 500, max(0, timeout_ms - 200), note))
+        adjusted = parse_lock_request(
+            mark(locks.encode(locks.ACQUIRE, name, holder, ttl_ms, timeout_ms, note))
+        ).adjusted(500, 200)
+        assert adjusted == mark(locks.encode(locks.ACQUIRE, name, holder, ttl_ms + 500, max(0, timeout_ms - 200), note))

@@ -467,7 +467,7 @@ def test_lock_granted_to_a_disconnected_acl_user_is_released(scene):
         wire.call("AUTH", "shop", "old")
         wire.confirmed()
         scene.members.network.cut((scene.leader.id, scene.follower.id))
-        wire.send(encode("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 5, round(100 * HANG_S) * 1000)))
+        wire.send(encode("TENURE.TAKE", locks.encode(locks.ACQUIRE, b"job", 5, round(100 * HANG_S) * 1000)))
         wait_until(lambda: scene.operator.call("TENURE.LOCKS"))
     wait_until(lambda: len(scene.clients()) == 1)
     scene.heal()

@@ -151,7 +151,7 @@ def test_retried_script_returns_its_result_after_an_internal_restart(pair: Pair)
 
 def test_closing_duplicate_request_connection_does_not_release_the_lock(pair: Pair) -> None:
     """A lock granted to a closed connection is normally released, but this client has acquired it by retrying."""
-    take = locks.encode(locks.TAKE, b"job", 5, ENDLESS_S * 1000)
+    take = locks.encode(locks.ACQUIRE, b"job", 5, ENDLESS_S * 1000)
     assert locks.decode(pair.direct.call("TENURE.TAKE", mark_as_retry(take)))
     before, clients = pair.sent(), pair.follower.counts()["clients"]
     with Wire(pair.follower.port).confirmed() as late:
@@ -165,4 +165,4 @@ def test_closing_duplicate_request_connection_does_not_release_the_lock(pair: Pa
     pair.network.heal()
     assert pair.forwarded.reply() == Status(b"OK")
     wait_until(lambda: pair.sent() > before + 2, "the follower sends the release")
-    assert not locks.decode(pair.forwarded.call("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 6, 1000)))
+    assert not locks.decode(pair.forwarded.call("TENURE.TAKE", locks.encode(locks.ACQUIRE, b"job", 6, 1000)))

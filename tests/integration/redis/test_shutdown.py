@@ -214,7 +214,7 @@ def test_stopping_member_still_serves_tenure_connect_clients(members, connect):
     leader, follower = members.leader(), members.follower()
     operator, writer, own = connect(leader), connect(follower), connect(follower)
     with stopping(members, follower, writer):
-        own.send(encode("TENURE.TAKE", locks.encode(locks.TAKE, b"job", 5, round(100 * HANG_S) * 1000)))
+        own.send(encode("TENURE.TAKE", locks.encode(locks.ACQUIRE, b"job", 5, round(100 * HANG_S) * 1000)))
         wait_until(lambda: operator.call("TENURE.LOCKS"), "the lock is taken")
     assert locks.decode(own.reply())
 

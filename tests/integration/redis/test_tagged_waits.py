@@ -48,12 +48,12 @@ def say(wire, *arguments):
     return news(wire)
 
 
-def take(name, holder, wait_ms=locks.FOR_EVER_MS):
-    return locks.encode(locks.TAKE, name, holder, ENDLESS_S * 1000, wait_ms)
+def take(name, holder, wait_ms=locks.WAIT_FOREVER_MS):
+    return locks.encode(locks.ACQUIRE, name, holder, ENDLESS_S * 1000, wait_ms)
 
 
 def release(wire, name, holder):
-    return locks.decode(wire.call("TENURE.CALL", locks.encode(locks.GIVE_BACK, name, holder)))
+    return locks.decode(wire.call("TENURE.CALL", locks.encode(locks.RELEASE, name, holder)))
 
 
 def waiting(cluster):

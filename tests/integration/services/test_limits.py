@@ -154,7 +154,7 @@ def test_credit_is_renewed_and_lost_credit_is_not_spent(connect, monkeypatch):
     until = (grant := credit.grants[-1]).until
     wait_until(lambda: grant.until > until, "it is renewed")
     reservation = credit._reservations[-1]
-    store._backend.send(codec.locks.encode(codec.locks.GIVE_BACK, reservation.name, reservation.holder), None)
+    store._backend.send(codec.locks.encode(codec.locks.RELEASE, reservation.name, reservation.holder), None)
     wait_until(lambda: grant.units == 0 and units_of(store), "it is replaced by new credit")
 
 

@@ -107,7 +107,7 @@ def test_lock_is_not_granted_to_every_waiter_of_a_frozen_process(tmp_path, way):
 @pytest.mark.parametrize("is_repeated", [False, True])
 def test_lock_expiry_dequeues_only_retryable_waiters_from_the_same_process(tmp_path, is_repeated):
     def take(holder, note):
-        return locks.encode(locks.TAKE, b"till", holder, 3_600_000, locks.FOR_EVER_MS, note)
+        return locks.encode(locks.ACQUIRE, b"till", holder, 3_600_000, locks.WAIT_FOREVER_MS, note)
 
     with tenure.open(tmp_path, config=STABLE) as store, ThreadPoolExecutor(3) as pool:
         send, answers = store._backend.send, []
@@ -116,26 +116,26 @@ def test_lock_expiry_dequeues_only_retryable_waiters_from_the_same_process(tmp_p
         for request in (own, take(3, b"1@a"), take(4, b"2@a\n")):
             answers.append(pool.submit(send, request, HANG_S))
             wait_until(lambda: store.engine.status().counters["waiting"] == len(answers))
-        send(locks.encode(locks.KEEP, b"till", 1, 1), HANG_S)
+        send(locks.encode(locks.RENEW, b"till", 1, 1), HANG_S)
         assert answers[0].result() == acquisitions.DISMISSED_ANSWER
         assert locks.decode(answers[1].result())
         if is_repeated:
             assert send(own, HANG_S) == acquisitions.DISMISSED_ANSWER
-        send(locks.encode(locks.GIVE_BACK, b"till", 3), HANG_S)
+        send(locks.encode(locks.RELEASE, b"till", 3), HANG_S)
         assert locks.decode(answers[2].result())
 
 
 @both_faces
 def test_lock_wait_still_times_out_after_a_leader_change(store, is_async):
     def begin_anew(request):
-        if locks.kind_of(request) != locks.TAKE or first:
+        if locks.kind_of(request) != locks.ACQUIRE or first:
             return request
         first.append(request)
         acquisition = next(one for one in own_acquisitions() if one.holder != int(held.holder, 16))
-        return acquisition.request(locks.TAKE, locks.FOR_EVER_MS)
+        return acquisition.request(locks.ACQUIRE, locks.WAIT_FOREVER_MS)
 
     def own_acquisitions():
-        return [one for one in dict(renewals.renewals().acquisitions) if one.terms.backend is store._backend]
+        return [one for one in dict(renewals.renewals().acquisitions) if one.options.backend is store._backend]
 
     first = []
     wait_until(lambda: not own_acquisitions(), "earlier tests have released their locks")
@@ -148,13 +148,13 @@ def test_lock_wait_still_times_out_after_a_leader_change(store, is_async):
 @both_faces
 def test_time_spent_waiting_is_not_deducted_from_the_ttl(store, is_async, monkeypatch):
     def wait_long(request):
-        waited[0] += 2000 * (locks.kind_of(request) == locks.TAKE)
+        waited[0] += 2000 * (locks.kind_of(request) == locks.ACQUIRE)
         return request
 
     waited = [0]
     monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + waited[0])
     with changed_requests(store, wait_long):
-        left_s = hold(store, is_async, lambda lock: lock.lost.acquisition.until - acquisitions.now_s(), ttl=3600)
+        left_s = hold(store, is_async, lambda lock: lock.lost.acquisition.valid_until - acquisitions.now_s(), ttl=3600)
     assert 2800 - HANG_S < left_s <= 2800
 
 
@@ -164,17 +164,17 @@ def test_deduplicated_reply_is_not_mistaken_for_a_renewal(store, is_async, monke
 
     def fail_over(request):
         kind = locks.kind_of(request)
-        if kind == locks.TAKE and not waited[0]:
+        if kind == locks.ACQUIRE and not waited[0]:
             waited[0] = 2000
             return mark_as_retry(request)
-        if kind == locks.KEEP and not tokens:
-            send(locks.encode(locks.GIVE_BACK, b"till", holder_in(request)), HANG_S)  # simulate expiry
-            tokens.append(locks.decode(send(locks.encode(locks.TAKE, b"till", 1, 1), HANG_S)))
+        if kind == locks.RENEW and not tokens:
+            send(locks.encode(locks.RELEASE, b"till", holder_in(request)), HANG_S)  # simulate expiry
+            tokens.append(locks.decode(send(locks.encode(locks.ACQUIRE, b"till", 1, 1), HANG_S)))
             raise Timeout("there is no leader")
         return request
 
     def holder_in(request):
-        return next(one.holder for one in dict(renewals.renewals().acquisitions) if one.request(locks.KEEP) == request)
+        return next(one.holder for one in dict(renewals.renewals().acquisitions) if one.request(locks.RENEW) == request)
 
     waited, tokens, send = [0], [], store._backend.send
     monkeypatch.setattr(acquisitions, "now_s", lambda: clock.now_s() + waited[0])
@@ -185,7 +185,7 @@ def test_deduplicated_reply_is_not_mistaken_for_a_renewal(store, is_async, monke
 @both_faces
 def test_lock_wait_raises_lock_held_error_even_if_last_reply_is_lost(store, is_async, monkeypatch):
     def answer_late(request):
-        if locks.kind_of(request) == locks.TAKE:
+        if locks.kind_of(request) == locks.ACQUIRE:
             waited[0] = 100
             raise OutcomeUnknown("the answer is on its way")
         return request
@@ -271,12 +271,12 @@ def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
             while True:
                 files.append(os.dup(0))
         with store.lock("till", ttl=600) as lock:
-            until = lock.lost.acquisition.until
+            until = lock.lost.acquisition.valid_until
             while not records:
                 time.sleep(0.01)
             for one in files:
                 os.close(one)
-            while lock.lost.acquisition.until == until:
+            while lock.lost.acquisition.valid_until == until:
                 time.sleep(0.01)
         print(records[0].getMessage())
     """

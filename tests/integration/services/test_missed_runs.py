@@ -75,7 +75,7 @@ def test_failed_release_of_the_schedule_lock_is_retried(connect, monkeypatch):
     send = store._backend.send_async
 
     async def fail_once(request, timeout_s):
-        if locks.kind_of(request) == locks.GIVE_BACK and b"tenure:schedule:once" in request and not failed:
+        if locks.kind_of(request) == locks.RELEASE and b"tenure:schedule:once" in request and not failed:
             failed.append(request)
             raise Timeout("the member is moving to another process")
         return await send(request, timeout_s)

@@ -18,7 +18,7 @@ from tenure._shared import release_on_death, release_sender
 from tenure.errors import InvalidArgument, LockHeld
 
 TERMS = "ttl=3600, release_on_death=True"
-TAKE = f"held = store.lock('job', {TERMS}); held.__enter__(); None"
+ACQUIRE = f"held = store.lock('job', {TERMS}); held.__enter__(); None"
 
 
 @pytest.fixture
@@ -62,7 +62,7 @@ entered.wait()""")
 
 
 def test_release_on_death_still_works_after_a_takeover(holder, store, victim):
-    victim.do(TAKE)
+    victim.do(ACQUIRE)
     holder.kill()
     wait_until(lambda: victim.do("store.increment('n'); store.holder_pid") != holder.pid)
     assert is_held(store)
@@ -72,7 +72,7 @@ def test_release_on_death_still_works_after_a_takeover(holder, store, victim):
 
 def test_released_or_failed_acquisition_is_unregistered(victim):
     victim.do(LENGTHEN)
-    victim.do(TAKE)
+    victim.do(ACQUIRE)
     assert victim.do("len(store._backend.link()._releases)") == 1
     assert victim.do(f"store.lock('job', timeout=0, {TERMS}).__enter__()").startswith("LockHeld")
     victim.do("held.__exit__(None, None, None)")
@@ -82,7 +82,7 @@ def test_released_or_failed_acquisition_is_unregistered(victim):
 def test_h54_disconnected_or_frozen_process_keeps_its_locks(holder, store, victim):
     holder.do("from tenure._shared import release_on_death; release_on_death.EXIT_TIMEOUT_S = 0.05")
     guests = "len(store._backend.link()._holder._guests)"
-    victim.do(TAKE)
+    victim.do(ACQUIRE)
     victim.do("link = store._backend.link(); link._try_to_attach = lambda: time.sleep(0.1)")
     assert holder.do(guests) == 3
     victim.do("import socket; link.attachment.connection.shutdown(socket.SHUT_RDWR)")
@@ -107,9 +107,9 @@ entered.wait()""")
 
 
 def test_h55_delayed_release_does_not_affect_the_next_holder(store, victim):
-    victim.do(TAKE)
+    victim.do(ACQUIRE)
     (request,) = victim.do("list(store._backend.link()._releases)")
-    assert locks.kind_of(request) == locks.GIVE_BACK
+    assert locks.kind_of(request) == locks.RELEASE
     victim.kill()
     with store.lock("job", timeout=HANG_S):
         store._backend.send(request, None)
@@ -121,7 +121,7 @@ def test_h57_parent_and_forked_child_release_their_locks_independently(holder, s
     if launcher and (not shutil.which("unshare") or subprocess.run([*launcher, "true"], check=False).returncode):
         pytest.skip("no PID namespace can be made here")
     parent = worker(launcher)
-    parent.do(f"{OPEN}; {TAKE}")
+    parent.do(f"{OPEN}; {ACQUIRE}")
     parent.do(f"""
 if not (child := os.fork()):
     store.lock('child', {TERMS}).__enter__()
@@ -136,7 +136,7 @@ os.waitpid(child, 0)""")
 
 
 def test_process_death_is_detected_while_a_child_holds_the_connection(store, victim):
-    victim.do(TAKE)
+    victim.do(ACQUIRE)
     child = victim.do("""
 import subprocess
 connection = store._backend.link().attachment.connection
@@ -150,7 +150,7 @@ subprocess.Popen(["sleep", "3600"], stdin=connection.fileno(), stdout=subprocess
 
 def test_keeper_releases_the_last_workers_locks_before_exiting(holder, victim, directory):
     holder.finish()
-    victim.do(f"store.increment('n'); {TAKE}")
+    victim.do(f"store.increment('n'); {ACQUIRE}")
     victim.kill()
     with tenure.open(directory, shared=True) as store:
         await_release(store)
@@ -175,7 +175,7 @@ def test_release_on_death_warns_once_in_the_members_own_process(directory, caplo
 
 
 def test_release_on_death_works_without_os_pidfd_open(store, victim):
-    victim.do(f"del os.pidfd_open; {TAKE}")
+    victim.do(f"del os.pidfd_open; {ACQUIRE}")
     victim.kill()
     await_release(store)
 

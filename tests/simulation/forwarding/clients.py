@@ -157,7 +157,7 @@ class Clients:
         name, ms = b"taker:%d;" % number, self.random.choice((0, 30, 500, 2000, 4000))
         kind = self.random.choice(("worker", "worker", "reader", "lock", "idle"))
         if kind == "lock":
-            request = locks.encode(locks.TAKE, b"lock", number, 700, ms or locks.FOR_EVER_MS, name)
+            request = locks.encode(locks.ACQUIRE, b"lock", number, 700, ms or locks.WAIT_FOREVER_MS, name)
             self.send(kind, name, host, timeout_ms=ms, request=request)
             return
         idle = [

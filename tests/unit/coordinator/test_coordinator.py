@@ -177,7 +177,7 @@ def test_h03_a_quorum_read_during_a_transfer_gives_no_lease(earlier_terms):
         coordinator.lease_read()
         assert (engine.quorum_reads, coordinator.try_lease_read()) == (asked, None)
     coordinator.dispatch(b"the transfer was given up")
-    coordinator._own.lease.invalidate()
+    coordinator._own_lease.lease.invalidate()
     coordinator.lease_read()
     assert coordinator.try_lease_read() == 1
 

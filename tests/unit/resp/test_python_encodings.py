@@ -24,7 +24,7 @@ def test_varints_round_trip_and_match_the_compiled_codec():
 
 
 def test_padding_keeps_the_value_of_a_varint():
-    for number in (0, 127, 128, locks.FOR_EVER_MS):
+    for number in (0, 127, 128, locks.WAIT_FOREVER_MS):
         encoded = encode_varint(number)
         assert decode_varint(pad_varint(encoded)) == (number, len(encoded) + 1)
 
@@ -40,7 +40,7 @@ def test_truncated_and_overlong_varints_are_refused(data):
 @settings(max_examples=100)
 @given(some.sampled_from([0, 1, 127, 128, 200]), numbers, numbers, numbers, some.binary(max_size=5))
 def test_python_parses_lock_request_from_compiled_encoder(name_bytes, holder, ttl_ms, timeout_ms, note):
-    request = locks.encode(locks.TAKE, b"\xff" * name_bytes, holder, ttl_ms, timeout_ms, note)
+    request = locks.encode(locks.ACQUIRE, b"\xff" * name_bytes, holder, ttl_ms, timeout_ms, note)
     name, head, ttl, timeout, tail = split_lock(request)
     assert (name, ttl, timeout) == (b"\xff" * name_bytes, encode_varint(ttl_ms), encode_varint(timeout_ms))
     assert head + ttl + timeout + tail == request

@@ -202,7 +202,7 @@ def test_transaction_logs_expiry_of_overwritten_key(leader):
 
 def test_expiry_backlog_does_not_delay_locks_or_other_databases(leader):
     leader("SET key v PX 1", database=9)
-    leader.request(locks.encode(locks.TAKE, b"door", 1, 1))
+    leader.request(locks.encode(locks.ACQUIRE, b"door", 1, 1))
     assert (leader.machine.count(9), leader.machine.count(OWN_DATABASE)) == (1, 1)
     leader.now_ms += 1
     leader.collect()

@@ -319,8 +319,8 @@ cdef const char* write_history(History* h, Directory* directory, Cursor* cursor,
             hard.promise_bound_ns = <int64_t> hard.term * hard.commit
             hard.founders = hard.term ^ hard.commit
             hard.group_nonce = hard.founders << 9
-            hard.acked_term = hard.term & 3
-            hard.acked_index = hard.commit & 7
+            hard.lost_ack_term = hard.term & 3
+            hard.lost_ack_index = hard.commit & 7
             memcpy(&h.groups[at].hard, &hard, sizeof(hard))
             if wal_add(wal, at, &hard, NULL, 0) != STORAGE_OK:
                 violation = b"a log refuses a hard state"

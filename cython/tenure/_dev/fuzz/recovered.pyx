@@ -47,8 +47,8 @@ cdef uint64_t digest_group(
     cdef const Entry* entry
     if (
             snapshot == NULL and count == 0 and hard.term == 0 and hard.vote == 0 and hard.commit == 0
-            and hard.promise_bound_ns == 0 and hard.founders == 0 and hard.group_nonce == 0 and hard.acked_term == 0
-            and hard.acked_index == 0):
+            and hard.promise_bound_ns == 0 and hard.founders == 0 and hard.group_nonce == 0 and hard.lost_ack_term == 0
+            and hard.lost_ack_index == 0):
         return digest
     digest = digest_number(digest, group)
     digest = digest_number(digest, hard.term)
@@ -57,8 +57,8 @@ cdef uint64_t digest_group(
     digest = digest_number(digest, <uint64_t> hard.promise_bound_ns)
     digest = digest_number(digest, hard.founders)
     digest = digest_number(digest, hard.group_nonce)
-    digest = digest_number(digest, hard.acked_term)
-    digest = digest_number(digest, hard.acked_index)
+    digest = digest_number(digest, hard.lost_ack_term)
+    digest = digest_number(digest, hard.lost_ack_index)
     if snapshot != NULL:
         digest = digest_number(digest, 1)
         digest = digest_number(digest, snapshot.index)

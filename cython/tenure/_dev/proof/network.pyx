@@ -1,5 +1,5 @@
-"""The simulated network. A message's faults (`Fate`) are drawn when it is sent, and random delays reorder messages. A held
-message arrives seconds later. Each direction of a link can be blocked, which drops all messages, or slowed.
+"""The simulated network. A message's faults (`MessageFault`) are drawn when it is sent, and random delays reorder messages.
+A held message arrives seconds later. Each direction of a link can be blocked, which drops all messages, or slowed.
 
 A message's random draws depend only on its link and its sequence number on that link. A replay applies only recorded faults.
 Each one hits the first message of the recorded type sent on that link at or after the recorded time, so it still hits the
@@ -13,8 +13,8 @@ from tenure._dev.proof.monitor cimport monitor_send
 from tenure._dev.proof.raft.types cimport MSG_TIMEOUT_NOW, MSG_VOTE_RESP, Message, message_release
 from tenure._dev.proof.world cimport (
     COUNT_DROPPED, COUNT_DUPLICATED, COUNT_HELD, COUNT_MESSAGES, EV_DELIVER, MAX_SIM_MEMBERS, MESSAGE_FAULT_DROP,
-    MESSAGE_FAULT_DUPLICATE, MESSAGE_FAULT_HOLD, MESSAGE_TYPES, STREAM_LINK, TRACE_SEND, Event, Fate, Member, World, count,
-    message_copy, message_move_to_heap, random_below, random_between, random_chance, seed_stream, world_schedule,
+    MESSAGE_FAULT_DUPLICATE, MESSAGE_FAULT_HOLD, MESSAGE_TYPES, STREAM_LINK, TRACE_SEND, Event, Member, MessageFault, World,
+    count, message_copy, message_move_to_heap, random_below, random_between, random_chance, seed_stream, world_schedule,
     world_trace_message,
 )
 
@@ -32,18 +32,18 @@ cdef void schedule_delivery(World* w, int32_t to, Message* message, int64_t dela
 cdef void network_index_faults(World* w) noexcept nogil:
     """Index a replay's recorded message faults. `World.message_faults` must be filled and sorted."""
     cdef int32_t i, position = <int32_t>w.message_faults.size
-    cdef const Fate* fate
+    cdef const MessageFault* fault
     for i in range(MAX_SIM_MEMBERS * MAX_SIM_MEMBERS * MESSAGE_TYPES):
         (&w.next_message_fault[0][0][0])[i] = position
     while position > 0:
         position -= 1
-        fate = &w.message_faults.data[position]
-        w.next_message_fault[fate.from_][fate.to][fate.type] = position
+        fault = &w.message_faults.data[position]
+        w.next_message_fault[fault.from_][fault.to][fault.type] = position
 
 
-cdef bint replay_message_fault(World* w, int32_t from_, int32_t to, const Message* message, Fate* fate) noexcept nogil:
+cdef bint replay_message_fault(World* w, int32_t from_, int32_t to, const Message* message, MessageFault* fault) noexcept nogil:
     cdef int32_t* position = &w.next_message_fault[from_][to][message.type]
-    cdef const Fate* next
+    cdef const MessageFault* next
     if <size_t>position[0] >= w.message_faults.size:
         return False
     next = &w.message_faults.data[position[0]]
@@ -52,36 +52,36 @@ cdef bint replay_message_fault(World* w, int32_t from_, int32_t to, const Messag
     if next.at_ns == w.now_ns and next.nth > w.sent_at_same_time[from_][to][message.type]:
         return False
     position[0] += 1
-    fate[0] = next[0]
+    fault[0] = next[0]
     return True
 
 
 cdef bint draw_message_fault(
-        World* w, int32_t from_, int32_t to, const Message* message, uint64_t* rng, Fate* fate) noexcept nogil:
+        World* w, int32_t from_, int32_t to, const Message* message, uint64_t* rng, MessageFault* fault) noexcept nogil:
     cdef bint held
     if w.faults_paused:
         return False
     held = random_chance(rng, w.profile.hold_ppm)
-    fate.held_ns = random_below(rng, w.profile.hold_max_ns)
+    fault.held_ns = random_below(rng, w.profile.hold_max_ns)
     if random_chance(rng, w.profile.drop_ppm):
-        fate.what += MESSAGE_FAULT_DROP
+        fault.what += MESSAGE_FAULT_DROP
     if random_chance(rng, w.profile.duplicate_ppm):
-        fate.what += MESSAGE_FAULT_DUPLICATE
+        fault.what += MESSAGE_FAULT_DUPLICATE
     if message.type == MSG_TIMEOUT_NOW:
         held = held or random_below(rng, 100) < w.profile.hold_timeout_now_percent
     elif message.type == MSG_VOTE_RESP:
         held = held or random_below(rng, 100) < w.profile.hold_vote_percent
     if held:
-        fate.what += MESSAGE_FAULT_HOLD
-    if fate.what == 0:
+        fault.what += MESSAGE_FAULT_HOLD
+    if fault.what == 0:
         return False
     if w.recording:
-        fate.at_ns = w.now_ns
-        fate.nth = w.sent_at_same_time[from_][to][message.type]
-        fate.type = message.type
-        fate.from_ = from_
-        fate.to = to
-        if not w.message_faults.push(fate[0]):
+        fault.at_ns = w.now_ns
+        fault.nth = w.sent_at_same_time[from_][to][message.type]
+        fault.type = message.type
+        fault.from_ = from_
+        fault.to = to
+        if not w.message_faults.push(fault[0]):
             w.no_memory = True
     return True
 
@@ -91,7 +91,7 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
     cdef int32_t to = <int32_t>message.to - 1
     cdef uint64_t number, rng
     cdef int64_t delay, again
-    cdef Fate fate
+    cdef MessageFault fault
     count(w, COUNT_MESSAGES)
     world_trace_message(w, TRACE_SEND, m, message)
     monitor_send(w, m, message)
@@ -109,12 +109,12 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
     rng = seed_stream(w, STREAM_LINK, (number * MAX_SIM_MEMBERS + <uint64_t>m.at) * MAX_SIM_MEMBERS + <uint64_t>to)
     delay = random_between(&rng, w.profile.delay_min_ns, w.profile.delay_max_ns)
     again = random_between(&rng, w.profile.delay_min_ns, w.profile.delay_max_ns)
-    memset(&fate, 0, sizeof(fate))
+    memset(&fault, 0, sizeof(fault))
     if w.replaying:
-        replay_message_fault(w, m.at, to, message, &fate)
+        replay_message_fault(w, m.at, to, message, &fault)
     else:
-        draw_message_fault(w, m.at, to, message, &rng, &fate)
-    if fate.what & MESSAGE_FAULT_DROP or network_is_blocked(w, m.at, to):
+        draw_message_fault(w, m.at, to, message, &rng, &fault)
+    if fault.what & MESSAGE_FAULT_DROP or network_is_blocked(w, m.at, to):
         count(w, COUNT_DROPPED)
         message_release(message)
         return
@@ -122,10 +122,10 @@ cdef void network_send(World* w, Member* m, Message* message) noexcept nogil:
         network_slow_link(w, m.at, to, max(w.now_ns, w.slow_until_ns[m.at][to]) + w.append_ns[m.at][to])
     delay += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
     again += max(<int64_t>0, w.slow_until_ns[m.at][to] - w.now_ns)
-    if fate.what & MESSAGE_FAULT_HOLD:
+    if fault.what & MESSAGE_FAULT_HOLD:
         count(w, COUNT_HELD)
-        delay += fate.held_ns
-    if fate.what & MESSAGE_FAULT_DUPLICATE:
+        delay += fault.held_ns
+    if fault.what & MESSAGE_FAULT_DUPLICATE:
         count(w, COUNT_DUPLICATED)
         schedule_delivery(w, to, message_copy(message), again, number)
     schedule_delivery(w, to, message_move_to_heap(message), delay, number)

@@ -23,7 +23,7 @@ from tenure._dev.proof.world cimport (
     Member, Watcher, World, count, random_below, random_next,
 )
 from tenure._host.state.compiled cimport PHASE_BEGUN, Caller, Completion
-from tenure._store.compiled cimport ANSWER_DONE, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LOCK_GIVE_BACK, LOCK_TAKE
+from tenure._store.compiled cimport ANSWER_DONE, LANGUAGE_LOCK, LANGUAGE_TRANSACTION, LOCK_RELEASE, LOCK_ACQUIRE
 from tenure._store.state.compiled cimport Store, key_find, value_bytes
 from tenure._store.tree.compiled cimport (
     Item, Key, Reader, Root, decode_varint, literal_key, put_bytes, put_varint, versions_pin, versions_unpin,
@@ -33,9 +33,9 @@ from tenure._store.views.compiled cimport (
 )
 
 cdef enum:
-    HOLDER_IDLE = 0             # values of `Holder.lock_state`, besides LOCK_TAKE and LOCK_GIVE_BACK
+    HOLDER_IDLE = 0             # values of `Holder.lock_state`, besides LOCK_ACQUIRE and LOCK_RELEASE
     HOLDER_HOLDS = 4
-    FOR_EVER_MS = 0x10000000000000
+    WAIT_FOREVER_MS = 0x10000000000000
     TIMEOUT_MS = 300
     MAX_HELD_NS = 20_000_000
     MAX_RECORDS_PER_STEP = 64   # records that a watcher reads in a step
@@ -92,7 +92,7 @@ cdef void on_observer_answer(
         r.end = r.at + value.size
         r.failed = False
         token = decode_varint(&r)
-        if mine.lock_state == LOCK_TAKE and token:
+        if mine.lock_state == LOCK_ACQUIRE and token:
             on_lock_acquired(a.world, a.member, a.holder, token)
         else:
             mine.lock_state = HOLDER_IDLE
@@ -129,7 +129,7 @@ cdef Blob* build_lock_request(const Holder* mine) noexcept nogil:
         put_varint(&out, <uint64_t>mine.lock_state)
         put_bytes(&out, name)
         put_varint(&out, mine.name)
-        put_varint(&out, FOR_EVER_MS)
+        put_varint(&out, WAIT_FOREVER_MS)
         put_varint(&out, TIMEOUT_MS)
         request = blob_new(out.data, <uint32_t>out.size)
     out.release()
@@ -141,12 +141,12 @@ cdef void holder_step(World* w, Member* m, int32_t at, int64_t now_ns) noexcept 
     if mine.request_pending:
         return
     if mine.lock_state == HOLDER_IDLE and random_below(&w.observers_random, 3) == 0:
-        mine.lock_state = LOCK_TAKE
+        mine.lock_state = LOCK_ACQUIRE
         mine.name = random_next(&w.observers_random) | 1
         mine.wanted_ns = w.now_ns
     if mine.lock_state == HOLDER_HOLDS and w.now_ns >= mine.until_ns:
-        mine.lock_state = LOCK_GIVE_BACK
-    if mine.lock_state == LOCK_TAKE or mine.lock_state == LOCK_GIVE_BACK:
+        mine.lock_state = LOCK_RELEASE
+    if mine.lock_state == LOCK_ACQUIRE or mine.lock_state == LOCK_RELEASE:
         mine.request_pending = True
         submit_observer_request(w, m, at, build_lock_request(mine), now_ns)
 

@@ -182,8 +182,8 @@ cdef str describe_hard_state(const HardState* hard):
         text += f" Founders:{hard.founders:x}"
     if hard.group_nonce:
         text += f" Nonce:{hard.group_nonce:x}"
-    if hard.acked_term:
-        text += f" Word:{hard.acked_term}/{hard.acked_index}"
+    if hard.lost_ack_term:
+        text += f" Word:{hard.lost_ack_term}/{hard.lost_ack_index}"
     return text
 
 

@@ -346,8 +346,8 @@ cdef class Ready:
         if not self.c.hard_changed:
             return None
         return HardState(
-            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.acked_term,
-            hard.acked_index)
+            hard.term, hard.vote, hard.commit, hard.promise_bound_ns, hard.founders, hard.group_nonce, hard.lost_ack_term,
+            hard.lost_ack_index)
 
     @property
     def entries(self) -> tuple: return entries_to_python(&self.c.entries)
@@ -405,8 +405,8 @@ cdef class RawNode:
             hard.promise_bound_ns = hard_state.promise_bound_ns
             hard.founders = hard_state.founders
             hard.group_nonce = hard_state.group_nonce
-            hard.acked_term = hard_state.word_term
-            hard.acked_index = hard_state.word_index
+            hard.lost_ack_term = hard_state.word_term
+            hard.lost_ack_index = hard_state.word_index
         fill_configuration(
             &members, Configuration(tuple(voters), tuple(outgoing), tuple(learners), tuple(learners_next), auto_leave))
         if lease is not None:
@@ -656,7 +656,7 @@ cdef class RawNode:
     @property
     def word(self):
         """(term, index) of the last entry that this member acknowledged, if its log has lost that entry; otherwise None."""
-        return (self.raft.acked_term, self.raft.acked_index) if raft_has_lost_entries(self.raft) else None
+        return (self.raft.lost_ack_term, self.raft.lost_ack_index) if raft_has_lost_entries(self.raft) else None
 
     @property
     def missing_founders(self) -> tuple:

@@ -431,17 +431,17 @@ cdef int open_page(const Export* x, Attachment* a) noexcept nogil:
     return 0
 
 
-cdef int open_files(const Export* x, Attachment* a, ReaderDescriptors* admission) noexcept nogil:
-    cdef int failure = open_page(x, a) or reopen_memory_file(a.fd, O_RDWR, &admission.slots_fd)
+cdef int open_files(const Export* x, Attachment* a, ReaderDescriptors* descriptors) noexcept nogil:
+    cdef int failure = open_page(x, a) or reopen_memory_file(a.fd, O_RDWR, &descriptors.slots_fd)
     if failure != 0:
         return failure
-    if flock(admission.slots_fd, LOCK_EX | LOCK_NB) != 0:
+    if flock(descriptors.slots_fd, LOCK_EX | LOCK_NB) != 0:
         return errno
-    admission.store_fd = fcntl(x.store.space.region.fd, F_DUPFD_CLOEXEC, 0)
-    return errno if admission.store_fd < 0 else 0
+    descriptors.store_fd = fcntl(x.store.space.region.fd, F_DUPFD_CLOEXEC, 0)
+    return errno if descriptors.store_fd < 0 else 0
 
 
-cdef int export_admit(void* export, ReaderDescriptors* admission) noexcept nogil:
+cdef int export_admit(void* export, ReaderDescriptors* descriptors) noexcept nogil:
     """Admits one reading process, and fills in its two descriptors, which the caller must close. Any thread may call
     this. Returns 0 or an errno; ESRCH means that the member is not running.
     """
@@ -453,11 +453,11 @@ cdef int export_admit(void* export, ReaderDescriptors* admission) noexcept nogil
     a = <Attachment*>calloc(1, sizeof(Attachment))
     if a == NULL:
         return ENOMEM
-    admission.slots_fd = -1
-    failure = open_files(x, a, admission)
+    descriptors.slots_fd = -1
+    failure = open_files(x, a, descriptors)
     if failure != 0:
-        if admission.slots_fd >= 0:
-            close(admission.slots_fd)
+        if descriptors.slots_fd >= 0:
+            close(descriptors.slots_fd)
         attachment_free(a)
         return failure
     x.attached_count.fetch_add(1, memory_order_relaxed)  # relaxed: statistics
@@ -583,15 +583,15 @@ cdef class Exporter(FrontEnd):
             Closed: the member is not running.
             OSError: there are no descriptors left.
         """
-        cdef ReaderDescriptors admission
+        cdef ReaderDescriptors descriptors
         cdef int failure
         view_check(self.view, 0)
-        failure = export_admit(self.x, &admission)
+        failure = export_admit(self.x, &descriptors)
         if failure == ESRCH:
             raise Closed("the member is not running")
         if failure != 0:
             raise OSError(failure, os.strerror(failure))
-        return admission.store_fd, admission.slots_fd
+        return descriptors.store_fd, descriptors.slots_fd
 
     @property
     def attached(self) -> int:

@@ -28,8 +28,8 @@ cdef struct DumpChunks:
 
 # If out of memory, `dump_chunks_new` returns null and `dump_chunks_add` returns False.
 cdef DumpChunks* dump_chunks_new() noexcept nogil
-cdef bint dump_chunks_add(DumpChunks* pieces, const char* bytes, size_t size) noexcept nogil
-cdef void dump_chunks_free(DumpChunks* pieces) noexcept nogil  # accepts null
+cdef bint dump_chunks_add(DumpChunks* chunks, const char* bytes, size_t size) noexcept nogil
+cdef void dump_chunks_free(DumpChunks* chunks) noexcept nogil  # accepts null
 
 # Call after opening the member. The machine's state includes all entries up to `applied`, and a leader has announced
 # commits up to `leader_applied_index`. Returns False if out of memory.

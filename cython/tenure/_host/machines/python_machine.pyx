@@ -42,51 +42,51 @@ cdef DumpChunks* dump_chunks_new() noexcept nogil:
     return <DumpChunks*>calloc(1, sizeof(DumpChunks))
 
 
-cdef bint dump_chunks_add(DumpChunks* pieces, const char* bytes, size_t size) noexcept nogil:
+cdef bint dump_chunks_add(DumpChunks* chunks, const char* bytes, size_t size) noexcept nogil:
     cdef uint64_t head = size
     cdef Vec[char] copy
     memset(&copy, 0, sizeof(copy))
     if not (
-            copy.append(&head, 8) and copy.append(bytes, size) and pieces.data.reserve(pieces.data.size + 1)
-            and pieces.sizes.push(copy.size)):
+            copy.append(&head, 8) and copy.append(bytes, size) and chunks.data.reserve(chunks.data.size + 1)
+            and chunks.sizes.push(copy.size)):
         copy.release()
         return False
-    pieces.data.push(copy.data)
+    chunks.data.push(copy.data)
     return True
 
 
-cdef void dump_chunks_free(DumpChunks* pieces) noexcept nogil:
+cdef void dump_chunks_free(DumpChunks* chunks) noexcept nogil:
     cdef size_t i
-    if pieces != NULL:
-        for i in range(pieces.data.size):
-            free(pieces.data.data[i])
-        pieces.data.release()
-        pieces.sizes.release()
-        free(pieces)
+    if chunks != NULL:
+        for i in range(chunks.data.size):
+            free(chunks.data.data[i])
+        chunks.data.release()
+        chunks.sizes.release()
+        free(chunks)
 
 
 cdef int dump_read(void* dump, Vec[char]* out, size_t goal_bytes) noexcept nogil:
-    cdef DumpChunks* pieces = <DumpChunks*>dump
+    cdef DumpChunks* chunks = <DumpChunks*>dump
     cdef uint64_t magic = DUMP_CHUNKS_MAGIC
     cdef size_t take
     if not out.reserve(out.size + goal_bytes + 8):
         return MACHINE_NO_MEMORY
-    if not pieces.begun:
+    if not chunks.begun:
         out.put(&magic, 8)
-        pieces.begun = True
-    while goal_bytes and pieces.next_chunk < pieces.data.size:
-        take = min(goal_bytes, pieces.sizes.data[pieces.next_chunk] - pieces.chunk_offset)
-        out.put(pieces.data.data[pieces.next_chunk] + pieces.chunk_offset, take)
+        chunks.begun = True
+    while goal_bytes and chunks.next_chunk < chunks.data.size:
+        take = min(goal_bytes, chunks.sizes.data[chunks.next_chunk] - chunks.chunk_offset)
+        out.put(chunks.data.data[chunks.next_chunk] + chunks.chunk_offset, take)
         goal_bytes -= take
-        pieces.chunk_offset += take
-        if pieces.chunk_offset == pieces.sizes.data[pieces.next_chunk]:
-            free(pieces.data.data[pieces.next_chunk])
-            pieces.data.data[pieces.next_chunk] = NULL
-            pieces.next_chunk += 1
-            pieces.chunk_offset = 0
+        chunks.chunk_offset += take
+        if chunks.chunk_offset == chunks.sizes.data[chunks.next_chunk]:
+            free(chunks.data.data[chunks.next_chunk])
+            chunks.data.data[chunks.next_chunk] = NULL
+            chunks.next_chunk += 1
+            chunks.chunk_offset = 0
     if out.failed:
         return MACHINE_NO_MEMORY
-    return MACHINE_END if pieces.next_chunk == pieces.data.size else MACHINE_OK
+    return MACHINE_END if chunks.next_chunk == chunks.data.size else MACHINE_OK
 
 
 cdef void dump_close(void* dump) noexcept nogil:

@@ -274,9 +274,9 @@ cdef uint32_t parse_search_flag(Call* c, uint32_t i, GeoSearch* s) noexcept nogi
     return 1
 
 
-cdef bint parse_search_option(Call* c, uint32_t* i, SearchCommand asked, GeoSearch* s) noexcept nogil:
+cdef bint parse_search_option(Call* c, uint32_t* i, SearchCommand search_command, GeoSearch* s) noexcept nogil:
     """Parse an option with arguments, and move `i` past them."""
-    cdef bint searches = asked >= SEARCH, boxed = s.has_shape and s.radius < 0
+    cdef bint searches = search_command >= SEARCH, boxed = s.has_shape and s.radius < 0
     cdef uint32_t at = i[0], left = c.count - at - 1
     cdef Key word = c.arguments[at]
     if is_keyword(word, b"count") and left:
@@ -293,7 +293,7 @@ cdef bint parse_search_option(Call* c, uint32_t* i, SearchCommand asked, GeoSear
         s.target = c.arguments[at + 1]
         s.stores_distances = is_keyword(word, b"storedist")
         return True
-    if asked == SEARCH_STORE and is_keyword(word, b"storedist"):
+    if search_command == SEARCH_STORE and is_keyword(word, b"storedist"):
         i[0] += 1
         s.stores_distances = True
         return True
@@ -314,12 +314,12 @@ cdef bint parse_search_option(Call* c, uint32_t* i, SearchCommand asked, GeoSear
     return False
 
 
-cdef bint check_search_options(Call* c, SearchCommand asked, const GeoSearch* s) noexcept nogil:
+cdef bint check_search_options(Call* c, SearchCommand search_command, const GeoSearch* s) noexcept nogil:
     cdef char text[160]
     if s.target.bytes != NULL and (s.with_distances or s.with_coordinates or s.with_scores):
         snprintf(
             text, sizeof(text), b"ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
-            <const char*>b"GEOSEARCHSTORE" if asked == SEARCH_STORE else <const char*>b"STORE option in GEORADIUS")
+            <const char*>b"GEOSEARCHSTORE" if search_command == SEARCH_STORE else <const char*>b"STORE option in GEORADIUS")
     elif not s.has_centre:
         snprintf(
             text, sizeof(text), b"ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for %.*s",
@@ -336,34 +336,34 @@ cdef bint check_search_options(Call* c, SearchCommand asked, const GeoSearch* s)
     return False
 
 
-cdef bint parse_geo_search(Call* c, SearchCommand asked, GeoSearch* s) noexcept nogil:
-    cdef uint32_t source = 2 if asked == SEARCH_STORE else 1, i = source + 1, words
+cdef bint parse_geo_search(Call* c, SearchCommand search_command, GeoSearch* s) noexcept nogil:
+    cdef uint32_t source = 2 if search_command == SEARCH_STORE else 1, i = source + 1, words
     cdef bint refused
     memset(s, 0, sizeof(GeoSearch))
     s.metres_per_unit = 1
     s.item = read_geo_set(c, c.arguments[source], &refused)
     if refused:
         return False
-    if asked == BY_RADIUS:
+    if search_command == BY_RADIUS:
         s.has_centre = True
         if not parse_point(c, 2, &s.centre) or not parse_radius(c, 4, s):
             return False
         i = 6
-    elif asked == BY_RADIUS_OF_MEMBER:
+    elif search_command == BY_RADIUS_OF_MEMBER:
         s.has_shape = True
         if not parse_centre_member(c, c.arguments[2], s) or (s.item != NULL and not parse_radius(c, 3, s)):
             return False
         i = 5
-    elif asked == SEARCH_STORE:
+    elif search_command == SEARCH_STORE:
         s.target = c.arguments[1]
     while i < c.count:
         words = parse_search_flag(c, i, s)
         i += words
-        if words == 0 and not parse_search_option(c, &i, asked, s):
+        if words == 0 and not parse_search_option(c, &i, search_command, s):
             return False
     if s.limit and s.order == ANY_ORDER and not s.accept_any:
         s.order = NEAREST
-    return check_search_options(c, asked, s)
+    return check_search_options(c, search_command, s)
 
 
 cdef struct GeoMatch:
@@ -471,10 +471,10 @@ cdef void store_geo_matches(Call* c, const GeoSearch* s, const Vec[GeoMatch]* fo
     members.release()
 
 
-cdef void run_geo_search(Call* c, SearchCommand asked) noexcept nogil:
+cdef void run_geo_search(Call* c, SearchCommand search_command) noexcept nogil:
     cdef Vec[GeoMatch] found
     cdef GeoSearch s
-    if not parse_geo_search(c, asked, &s):
+    if not parse_geo_search(c, search_command, &s):
         return
     memset(&found, 0, sizeof(found))
     if not find_geo_matches(c, &s, &found):

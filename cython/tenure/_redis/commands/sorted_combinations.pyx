@@ -92,8 +92,8 @@ cdef bint parse_combination_limit(Call* c, Key argument, SourceSets* s) noexcept
     return True
 
 
-cdef bint parse_combination_options(Call* c, uint32_t i, SetOperation how, ResultMode purpose, SourceSets* s) noexcept nogil:
-    cdef bint scored = how != DIFFERENCE and purpose != RESULT_COUNT
+cdef bint parse_combination_options(Call* c, uint32_t i, SetOperation how, ResultMode mode, SourceSets* s) noexcept nogil:
+    cdef bint scored = how != DIFFERENCE and mode != RESULT_COUNT
     cdef Key word
     while i < c.count:
         word = c.arguments[i]
@@ -105,9 +105,9 @@ cdef bint parse_combination_options(Call* c, uint32_t i, SetOperation how, Resul
             i += 1
             if not parse_aggregate(c, c.arguments[i], s):
                 return False
-        elif purpose == RESULT_REPLY and is_keyword(word, b"withscores"):
+        elif mode == RESULT_REPLY and is_keyword(word, b"withscores"):
             s.with_scores = True
-        elif purpose == RESULT_COUNT and is_keyword(word, b"limit") and i + 1 < c.count:
+        elif mode == RESULT_COUNT and is_keyword(word, b"limit") and i + 1 < c.count:
             i += 1
             if not parse_combination_limit(c, c.arguments[i], s):
                 return False
@@ -119,7 +119,7 @@ cdef bint parse_combination_options(Call* c, uint32_t i, SetOperation how, Resul
 
 
 cdef bint parse_combination_request(
-        Call* c, uint32_t begin, SetOperation how, ResultMode purpose, SourceSets* s
+        Call* c, uint32_t begin, SetOperation how, ResultMode mode, SourceSets* s
 ) noexcept nogil:
     """Parse `numkeys` at position `begin`, the keys and the options. On failure, reply with an error and return False."""
     cdef char text[128]
@@ -134,7 +134,7 @@ cdef bint parse_combination_request(
         reply_syntax_error(c)
         return False
     return find_source_sets(c, begin + 1, <uint32_t>count, s) and parse_combination_options(
-        c, begin + 1 + <uint32_t>count, how, purpose, s)
+        c, begin + 1 + <uint32_t>count, how, mode, s)
 
 
 # -------------------------------------------------------------------------------------------------------- combinations
@@ -262,19 +262,19 @@ cdef void reply_scored_members(Call* c, const Vec[ScoredMember]* found, bint sco
         reply_scored_member(c, found.data[i].member, found.data[i].score, scores)
 
 
-cdef void run_sorted_set_operation(Call* c, SetOperation how, ResultMode purpose) noexcept nogil:
+cdef void run_sorted_set_operation(Call* c, SetOperation how, ResultMode mode) noexcept nogil:
     cdef SourceSets s
     cdef Vec[ScoredMember] found
     memset(&s, 0, sizeof(s))
     memset(&found, 0, sizeof(found))
     s.limit = <uint64_t>INT64_MAX
-    if parse_combination_request(c, 2 if purpose == RESULT_STORE else 1, how, purpose, &s):
-        if purpose == RESULT_COUNT:
+    if parse_combination_request(c, 2 if mode == RESULT_STORE else 1, how, mode, &s):
+        if mode == RESULT_COUNT:
             reply_integer(c, <int64_t>combine_sorted_sets(c, &s, how, NULL))
         else:
             combine_sorted_sets(c, &s, how, &found)
             sort_scored_members(&found)
-            if purpose == RESULT_REPLY:
+            if mode == RESULT_REPLY:
                 reply_scored_members(c, &found, s.with_scores)
             elif not c.store_full:
                 store_scored_members(c, c.arguments[1], &found)

@@ -18,15 +18,15 @@ cdef struct ReadDemand:
 
 
 cdef class CopyUse:
-    cdef ReadDemand use
+    cdef ReadDemand demand
     cdef readonly tuple prefixes
 
 
 cdef class CopyReader:
     cdef View view
     cdef const Freshness* freshness
-    cdef CopyUse owner          # keeps `use` alive
-    cdef ReadDemand* use
+    cdef CopyUse owner          # keeps `demand` alive
+    cdef ReadDemand* demand
 
 
 cdef class CopyCell:
@@ -42,16 +42,16 @@ cdef inline CopyReader current_reader(CopyCell cell):
         return cell.current
 
 
-cdef inline double record_demand_and_get_age(const Freshness* freshness, ReadDemand* use, double max_age_s) noexcept nogil:
+cdef inline double record_demand_and_get_age(const Freshness* freshness, ReadDemand* demand, double max_age_s) noexcept nogil:
     """Return the copy's age in seconds, and record that a reader has asked for `max_age_s`."""
     # relaxed: the value is only a hint for how often to poll the log. Compare first, because an unnecessary store would
     # take the cache line from other readers.
-    if max_age_s < use.max_age_s.load(memory_order_relaxed):
-        use.max_age_s.store(max_age_s, memory_order_relaxed)
+    if max_age_s < demand.max_age_s.load(memory_order_relaxed):
+        demand.max_age_s.store(max_age_s, memory_order_relaxed)
     return copy_age_s(freshness)
 
 
-cdef inline bint can_copy_answer(const Freshness* freshness, ReadDemand* use, Key key, double max_age_s) noexcept nogil:
+cdef inline bint can_copy_answer(const Freshness* freshness, ReadDemand* demand, Key key, double max_age_s) noexcept nogil:
     """Whether this copy of the store is recent enough to answer a read of `key`.
 
     The result holds for a state that the caller pins after this call. A `max_age_s` of 0 asks for the linearizable
@@ -59,11 +59,11 @@ cdef inline bint can_copy_answer(const Freshness* freshness, ReadDemand* use, Ke
     """
     cdef int i
     if max_age_s > 0:
-        return record_demand_and_get_age(freshness, use, max_age_s) < max_age_s
-    for i in range(use.count):
-        if key.size >= use.prefixes[i].size and memcmp(key.bytes, use.prefixes[i].bytes, use.prefixes[i].size) == 0:
+        return record_demand_and_get_age(freshness, demand, max_age_s) < max_age_s
+    for i in range(demand.count):
+        if key.size >= demand.prefixes[i].size and memcmp(key.bytes, demand.prefixes[i].bytes, demand.prefixes[i].size) == 0:
             # relaxed: the bit is only a hint to poll the log and renew this lease, and orders no other access
-            if not use.read_prefix_mask.load(memory_order_relaxed) >> i & 1:
-                use.read_prefix_mask.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
+            if not demand.read_prefix_mask.load(memory_order_relaxed) >> i & 1:
+                demand.read_prefix_mask.fetch_or(<uint64_t>1 << i, memory_order_relaxed)
             return is_leased(freshness, i)
     return False

@@ -34,23 +34,23 @@ cdef class CopyUse:
         if len(prefixes) > MAX_PREFIXES:
             raise ValueError(f"at most {MAX_PREFIXES} prefixes are allowed")
         self.prefixes = prefixes
-        self.use.count = <int>len(prefixes)
-        for i in range(self.use.count):
-            key_from_bytes(<bytes?>prefixes[i], &self.use.prefixes[i])
+        self.demand.count = <int>len(prefixes)
+        for i in range(self.demand.count):
+            key_from_bytes(<bytes?>prefixes[i], &self.demand.prefixes[i])
         self.take()
 
     def look(self) -> tuple:
         """Return the smallest `max_age` requested and a bitmask of the prefixes read, since the last `take`."""
-        return self.use.max_age_s.load(), self.use.read_prefix_mask.load()
+        return self.demand.max_age_s.load(), self.demand.read_prefix_mask.load()
 
     def take(self) -> tuple:
         """Like `look`, but also reset the recorded values."""
-        return self.use.max_age_s.exchange(INFINITY), self.use.read_prefix_mask.exchange(0)
+        return self.demand.max_age_s.exchange(INFINITY), self.demand.read_prefix_mask.exchange(0)
 
     def accept(self, double max_age_s) -> None:
         """Record that a read asked for this `max_age`, so that the process polls the log often enough."""
-        if max_age_s < self.use.max_age_s.load():
-            self.use.max_age_s.store(max_age_s)
+        if max_age_s < self.demand.max_age_s.load():
+            self.demand.max_age_s.store(max_age_s)
 
 
 @cython.final
@@ -58,7 +58,7 @@ cdef class CopyReader:
     """A view of one copy of the store, together with the record of how far that copy may be behind the log."""
 
     def __cinit__(self, View view not None, uint32_t freshness_offset, CopyUse owner not None):
-        self.view, self.owner, self.use = view, owner, &owner.use
+        self.view, self.owner, self.demand = view, owner, &owner.demand
         self.freshness = <const Freshness*>space_at(view.base, freshness_offset)
 
 
@@ -68,7 +68,7 @@ cdef int64_t get_from_copy(
     cdef Key name = Key(key, <uint32_t>key_size) if key_size else Key("", 0)    # `key` may be null if it is empty
     if key_size > UINT32_MAX or max_age_ns < 0:
         return TENURE_ASK
-    if not can_copy_answer((<CopyReader>target.view).freshness, (<CopyReader>target.view).use, name, max_age_ns * 1e-9):
+    if not can_copy_answer((<CopyReader>target.view).freshness, (<CopyReader>target.view).demand, name, max_age_ns * 1e-9):
         return TENURE_ASK
     return read_newest_value(<void*>(<CopyReader>target.view).view, name, buffer, capacity)
 
@@ -126,4 +126,4 @@ cdef class CopyCell:
         key_from_bytes(prefix, &key)
         return (
             reader is not None and is_from_this_process(reader.view)
-            and can_copy_answer(reader.freshness, reader.use, key, 0))
+            and can_copy_answer(reader.freshness, reader.demand, key, 0))

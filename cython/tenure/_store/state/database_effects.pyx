@@ -93,7 +93,7 @@ cdef bint flush_database(Head* h, uint32_t database) noexcept nogil:
 
 cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
     cdef Database* all = h.versions.head.databases
-    cdef KeyClassSizes* weights = h.versions.head.class_sizes
+    cdef KeyClassSizes* class_sizes = h.versions.head.class_sizes
     if not reserve_for_effect(h, 0, 0):
         return False
     if h.log_entry != NULL:
@@ -103,7 +103,7 @@ cdef bint swap_databases(Head* h, uint32_t one, uint32_t other) noexcept nogil:
         blocked_signal_database(&h.blocked, one)
         blocked_signal_database(&h.blocked, other)
     all[one], all[other] = all[other], all[one]
-    weights[one], weights[other] = weights[other], weights[one]
+    class_sizes[one], class_sizes[other] = class_sizes[other], class_sizes[one]
     if max(one, other) < INTERNAL_DATABASE:
         all[field_expiry_keyspace(one)], all[field_expiry_keyspace(other)] = (
             all[field_expiry_keyspace(other)], all[field_expiry_keyspace(one)])

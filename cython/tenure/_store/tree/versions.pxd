@@ -92,7 +92,7 @@ cdef struct Versions:
     uint64_t min_fresh_version
     Shared* shared                  # the atomic words that the writer shares with readers; allocated in the space
     HoldsLock* holds_lock
-    Vec[Hold*] holds                # sorted by version; guarded by the gate's mutex
+    Vec[Hold*] holds                # sorted by version; guarded by the mutex of `HoldsLock`
     Vec[Hold*] seen_holds           # the writer's copy of `holds`
     Vec[Hold*] ended_holds          # ended holds, whose kept blocks are still to be freed or passed to older holds
     uint32_t seen_hold_changes      # the value of `holds_lock.changes` when the writer last updated `seen_holds`

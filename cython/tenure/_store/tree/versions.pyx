@@ -19,10 +19,10 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_or
 cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
     Shared* shared_begin(void* at) noexcept
     HoldsLock* holds_lock_new() noexcept
-    void holds_lock_free(HoldsLock* gate) noexcept
-    void lock_holds(HoldsLock* gate) noexcept
-    void unlock_holds(HoldsLock* gate) noexcept
-    void note_holds_changed(HoldsLock* gate) noexcept
+    void holds_lock_free(HoldsLock* holds_lock) noexcept
+    void lock_holds(HoldsLock* holds_lock) noexcept
+    void unlock_holds(HoldsLock* holds_lock) noexcept
+    void note_holds_changed(HoldsLock* holds_lock) noexcept
     uint32_t reader_hint() noexcept
     void yield_cpu() noexcept
 
@@ -177,7 +177,7 @@ cdef void refresh_holds(Versions* v) noexcept nogil:
     if v.holds_lock.changes.load(memory_order_acquire) == v.seen_hold_changes:
         return
     lock_holds(v.holds_lock)
-    # relaxed: the counter changes only under the gate's mutex
+    # relaxed: the counter changes only under the mutex of `HoldsLock`
     v.seen_hold_changes = v.holds_lock.changes.load(memory_order_relaxed)
     if v.seen_holds.reserve(v.holds.size) and v.ended_holds.reserve(v.ended_holds.size + v.holds.size):
         v.seen_holds.clear()
@@ -396,7 +396,7 @@ cdef void versions_roll_back(Versions* v, const Savepoint* to) noexcept nogil:
 
 cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil:
     cdef SealedState sealed
-    cdef RetiredBatch mark
+    cdef RetiredBatch batch
     cdef uint64_t before
     if not v.sealed_states.reserve(v.sealed_states.size + 1) or not v.retired_batches.reserve(1):
         return False
@@ -407,9 +407,9 @@ cdef bint versions_seal(Versions* v, uint64_t index) noexcept nogil:
     v.sealed_states.push(sealed)
     before = v.retired_blocks.first if v.retired_batches.empty() else v.retired_batches[v.retired_batches.end - 1].retired_end
     if v.retired_blocks.end != before:
-        mark.version = v.head.version
-        mark.retired_end = v.retired_blocks.end
-        v.retired_batches.add(mark)
+        batch.version = v.head.version
+        batch.retired_end = v.retired_blocks.end
+        v.retired_batches.add(batch)
     v.min_fresh_version = v.head.version + 1
     return True
 

@@ -211,7 +211,7 @@ class Credit:
         reservation, asked_at = Reservation(b"%b%x:%d" % (self._prefix, holder, units), holder, units), now_s()
         self._reservations.insert(0, reservation)  # track it first, so it is released even if the answer is lost
         del self._reservations[MAX_RESERVATIONS:-1]
-        if not await self._send(locks.TAKE, reservation):
+        if not await self._send(locks.ACQUIRE, reservation):
             raise Timeout("the reservation was cancelled because its connection was lost")
         if now_s() >= self._renewed_at + USABLE_TTL_S:  # the previous reservation may already have expired
             self._lower_grants(0)
@@ -221,7 +221,7 @@ class Credit:
 
     async def _renew(self) -> None:
         asked_at = now_s()
-        if await self._send(locks.KEEP, self._reservations[-1]):
+        if await self._send(locks.RENEW, self._reservations[-1]):
             self._extend_grants(asked_at)
         else:
             self._lower_grants(0)
@@ -236,12 +236,12 @@ class Credit:
 
     async def _drop_reservations(self, keep: int) -> None:
         while len(self._reservations) > keep:
-            await self._send(locks.GIVE_BACK, self._reservations[0])
+            await self._send(locks.RELEASE, self._reservations[0])
             del self._reservations[0]
 
     async def _send(self, kind: int, reservation: Reservation) -> int:
         request = locks.encode(
-            kind, reservation.name, reservation.holder, 0 if kind == locks.GIVE_BACK else int(TTL_S * 1000)
+            kind, reservation.name, reservation.holder, 0 if kind == locks.RELEASE else int(TTL_S * 1000)
         )
         return locks.decode(await self._backend.send_async(request, None))
 

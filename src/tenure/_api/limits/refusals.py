@@ -62,7 +62,7 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
 async def post(backend: Backend, name: Name, limit: int) -> None:
     notice = b"%b%d:%d:%b" % (PREFIX, window_ms(name[1]), limit, name[0])
     with contextlib.suppress(TenureError):  # retried in the next period
-        await backend.send_async(notice_request(locks.TAKE, notice[:MAX_NAME_BYTES], NOTICE_TTL_S), None)
+        await backend.send_async(notice_request(locks.ACQUIRE, notice[:MAX_NAME_BYTES], NOTICE_TTL_S), None)
 
 
 def parse_refusal_notice(held: Held) -> RefusingLimit | None:

@@ -96,9 +96,9 @@ class Attempt:
     def __init__(self, waiters: Sequence[Waiter], on_release: Callable[[Acquisition], object]) -> None:
         """`on_release` is called, from any thread, when a permit has been released or left to expire."""
         self._waiters, self._on_release = waiters, on_release
-        self._terms = min((waiter.terms for waiter in waiters), key=lambda terms: terms.ttl_ms)
+        self._options = min((waiter.options for waiter in waiters), key=lambda options: options.ttl_ms)
         self._size, self._deadline = waiters[0].size, max(waiter.deadline for waiter in waiters)
-        self._backend = self._terms.backend
+        self._backend = self._options.backend
         self.permits: dict[Waiter, Acquisition] = {}
 
     def run(self, steps: Steps[Listing]) -> Listing:
@@ -131,9 +131,9 @@ class Attempt:
 
     def look(self) -> Steps[Listing]:
         """List the semaphore's permits without taking one."""
-        limit_s = max(0.0, self._deadline - now_s()) + acquisitions.GRACE_S
-        reply = yield self._backend.query, self._backend.query_async, (listing_command(self._terms), limit_s)
-        return listing_from(self._terms, reply)
+        timeout_s = max(0.0, self._deadline - now_s()) + acquisitions.GRACE_S
+        reply = yield self._backend.query, self._backend.query_async, (listing_command(self._options), timeout_s)
+        return listing_from(self._options, reply)
 
     def take_if_vacant(self) -> Steps[Listing]:
         """Like `take`, but first check that a permit is free and that no caller is queued."""
@@ -144,9 +144,9 @@ class Attempt:
         """Take a permit for each waiter, list all permits, then release any of ours that do not fit the semaphore."""
         began = now_s()
         permits = list(map(self._new_permit, self._waiters))
-        yield combine_calls([(permit.take, permit.take_async, (self._deadline,)) for permit in permits])
+        yield combine_calls([(permit.acquire, permit.acquire_async, (self._deadline,)) for permit in permits])
         # After a slow acquisition, a server on the older version `01a181e4` may omit a permit from the listing.
-        was_quick = now_s() < began + self._terms.safe_ttl_s
+        was_quick = now_s() < began + self._options.safe_ttl_s
         for permit in permits:
             renewals().keep(permit)
         listing = yield from self._list_until_fresh()
@@ -165,17 +165,17 @@ class Attempt:
         admitted = {permit for permit in confirmed if not permit.is_lost()}
         if surplus := [permit for permit in permits if permit not in admitted]:
             for permit in surplus:
-                permit.until = 0.0
+                permit.valid_until = 0.0
                 permit.block.entries.clear()
             yield combine_calls([(release_acquisition, release_acquisition_async, (permit,)) for permit in surplus])
             self.permits = {waiter: permit for waiter, permit in self.permits.items() if permit in admitted}
         return listing
 
     def _new_permit(self, waiter: Waiter) -> Acquisition:
-        shared = waiter.terms
+        shared = waiter.options
         name = b"%b%d:%016x" % (shared.name, self._size, secrets.randbits(64))
-        terms = LockOptions(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
-        self.permits[waiter] = permit = Acquisition(terms, waiter.block.copy_for(waiter.entry))
+        options = LockOptions(self._backend, name, shared.ttl_ms / 1000, release_on_death=shared.releases_on_death)
+        self.permits[waiter] = permit = Acquisition(options, waiter.block.copy_for(waiter.entry))
         permit.on_forgotten = self._on_release
         renewals().add(permit)
         return permit
@@ -188,7 +188,9 @@ class Attempt:
         those holders time to stop. The second request waits out that pause, or fails at the deadline.
         """
         backend, left_s = self._backend, max(0.0, self._deadline - now_s())
-        requests = (permit.request(locks.TAKE, math.ceil(min(left_s * 1000, locks.FOR_EVER_MS))) for permit in permits)
+        requests = (
+            permit.request(locks.ACQUIRE, math.ceil(min(left_s * 1000, locks.WAIT_FOREVER_MS))) for permit in permits
+        )
         answers = yield combine_calls(
             [(backend.send, backend.send_async, (request, left_s + acquisitions.GRACE_S)) for request in requests]
         )
@@ -202,13 +204,13 @@ class Attempt:
         permit slightly before it expires. A listing that finishes within that safety margin cannot miss an active
         holder with the same TTL.
         """
-        margin_s = self._terms.ttl_ms / 1000 - self._terms.safe_ttl_s
+        margin_s = self._options.ttl_ms / 1000 - self._options.safe_ttl_s
         ends_at = max(self._deadline, now_s()) + acquisitions.GRACE_S
         while (asked := now_s()) < ends_at:
             listing = yield from self.look()
             if now_s() < asked + margin_s:
                 return listing
-        raise Timeout(f"the group is responding too slowly for the `ttl` of {self._terms}: retry, or increase `ttl`")
+        raise Timeout(f"the group is responding too slowly for the `ttl` of {self._options}: retry, or increase `ttl`")
 
 
 def combine_calls(steps: list[Step]) -> Step:

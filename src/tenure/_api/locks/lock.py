@@ -71,7 +71,7 @@ class LockObject(Generic[L]):
         *,
         release_on_death: bool = False,
     ) -> None:
-        self._terms = LockOptions(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
+        self._options = LockOptions(backend_of(coordinator), name, ttl, release_on_death=release_on_death)
         self._timeout_s = math.inf if timeout is None else as_seconds("timeout", timeout)
         self._link: dict[None, Acquisition] = {}  # points into the list of acquisitions, but may lag behind its end
         self._expected: dict[int, Entry] = {}  # pending `with` entries, keyed by the id of their frame
@@ -94,7 +94,7 @@ class LockObject(Generic[L]):
     def _loss_event(self) -> L:
         acquisition = self._latest_acquisition()
         return self._losses.get(acquisition) or self._losses.setdefault(
-            acquisition, self._new_loss(self._terms, acquisition)
+            acquisition, self._new_loss(self._options, acquisition)
         )
 
     def _latest_acquisition(self) -> Acquisition | None:
@@ -104,7 +104,7 @@ class LockObject(Generic[L]):
         return acquisition
 
     def _owner_query(self) -> list[bytes]:
-        return holders_command(self._terms.name, self._terms.name + b"\0")
+        return holders_command(self._options.name, self._options.name + b"\0")
 
     # -------------------------------------------------------------------------------------------------------- entering
 
@@ -121,8 +121,8 @@ class LockObject(Generic[L]):
 
     def _new_acquisition(self, entry: Entry, deadline: float, *, reenters: bool, blocks: bool) -> Acquisition | None:
         """Return a new acquisition for `entry`, or None if the caller is re-entering a lock that it already holds."""
-        terms = self._terms
-        terms.backend.attach()
+        options = self._options
+        options.backend.attach()
         latest = self._latest_acquisition()
         if latest is not None and not latest.is_over():
             caller = Caller()
@@ -132,11 +132,11 @@ class LockObject(Generic[L]):
                 return None
             self._check_deadlock(latest, caller, deadline, is_inside=is_inside, blocks=blocks)
             if deadline <= now_s():
-                raise terms.held()
-        elif (other := renewals().holding.get((terms.backend, terms.name))) is not None and not other.is_over():
+                raise options.held()
+        elif (other := renewals().holding.get((options.backend, options.name))) is not None and not other.is_over():
             caller = Caller()
             self._check_deadlock(other, caller, deadline, is_inside=other.block.encloses_caller(caller), blocks=blocks)
-        return Acquisition(terms, Block(entry, reenters=reenters))
+        return Acquisition(options, Block(entry, reenters=reenters))
 
     def _check_deadlock(
         self, holder: Acquisition, caller: Caller, deadline: float, *, is_inside: bool, blocks: bool
@@ -145,16 +145,16 @@ class LockObject(Generic[L]):
 
         Warn if the caller is about to wait for itself. Raise if waiting would block the holder's event loop thread.
         """
-        terms, block = self._terms, holder.block
+        options, block = self._options, holder.block
         if is_inside or (block.is_non_reentrant() and caller.is_same_caller(block.caller)):
             if not holder.was_warned:
                 holder.was_warned = True
                 message = (
-                    f"{terms} is being acquired by its own holder, which may deadlock: "
+                    f"{options} is being acquired by its own holder, which may deadlock: "
                     "only `with` on the same object is reentrant"
                 )
                 logger.warning("%s", message)
-                problems.report(terms.backend, "lock_waits_for_itself", terms.name, message, lasting=False)
+                problems.report(options.backend, "lock_waits_for_itself", options.name, message, lasting=False)
         elif blocks and block.needs_thread_of(caller):
             raise InvalidArgument(DEADLOCK_ERROR) if deadline == math.inf else LockHeld(DEADLOCK_ERROR)
 
@@ -166,7 +166,7 @@ class LockObject(Generic[L]):
         renewals().keep(acquisition)
         if self._admit(acquisition):
             return True
-        acquisition.until = 0.0
+        acquisition.valid_until = 0.0
         acquisition.block.entries.clear()
         return False
 
@@ -205,7 +205,7 @@ class LockObject(Generic[L]):
         if is_last := acquisition.block.remove(entry):
             acquisition.end()
         elif entry is not None and acquisition.block.continues(entry.block):
-            logger.warning("%s %s", self._terms, NESTED_ACQUIRE_WARNING)
+            logger.warning("%s %s", self._options, NESTED_ACQUIRE_WARNING)
         if entry is not None:
             entry.exit = None  # drop the weak reference, whose callback would wake the background thread
         return acquisition if is_last else None
@@ -239,8 +239,8 @@ class Lock(LockObject[Loss]):
             Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
-        limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return decode_owner(tracing.query(self._terms.backend, self._owner_query(), limit_s))
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
+        return decode_owner(tracing.query(self._options.backend, self._owner_query(), timeout_s))
 
     def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:
         """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
@@ -262,8 +262,8 @@ class Lock(LockObject[Loss]):
             Timeout: the request was not accepted in time and had no effect.
             OutcomeUnknown: no answer arrived, so the lock may or may not have been revoked.
         """
-        limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return revoke(self._terms.backend, self._terms.name, token, limit_s, force=force)
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
+        return revoke(self._options.backend, self._options.name, token, timeout_s, force=force)
 
     def acquire(self, *, timeout: Duration | None = None) -> Self:
         """Acquire the lock and hold it until `release`. Unlike `with`, this is not reentrant.
@@ -323,14 +323,14 @@ class Lock(LockObject[Loss]):
         try:
             keeper = renewals()
             keeper.add(acquisition)
-            with WaitRecorder(self._terms):
-                acquisition.take(deadline)
+            with WaitRecorder(self._options):
+                acquisition.acquire(deadline)
                 while not self._start_holding(acquisition):
                     release_acquisition(acquisition)
-                    if not self._terms.notifier.wait_for(self._is_vacant, deadline - now_s()):
-                        raise self._terms.held()
-                    keeper.add(acquisition := Acquisition(self._terms, Block(entry, reenters=reenters)))
-                    acquisition.take(deadline)
+                    if not self._options.notifier.wait_for(self._is_vacant, deadline - now_s()):
+                        raise self._options.held()
+                    keeper.add(acquisition := Acquisition(self._options, Block(entry, reenters=reenters)))
+                    acquisition.acquire(deadline)
         except BaseException as error:
             self._fail(acquisition, entry, error)
             raise
@@ -362,16 +362,16 @@ class AsyncLock(LockObject[AsyncLoss]):
 
         See `Lock.owner`.
         """
-        limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return decode_owner(await tracing.query_async(self._terms.backend, self._owner_query(), limit_s))
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
+        return decode_owner(await tracing.query_async(self._options.backend, self._owner_query(), timeout_s))
 
     async def revoke(self, token: int, *, force: bool = False, timeout: Duration | None = None) -> bool:  # noqa: ASYNC109
         """Revoke the lock, so that the holder with this token can no longer renew it. Works from any process.
 
         See `Lock.revoke`.
         """
-        limit_s = None if timeout is None else as_seconds("timeout", timeout)
-        return await revoke_async(self._terms.backend, self._terms.name, token, limit_s, force=force)
+        timeout_s = None if timeout is None else as_seconds("timeout", timeout)
+        return await revoke_async(self._options.backend, self._options.name, token, timeout_s, force=force)
 
     async def acquire(self, *, timeout: Duration | None = None) -> Self:  # noqa: ASYNC109
         """Acquire the lock and hold it until `release`. Unlike `with`, this is not reentrant. See `Lock.acquire`."""
@@ -410,14 +410,14 @@ class AsyncLock(LockObject[AsyncLoss]):
         try:
             keeper = renewals()
             keeper.add(acquisition)
-            with WaitRecorder(self._terms):
-                await acquisition.take_async(deadline)
+            with WaitRecorder(self._options):
+                await acquisition.acquire_async(deadline)
                 while not self._start_holding(acquisition):
                     await release_acquisition_async(acquisition)
-                    if not await self._terms.notifier.wait_for_async(self._is_vacant, deadline - now_s()):
-                        raise self._terms.held()
-                    keeper.add(acquisition := Acquisition(self._terms, Block(entry, reenters=reenters)))
-                    await acquisition.take_async(deadline)
+                    if not await self._options.notifier.wait_for_async(self._is_vacant, deadline - now_s()):
+                        raise self._options.held()
+                    keeper.add(acquisition := Acquisition(self._options, Block(entry, reenters=reenters)))
+                    await acquisition.acquire_async(deadline)
         except BaseException as error:
             self._fail(acquisition, entry, error)
             raise
@@ -453,8 +453,8 @@ def release_acquisition(acquisition: Acquisition | None) -> None:
         return
     try:
         tracing.send(
-            acquisition.terms.backend,
-            acquisition.request(locks.GIVE_BACK),
+            acquisition.options.backend,
+            acquisition.request(locks.RELEASE),
             min(acquisition.release_timeout_s, LEAVING_S),
         )
         keeper.forget(acquisition)
@@ -475,8 +475,8 @@ async def release_acquisition_async(acquisition: Acquisition | None) -> None:
         return
     try:
         await tracing.send_async(
-            acquisition.terms.backend,
-            acquisition.request(locks.GIVE_BACK),
+            acquisition.options.backend,
+            acquisition.request(locks.RELEASE),
             min(acquisition.release_timeout_s, LEAVING_S),
         )
         keeper.forget(acquisition)

@@ -21,12 +21,12 @@ class WaitRecorder:
 
     __slots__ = ("_activity", "_began", "_span")
 
-    def __init__(self, terms: LockOptions) -> None:
-        self._activity = activity_of(terms.backend)
+    def __init__(self, options: LockOptions) -> None:
+        self._activity = activity_of(options.backend)
         self._began = now_s()
         self._span = tracing.NO_SPAN
         if tracing.tracer() is not None:
-            kind, name = split_stored_name(terms.name)
+            kind, name = split_stored_name(options.name)
             attributes = {"tenure.lock.name": name.decode(errors="backslashreplace")}
             self._span = tracing.client_span("elected" if kind == "role" else kind, attributes)
 

@@ -21,7 +21,7 @@ numbers = itertools.count()
 
 def discard(acquisition: Acquisition) -> None:
     """Release an unused acquisition in the background, without reporting it as lost."""
-    acquisition.until = 0.0
+    acquisition.valid_until = 0.0
     renewals().abandon(acquisition)
 
 
@@ -29,16 +29,16 @@ class Waiter:
     """A caller's request for a permit. Shared fields change atomically, since the caller can be interrupted anywhere.
 
     Attributes:
-        terms: the validated arguments, with the name of the semaphore's queue lock and the TTL of the permit.
+        options: the validated arguments, with the name of the semaphore's queue lock and the TTL of the permit.
         restarts: how many times the caller has had to start over.
         number: a sequence number that records the order of arrival.
         block: identifies the caller. Each permit gets a copy.
         outcome: the permit's acquisition or an error. An answer of None tells the caller to start over.
     """
 
-    def __init__(self, terms: LockOptions, size: int, entry: Entry, deadline: float, restarts: int) -> None:
+    def __init__(self, options: LockOptions, size: int, entry: Entry, deadline: float, restarts: int) -> None:
         self.restarts = restarts
-        self.terms, self.size, self.entry, self.deadline = terms, size, entry, deadline
+        self.options, self.size, self.entry, self.deadline = options, size, entry, deadline
         self.number = next(numbers)
         self.block = Block(entry, reenters=False)
         self.notifier = Notifier()

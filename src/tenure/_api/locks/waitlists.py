@@ -1,12 +1,12 @@
 """`Waitlist`: tracks the callers in this process that are waiting for a semaphore, and obtains permits for them.
 
 Waiters send no requests themselves; the background thread acquires permits on their behalf. Waiters that arrive
-together form a *party*, which waits for the semaphore's *queue* lock with a single request. The leader grants that lock
+together form a *batch*, which waits for the semaphore's *queue* lock with a single request. The leader grants that lock
 in order of arrival, which keeps the semaphore fair across processes. This is compatible with the older version
 39ca597c, in which each caller waits for the queue lock individually.
 
-A party's *turn* lasts as long as it holds the queue lock. During its turn, the party renews that lock, polls for free
-permits and takes them. Releasing a permit in this process triggers an immediate poll. The party releases the queue lock
+A batch's *turn* lasts as long as it holds the queue lock. During its turn, the batch renews that lock, polls for free
+permits and takes them. Releasing a permit in this process triggers an immediate poll. The batch releases the queue lock
 before its last waiter returns, so that this waiter finds the queue empty if it immediately asks for another permit.
 
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
@@ -47,9 +47,9 @@ __all__ = ["Waitlist", "get_waitlist"]
 
 QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
-# Each party's turn in the queue costs several round trips, so fewer and larger parties are cheaper. To make parties
-# larger, a party that follows another into the queue first pauses to collect more waiters. The pause is GATHER_S for
-# each party that this process has in the queue, up to MAX_GATHER_S.
+# Each batch's turn in the queue costs several round trips, so fewer and larger batches are cheaper. To make batches
+# larger, a batch that follows another into the queue first pauses to collect more waiters. The pause is GATHER_S for
+# each batch that this process has in the queue, up to MAX_GATHER_S.
 GATHER_S, MAX_GATHER_S = 0.002, 0.02
 DIRECT_ATTEMPTS_WAIT_S = 0.25  # how long new waiters wait for earlier callers to finish their direct attempts
 MAX_TIMEOUT_DOUBLINGS = 6
@@ -60,7 +60,7 @@ Outcomes: TypeAlias = "dict[Waiter, Acquisition | Exception]"
 
 
 class WaiterBatch:
-    """Waiters that share a position in the queue, in order of arrival. `task` is set once the party is queued."""
+    """Waiters that share a position in the queue, in order of arrival. `task` is set once the batch is queued."""
 
     def __init__(self) -> None:
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
@@ -128,7 +128,7 @@ class Waitlist:
         self.forget(waiter)
 
     def notify_release(self, permit: Acquisition) -> None:
-        """Notify the party at the head of the queue that a permit was released."""
+        """Notify the batch at the head of the queue that a permit was released."""
         if self._queued:
             self._released_tokens.append(permit.token)
             self._notifier.notify()
@@ -150,117 +150,119 @@ class Waitlist:
             background().spawn(self._queue_new_waiters())
 
     async def _queue_new_waiters(self) -> None:
-        """Group new waiters into parties and queue them. If the queue is empty, first try to admit them directly."""
+        """Group new waiters into batches and queue them. If the queue is empty, first try to admit them directly."""
         try:
             while self._new_waiters.waiters:
-                party = await self._gather_new_waiters()
+                batch = await self._gather_new_waiters()
                 if not self._queued:
-                    await self._admit_directly(party)
-                self._mark_in_queue(list(party.waiters))
-                if party.waiters:
-                    self._queued.add(party)
+                    await self._admit_directly(batch)
+                self._mark_in_queue(list(batch.waiters))
+                if batch.waiters:
+                    self._queued.add(batch)
                     self._gathers_until = now_s() + min(GATHER_S * len(self._queued), MAX_GATHER_S)
-                    party.task = background().spawn(self._queue(party))
-                    party.task.add_done_callback(partial(self._unqueue, party))
+                    batch.task = background().spawn(self._queue(batch))
+                    batch.task.add_done_callback(partial(self._unqueue, batch))
         finally:
             self._is_queueing_waiters = False
 
-    def _unqueue(self, party: WaiterBatch, _: object) -> None:
-        self._queued.discard(party)
+    def _unqueue(self, batch: WaiterBatch, _: object) -> None:
+        self._queued.discard(batch)
 
     async def _gather_new_waiters(self) -> WaiterBatch:
-        """Return the new waiters as a party.
+        """Return the new waiters as a batch.
 
-        First wait for earlier callers that are still trying to take a permit directly. Those that fail join the party.
+        First wait for earlier callers that are still trying to take a permit directly. Those that fail join the batch.
         """
         if not await self._notifier.wait_for_async(lambda: not self.trying, DIRECT_ATTEMPTS_WAIT_S):
             self.trying.clear()
         if self._queued:
             await asyncio.sleep(self._gathers_until - now_s())
-        party, self._new_waiters = self._new_waiters, WaiterBatch()
-        party.waiters = OrderedDict.fromkeys(sorted(party.waiters, key=lambda waiter: waiter.number))
-        return party
+        batch, self._new_waiters = self._new_waiters, WaiterBatch()
+        batch.waiters = OrderedDict.fromkeys(sorted(batch.waiters, key=lambda waiter: waiter.number))
+        return batch
 
-    async def _admit_directly(self, party: WaiterBatch) -> None:
+    async def _admit_directly(self, batch: WaiterBatch) -> None:
         """Admit waiters without queueing, using only the permits that are free now.
 
         Waiters in other processes may be first in line for permits that become free later.
         """
         listing = None
-        while party.waiters and listing is None:
-            listing = await self._list_permits(party)
+        while batch.waiters and listing is None:
+            listing = await self._list_permits(batch)
         if listing is None or listing.has_waiters:
             return
         held = len(listing.permits)
-        while party.waiters:
-            if chosen := party.admissible_waiters(held):
+        while batch.waiters:
+            if chosen := batch.admissible_waiters(held):
                 held += len(chosen)
                 outcomes, _ = await self._attempt(chosen)
                 self._answer(outcomes)
                 if len(outcomes) < len(chosen):
                     return
-            elif party.first.deadline <= now_s():
-                self._answer({party.first: party.first.terms.held()})
+            elif batch.first.deadline <= now_s():
+                self._answer({batch.first: batch.first.options.held()})
             else:
                 return
 
     # ------------------------------------------------------------------------------------------------------- the queue
 
-    async def _queue(self, party: WaiterBatch) -> None:
-        while party.waiters:
-            first = party.first
-            ttl_s = min(first.terms.ttl_ms / 1000, QUEUE_TTL_S)
-            terms = LockOptions(first.terms.backend, first.terms.name, ttl_s, release_on_death=True)
-            turn = Acquisition(terms, first.block.copy_for(Entry()))
+    async def _queue(self, batch: WaiterBatch) -> None:
+        while batch.waiters:
+            first = batch.first
+            ttl_s = min(first.options.ttl_ms / 1000, QUEUE_TTL_S)
+            options = LockOptions(first.options.backend, first.options.name, ttl_s, release_on_death=True)
+            turn = Acquisition(options, first.block.copy_for(Entry()))
             last: Outcomes = {}
             try:
                 renewals().add(turn)
-                await turn.take_async(math.inf)
-                turn.until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
-                last = await self._admit_from_queue(party, turn)
-            except asyncio.CancelledError:  # the party's last waiter has left
+                await turn.acquire_async(math.inf)
+                turn.valid_until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
+                last = await self._admit_from_queue(batch, turn)
+            except asyncio.CancelledError:  # the batch's last waiter has left
                 await leave_queue(turn)
                 raise
             except Exception as error:  # noqa: BLE001 - re-raised in the callers
-                self._answer(dict.fromkeys(party.waiters, Closed(CLOSED_ERROR) if turn.is_store_closing else error))
+                self._answer(dict.fromkeys(batch.waiters, Closed(CLOSED_ERROR) if turn.is_store_closing else error))
             await leave_queue(turn)
-            if not party.waiters:
-                self._queued.discard(party)
+            if not batch.waiters:
+                self._queued.discard(batch)
             self._answer(last)
 
-    async def _admit_from_queue(self, party: WaiterBatch, turn: Acquisition) -> Outcomes:
+    async def _admit_from_queue(self, batch: WaiterBatch, turn: Acquisition) -> Outcomes:
         """Admit waiters until none are left or the turn is lost.
 
         Returns the final outcomes, which must be delivered after the queue lock is released.
         """
         pause_s, listing = FIRST_POLL_S, None
-        while party.waiters and await renew_queue_lock(turn):
+        while batch.waiters and await renew_queue_lock(turn):
             if listing is None:
                 self._released_tokens.clear()
-                listing = await self._list_permits(party)
+                listing = await self._list_permits(batch)
                 continue
             released = {self._released_tokens.popleft() for _ in range(len(self._released_tokens))}
             listing = listing._replace(permits=[permit for permit in listing.permits if permit.token not in released])
-            if chosen := party.admissible_waiters(len(listing.permits)):
+            if chosen := batch.admissible_waiters(len(listing.permits)):
                 outcomes, listing = await self._attempt(chosen)
-                if not party.waiters:
+                if not batch.waiters:
                     return outcomes
                 self._answer(outcomes)
                 if len(outcomes) == len(chosen):
                     pause_s = FIRST_POLL_S
                     continue
-                self._mark_in_queue([waiter for waiter in chosen if waiter in party.waiters])
+                self._mark_in_queue([waiter for waiter in chosen if waiter in batch.waiters])
                 self._released_tokens.clear()  # releasing surplus permits does not create vacancies
                 listing = None
-            if not await self._notifier.wait_for_async(lambda: self._released_tokens, min(pause_s, turn.terms.pause_s)):
+            if not await self._notifier.wait_for_async(
+                lambda: self._released_tokens, min(pause_s, turn.options.renew_interval_s)
+            ):
                 pause_s, listing = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
         return {}
 
     # -------------------------------------------------------------------------------------------------------- requests
 
-    async def _list_permits(self, party: WaiterBatch) -> Listing | None:
-        """List the semaphore's permits. On failure, pass the error to the party's first waiter and return None."""
-        attempt = Attempt([first := party.first], self.notify_release)
+    async def _list_permits(self, batch: WaiterBatch) -> Listing | None:
+        """List the semaphore's permits. On failure, pass the error to the batch's first waiter and return None."""
+        attempt = Attempt([first := batch.first], self.notify_release)
         try:
             listing = await attempt.run_async(attempt.look())
         except Exception as error:  # noqa: BLE001 - re-raised in the caller
@@ -270,7 +272,7 @@ class Waitlist:
         return listing
 
     async def _attempt(self, chosen: list[Waiter]) -> tuple[Outcomes, Listing | None]:
-        """Try to take permits for `chosen`. Waiters leave their party if they get a permit or an error."""
+        """Try to take permits for `chosen`. Waiters leave their batch if they get a permit or an error."""
         self._in_queue.difference_update(chosen)
         attempt, listing = Attempt(chosen, self.notify_release), None
         outcomes: Outcomes
@@ -292,8 +294,8 @@ class Waitlist:
         if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
             # Give callers twice as long to collect their permits after each restart. Otherwise tasks on a slow event
             # loop would never be admitted.
-            limit_s = QUEUE_TTL_S * 2 ** min(max(waiter.restarts for waiter in admitted), MAX_TIMEOUT_DOUBLINGS)
-            asyncio.get_running_loop().call_later(limit_s, self._release_uncollected, admitted)
+            timeout_s = QUEUE_TTL_S * 2 ** min(max(waiter.restarts for waiter in admitted), MAX_TIMEOUT_DOUBLINGS)
+            asyncio.get_running_loop().call_later(timeout_s, self._release_uncollected, admitted)
 
     def _release_uncollected(self, admitted: list[Waiter]) -> None:
         """Release permits that hung callers have not collected, and make all waiters in their threads start over."""
@@ -310,17 +312,17 @@ class Waitlist:
         self._in_queue.discard(waiter)
         if (timer := self._timers.pop(waiter, None)) is not None:
             timer.cancel()
-        if (party := self._batch_of.pop(waiter, None)) is not None:
-            del party.waiters[waiter]
-        return party
+        if (batch := self._batch_of.pop(waiter, None)) is not None:
+            del batch.waiters[waiter]
+        return batch
 
     def _dismiss(self, waiter: Waiter) -> asyncio.Task[None] | None:
-        """Remove a waiter without answering it. If that empties a queued party, cancel and return the party's task."""
-        party = self._remove(waiter)
-        if party is None or party.waiters or party.task is None:
+        """Remove a waiter without answering it. If that empties a queued batch, cancel and return the batch's task."""
+        batch = self._remove(waiter)
+        if batch is None or batch.waiters or batch.task is None:
             return None
-        party.task.cancel()
-        return party.task
+        batch.task.cancel()
+        return batch.task
 
     # ------------------------------------------------------------------------------------------------------- deadlines
 
@@ -342,7 +344,7 @@ class Waitlist:
             self._schedule_deadline_check(ends_at, waiter)
         else:
             self._dismiss(waiter)
-            waiter.answer(Timeout(f"the group did not answer in time, so {waiter.terms} was not acquired"))
+            waiter.answer(Timeout(f"the group did not answer in time, so {waiter.options} was not acquired"))
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
@@ -350,10 +352,10 @@ async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
 
     `leaving` is the task, if any, that is releasing the queue lock.
     """
-    terms, ends_at = waiter.terms, now_s() + acquisitions.GRACE_S
-    error: Exception = terms.held()
+    options, ends_at = waiter.options, now_s() + acquisitions.GRACE_S
+    error: Exception = options.held()
     try:
-        await terms.backend.query_async(holders_command(terms.name, terms.name + b"\0"), acquisitions.GRACE_S)
+        await options.backend.query_async(holders_command(options.name, options.name + b"\0"), acquisitions.GRACE_S)
     except Exception as failure:  # noqa: BLE001 - re-raised in the caller
         error = failure
     if leaving is not None:
@@ -366,10 +368,10 @@ async def renew_queue_lock(turn: Acquisition) -> bool:
     if turn.is_store_closing:
         raise Closed(CLOSED_ERROR)
     if now_s() >= turn.renew_at:
-        turn.renew_at = now_s() + turn.terms.pause_s
+        turn.renew_at = now_s() + turn.options.renew_interval_s
         with contextlib.suppress(Timeout, OutcomeUnknown):  # in an outage, the next listing blocks anyway
             return bool(
-                locks.decode(await turn.terms.backend.send_async(turn.request(locks.KEEP), acquisitions.GRACE_S))
+                locks.decode(await turn.options.backend.send_async(turn.request(locks.RENEW), acquisitions.GRACE_S))
             )
     return True
 
@@ -383,7 +385,7 @@ async def leave_queue(turn: Acquisition) -> None:
                 await release_acquisition_async(turn)
                 return
             with contextlib.suppress(TenureError, OSError):
-                await turn.terms.backend.send_async(turn.request(locks.GIVE_BACK), turn.release_timeout_s)
+                await turn.options.backend.send_async(turn.request(locks.RELEASE), turn.release_timeout_s)
     finally:
         discard(turn)  # repeats the release later if the acquire request is still in flight
 
@@ -398,10 +400,10 @@ def copy_error(error: TenureError) -> TenureError:
 all_waitlists: PerProcess[WeakValueDictionary[tuple[Backend, bytes], Waitlist]] = PerProcess(WeakValueDictionary)
 
 
-def get_waitlist(terms: LockOptions) -> Waitlist:
+def get_waitlist(options: LockOptions) -> Waitlist:
     """Return this process's waitlist for a semaphore. A waitlist lives as long as it has callers, tasks or permits.
 
     Racing threads may each get their own waitlist, which only costs extra requests.
     """
-    waitlists, key = all_waitlists.get(), (terms.backend, terms.name)
+    waitlists, key = all_waitlists.get(), (options.backend, options.name)
     return waitlists.get(key) or waitlists.setdefault(key, Waitlist())

@@ -80,21 +80,21 @@ class MissedRunReporter:
     def running(self, due_ms: int) -> Iterator[None]:
         """Monitor a run. If it has no time limit, report it as overdue for as long as it delays the next run."""
         plan, is_shown = self._plan, False
-        limit_s = (plan.timetable(due_ms) - due_ms) / 1000 + TOLERANCE_S
+        time_limit_s = (plan.timetable(due_ms) - due_ms) / 1000 + TOLERANCE_S
 
         def show() -> None:
             nonlocal is_shown
             is_shown = True
             message = (
                 f"schedule {plan.name!r}: the run due at {date_of(due_ms, plan.zone)} has not returned after "
-                f"{limit_s:.0f} s, and is blocking later runs: fix the job, or give it a time_limit"
+                f"{time_limit_s:.0f} s, and is blocking later runs: fix the job, or give it a time_limit"
             )
             problems.report(self._backend, "job_overdue", plan.name.encode(), message, lasting=True)
             if now_s() >= self._long_run_logged_at + MIN_LOG_INTERVAL_S:
                 self._long_run_logged_at = now_s()
                 problems.log(logger, logging.WARNING, "%s", message)
 
-        timer = asyncio.get_running_loop().call_later(limit_s, show) if plan.time_limit_s == math.inf else None
+        timer = asyncio.get_running_loop().call_later(time_limit_s, show) if plan.time_limit_s == math.inf else None
         try:
             yield
         finally:

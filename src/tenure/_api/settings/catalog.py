@@ -127,7 +127,7 @@ async def refresh_notices(backend: Backend, prefix: bytes, notes: Mapping[bytes,
         held = notices.get(name)
         # Renewing a lock does not update its note, so release the lock and take it again.
         if held is not None and held.remark.encode() != note[1:]:
-            await backend.send_async(notice_request(locks.GIVE_BACK, name), None)
+            await backend.send_async(notice_request(locks.RELEASE, name), None)
             held = None
         if held is None or held.left_s < ttl_s / 2:
-            await backend.send_async(notice_request(locks.TAKE, name, ttl_s, note), None)
+            await backend.send_async(notice_request(locks.ACQUIRE, name, ttl_s, note), None)

@@ -34,11 +34,11 @@ PYDANTIC_SLOTS = ("__pydantic_extra__", "__pydantic_private__")
 
 def build_copiers(instance: object) -> Copiers:
     """Analyse an instance, and return the copiers for the values that it contains, keyed by `id(value)`."""
-    search = CopierBuilder()
-    search.get_copier(instance, 0)
+    builder = CopierBuilder()
+    builder.get_copier(instance, 0)
     if hasattr(instance, "__dict__"):
-        search.get_copier(vars(instance), 0)
-    return search.found
+        builder.get_copier(vars(instance), 0)
+    return builder.found
 
 
 def is_slow(copier: Copier, value: object) -> bool:

@@ -80,16 +80,16 @@ class DeferredFeed:
         """Open the store if necessary, and return the validation error for each invalid field."""
         return self._feed().errors()
 
-    def wait(self, limit_s: float) -> bool:
+    def wait(self, timeout_s: float) -> bool:
         """Open the store if necessary, and wait until the settings reflect every acknowledged write.
 
-        Returns False if `limit_s` seconds pass first.
+        Returns False if `timeout_s` seconds pass first.
         """
-        return self._feed().wait(limit_s)
+        return self._feed().wait(timeout_s)
 
-    async def wait_async(self, limit_s: float) -> bool:
+    async def wait_async(self, timeout_s: float) -> bool:
         """The asyncio version of `wait`."""
-        return await (self._live or await asyncio.to_thread(self._feed)).wait_async(limit_s)
+        return await (self._live or await asyncio.to_thread(self._feed)).wait_async(timeout_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
         """Register a callback once the store is open. Called at import time, so it must not open the store itself."""

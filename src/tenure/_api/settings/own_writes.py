@@ -29,8 +29,8 @@ class RefreshableSettings(Protocol):
     prefix: bytes
 
     def follows(self, key: bytes) -> bool: ...
-    def refresh(self, limit_s: float) -> bool: ...
-    async def refresh_async(self, limit_s: float) -> bool: ...
+    def refresh(self, timeout_s: float) -> bool: ...
+    async def refresh_async(self, timeout_s: float) -> bool: ...
 
 
 # Keyed by prefix. All stores share this registry, since two stores can be connected to the same group.
@@ -38,29 +38,29 @@ followers: dict[bytes, set[RefreshableSettings]] = {}
 registered_prefix_lengths: set[int] = set()  # the lengths of the registered prefixes
 
 
-def add(follower: RefreshableSettings) -> None:
+def add(settings: RefreshableSettings) -> None:
     """Register a settings object, so that writes to its keys wait for it. Thread-safe."""
-    registered_prefix_lengths.add(len(follower.prefix))
-    followers.setdefault(follower.prefix, set()).add(follower)
+    registered_prefix_lengths.add(len(settings.prefix))
+    followers.setdefault(settings.prefix, set()).add(settings)
 
 
-def remove(follower: RefreshableSettings) -> None:
+def remove(settings: RefreshableSettings) -> None:
     """Unregister a settings object. An empty set stays in `followers`, since another thread may be adding to it."""
-    followers.get(follower.prefix, set()).discard(follower)
+    followers.get(settings.prefix, set()).discard(settings)
 
 
 def wait_until_visible(keys: Iterable[Key], deadline: float | None) -> None:
     """Wait for settings objects to reflect a completed write to `keys`, for up to `WAIT_S` or until `deadline`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
-    for follower in affected_followers(keys):
-        follower.refresh(deadline - now_s())
+    for settings in affected_followers(keys):
+        settings.refresh(deadline - now_s())
 
 
 async def wait_until_visible_async(keys: Iterable[Key], deadline: float | None) -> None:
     """The asyncio version of `wait_until_visible`."""
     deadline = min(now_s() + WAIT_S, deadline or math.inf)
-    for follower in affected_followers(keys):
-        await follower.refresh_async(deadline - now_s())
+    for settings in affected_followers(keys):
+        await settings.refresh_async(deadline - now_s())
 
 
 def affected_followers(keys: Iterable[Key]) -> set[RefreshableSettings]:
@@ -69,5 +69,5 @@ def affected_followers(keys: Iterable[Key]) -> set[RefreshableSettings]:
     for key in map(key_bytes, keys):
         for length in prefix_lengths:
             if candidates := followers.get(key[:length]):
-                affected.update(follower for follower in candidates.copy() if follower.follows(key))
+                affected.update(settings for settings in candidates.copy() if settings.follows(key))
     return affected

@@ -40,7 +40,7 @@ class Dismissals:
         """Start tracking a request."""
         if (
             (lock := call.lock) is not None
-            and lock.kind == locks.TAKE
+            and lock.kind == locks.ACQUIRE
             and process_of(lock).endswith(RETRIES_IF_DISMISSED)
         ):
             self._waiting[call] = lock
@@ -55,7 +55,7 @@ class Dismissals:
             timer.cancel()
         is_refused = isinstance(call.outcome, bytes) and not locks.decode(call.outcome)
         may_be_held = isinstance(call.outcome, bytes) or held is not None
-        if taken is not None and may_be_held and not is_refused and lock.kind != locks.GIVE_BACK:
+        if taken is not None and may_be_held and not is_refused and lock.kind != locks.RELEASE:
             timer = asyncio.get_running_loop().call_later(
                 taken.ttl_ms / 1000 * SAFE_TTL_FRACTION, self._dismiss, holder
             )

@@ -52,13 +52,13 @@ class CopyTenant:
         if self.exporter is not None:
             self.exporter.tend(self._instance.index)
 
-    async def _serve(self, front: ChannelServer) -> None:
+    async def _serve(self, server: ChannelServer) -> None:
         try:
             while True:
                 await asyncio.sleep(EXIT_CHECK_INTERVAL_S)
                 self._update_exporter()
         finally:
-            front.close()
+            server.close()
             self._instance.on_change = None
             if self.exporter is not None:
                 self.exporter.end()

@@ -50,7 +50,7 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
             canonicalize_item(key)
 
     def work(reader: Reader) -> Answer:
-        bill = CapacityUsage(request.return_consumed_capacity)
+        usage = CapacityUsage(request.return_consumed_capacity)
         responses: dict[str, list[Any]] = {}
         unprocessed: dict[str, Any] = {}
         size = 0
@@ -68,11 +68,11 @@ def batch_get_item(request: BatchGetItem, _: RequestContext) -> Read:
                     unprocessed[given_name] = build_unprocessed_keys(table_request, index)
                     break
                 size += bytes_read
-                bill.add(table, read_units(bytes_read, consistent=bool(table_request.consistent_read)))
+                usage.add(table, read_units(bytes_read, consistent=bool(table_request.consistent_read)))
                 if record is not None:
                     branch = projections[given_name]
                     items.append(values.raw_json(record) if branch is None else project(values.load(record), branch))
-        return bill.add_to_multi_table_response({"Responses": responses, "UnprocessedKeys": unprocessed})
+        return usage.add_to_multi_table_response({"Responses": responses, "UnprocessedKeys": unprocessed})
 
     return Read(work, any(table_request.consistent_read for table_request in request.request_items.values()))
 
@@ -106,13 +106,13 @@ def batch_write_item(request: BatchWriteItem, context: RequestContext) -> Write:
     writes = [parse_write_request(name, entry) for name, entries in request.request_items.items() for entry in entries]
 
     def work(writer: Writer) -> Answer:
-        bill = CapacityUsage(request.return_consumed_capacity)
+        usage = CapacityUsage(request.return_consumed_capacity)
         pending = [write.prepare(writer, know_old=False) for write in writes]
         reject_duplicates(entry.store_key for entry in pending)
         for entry in pending:
             entry.carry_out(writer, context.now)
-            bill.add_write(entry.table, entry.changed)
-        return bill.add_to_multi_table_response({"UnprocessedItems": {}})
+            usage.add_write(entry.table, entry.changed)
+        return usage.add_to_multi_table_response({"UnprocessedItems": {}})
 
     return Write(work)
 

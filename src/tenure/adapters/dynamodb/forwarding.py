@@ -125,14 +125,14 @@ class Forwarder:
     def __init__(
         self,
         endpoints: Sequence[Mapping[int, tuple[str, int]]],
-        whereabouts: MemberLocator,
+        locator: MemberLocator,
         trust: Callable[[], ssl.SSLContext | None],
         timeout_s: float,
     ) -> None:
         """`endpoints` lists each group's DynamoDB addresses by member id. `trust` returns the current TLS context."""
         self._endpoints, self._locator, self._current_tls_context, self._timeout_s = (
             endpoints,
-            whereabouts,
+            locator,
             trust,
             timeout_s,
         )
@@ -198,8 +198,8 @@ class Forwarder:
             await asyncio.sleep(SWEEP_INTERVAL_S)
             now = asyncio.get_running_loop().time()
             for upstream in self._connections():
-                limit_s = IDLE_TIMEOUT_S if upstream.answer is None else self._timeout_s
-                if now - upstream.since > limit_s or self._locator.is_left(upstream.group, upstream.member_id):
+                timeout_s = IDLE_TIMEOUT_S if upstream.answer is None else self._timeout_s
+                if now - upstream.since > timeout_s or self._locator.is_left(upstream.group, upstream.member_id):
                     upstream.transport.abort()
 
     def close(self) -> None:

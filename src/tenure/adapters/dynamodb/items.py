@@ -37,9 +37,9 @@ def get_item(request: GetItem, _: RequestContext) -> Read:
         answer: Answer = {}
         if record is not None:
             answer["Item"] = values.raw_json(record) if projection is None else project(values.load(record), projection)
-        bill = CapacityUsage(request.return_consumed_capacity)
-        bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=consistent))
-        return bill.on(answer)
+        usage = CapacityUsage(request.return_consumed_capacity)
+        usage.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=consistent))
+        return usage.on(answer)
 
     return Read(work, consistent)
 
@@ -106,9 +106,9 @@ def build_single_write(request: SingleWrite, context: RequestContext, write: Ite
                 "ItemCollectionKey": {name: write.key[name]},
                 "SizeEstimateRangeGB": [0.0, 1.0],
             }
-        bill = CapacityUsage(bill_wanted)
-        bill.add_write(pending.table, pending.changed)
-        return bill.on(answer)
+        usage = CapacityUsage(bill_wanted)
+        usage.add_write(pending.table, pending.changed)
+        return usage.on(answer)
 
     return Write(work)
 

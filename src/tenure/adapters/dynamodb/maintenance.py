@@ -131,11 +131,11 @@ class Maintenance:
     async def enter(self, present: list[Table]) -> bool:
         """Backfill some items into new indexes. Returns whether more items may remain."""
         unfinished = {backfill_id(table): table.name for table in present if not is_backfilled(table)}
-        self.entered = {walk: self.entered.get(walk) for walk in unfinished}
+        self.entered = {backfill: self.entered.get(backfill) for backfill in unfinished}
         entering = False
-        for walk, name in unfinished.items():
-            step = partial(enter, name, walk, self.entered[walk])
-            entering |= await self.carry_out(step, partial(self.entered.__setitem__, walk))
+        for backfill, name in unfinished.items():
+            step = partial(enter, name, backfill, self.entered[backfill])
+            entering |= await self.carry_out(step, partial(self.entered.__setitem__, backfill))
         return entering
 
     async def count(self, present: list[Table]) -> bool:
@@ -216,10 +216,10 @@ def backfill_id(table: Table) -> BackfillId:
     return (table.number, expiry, *(index.number for index in table.indexes))
 
 
-def enter(name: str, walk: BackfillId, after: bytes | None, writer: Writer) -> bytes | None:
+def enter(name: str, backfill: BackfillId, after: bytes | None, writer: Writer) -> bytes | None:
     """Run one step of a backfill. Returns the position to resume from."""
     table = known(writer, name)
-    if table is None or backfill_id(table) != walk:
+    if table is None or backfill_id(table) != backfill:
         return None
     last = indexing.index_batch(writer, table, after)
     if last is None:

@@ -210,9 +210,9 @@ class ReadParameters:
             page = Page(self.request.limit, view, self.predicate, count_only=self.request.select == "COUNT")
             page.fill(records_in_range(reader, table, index, Range(first, end), backwards=backwards))
             answer = page.answer()
-            bill = CapacityUsage(self.request.return_consumed_capacity)
-            bill.add(table, read_units(page.size, consistent=consistent), index)
-            return bill.on(answer)
+            usage = CapacityUsage(self.request.return_consumed_capacity)
+            usage.add(table, read_units(page.size, consistent=consistent), index)
+            return usage.on(answer)
 
         return Read(work, consistent)
 

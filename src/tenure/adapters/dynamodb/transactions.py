@@ -63,14 +63,14 @@ def transact_write_items(request: TransactWriteItems, context: RequestContext) -
                 reasons.append(reason(error))
         if len(decided) < len(writes):
             raise cancellation_error(reasons)
-        bill = CapacityUsage(request.return_consumed_capacity, transaction=True)
+        usage = CapacityUsage(request.return_consumed_capacity, transaction=True)
         for pending, write in zip(decided, writes, strict=True):
             if isinstance(write, Check):
-                bill.add(pending.table, write_units(pending.changed.old_size), write=True)
+                usage.add(pending.table, write_units(pending.changed.old_size), write=True)
             else:
                 pending.carry_out(writer, context.now)
-                bill.add_write(pending.table, pending.changed)
-        return bill.add_to_multi_table_response({})
+                usage.add_write(pending.table, pending.changed)
+        return usage.add_to_multi_table_response({})
 
     return Write(work)
 
@@ -132,19 +132,19 @@ def transact_get_items(request: TransactGetItems, _: RequestContext) -> Read:
         given.finish()
 
     def work(reader: Reader) -> Answer:
-        bill = CapacityUsage(request.return_consumed_capacity, transaction=True)
+        usage = CapacityUsage(request.return_consumed_capacity, transaction=True)
         tables = [find_table(reader, table_name(entry.table_name)) for entry in gets]
         store_keys = store_keys_of(tables, [entry.key for entry in gets])
         reject_duplicates(store_keys, DUPLICATE_ITEM_ERROR)
         responses: list[dict[str, Any]] = []
         for table, store_key, branch in zip(tables, store_keys, projections, strict=True):
             record = reader.get(store_key)
-            bill.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=True))
+            usage.add(table, read_units(0 if record is None else values.recorded_size(record), consistent=True))
             item: Any = None
             if record is not None:
                 item = values.raw_json(record) if branch is None else project(values.load(record), branch)
             responses.append({"Item": item} if item else {})
-        return bill.add_to_multi_table_response({"Responses": responses})
+        return usage.add_to_multi_table_response({"Responses": responses})
 
     return Read(work)
 
@@ -173,9 +173,9 @@ def store_keys_of(tables: list[Table], given: list[Item]) -> list[bytes]:
 
 def retry_response(request: TransactWriteItems) -> Answer:
     """Build the response for a transaction retried with the same client token. The retry is billed as a read."""
-    bill = CapacityUsage(request.return_consumed_capacity, transaction=True)
+    usage = CapacityUsage(request.return_consumed_capacity, transaction=True)
     for entry in request.transact_items:
         action = entry.put or entry.delete or entry.update or entry.condition_check
         assert action is not None
-        bill.add_units(table_name(action.table_name), 1)
-    return bill.add_to_multi_table_response({})
+        usage.add_units(table_name(action.table_name), 1)
+    return usage.add_to_multi_table_response({})

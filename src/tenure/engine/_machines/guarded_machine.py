@@ -195,17 +195,19 @@ class GuardedMachine:
             return None
         return self._applied.index
 
-    def wait(self, index: int, since_s: float, limit_s: float) -> None:
-        """Wait up to `limit_s` for the state at `index` to become readable. `since_s` is the reader's start time.
+    def wait(self, index: int, since_s: float, timeout_s: float) -> None:
+        """Wait up to `timeout_s` for the state at `index` to become readable. `since_s` is the reader's start time.
 
         The reader must call `stop_waiting` after its last attempt.
         """
-        self._unlocked.wait_for(lambda: self._admit_or_enqueue(index, since_s), min(limit_s, FAILURE_CHECK_INTERVAL_S))
+        self._unlocked.wait_for(
+            lambda: self._admit_or_enqueue(index, since_s), min(timeout_s, FAILURE_CHECK_INTERVAL_S)
+        )
 
-    async def wait_async(self, index: int, since_s: float, limit_s: float) -> None:
+    async def wait_async(self, index: int, since_s: float, timeout_s: float) -> None:
         """Like `wait`, for asyncio."""
         await self._unlocked.wait_for_async(
-            lambda: self._admit_or_enqueue(index, since_s), min(limit_s, FAILURE_CHECK_INTERVAL_S)
+            lambda: self._admit_or_enqueue(index, since_s), min(timeout_s, FAILURE_CHECK_INTERVAL_S)
         )
 
     def stop_waiting(self, since_s: float) -> None:

@@ -39,19 +39,19 @@ class StateChanges:
             with contextlib.suppress(KeyError, RuntimeError):  # the loop is closed, or another thread woke it
                 loop.call_soon_threadsafe(wake, self._tasks.pop(loop))
 
-    def wait(self, condition: Callable[[], object], limit_s: float) -> None:
-        """Block until `condition()` is true, or for at most `limit_s`."""
+    def wait(self, condition: Callable[[], object], timeout_s: float) -> None:
+        """Block until `condition()` is true, or for at most `timeout_s`."""
         self._is_used = True
-        self._thread_notifier.wait_for(condition, limit_s)
+        self._thread_notifier.wait_for(condition, timeout_s)
 
-    async def wait_async(self, condition: Callable[[], object], limit_s: float) -> None:
+    async def wait_async(self, condition: Callable[[], object], timeout_s: float) -> None:
         """Like `wait`, but may return before the condition is true."""
         self._is_used = True
         loop = asyncio.get_running_loop()
         keep_open_in_children(loop)
         woken, waiting = loop.create_future(), self._tasks.setdefault(loop, set())
         waiting.add(woken)
-        timer = loop.call_later(min(limit_s, MAX_SLEEP_S), wake, (woken,))
+        timer = loop.call_later(min(timeout_s, MAX_SLEEP_S), wake, (woken,))
         try:
             if not condition():
                 await woken

@@ -88,13 +88,13 @@ class Update:
 
     def applied(self, item: Item | None, key: Item) -> Item:
         """Return the updated item. If the item did not exist, create it from `key`."""
-        allowance = SizeBudget() if len(self.changes) > MAX_UNCHECKED_CHANGES else None
-        if item is not None and allowance is None:
+        budget = SizeBudget() if len(self.changes) > MAX_UNCHECKED_CHANGES else None
+        if item is not None and budget is None:
             return apply_changes(item, self.path_tree.root, item)
         path_tree: PathTree[Change] = PathTree(self.which)
         for resolved, change in self.changes:
             if item is not None or change.section in {"SET", "ADD"}:  # a new item has nothing to remove
-                path_tree.plant(resolved, change if allowance is None else allowance.with_size_check(change))
+                path_tree.plant(resolved, change if budget is None else budget.with_size_check(change))
         return (
             {**key, **apply_changes({}, path_tree.root, {})}
             if item is None
