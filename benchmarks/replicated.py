@@ -246,8 +246,9 @@ def time_snapshots(machine, spent_s: list[float]) -> None:
         return run
 
     machine._attributes.dump = timed(machine._attributes.dump)
-    if hasattr(machine._attributes, "trial"):
-        machine._attributes.load_tester.load = timed(machine._attributes.load_tester.load)
+    # Up to f6e28089, the load tester was called `trial`.
+    if tester := getattr(machine._attributes, "load_tester", None) or getattr(machine._attributes, "trial", None):
+        tester.load = timed(tester.load)
     elif hasattr(machine._attributes, "load_on_trial"):
         machine._attributes.load_on_trial = timed(machine._attributes.load_on_trial)
 

@@ -13,7 +13,7 @@ from tenure._store.store_driver import HostDriver
 NOW_MS = 1_700_000_000_000
 MINUTE_MS = 60_000
 LARGE = bytes(10_000)
-ACQUIRE = command((b"GETDEL", b"job"))
+TAKE = command((b"GETDEL", b"job"))
 COUNT = command((b"INCR", b"n"))
 
 
@@ -25,7 +25,7 @@ class Group:
     def put_job(self) -> None:
         self.host.propose(command((b"SET", b"job", LARGE)), NOW_MS)
 
-    def ask(self, session: int, number: int = 1, request: bytes = ACQUIRE) -> object:
+    def ask(self, session: int, number: int = 1, request: bytes = TAKE) -> object:
         return decode(self.host.propose(encode(session, number, 1, request), NOW_MS))
 
     def take_job(self, session: int, number: int = 1) -> None:
