@@ -177,7 +177,10 @@ def test_missing_password_and_stopped_member_give_helpful_errors(tmp_path, run):
     [
         ('peer = "localhost:7102"', None),
         ('peer = "127.0.0.1:7101"', "member 1 has the same address"),
-        ('peer = "127.0.0.1:7102"\nredis_listen = "0.0.0.0:7122"', "needs certificate_file and redis_password_file"),
+        (
+            'peer = "127.0.0.1:7102"\nredis_listen = "0.0.0.0:7122"',
+            "needs certificate_file with its key_file and redis_password_file",
+        ),
         ('peer = "127.0.0.1:7102"\n[config]\nsecret_file = "none"', "secret_file: cannot read"),
     ],
 )
