@@ -225,23 +225,25 @@ def judge(name: str, *, seeds: int = WITH_GUARD_SEEDS) -> Row:
     if name in UNGUARDED_HAZARDS:
         return _check_frozen_clock(name, begun)
     scenario = SCENARIOS[name]
-    found_with, lease_reads = "", 0
-    for seed in range(1, seeds + 1):
-        report = scenario.play(name, seed, guarded=True)
-        lease_reads += report.counters["lease_reads"] + report.counters["grant_reads"]
-        if not report.ok and not found_with:
-            found_with = report.explain()
     history_seed, history_violation = (
         find_failing_seed(scenario, name, invariants=False) if scenario.history else (0, "")
     )
     seed, breaks = (
         find_failing_seed(scenario, name, invariants=True) if scenario.breaks else (history_seed, history_violation)
     )
+    # Include the seeds that expose the fault, because the earlier ones would also pass with a broken guard.
+    guarded_seeds = sorted({*range(1, seeds + 1), seed, history_seed} - {0})
+    found_with, lease_reads = "", 0
+    for guarded_seed in guarded_seeds:
+        report = scenario.play(name, guarded_seed, guarded=True)
+        lease_reads += report.counters["lease_reads"] + report.counters["grant_reads"]
+        if not report.ok and not found_with:
+            found_with = report.explain()
     return Row(
         id=name,
         hazard=scenario.hazard,
         world=scenario.idea,
-        runs_with=seeds,
+        runs_with=len(guarded_seeds),
         found_with=found_with,
         lease_reads_with=lease_reads,
         breaks=breaks,
