@@ -12,7 +12,7 @@ from libc.stdint cimport int64_t
 from libc.stdlib cimport calloc
 
 from tenure._core.compiled cimport clock_now_ns, clock_wall_ms
-from tenure._host.workers.compiled cimport JOB_SAVE_TIME, SnapshotJob, snapshot_job_free, snapshotter_push
+from tenure._host.workers.compiled cimport JOB_SAVE_TIME, SnapshotJob, snapshotter_push
 from tenure._raft.compiled cimport raft_is_time_known, raft_restore_time, raft_set_wall_clock
 from tenure._storage.compiled cimport time_note_read
 
@@ -48,8 +48,6 @@ cdef void save_time_offset(Member* m, int64_t now_ns) noexcept nogil:
     if snapshotter_push(m.snapshots.snapshotter, job):
         m.time.saved_ahead_ns = ahead_ns
         m.time.saved_ns = now_ns
-    else:
-        snapshot_job_free(job)
 
 
 cdef inline void set_machine_clock(Member* m) noexcept nogil:

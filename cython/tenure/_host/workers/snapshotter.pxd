@@ -67,7 +67,7 @@ cdef extern from "tenure/_host/workers/snapshotter.hpp" namespace "tenure" nogil
 
 # Starts the thread. Null if memory runs out or no thread can be started. Both arguments are borrowed.
 cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop) noexcept nogil
-# Queues a job and takes ownership of it. Returns False, leaving `job` to the caller, if the queue is full. Loop thread only.
+# Queues a job and takes ownership of it. If the queue is full, frees the job and returns False. Loop thread only.
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil
 cdef SnapshotJob* snapshotter_take_done(Snapshotter* snapshotter) noexcept nogil      # the next finished job, or null
 cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil

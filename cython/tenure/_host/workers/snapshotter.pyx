@@ -439,6 +439,7 @@ cdef Snapshotter* snapshotter_start(const Directory* directory, LoopWakeup* loop
 cdef bint snapshotter_push(Snapshotter* snapshotter, SnapshotJob* job) noexcept nogil:
     cdef bint answered = returns_to_loop(job)  # read before the push, after which the thread may free the job
     if (answered and snapshotter.in_flight >= MAX_SNAPSHOT_JOBS) or queue_push(&snapshotter.todo, job) != PUSHED:
+        snapshot_job_free(job)
         return False
     snapshotter.in_flight += answered
     wakeup_notify(&snapshotter.wakeup)
