@@ -124,8 +124,6 @@ cdef bint shorten_timeout(Forwarder* f, Delivery* d) noexcept nogil:
 
 cdef int32_t prepare_delivery(Forwarder* f, Delivery* d) noexcept nogil:
     """Prepare a waiting command for the leader. Returns OK, or the code to refuse the command with."""
-    if caller_gave_up(&d.caller):
-        return OUTCOME_DROPPED
     if not d.flags & WAS_REQUEUED:
         return OK
     if is_too_old_to_resend(d):
@@ -258,8 +256,12 @@ cdef void send_to_leader(Forwarder* f, uint64_t leader) noexcept nogil:
     available -= min(available, link.queued_bytes)
     while True:
         d = next_waiting(f)
-        if d == NULL or (d.command.size > available and link.queued_bytes != 0) or not caller_try_begin(&d.caller):
+        if d == NULL or (d.command.size > available and link.queued_bytes != 0):
             return
+        if not caller_try_begin(&d.caller):
+            drop_first_waiting(f)
+            refuse_delivery(d, OUTCOME_DROPPED)
+            continue
         if not send_delivery(f, d, leader):
             reset_caller_phase(d)
             return

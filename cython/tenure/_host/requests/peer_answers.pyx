@@ -5,10 +5,11 @@ from libc.string cimport memcpy
 
 from tenure._core.blob cimport blob_new
 from tenure._core.compiled cimport clock_monotonic_ns
-from tenure._host.group.compiled cimport OUTCOME_OK, OUTCOME_UNKNOWN
+from tenure._host.group.compiled cimport OUTCOME_CLOSED, OUTCOME_FAILED, OUTCOME_OK, OUTCOME_UNKNOWN
 from tenure._host.requests.forward_frames cimport ANSWER_EMPTY, DATA_GIVE_UP, AnswerHead, ForwardHead
 from tenure._host.requests.repetition cimport REPEATABLE
 from tenure._net.compiled cimport PeerStatistics, transport_peer_statistics, transport_send_data
+from tenure._raft.types cimport ERR_NOT_LEADER, NO_MEMBER
 
 cdef enum:
     # How long to wait for a disconnected peer's answers, which may already be in this host's sockets.
@@ -98,6 +99,9 @@ cdef void forwarder_on_answer(Forwarder* f, const char* bytes, uint32_t size) no
             head.code = OUTCOME_UNKNOWN                   # the command was executed, but its result is lost
         elif head.code == ANSWER_EMPTY:
             head.code = OUTCOME_OK
+    if head.code == OUTCOME_CLOSED or head.code == OUTCOME_FAILED:
+        # The leader has stopped without executing the command. This member is running, and can ask the next leader.
+        head.code, head.leader = ERR_NOT_LEADER, NO_MEMBER
     if head.code == OUTCOME_UNKNOWN and is_repeatable(f.sent.data[slot].delivery):
         pause_sending(f, DISCONNECT_GRACE_NS)
     complete_send(f, slot, head.code, head.index, head.term, head.leader, value)
