@@ -59,6 +59,11 @@ cdef inline uint64_t snapshot_progress(const Front* f) noexcept nogil:
     return 2 * f.member.snapshots.latest.index + f.member.snapshots.running
 
 
+cdef inline bint polls_must_end(const Front* f) noexcept nogil:
+    """Whether this member will apply no more changes, so that its clients must ask another member."""
+    return f.is_ending or f.member.stopped
+
+
 cdef inline bint begins_with(Key key, Key prefix) noexcept nogil:
     return prefix.size <= key.size and (prefix.size == 0 or memcmp(key.bytes, prefix.bytes, prefix.size) == 0)
 
@@ -348,7 +353,7 @@ cdef void end_ready_polls(Front* f, PollTable* p, OpChain* ended) noexcept nogil
     f.polls_due_ns = INT64_MAX
     for i in range(p.parked.size):
         one = p.parked.data[i]
-        is_gone = f.is_ending or count_abandoned(&one.op.abandoned)
+        is_gone = polls_must_end(f) or count_abandoned(&one.op.abandoned)
         if not is_gone and p.has_touched_prefix and has_changes(&one):
             advance_poll_position(one.op, p.untouched_version)
             collect_changes(f, one.op)          # collect now, since the journal may advance during the fence
@@ -382,7 +387,7 @@ cdef void polls_step(Front* f, bint abandoned, OpChain* ended) noexcept nogil:
     follow_journal(f, p)
     if p.last_snapshot_progress != snapshot_progress(f):
         refresh_after_snapshot(f, p)
-    if p.has_touched_prefix or abandoned or f.is_ending or f.polls_due_ns <= f.pass_ns or p.refresh_at <= journal_end(f):
+    if p.has_touched_prefix or abandoned or polls_must_end(f) or f.polls_due_ns <= f.pass_ns or p.refresh_at <= journal_end(f):
         end_ready_polls(f, p, ended)
     if p.sweep_due_ns <= f.pass_ns:
         p.sweep_due_ns = f.pass_ns + SWEEP_INTERVAL_NS

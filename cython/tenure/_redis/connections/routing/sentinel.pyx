@@ -188,10 +188,10 @@ cdef bint check_quorum(Vec[char]* out, const AddressTable* table) noexcept nogil
 
 cdef bint should_await_election(ClientSide* s, Client* c, const Key* what) noexcept nogil:
     """Clients treat "no master" as an error, so the request waits for a leader as long as a command would. A member that has
-    lost touch with the majority answers at once, so that the client asks the next one."""
+    failed, or has lost touch with the majority, answers at once, so that the client asks the next one."""
     cdef const AddressTable* table = as_address_table(s.addresses)
     cdef const MemberAddress* leader = addresses_leader(table)
-    cdef bint is_cut_off = s.leader.port != 0 and table.connected_voters < table.quorum
+    cdef bint is_cut_off = s.has_failed or (s.leader.port != 0 and table.connected_voters < table.quorum)
     if (leader == NULL or not leader.connected) and not is_cut_off and (
             is_keyword(what, b"get-master-addr-by-name") or is_keyword(what, b"master") or is_keyword(what, b"masters")):
         if c.election_deadline_ns == 0:

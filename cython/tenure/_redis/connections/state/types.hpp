@@ -30,6 +30,7 @@ struct FrontShared {
     std::atomic<bool> pauses_reads{false};
     std::atomic<bool> knows_leader{false};          // the loop sets it; see tagged.pxd
     std::atomic<bool> is_stopping{false};           // the loop sets it when the member begins to stop
+    std::atomic<bool> has_failed{false};            // the loop sets it when the member has stopped by itself
     // With several groups; see redirection.pxd. The loop sets the first two, and the last changes with the map.
     std::atomic<uint32_t> leader_contact{0};        // a Standing
     std::atomic<uint64_t> identity{0};              // the random id of this member's cluster; 0 until it has joined one
