@@ -94,6 +94,10 @@ class RendezvousDirectory(SharedDirectory):
         """Look up the directory again, since a worker may run as a different user than its parent."""
         return RendezvousDirectory(self._digest)
 
+    def has_data(self) -> bool:
+        """Always True, because the data is in the database and not in this directory."""
+        return True
+
 
 def private_folder() -> Path:
     remedy = "set TMPDIR to a writable directory, or open without shared=True"
