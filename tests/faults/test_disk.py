@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import subprocess
 import time
 from dataclasses import replace
@@ -15,6 +14,7 @@ from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
 from tests.harness.member_connection import NoAnswerError
 from tests.harness.process_cluster import ProcessCluster
+from tests.harness.small_disk import mounted_tmpfs
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 
@@ -29,18 +29,8 @@ FAILED = {"member_failed", "outcome_unknown", "not_leader", "proposal_refused", 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
     """A file system of a few megabytes."""
-    folder = tmp_path / "small"
-    folder.mkdir()
-    if os.geteuid() != 0:
-        pytest.skip("mounting a small tmpfs needs root")
-    command = ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(folder)]
-    mounted = subprocess.run(command, capture_output=True, text=True, check=False)
-    if mounted.returncode != 0:
-        pytest.skip(f"no tmpfs can be mounted here: {mounted.stderr.strip()}")
-    try:
+    with mounted_tmpfs(tmp_path / "small", DISK_BYTES) as folder:
         yield folder
-    finally:
-        subprocess.run(["umount", "--lazy", str(folder)], check=True)
 
 
 def expect_typed_refusal(cluster: ProcessCluster, id: int, cause: str) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import shutil
+import time
 from dataclasses import replace
 
 import pytest
 from tests.harness.timing import NO_ELECTIONS
 from tests.harness.waiting import wait_until
 
+from tenure.engine import State
 from tenure.errors import OutcomeUnknown, Timeout
 
 # Leadership changes only by transfer. A stopping leader skips members that missed two heartbeats.
@@ -55,3 +58,34 @@ def without_a_leader(cluster):
     cluster.converge()
     cluster.stop_all(graceful=False)
     return cluster.start(2)
+
+
+def fail(engine):
+    """Make a member stop by itself, by removing its directory."""
+
+    def has_noticed():
+        shutil.rmtree(engine.directory, ignore_errors=True)
+        return engine.state is State.FAILED
+
+    wait_until(has_noticed, "the member notices that its directory is gone")
+
+
+def elect_among(cluster, *ids):
+    """Return the engine that leads among these members, without waiting for an election timeout.
+
+    Unlike `cluster.elect`, this ignores the other members, one of which may still believe that it leads.
+    """
+    engines, campaign_at = [cluster.engines[id] for id in ids], 0.0
+
+    def leader():
+        nonlocal campaign_at
+        states = [engine.state for engine in engines]
+        if State.LEADER in states:
+            return engines[states.index(State.LEADER)]
+        if State.CANDIDATE not in states or time.monotonic() > campaign_at:
+            campaign_at = time.monotonic() + 1  # a new campaign discards the votes that are being synced
+            for engine in sorted(engines, key=lambda engine: engine.status().last_index):
+                cluster.campaign(engine.member_id)
+        return None
+
+    return wait_until(leader, "one of them leads")
