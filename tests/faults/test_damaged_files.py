@@ -13,7 +13,9 @@ import struct
 import pytest
 from click.testing import CliRunner
 from tests.faults import damage
+from tests.harness.frame_tap import FrameTap
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -138,6 +140,7 @@ REFUSED = {
     "an older write": lambda directory, _: damage.flip_in(directory, b"write-7-"),
     "no log": lambda directory, _: damage.newest_segment(directory).unlink(),
     "all snapshots": lambda directory, _: flip_all(directory, "snap-*"),
+    "no snapshots": lambda directory, _: [path.unlink() for path in directory.glob("snap-*")],
     "identity": lambda directory, _: flip_all(directory, "identity"),
     "no identity": lambda directory, _: (directory / "identity").unlink(),
 }
@@ -540,6 +543,22 @@ def test_opening_class_directory_as_store_does_not_report_corruption(tmp_path):
         assert load.found_on(1) == load.count
 
 
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_large_snapshot_of_a_class_is_read_to_its_end_before_it_is_called_intact(tmp_path, is_damaged):
+    """The store rejects the first chunk, but only the last one has the checksum."""
+    with loaded(tmp_path, "class", size=1) as (cluster, _):
+        for _ in range(2):
+            for number in range(8):
+                cluster.replicas[1].call(Notes.note, str(number) * 500_000)
+            cluster.engines[1].take_snapshot()
+        cluster.stop(1)
+        if is_damaged:
+            flip_all(tmp_path / "1", "snap-*")
+        with pytest.raises(errors.CorruptLog) as caught:
+            cluster.start(1, state_machine=KeyValueMachine())
+        assert ("Replicated" in str(caught.value)) != is_damaged
+
+
 def test_an_unreadable_newest_snapshot_is_skipped(tmp_path):
     with loaded(tmp_path, size=1) as (cluster, load):
         cluster.stop(1)
@@ -599,6 +618,25 @@ def test_follower_stops_and_keeps_its_data_if_leader_lacks_committed_writes(tmp_
         made = recovery.recover(tmp_path / "2", 2, cluster.addresses[2])
         cluster.start(2, cluster_id=made.cluster_id, members={2: cluster.addresses[2]})
         assert load.found_on(2) == load.count
+
+
+def test_follower_answers_no_read_for_a_leader_that_lacks_committed_writes(tmp_path):
+    """The read's index reveals the loss before any append does."""
+    with Network() as network, LocalCluster(3, directory=tmp_path, config=CONFIG, network=network) as cluster:
+        load = Load(cluster)
+        cluster.converge()
+        cluster.stop(3)
+        for _ in range(12):
+            load.write(1, 1)
+            assert load.found_on(2) == load.count
+        cluster.stop_all(graceful=False)
+        lose_unnoticed(tmp_path / "1", b"write-2-")
+        for id in (1, 3):
+            cluster.start(id)
+            FrameTap(network.directions[id, 2]).drop("MsgApp")
+        cluster.elect(1)
+        with pytest.raises(errors.MemberFailed, match="the better copy"):
+            cluster.start(2).linearizable_read()
 
 
 def test_a_failed_sync_is_reported_with_its_file_and_errno(tmp_path, caplog):

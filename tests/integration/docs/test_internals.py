@@ -1,8 +1,10 @@
-"""The source map in `index.md` and the references in `origin.md` and `lease-safety.md` are up to date."""
+"""The source map in `index.md`, and the files and tests that the internals cite, are up to date."""
 
 from __future__ import annotations
 
 import re
+
+import pytest
 
 from .documents import ROOT
 
@@ -25,8 +27,9 @@ def test_source_map_lists_every_folder() -> None:
     assert found - {""} == listed
 
 
-def test_files_and_tests_cited_on_the_origin_page_exist() -> None:
-    cells = [cell for row in rows("origin.md") for cell in row]
+@pytest.mark.parametrize("page", ["origin.md", "host-guards.md"])
+def test_cited_files_and_tests_exist(page: str) -> None:
+    cells = [cell for row in rows(page) for cell in row]
     found = [one for cell in cells for one in re.findall(r"`([\w/]+\.(?:py|pyx|hpp))`((?:[:,] `test_\w+`)*)", cell)]
     assert len(found) > 20
     for name, tests in found:

@@ -73,6 +73,12 @@ def test_write_before_the_leaders_first_tick_starts_no_upgrade_trial(clusters):
     assert write_and_see_new_kind(clusters(3, machine=KeyValueMachine, config=config))
 
 
+def test_new_leader_raises_the_feature_level_at_once_if_there_is_no_trial(clusters):
+    made = upgraded(clusters, 1e-6)
+    made.start(1)
+    assert write_and_see_new_kind(made)
+
+
 def test_upgrade_trial_continues_across_restarts(clusters):
     """A restart must not reset the trial, and downgrading must stay possible until it ends."""
     made = upgraded(clusters, 1.5)

@@ -182,3 +182,18 @@ def test_snapshot_paginates_in_both_directions(group):
     assert then.page(b"k99", None) == ([(b"k99", b"99")], None)
     assert then.page(b"", None, True, 1) == ([(b"k99", b"99")], b"k98\0")
     assert group.machine.hold().page(b"", None) == ([], None)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_request_that_overfills_the_entry_is_undone_unless_it_has_rolled_itself_back(is_refused):
+    """After a rollback, later changes overwrite the saved state in place, so that it cannot be restored again."""
+    machine = KeyValueMachine()
+    host = HostDriver(machine)
+    host.set_limit(1000)
+    for key in (b"a", b"b"):
+        host.evaluate(command((b"SET", key, bytes(600))))
+    reply = host.evaluate(command((b"MSET", b"c", b"1", b"d", bytes(2000 if is_refused else 1))))
+    assert reply.startswith(b"-") == is_refused
+    assert host.undo_request() != is_refused
+    host.commit()
+    assert [machine.get(key) is not None for key in (b"a", b"b", b"c", b"d")] == [True, True, False, False]
