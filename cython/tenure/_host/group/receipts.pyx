@@ -26,7 +26,7 @@ cdef void notify_store_of_receipt(Member* m, const Ready* ready, uint64_t last) 
 cdef void receipts_publish(Member* m, const Ready* ready) noexcept nogil:
     """Call before any message of `ready` is sent."""
     cdef uint64_t last = raft_last_index(m.raft)
-    if not m.raft.held_grant.is_asking or ready.snapshot != NULL:
+    if not m.raft.held_grant.is_asking:     # as in every Ready with a snapshot; see `may_hold_grant`
         m.has_examined_all = False
     if not m.raft.held_grant.is_asking or (m.has_examined_all and ready.entries.size == 0):
         return
