@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from tenure.engine._network.peer_errors import PEER_ERRORS
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Mapping
 
     from tenure._observation.schema import AnyMemberStatus, ServiceSummary
 
@@ -159,6 +159,22 @@ def non_member_lines(reports: Collection[AnyMemberStatus]) -> list[str]:
         "`tenure members add`, or stop it if it was removed"
         for report in reports
         if is_non_member(report, members) and report["member_id"] not in noticed
+    ]
+
+
+def duplicate_id_lines(reports: Mapping[str, AnyMemberStatus]) -> list[str]:
+    """Return a line for each member id that several processes report. `reports` is keyed by admin address."""
+    processes: dict[tuple[str, int], dict[object, str]] = {}
+    for address, report in reports.items():
+        if "pid" in report:
+            # One process can answer at several addresses, and processes in containers can have equal pids.
+            process = (report["pid"], report.get("started_ns"))
+            processes.setdefault((report.get("cluster", ""), report["member_id"]), {}).setdefault(process, address)
+    return [
+        f"{len(addresses)} processes report the id of member {id}, at {' and '.join(addresses.values())}: each machine "
+        "needs its own id, so check TENURE_MEMBER_ID or --id, and stop any process that has this id by mistake"
+        for (_, id), addresses in processes.items()
+        if len(addresses) > 1
     ]
 
 

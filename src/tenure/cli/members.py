@@ -84,7 +84,8 @@ def add(member_id: int, address: str, **how: Any) -> None:
 def replace(member_id: int, **how: Any) -> None:
     """Let member ID rejoin under a new id after it was restarted without its data. Its process keeps running.
 
-    The leader does this automatically at most four times a day. Use this command for further replacements.
+    The leader does this automatically at most four times a day. Use this command for further replacements, or
+    to end the wait of a new machine that the notice id_in_use names.
     """
     change({"change": "replace", "id": member_id}, **how)
 
