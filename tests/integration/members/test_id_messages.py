@@ -8,7 +8,7 @@ from tests.harness.ports import free_addresses
 from tests.harness.processes import TENURE
 from tests.harness.served_cluster import ServedCluster
 from tests.harness.timing import FAILOVER
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 
 from .hosts import new_address, wait_for_notice, wait_for_voters
 
@@ -42,6 +42,8 @@ def test_removed_id_is_told_that_it_cannot_be_added_again(hosts, cluster):
     leader = cluster.engines[1]
     cluster.stop(3)
     leader.remove(3)
+    # For a few seconds, the members still dial a removed id, and tell it that it was removed.
+    wait_until(lambda: all(peer.id != 3 for engine in cluster.engines.values() for peer in engine.peers()))
     empty = hosts.start("empty", 3, cluster.addresses)
     assert "members add" not in wait_for_notice(leader, "refuses", "its id cannot be used again")
     # The host itself cannot tell a removed id from a new one.

@@ -100,7 +100,7 @@ def test_h28_stray_does_not_let_a_waiting_copy_displace_the_member(hosts, cluste
     assert start_counters() == before
 
 
-def test_stray_does_not_displace_a_learner(hosts, cluster):
+def test_stray_does_not_displace_a_learner_and_is_checked_again_at_its_promotion(hosts, cluster):
     leader, members = cluster.engines[1], cluster.addresses | {4: new_address()}
     learner = hosts.start("learner", 4, members, bootstrap=(1, 2, 3))
     leader.add_learner(4, members[4])
@@ -110,6 +110,17 @@ def test_stray_does_not_displace_a_learner(hosts, cluster):
         hosts.start("stray", 4, {1: new_address(), 4: new_address()}).close(graceful=False)
     stray = hosts.start("stray", 4)
     hosts.wait_until_refused(stray, by=(1,))
+    wait_until(lambda: learner.applied_index == leader.applied_index)
+
+    # The stray could have received data as a learner, so the leader must admit it again to see its greeting.
+    def connected_s():
+        return next(peer.for_s for peer in leader.peers() if peer.id == 4 and peer.connected)
+
+    wait_until(lambda: connected_s() > 1, ignoring=StopIteration)
+    promoted_s = time.monotonic()
+    leader.promote(4)
+    wait_until(lambda: connected_s() < time.monotonic() - promoted_s, ignoring=StopIteration)
+    hosts.check_members_work()
     wait_until(lambda: learner.applied_index == leader.applied_index)
     assert stray.applied_index == 0
 

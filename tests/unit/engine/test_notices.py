@@ -12,7 +12,7 @@ import pytest
 from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
 from tenure.engine._directory import version_file
-from tenure.engine._membership.status import Handshake, Other, Refusal, Report, Situation, notices_of
+from tenure.engine._membership.status import Claim, Handshake, Other, Refusal, Report, Situation, notices_of
 from tenure.engine._notices.wall_clock import clock_notices
 from tenure.engine._runtime.events import EVENT_BACKLOG, Leadership
 
@@ -37,6 +37,9 @@ def test_resolved_notice_repeats_the_problem_without_the_advice() -> None:
     plain = Other(0, 0, 0, 0, False, 1, False, False, 0, True)
     others = [plain._replace(groups=2), plain._replace(other_group=True)]
     others += [plain._replace(refusal=refusal) for refusal in Refusal]
+    others += [plain._replace(claim=claim) for claim in Claim]
+    others += [plain._replace(refused_here=Handshake.MEMBER, removed=True)]
+    others += [plain._replace(refused_there=Handshake.MEMBER, expected_id=MEMBER + 1)]
     others += [
         plain._replace(refused_here=why, refused_there=why, alive=alive) for why in Handshake for alive in (False, True)
     ]
@@ -48,6 +51,24 @@ def test_resolved_notice_repeats_the_problem_without_the_advice() -> None:
         assert notice.message.startswith(problem)
         assert "|" not in notice.message
         assert not re.search(r"`|\b(add|stop|start|upgrade|compare|keep|see|needs)\b", problem)
+
+
+@pytest.mark.parametrize(
+    ("situation", "expected_id", "other_group", "is_replaced"),
+    [
+        (Situation.BELONGS, 5, False, True),
+        (Situation.REMOVED, 5, False, True),
+        (Situation.BELONGS, 3, False, False),  # a lagging peer still dials this member's predecessor
+        (Situation.BELONGS, 5, True, False),
+        (Situation.OUTSIDE, 5, False, False),
+    ],
+)
+def test_member_reports_a_replacement_only_if_its_group_expects_a_later_id(
+    situation: Situation, expected_id: int, other_group: bool, is_replaced: bool
+) -> None:
+    other = Other(0, 0, Handshake.TARGET, Handshake.MEMBER, False, 0, False, other_group, 0, False)
+    found = notices_of(Report(situation, (), {OTHER: other._replace(expected_id=expected_id)}), 4, None)
+    assert any("was replaced by member" in notice.message for notice in found) == is_replaced
 
 
 def test_backlog_warning_mentions_pauses_as_a_possible_cause(caplog: pytest.LogCaptureFixture) -> None:
