@@ -43,7 +43,7 @@ def test_removed_id_is_told_that_it_cannot_be_added_again(hosts, cluster):
     cluster.stop(3)
     leader.remove(3)
     # For a few seconds, the members still dial a removed id, and tell it that it was removed.
-    wait_until(lambda: all(peer.id != 3 for engine in cluster.engines.values() for peer in engine.peers()))
+    wait_until(lambda: all(id != 3 for engine in cluster.engines.values() for id, *_ in engine._host.peers(-1)))
     empty = hosts.start("empty", 3, cluster.addresses)
     assert "members add" not in wait_for_notice(leader, "refuses", "its id cannot be used again")
     # The host itself cannot tell a removed id from a new one.
