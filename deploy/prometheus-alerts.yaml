@@ -114,4 +114,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The certificate {{ $labels.file }} on {{ $labels.instance }} expires within two weeks.
-          description: Replace the file. Members refuse a peer whose certificate has expired.
+          description: Replace the file, or renew it with `tenure certificate`. Clients refuse a certificate that has expired.

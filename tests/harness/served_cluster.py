@@ -13,7 +13,7 @@ from tests.harness.processes import PACKAGES, TENURE
 from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S
 
-from tenure.admin import ask_status
+from tenure.admin import ask_status, client_tls
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -44,6 +44,8 @@ class ServedCluster(MemberProcesses):
         super().__init__(folder, size)
         self.file = folder / "cluster.toml"
         self.arguments = {id: [str(self.file), "--id", str(id)] for id in self.members}
+        authority = (settings or {}).get("authority_file")
+        self._tls = None if authority is None else client_tls(authority)
         self._ports: dict[tuple[int, str], int] = {}
         lines = [*toml({"cluster": "test", **(settings or {})}), "[config]", *toml(settings_of(config))]
         for id in self.members:
@@ -67,7 +69,7 @@ class ServedCluster(MemberProcesses):
 
     def status(self, id: int) -> dict[str, Any] | None:
         try:
-            return ask_status(self.address(id, "admin"), timeout=HANG_S)
+            return ask_status(self.address(id, "admin"), timeout=HANG_S, tls=self._tls)
         except (TenureError, OSError):
             return None
 

@@ -52,21 +52,21 @@ def open_directory(directory: Path) -> Iterator[KeyValue]:
     """
     stored, groups = read_stored_arguments(directory)
     if groups == 1:
-        with open_sole_group(directory, stored) as store:
+        with open_sole_group(directory, stored, "pass its Redis address to --redis") as store:
             yield store
     else:
         with open_groups(directory, stored, groups) as engine:
             yield ShardedCoordinator.over(engine).kv
 
 
-def open_sole_group(directory: Path, stored: MemberArguments) -> Store:
+def open_sole_group(directory: Path, stored: MemberArguments, remedy: str) -> Store:
     try:
         return start_or_use_loopback(
             directory, stored, partial(SharedStore, directory, is_copy=True), partial(open_member, directory)
         )
     except DirectoryLocked as error:
         raise StorageError(
-            f"{error}. That process does not share the store: pass its Redis address to --redis, or stop the process. "
+            f"{error}. That process does not share the store: {remedy}, or stop the process. "
             "Commands can access a running store if the program opens it with shared=True",
             path=str(directory),
         ) from error
@@ -78,7 +78,7 @@ def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
 
     stored, groups = read_stored_arguments(directory)
     if groups == 1:
-        with open_sole_group(directory, stored) as store:
+        with open_sole_group(directory, stored, "pass its admin address to --admin") as store:
             Backup(store.engine, timeout_s, store).write(file)
     else:
         with open_groups(directory, stored, groups) as engine:

@@ -54,9 +54,7 @@ def snapshot(
             click.echo(format_outcome(answer))
         return
     outcomes = []
-    for target in snapshot_targets(
-        fetch_all_reports(endpoints.addresses, max(STATUS_TIMEOUT_S, timeout), endpoints.tls)
-    ):
+    for target in snapshot_targets(fetch_all_reports(endpoints, max(STATUS_TIMEOUT_S, timeout))):
         outcomes.append(target if "error" in target else target | request_snapshot(endpoints, target["admin"], timeout))
         if not as_json:
             click.echo(format_outcome(outcomes[-1]))
@@ -98,10 +96,10 @@ def snapshot_targets(reports: Reports) -> Iterator[dict[str, Any]]:
 
 def request_snapshot(endpoints: Endpoints, address: str, timeout_s: float) -> dict[str, object]:
     """Request a snapshot from one member. Returns its reply, or a dict with an `error`."""
-    from tenure.admin import AdminClient
+    from tenure.cli.admin_credentials import CommandClient
 
     try:
-        return AdminClient([address], token=endpoints.token, tls=endpoints.tls).post(ROUTE, timeout=timeout_s)
+        return CommandClient([address], endpoints.credentials_at).post(ROUTE, timeout=timeout_s)
     except (TenureError, OSError) as error:
         return {"error": error_line(address, str(error))}
 

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from tests.harness.certificates import Authority, openssl
+from tests.integration.docs.documents import commands, parsed
 
 from tenure.cli.app import app
 from tenure.engine._network.certificates import DAY_S, expiry_of
@@ -130,6 +131,12 @@ def test_user_text_stays_text_in_the_file_and_the_printed_commands(text):
     assert (settings(file)["cluster"], settings(file)["members"]["2"]["directory"]) == (text, f"/srv/{text}/2")
     printed = [shlex.split(line) for line in output.splitlines() if line.startswith(("  install -d", "  tenure "))]
     assert [command[-1] for command in printed] == [f"/srv/{text}/ID", str(file), str(file)]
+
+
+def test_printed_install_commands_are_those_of_the_manual():
+    printed = [line.strip() for line in tenure("init", "shop", "a", "b", "c").splitlines() if "  install -" in line]
+    manual = commands(parsed("docs/production.md", "3. Copy the files"))
+    assert [line.replace("USER", "app") for line in printed] == [line for line in manual if line.startswith("install")]
 
 
 def test_folder_name_need_not_be_utf8():

@@ -1,6 +1,7 @@
 """`tenure serve --dynamodb` with TLS and an access key file."""
 
 import shutil
+import socket
 import ssl
 from pathlib import Path
 from urllib.request import urlopen
@@ -10,9 +11,12 @@ import pytest
 from botocore.exceptions import ClientError
 from tests.harness.certificates import Authority
 from tests.harness.dynamo import CREDENTIALS, THINGS
-from tests.harness.ports import free_ports
+from tests.harness.ports import free_port, free_ports
 from tests.harness.waiting import wait_until
 from tests.integration.cli.processes import NO_ANSWER, STABLE_FLAGS, Served, tenure
+
+from tenure import open as open_store
+from tenure.adapters import dynamodb
 
 
 def served(folder, *arguments):
@@ -145,3 +149,30 @@ def test_non_loopback_dynamodb_address_requires_tls(tmp_path, keys):
     )
     assert done.returncode == 2
     assert "needs certificate_file with its key_file." in done.stderr
+
+
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="needs IPv6")
+def test_address_for_all_interfaces_accepts_ipv4_clients(tmp_path, keys):
+    authority, port = Authority(tmp_path / "authority"), free_port()
+    own = authority.issue()
+    credentials = ("--certificate-file", own.certificate, "--key-file", own.key, "--dynamodb-keys-file", keys)
+    member = served(tmp_path, "--dynamodb-listen", f"[::]:{port}", *credentials)
+    try:
+        url = f"https://127.0.0.1:{port}"
+        client = boto3.client("dynamodb", endpoint_url=url, verify=authority.certificate, **CREDENTIALS)
+        assert client.list_tables()["TableNames"] == []
+    finally:
+        member.clean_up()
+
+
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="needs IPv6")
+def test_program_can_serve_each_address_family_separately_on_one_port(tmp_path, keys):
+    own, port = Authority(tmp_path / "authority").issue(), free_port()
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(own.certificate, own.key)
+    with (
+        open_store(tmp_path / "data") as store,
+        dynamodb.serve(store, f"[::]:{port}", keys_file=keys, tls=tls) as first,
+        dynamodb.serve(store, f"127.0.0.1:{port}") as second,
+    ):
+        assert first.port == second.port == port

@@ -20,32 +20,37 @@ DAY_S = 86_400
 EXPIRY_WARNING_DAYS = 30
 BEGIN, END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"
 VERSION, UTC_TIME = 0xA0, 0x17
+CERTIFICATE_REMEDY = "replace the file, or renew it with `tenure certificate`. It will be reloaded without a restart"
+AUTHORITY_REMEDY = 'replace the authority, as in "Replacing credentials" in docs/security.md'
 
 
-def certificate_notices(member_id: int, expiries: Mapping[str, float]) -> tuple[Notice, ...]:
-    """Return a notice for each file whose certificate has expired or expires within EXPIRY_WARNING_DAYS."""
+def certificate_notices(
+    member_id: int, expiries: Mapping[str, float], authority: str | None = None
+) -> tuple[Notice, ...]:
+    """Return a notice for each file whose certificate has expired or expires within EXPIRY_WARNING_DAYS.
+
+    `authority` is the file of the certificate authority, which has a different remedy.
+    """
     now = time.time()
     return tuple(
-        Notice("certificate", (member_id,), expiry_warning(path, expiry, now))
+        Notice("certificate", (member_id,), expiry_warning(path, expiry, now, is_authority=path == authority))
         for path, expiry in expiries.items()
         if expiry - now < EXPIRY_WARNING_DAYS * DAY_S
     )
 
 
-def expiry_warning(path: str, expiry: float, now: float) -> str:
+def expiry_warning(path: str, expiry: float, now: float, *, is_authority: bool) -> str:
     """Format the warning for an expired or expiring certificate."""
     date = datetime.fromtimestamp(expiry, UTC).date().isoformat()
+    remedy = AUTHORITY_REMEDY if is_authority else CERTIFICATE_REMEDY
     if expiry <= now:
         return (
             f"the certificate in {path} expired on {date}: clients, and members that authenticate with certificates, "
-            "refuse it; replace the file, and it will be reloaded without a restart"
+            f"refuse it; {remedy}"
         )
     days = int((expiry - now) // DAY_S)
     left = "in less than a day" if days == 0 else f"in {days} day{'s' if days > 1 else ''}"
-    return (
-        f"the certificate in {path} expires {left}, on {date}: replace the file, and it will be reloaded without a "
-        "restart"
-    )
+    return f"the certificate in {path} expires {left}, on {date}: {remedy}"
 
 
 def expiry_of(text: str) -> float | None:

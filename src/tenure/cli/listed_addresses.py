@@ -1,0 +1,49 @@
+"""Finds the settings file whose credentials apply to addresses that the user has typed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from tenure._configuration.locations import SettingsFile, location_of
+from tenure._configuration.setting_warnings import collect_warnings
+from tenure._configuration.variables import variable
+from tenure._installation import has_compiled_core
+from tenure.errors import TenureError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+__all__ = ["is_listed", "listed_addresses", "settings_in_variable"]
+
+
+def settings_in_variable() -> dict[str, Any] | None:
+    """Return the contents of the settings file in `$TENURE_URL`, or None if that is not a readable settings file.
+
+    The typed addresses may have nothing to do with the variable, so its mistakes are not reported.
+    """
+    if not (variable("url") or "").lower().endswith(".toml") or not has_compiled_core():
+        return None
+    from tenure._configuration.members import settings_table
+
+    try:
+        with collect_warnings():
+            return settings_table(file) if isinstance(file := location_of(None), SettingsFile) else None
+    except TenureError:
+        return None
+
+
+def listed_addresses(table: dict[str, Any], kind: str) -> tuple[str, ...]:
+    """Return the members' distinct "admin" or "redis" addresses, in the order of their ids.
+
+    Raises:
+        InvalidArgument: a member's table is invalid.
+    """
+    from tenure._configuration.settings_file import addresses, member_tables
+
+    members = (addresses(id, member) for id, member in sorted(member_tables(table.get("members", {})).items()))
+    return tuple(dict.fromkeys(address for member in members if (address := getattr(member, kind)) is not None))
+
+
+def is_listed(address: str, listed: Iterable[str]) -> bool:
+    """Whether `address` is one of `listed`. Names are not resolved, so an alias of a listed host does not count."""
+    return address.strip().lower() in map(str.lower, listed)
