@@ -14,6 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
+import redis
+from tests.harness.certificates import Authority
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.network import Network
 from tests.harness.ports import free_port
@@ -21,7 +23,6 @@ from tests.harness.processes import Process
 from tests.harness.served_cluster import ServedCluster
 from tests.harness.timing import FAILOVER, NO_ELECTIONS, STABLE, without_sync
 from tests.harness.waiting import HANG_S, wait_until
-from tests.harness.wire import Wire
 from tests.integration.docs.documents import parsed
 
 import tenure
@@ -191,26 +192,34 @@ def test_leader_health_endpoint_returns_200_only_on_the_leader():
             assert ask(connected, "/health/leader")[0] == 503
 
 
-def test_documented_haproxy_config_routes_clients_to_the_leader(tmp_path):
+@pytest.mark.parametrize("has_certificate", [True, False])
+def test_documented_haproxy_config_routes_clients_to_the_leader(tmp_path, has_certificate):
     if (haproxy := shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin")) is None:
         pytest.skip("needs haproxy")
     (block,) = parsed("docs/operations.md", "Behind a load balancer")
-    with ServedCluster(tmp_path) as cluster:
+    if has_certificate:
+        authority = Authority(tmp_path / "tenure-cluster/members")
+        own = authority.issue()
+        files = {"certificate_file": own.certificate, "key_file": own.key, "authority_file": authority.certificate}
+        text, tls = block.text, {"ssl": True, "ssl_ca_certs": authority.certificate}
+    else:
+        files, text, tls = {}, re.sub(r" check-ssl ca-file \S+", "", block.text), {}
+    with ServedCluster(tmp_path, settings=files) as cluster:
         ports = {"7120": free_port()}
         for id in cluster.members:
             ports |= {f"712{id}": cluster.port(id, "redis"), f"713{id}": cluster.port(id, "admin")}
-        (file := tmp_path / "haproxy.cfg").write_text(re.sub(r"\b71\d\d\b", lambda m: str(ports[m[0]]), block.text))
+        (file := tmp_path / "haproxy.cfg").write_text(re.sub(r"\b71\d\d\b", lambda m: str(ports[m[0]]), text))
 
         def serves_only(id):
             def port_reached():
-                with Wire(ports["7120"]) as wire:
-                    return int(re.search(rb"tcp_port:(\d+)", wire.call("INFO", "server"))[1])
+                with redis.Redis("127.0.0.1", ports["7120"], retry=None, **tls) as client:
+                    return client.info("server")["tcp_port"]
 
             return {port_reached() for _ in range(6)} == {cluster.port(id, "redis")}
 
         environment = {"PATH": os.environ["PATH"]}  # do not preload a sanitizer
-        with Process([haproxy, "-db", "-f", file], log=tmp_path / "haproxy.log", env=environment):
+        with Process([haproxy, "-db", "-f", file], log=tmp_path / "haproxy.log", cwd=tmp_path, env=environment):
             first = cluster.leader_id()
-            wait_until(lambda: serves_only(first), ignoring=(OSError, EOFError))
+            wait_until(lambda: serves_only(first), ignoring=(redis.ConnectionError,))
             cluster.stop(first)
-            wait_until(lambda: serves_only(cluster.leader_id()), ignoring=(OSError, EOFError))
+            wait_until(lambda: serves_only(cluster.leader_id()), ignoring=(redis.ConnectionError,))
