@@ -21,7 +21,9 @@ class Certificate:
 class Authority:
     """A certificate authority in its own directory."""
 
-    def __init__(self, directory: Path, name: str = "authority") -> None:
+    def __init__(self, directory: Path, name: str = "authority", *, days: int = 90) -> None:
+        """`days` is how long all its certificates last. Below 30 days, members warn about the expiry."""
+        self._days = days
         self.directory = directory
         self.directory.mkdir(parents=True, exist_ok=True)
         self.certificate = str(directory / f"{name}.crt")
@@ -49,7 +51,9 @@ class Authority:
             *("req", "-new", "-newkey", kind[0], "-pkeyopt", kind[1], "-nodes"),
             *("-subj", f"/CN={name}", "-keyout", key, "-out", request),
         )
-        openssl("x509", "-req", "-in", request, *signer, "-days", "2", "-extfile", listed, "-out", certificate)
+        openssl(
+            "x509", "-req", "-in", request, *signer, "-days", str(self._days), "-extfile", listed, "-out", certificate
+        )
         return Certificate(certificate, key)
 
 

@@ -54,7 +54,7 @@ def app(environ, start_response):
 @pytest.fixture
 def group(tmp_path):
     """Yield a three-member cluster, its admin addresses and its CA certificate."""
-    authority = Authority(tmp_path)
+    authority = Authority(tmp_path, days=2)
     own = authority.issue()
     certificate = shutil.copy(own.certificate, f'{tmp_path}/a "quoted\\ label.crt')
     config = replace(STABLE, certificate_file=certificate, key_file=own.key, authority_file=authority.certificate)
