@@ -19,7 +19,7 @@ cdef enum:
     MAX_CACHED_SCRIPTS = 500
     SCRIPT_TABLE_SLOTS = 2048           # size of the hash tables `by_text` and `by_sha`
     MAX_C_STACK_BYTES = 256 << 10       # the part of the thread's stack that nested calls between C and Lua may use
-    MAX_UNPAUSABLE_NS = 125_000_000     # the limit for a script that cannot pause: in MULTI, or inside a library function
+    MAX_UNPAUSABLE_NS = 125_000_000     # the limit for a script that cannot pause, as inside a library function
 
 cdef enum ScriptFlags:
     SCRIPT_NO_WRITES = 1 << 0

@@ -201,6 +201,7 @@ cdef int json_encode(State* L) noexcept nogil:
     i.text.clear()
     i.fields.clear()
     put_json_value(L, i, 0)
+    count_coded_bytes(i, i.text.size)
     lua.pushlstring(L, i.text.data, i.text.size)
     if i.text.capacity > 1 << 20:
         i.text.release()
@@ -518,6 +519,7 @@ cdef int json_decode(State* L) noexcept nogil:
     p.depth = 0
     if size >= 2 and (p.begin[0] == 0 or p.begin[1] == 0):
         return lua.raise_(L, b"JSON parser does not support UTF-16 or UTF-32")
+    count_coded_bytes(p.interpreter, size)
     p.interpreter.text.clear()
     if not p.interpreter.text.reserve(size + 8):        # a decoded string is never longer than its source
         return lua.raise_(L, b"not enough memory")

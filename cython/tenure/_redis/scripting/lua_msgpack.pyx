@@ -150,6 +150,7 @@ cdef int msgpack_pack(State* L) noexcept nogil:
     for at in range(count):
         lua.pushvalue(L, at + 1)
         put_packed_value(L, i, 0)
+    count_coded_bytes(i, i.text.size)
     lua.pushlstring(L, i.text.data, i.text.size)
     if i.text.capacity > 1 << 20:
         i.text.release()
@@ -277,6 +278,7 @@ cdef int unpack_values(State* L, int limit, int offset, bint everything) noexcep
         return lua.raise_(L, b"Invalid request to unpack with offset of %d and limit of %d.", offset, <int>size)
     if <size_t>offset > size:
         return lua.raise_(L, b"Start offset %d greater than input length %d.", offset, <int>size)
+    count_coded_bytes(interpreter_of(L), size - offset)
     lua.settop(L, 1)
     p.at = <const uint8_t*>bytes + offset
     p.end = <const uint8_t*>bytes + size
