@@ -1,11 +1,13 @@
 """The commands' standard input and output, which either transfer all data or fail with an error that says why.
 
 Python's own streams can lose data silently. With `PYTHONUNBUFFERED`, they drop the rest of a partial write, and they
-take a non-blocking input that has no data yet for an empty one. Imports only the standard library.
+take a non-blocking input that has no data yet for an empty one. Standard error is different: if a message cannot be
+written, it is dropped, so that the exit code still reports the result. Imports only the standard library.
 """
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import io
 import os
@@ -16,7 +18,7 @@ from typing import TYPE_CHECKING, TextIO, cast
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
 
-__all__ = ["OutputError", "check_output_is_open", "open_input", "replace_output"]
+__all__ = ["OutputError", "check_output_is_open", "open_input", "replace_errors", "replace_output"]
 
 
 class OutputError(OSError):
@@ -42,6 +44,18 @@ class CompleteWriter(io.FileIO):
             raise
         except OSError as error:
             raise OutputError(error.errno, error.strerror) from None
+        return len(whole)
+
+
+class ForgivingWriter(io.FileIO):
+    """An unbuffered file whose `write` drops whatever cannot be written."""
+
+    def write(self, data: ReadableBuffer, /) -> int:
+        """Write as much of `data` as possible, and return its size."""
+        rest = whole = memoryview(data).cast("B")
+        with contextlib.suppress(OSError):
+            while rest and (count := super().write(rest)):
+                rest = rest[count:]
         return len(whole)
 
 
@@ -73,6 +87,15 @@ def replace_output() -> None:
         old.flush()
         file = CompleteWriter(old.fileno(), "w", closefd=False)
         sys.stdout = io.TextIOWrapper(file, old.encoding, old.errors, line_buffering=True)
+
+
+def replace_errors() -> None:
+    """Replace `sys.stderr` with a stream that never fails. Python's own would turn the exit code into 1 or 120."""
+    old = cast("TextIO | None", sys.stderr)
+    is_original = old is sys.__stderr__
+    if old is not None and is_original and os.name == "posix":
+        file = ForgivingWriter(old.fileno(), "w", closefd=False)
+        sys.stderr = io.TextIOWrapper(file, old.encoding, old.errors, line_buffering=True)
 
 
 def check_output_is_open() -> None:

@@ -70,6 +70,20 @@ def test_full_disk_is_reported_once_with_buffered_output(shell, command):
     assert result == (OUTPUT_FAILED, "tenure: cannot write to standard output: No space left on device\n")
 
 
+@pytest.mark.parametrize("is_buffered", [True, False])
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("get report > /dev/full 2>&1", OUTPUT_FAILED),
+        ("keys > /dev/full 2>&1", OUTPUT_FAILED),
+        ("get missing > /dev/full 2>&1", 1),
+        ("get --no-such-option 2> /dev/full", 2),
+    ],
+)
+def test_exit_code_is_kept_if_the_error_message_cannot_be_written(shell, command, code, is_buffered):
+    assert shell(f"{'unset PYTHONUNBUFFERED; ' * is_buffered}tenure {command}") == (code, "")
+
+
 def test_get_fails_if_output_is_closed(shell):
     assert shell("tenure get report >&-") == (OUTPUT_FAILED, "tenure: cannot write to standard output: it is closed\n")
     assert shell("tenure get missing >&-") == (1, "tenure: the key 'missing' does not exist\n")
