@@ -2,24 +2,39 @@
 
 from __future__ import annotations
 
+import functools
 import html
+import http.server
 import json
 import re
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import griffe
 import pytest
+from tests.harness.skips import installed
+from tests.harness.waiting import HANG_S
+from tests.integration.cli.processes import plain
 from tests.surface.python_names import documented_modules, exported, public_modules
 
-from .documents import ROOT
+from .documents import ROOT, commands, parsed
 
 pytest.importorskip("mkdocs", reason="only the default interpreter has the documentation tools")
 
 pytestmark = pytest.mark.timeout(600)
 
 IN_PROSE = {"tenure.__version__"}
+# Lists the words of code in tables that continue on another line.
+BROKEN_WORDS = """() => [...document.querySelectorAll("table code")].flatMap(code => {
+    const text = code.firstChild, range = new Range();
+    return [...(text.data ?? "").matchAll(/\\w+/g)].filter(word => {
+        range.setStart(text, word.index);
+        range.setEnd(text, word.index + word[0].length);
+        return new Set([...range.getClientRects()].filter(box => box.width).map(box => box.top)).size > 1;
+    }).map(word => word[0]);
+})"""
 
 
 def build(settings: Path, site: Path) -> subprocess.CompletedProcess[str]:
@@ -41,6 +56,45 @@ def shown(site) -> set[str]:
     pages = [*site.glob("reference/*.html"), site / "internals" / "reference.html"]
     text = "".join(page.read_text(encoding="utf-8") for page in pages)
     return set(re.findall(r'<h\d id="(tenure[\w.]*)"', text))
+
+
+@pytest.fixture(scope="module")
+def tab(site):
+    """A browser tab whose base URL is the site."""
+    playwright = pytest.importorskip("playwright.sync_api")
+    options = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server"]
+    chromium, handler = installed("chromium"), functools.partial(http.server.SimpleHTTPRequestHandler, directory=site)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server, playwright.sync_playwright() as driver:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            browser = driver.chromium.launch(executable_path=chromium, args=options, env=plain())
+            page = browser.new_page(
+                base_url=f"http://127.0.0.1:{server.server_port}/", permissions=["clipboard-read", "clipboard-write"]
+            )
+            page.set_default_timeout(1000 * HANG_S)
+            yield page
+        finally:
+            server.shutdown()
+
+
+@pytest.mark.uninstrumented
+def test_copy_button_copies_only_the_commands(tab):
+    tab.goto("backup.html")
+    blocks = [block for block in parsed("docs/backup.md") if block.language == "console"]
+    assert any("\nsmall\n" in block.text for block in blocks)  # one of them shows output
+    for block, button in zip(blocks, tab.locator(".highlight:has(.gp) button").all(), strict=True):
+        button.click()
+        assert tab.evaluate("navigator.clipboard.readText()").splitlines() == commands([block])
+
+
+@pytest.mark.uninstrumented
+@pytest.mark.parametrize("width", [1280, 390])
+def test_tables_keep_names_whole_without_widening_the_page(tab, width):
+    tab.set_viewport_size({"width": width, "height": 900})
+    for name in ("settings", "configuration", "monitoring", "operations"):
+        tab.goto(f"{name}.html")
+        assert tab.evaluate(BROKEN_WORDS) == [], name
+        assert tab.evaluate("document.documentElement.scrollWidth") <= width, name
 
 
 def test_the_reference_has_every_public_name(shown):
