@@ -58,16 +58,27 @@ class AsyncShardedCoordinator:
         While all groups have a lease or a read grant, the call does not suspend. The groups that have neither contact
         their quorums concurrently. See `ShardedCoordinator.lease_read`.
         """
-        groups = self._coordinator.groups
-        return (await lease_read_in(groups, timeout))[groups[0]]
+        # Not `lease_read_in`: building its dictionaries takes longer than checking the leases.
+        timeout_s = None if timeout is None else timeout_seconds(timeout)
+        unchecked = iter(self._coordinator.groups)
+        group = next(unchecked)
+        first_index = group.try_local_read()
+        if first_index is not None:
+            for group in unchecked:
+                if group.try_local_read() is None:
+                    break
+            else:
+                return first_index
+        without_lease = [group, *(other for other in unchecked if other.try_local_read() is None)]
+        confirmed = await confirm_by_quorum(without_lease, timeout_s)
+        return confirmed[0] if first_index is None else first_index
 
     async def linearizable_read(self, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Confirm with every group's quorum that this member is up to date. Returns the first group's applied index.
 
         The quorums are contacted concurrently. See `ShardedCoordinator.linearizable_read`.
         """
-        timeout_s = timeout_seconds(timeout)
-        return (await gather_reads([group.aio.linearizable_read(timeout_s) for group in self._coordinator.groups]))[0]
+        return (await confirm_by_quorum(self._coordinator.groups, timeout_seconds(timeout)))[0]
 
     async def lease_read_for_key(self, key: Key, timeout: Duration | None = None) -> int:  # noqa: ASYNC109
         """Prepare a linearizable read in the group that owns `key`, and return that group's applied index.
@@ -104,9 +115,13 @@ async def lease_read_in(groups: Iterable[Coordinator], timeout: Duration | None)
     timeout_s = timeout_seconds(timeout)
     indexes: dict[Coordinator, Any] = {group: group.try_local_read() for group in groups}
     if without_lease := [group for group, index in indexes.items() if index is None]:
-        confirmed = await gather_reads([group.aio.linearizable_read(timeout_s) for group in without_lease])
-        indexes.update(zip(without_lease, confirmed, strict=True))
+        indexes.update(zip(without_lease, await confirm_by_quorum(without_lease, timeout_s), strict=True))
     return indexes
+
+
+async def confirm_by_quorum(groups: Iterable[Coordinator], timeout_s: float | None) -> list[int]:
+    """Contact the quorums of `groups` concurrently, and return their applied indexes."""
+    return await gather_reads([group.aio.linearizable_read(timeout_s) for group in groups])
 
 
 async def gather_reads(reads: list[Coroutine[Any, Any, int]]) -> list[int]:

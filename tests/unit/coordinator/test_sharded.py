@@ -105,6 +105,24 @@ def test_awaited_read_uses_a_quorum_only_for_groups_without_a_lease(sharded):
     assert [group.engine.quorum_reads for group in sharded.groups] == [1, 1, 1]
 
 
+@pytest.mark.parametrize("is_awaited", [False, True])
+@pytest.mark.parametrize("leased", [(), (0,), (1,), (1, 2), (0, 1, 2)])
+def test_lease_read_confirms_each_group_once_and_returns_the_first_index(sharded, leased, is_awaited):
+    sharded = ShardedCoordinator(sharded.groups[::-1])
+    for number in leased:
+        sharded.groups[number].lease_read()
+    assert (asyncio.run(sharded.aio.lease_read()) if is_awaited else sharded.lease_read()) == 2
+    assert [group.engine.quorum_reads for group in sharded.groups] == [1, 1, 1]
+
+
+def test_lease_read_rejects_an_invalid_timeout_even_with_all_leases(sharded):
+    sharded.lease_read()
+    with pytest.raises(InvalidArgument, match="timeout"):
+        sharded.lease_read("soon")
+    with pytest.raises(InvalidArgument, match="timeout"):
+        asyncio.run(sharded.aio.lease_read("soon"))
+
+
 @pytest.mark.parametrize("call", [("lease_read_for_keys", KEYS), ("lease_read",), ("linearizable_read",)])
 def test_awaited_read_asks_the_quorums_concurrently(sharded, call):
     all_asked = threading.Barrier(len(KEYS), timeout=HANG_S)
