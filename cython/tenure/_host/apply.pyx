@@ -26,8 +26,8 @@ from tenure._host.machines.compiled cimport (
     DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_step,
 )
 from tenure._host.state.compiled cimport (
-    OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, ApplyResult, Member, PendingProposal,
-    caller_answer, histogram_add, roster_apply_change,
+    ENTRY_MEMORY_OVERHEAD_BYTES, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, ApplyResult,
+    Member, PendingProposal, caller_answer, histogram_add, roster_apply_change,
 )
 from tenure._host.state.gauges cimport gauge_add, gauge_set
 from tenure._host.workers.compiled cimport WriteJob, write_job_free, writer_has_capacity, writer_push
@@ -37,7 +37,6 @@ from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes
 
 cdef enum:
     MAX_WRITES_IN_FLIGHT = 1024        # the limit on one member's pending log writes
-    ENTRY_MEMORY_OVERHEAD_BYTES = 256  # the memory overhead of an entry, in addition to its command
     ENTRIES_PER_CLOCK_READING = 64
 
 

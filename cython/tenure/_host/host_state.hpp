@@ -23,6 +23,7 @@ struct HostThreads {
     alignas(64) std::atomic<uint32_t> stopping;
     std::atomic<uint64_t> passes, late_passes, missed_ticks;
     std::atomic<int64_t> longest_pass_ns;
+    std::atomic<uint64_t> spare_memory_report;
 };
 
 inline HostThreads* host_threads_new() noexcept { return new (std::nothrow) HostThreads{}; }

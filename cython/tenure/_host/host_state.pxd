@@ -11,7 +11,7 @@ from tenure._host.requests.compiled cimport Replica
 from tenure._host.state.compiled cimport Member
 from tenure._host.workers.compiled cimport Snapshotter, Writer
 from tenure._net.compiled cimport Transport
-from tenure._storage.compiled cimport Directory, Wal
+from tenure._storage.compiled cimport Directory, DiskSpace, Wal
 
 cdef enum:
     MAX_GROUPS = 1024          # per host
@@ -41,9 +41,20 @@ cdef extern from "tenure/_host/host_state.hpp" namespace "tenure" nogil:
         atomic[uint64_t] late_passes    # how many iterations of the loop took longer than `tick_ns`
         atomic[uint64_t] missed_ticks
         atomic[int64_t] longest_pass_ns
+        # how many more bytes the process may use, at least 1; the loop resets it to 0 when it has read the report
+        atomic[uint64_t] spare_memory_report
 
     HostThreads* host_threads_new() noexcept
     void host_threads_free(HostThreads* threads) noexcept
+
+
+cdef struct Headroom:
+    # What the loop knows about the disk and the memory; see headroom.pyx.
+    bint is_short               # no snapshot may be postponed
+    uint64_t memory_bytes       # the spare memory plus the stores' size, at the last report; 0 = no report yet
+    DiskSpace disk
+    bint has_measured_disk
+    int64_t measure_at_ns       # CLOCK_MONOTONIC: when `disk` is out of date; INT64_MAX while it is being measured
 
 
 cdef struct Host:
@@ -60,6 +71,7 @@ cdef struct Host:
     Vec[Replica] replicas       # indexed by group number
     size_t next_group           # the group that the loop's next iteration processes first
     int64_t full_pass_due_ns    # CLOCK_MONOTONIC: when the loop next processes every group, even the idle ones
+    Headroom headroom
     PeerLinks peer_links
     PeerInfos peer_infos
     Identity identity

@@ -13,6 +13,7 @@ One thread at a time. A Code other than OK means that a peer broke the protocol 
 from libc.stddef cimport size_t
 from libc.stdint cimport uint64_t
 from libc.stdlib cimport free
+from libc.string cimport memset
 
 from tenure._core.blob cimport blob_release
 from tenure._core.vec cimport Vec
@@ -108,19 +109,42 @@ cdef int log_copy(
     return OK
 
 
+cdef int log_check_compaction(const RaftLog* log, uint64_t index) noexcept nogil:
+    if index <= log.offset:
+        return ERR_COMPACTED
+    return ERR_UNAVAILABLE if index > min(log.applied, log.stable) else OK
+
+
 cdef int log_compact(RaftLog* log, uint64_t index) noexcept nogil:
     """Drop every entry up to and including `index`, which must be applied and durable."""
     cdef size_t count, i
-    if index <= log.offset:
-        return ERR_COMPACTED
-    if index > min(log.applied, log.stable):
-        return ERR_UNAVAILABLE
+    cdef int code = log_check_compaction(log, index)
+    if code != OK:
+        return code
     count = index - log.offset
     log.offset_term = log.entries.data[count - 1].term
     for i in range(count):
         blob_release(log.entries.data[i].data)
     log.entries.remove(0, count)
     log.offset = index
+    return OK
+
+
+cdef int log_compact_into(RaftLog* log, uint64_t index, Vec[Entry]* dropped) noexcept nogil:
+    """Like `log_compact`, but hand the log's array to `dropped`, and copy the remaining entries to a new one."""
+    cdef Vec[Entry] kept
+    cdef size_t count = index - log.offset
+    cdef int code = log_check_compaction(log, index)
+    if code != OK:
+        return code
+    memset(&kept, 0, sizeof(kept))
+    if not kept.append(log.entries.data + count, log.entries.size - count):
+        return ERR_MEMORY
+    log.offset = index
+    log.offset_term = log.entries.data[count - 1].term
+    dropped[0] = log.entries
+    dropped.size = count
+    log.entries = kept
     return OK
 
 

@@ -101,6 +101,9 @@ cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noe
 cdef int raft_record_snapshot(Raft* r, uint64_t index, const Configuration* configuration) noexcept nogil
 # Drops the entries up to and including `index`, which must not exceed the latest snapshot's.
 cdef int raft_compact(Raft* r, uint64_t index) noexcept nogil
+# Like `raft_compact`, but moves the entries to the empty array `dropped`, which the caller must release. Takes time only for
+# the entries that remain. After an error, nothing has changed.
+cdef int raft_compact_into(Raft* r, uint64_t index, Vec[Entry]* dropped) noexcept nogil
 
 cdef inline uint64_t raft_last_index(const Raft* r) noexcept nogil:
     return log_last_index(&r.log)

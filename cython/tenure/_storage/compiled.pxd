@@ -2,6 +2,7 @@
 
 include "error.pxd"
 include "directory.pxd"
+include "disk_space.pxd"
 include "file_seam.pxd"
 include "group_logs.pxd"
 include "mark.pxd"

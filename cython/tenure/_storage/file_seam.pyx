@@ -25,6 +25,7 @@ cdef extern from *:
     #include <stdint.h>
     #include <string.h>
     #include <sys/stat.h>
+    #include <sys/statvfs.h>
     #include <sys/syscall.h>
     #include <unistd.h>
 
@@ -51,6 +52,12 @@ cdef extern from *:
         struct stat found;
         if (fstat(fd, &found) != 0) return -1;
         *size = static_cast<unsigned long long>(found.st_size);
+        return 0;
+    }
+    static inline int free_bytes_at(const char* path, uint64_t* bytes) noexcept {
+        struct statvfs found;
+        if (statvfs(path, &found) != 0) return -1;
+        *bytes = static_cast<uint64_t>(found.f_bavail) * found.f_frsize;
         return 0;
     }
     // Asks for no times. Since Linux 6.13, reading them makes the next write change the inode, which slows its sync.
@@ -107,6 +114,7 @@ cdef extern from *:
     int holds_lock(int fd, bint* locked) noexcept nogil
     void* stop_of_thread        # see file_enable_descriptor_wait
     void forget_errno() noexcept nogil
+    int free_bytes_at(const char* path, uint64_t* bytes) noexcept nogil
     int size_of_file(int fd, unsigned long long* size) noexcept nogil
     bint was_removed(int fd, const char* path, uint64_t* inode) noexcept nogil
 
@@ -383,6 +391,11 @@ cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil:
     while wait_if_out_of_descriptors(result):
         result = active_hooks().directory_list(path, names)
     return result
+
+
+cdef int directory_free_bytes(const char* path, uint64_t* bytes) noexcept nogil:
+    """Find the free space of the directory's file system, without the blocks that are reserved for root."""
+    return 0 if free_bytes_at(path, bytes) == 0 else errno
 
 
 cdef int directory_make(const char* path) noexcept nogil:

@@ -29,5 +29,6 @@ cdef int wal_check_not_removed(Wal* wal) noexcept nogil
 cdef int wal_sync_mark(Wal* wal) noexcept nogil
 # Returns the segment count. If it exceeds 1, `pinned_by` receives the group whose entries keep the oldest segment alive.
 cdef size_t wal_segment_count(Wal* wal, uint32_t* pinned_by) noexcept nogil
+cdef uint64_t wal_file_bytes(const Wal* wal) noexcept nogil               # the total size of the segment files
 cdef const StorageError* wal_error(Wal* wal) noexcept nogil
 cdef void wal_close(Wal* wal) noexcept nogil

@@ -230,6 +230,7 @@ cdef int switch_to_segment(Wal* wal, const Wal* next) noexcept nogil:
     if wal.fd >= 0:
         memset(&closed, 0, sizeof(closed))
         closed.sequence = wal.sequence
+        closed.file_bytes = wal.capacity
         for i in range(wal.groups.size):
             use.group = wal.groups.data[i].group
             use.highest_index = wal.groups.data[i].last_index
@@ -597,6 +598,14 @@ cdef size_t wal_segment_count(Wal* wal, uint32_t* pinned_by) noexcept nogil:
     if wal.closed_segments.size:
         segment_is_needed(wal, &wal.closed_segments.data[0], pinned_by)
     return wal.closed_segments.size + 1
+
+
+cdef uint64_t wal_file_bytes(const Wal* wal) noexcept nogil:
+    cdef uint64_t total = wal.capacity
+    cdef size_t i
+    for i in range(wal.closed_segments.size):
+        total += wal.closed_segments.data[i].file_bytes
+    return total
 
 
 cdef const StorageError* wal_error(Wal* wal) noexcept nogil:

@@ -18,6 +18,7 @@ cdef struct SegmentUse:
 
 cdef struct ClosedSegment:
     uint64_t sequence
+    uint64_t file_bytes
     Vec[SegmentUse] uses
 
 # Decides whether to open a log that ends before its sync mark. `groups` holds what was recovered.

@@ -17,7 +17,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 from .situations import stop_unheard
-from .test_snapshots import EVERY, await_snapshots, counters, files, write
+from .test_snapshots import EVERY, await_snapshots, counters, files, set_command, write
 
 BEHIND = 3
 KEYS = 3000
@@ -42,7 +42,7 @@ class Link:
                 direction.cut()
         return data
 
-    def _pass_until(self, is_enough):
+    def pass_until(self, is_enough):
         with self._turn:
             self._is_enough = is_enough
             for direction in self.directions:
@@ -66,12 +66,12 @@ class Link:
                         return path.name
             return None
 
-        self._pass_until(received)
+        self.pass_until(received)
         self.cluster.start_all()
         return wait_until(received, "a part of a file is received")
 
     def pass_all(self):
-        self._pass_until(lambda: False)
+        self.pass_until(lambda: False)
 
     def hang_up(self):
         self.cluster.network.drop((1, BEHIND), (2, BEHIND))
@@ -202,6 +202,48 @@ def test_slow_snapshot_receiver_does_not_block_log_compaction_forever(linked):
     wait_until(lambda: leader.status().first_index > held + 100, "the log is held")
     link.limit(None)
     assert caught_up(cluster, last)["snapshots_installed"] >= 1
+
+
+def write_singly(leader, count, size):
+    """Make `count` writes, each in an entry of its own, and return the last index."""
+    return max(leader.propose(set_command(number, keys=50, size=size)).index for number in range(count))
+
+
+def snapshot_without_member_3(cluster, size):
+    """Stop member 3, and take a snapshot that it must download. Return the leader and the snapshot's index."""
+    leader = stop_unheard(cluster, BEHIND, graceful=False)
+    left_at = leader.applied_index
+    write_singly(leader, cluster.config.snapshot_every + 10, size)
+    index = leader.take_snapshot()
+    wait_until(lambda: leader.status().first_index > left_at + 1, "the log reaches back")
+    return leader, index
+
+
+def test_log_from_before_a_download_does_not_count_against_the_hold_limit(linked):
+    cluster, link = linked(snapshot_every=100, max_snapshot_hold_bytes=1 << 20)
+    leader, _ = snapshot_without_member_3(cluster, 40_000)
+    write_singly(leader, 50, 40_000)
+    name = link.pass_only(0.5)
+    leader.take_snapshot()
+    passes = counters(leader)["passes"]
+    wait_until(lambda: counters(leader)["passes"] > passes + 10, "the loop stands still")
+    link.pass_all()
+    seen = caught_up(cluster, leader.applied_index)
+    assert (seen["snapshots_installed"], seen["snapshot_received_bytes"]) == (1, int(name.split("-")[5], 16))
+
+
+def test_long_log_is_kept_for_a_member_that_has_installed_the_snapshot_before_it(linked):
+    """The leader takes its next snapshot while the member is more than 64 MiB behind."""
+    cluster, link = linked(snapshot_every=200, max_message_bytes=1 << 20)
+    leader, index = snapshot_without_member_3(cluster, 10)
+    write_singly(leader, 120, 500_000)
+    cluster.start(BEHIND)
+    link.pass_until(lambda: cluster.engines[BEHIND].applied_index > index)
+    wait_until(lambda: cluster.engines[BEHIND].applied_index > index, "the snapshot is not installed")
+    last = write_singly(leader, 50, 500_000)
+    leader.take_snapshot()
+    link.pass_all()
+    assert caught_up(cluster, last)["snapshots_installed"] == 1
 
 
 def test_leader_rewrites_a_corrupt_snapshot_before_sending_it(linked):

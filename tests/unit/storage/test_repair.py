@@ -78,7 +78,8 @@ def test_io_error_at_any_step_of_recovery_is_reported_and_loses_nothing(open_log
     assert count > 0
     for failing in range(1, count + 1):
         copy = fresh_copy()
-        file_faults.configure(f"fail_{operation}={failing}:EIO")
+        # A failure to read ahead is followed by an exact read, so that has to fail too.
+        file_faults.configure(f"fail_{operation}={failing}{'+' if operation == 'read' else ''}:EIO")
         with pytest.raises(errors.StorageError) as caught:
             open_log(copy)
         assert caught.value.errno == errno.EIO

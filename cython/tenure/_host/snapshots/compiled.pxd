@@ -2,4 +2,5 @@
 
 include "newcomers.pxd"
 include "scheduling.pxd"
+include "spacing.pxd"
 include "transfer.pxd"

@@ -4,8 +4,8 @@ from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 from tenure._core.compiled cimport LoopWakeup, StateMachine
 from tenure._core.vec cimport Vec
-from tenure._raft.types cimport Snapshot
-from tenure._storage.compiled cimport Directory, SnapshotFileId, StorageError
+from tenure._raft.types cimport Entry, Snapshot
+from tenure._storage.compiled cimport Directory, DiskSpace, SnapshotFileId, StorageError
 
 cdef enum:
     SNAPSHOT_STOPPED = 299      # a value of `SnapshotJob.code`: the host stopped before the job was done
@@ -18,7 +18,7 @@ cdef enum SnapshotJobKind:
     JOB_SERVE = 2
     # Writes `chunk` at `offset` of the file that `file_id` identifies. After the last chunk, loads the file into `load`.
     JOB_STORE = 3
-    JOB_DISCARD = 4             # frees `load`. The job is not returned to the loop
+    JOB_DISCARD = 4             # frees `load` and `entries`. The job is not returned to the loop
     # Finds a partly received snapshot with an index above `snapshot.index`. On return, `snapshot` and `file_id` identify
     # the file, and `offset` is its valid length. If none can be resumed, `snapshot.index` is 0 and the group's partial
     # files are removed.
@@ -28,6 +28,7 @@ cdef enum SnapshotJobKind:
     # Writes `ahead_ns` to disk (_storage/time_note.pxd). That is the clock that the group's members share for TTLs,
     # minus this host's lease clock (`clock_now_ns`). The job is not returned to the loop.
     JOB_SAVE_TIME = 8
+    JOB_MEASURE_DISK = 9        # fills in `disk`
 
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
@@ -50,6 +51,8 @@ cdef struct SnapshotJob:
     # Owned by the job. After the JOB_STORE of the last chunk: a complete, verified state whose snapshot file is
     # durable. For JOB_DISCARD: the state to free.
     void* load
+    Vec[Entry] entries          # JOB_DISCARD: entries that were dropped from the log; owned by the job
+    DiskSpace disk
     uint64_t bytes
     uint64_t member_id
     uint64_t start_counter

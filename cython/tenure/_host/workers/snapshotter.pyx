@@ -26,12 +26,13 @@ from tenure._core.compiled cimport (
     loop_wakeup_notify, queue_pop_batch, queue_push, wakeup_notify, wakeup_wait,
 )
 from tenure._core.vec cimport Vec
+from tenure._raft.types cimport entries_release
 from tenure._storage.compiled cimport (
     STORAGE_CORRUPT, STORAGE_MEMORY, STORAGE_MISUSE, STORAGE_OK, Directory, ReceivedName, SnapshotFileId, SnapshotName,
-    SnapshotSink, SnapshotSource, StorageError, directory_set_identity, file_enable_descriptor_wait, snapshot_append,
-    snapshot_append_raw, snapshot_begin_receive, snapshot_create, snapshot_drop_received, snapshot_file_id, snapshot_finish,
-    snapshot_list_received, snapshot_open, snapshot_open_received, snapshot_open_unpublished, snapshot_publish,
-    snapshot_read, snapshot_read_raw, snapshot_remove_below, snapshot_sink_close, snapshot_sink_suspend,
+    SnapshotSink, SnapshotSource, StorageError, directory_set_identity, disk_space_measure, file_enable_descriptor_wait,
+    snapshot_append, snapshot_append_raw, snapshot_begin_receive, snapshot_create, snapshot_drop_received, snapshot_file_id,
+    snapshot_finish, snapshot_list_received, snapshot_open, snapshot_open_received, snapshot_open_unpublished,
+    snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_remove_below, snapshot_sink_close, snapshot_sink_suspend,
     snapshot_source_close, storage_code_from_errno, time_note_write,
 )
 
@@ -66,6 +67,7 @@ cdef void snapshot_job_free(SnapshotJob* job) noexcept nogil:
             job.machine.dump_close(job.dump)
         if job.load != NULL:
             job.machine.load_close(job.load)
+        entries_release(&job.entries)
         job.chunk.release()
         free(job)
 
@@ -386,6 +388,9 @@ cdef int run_snapshot_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJo
         return run_resume_job(snapshotter, files, job)
     if job.kind == JOB_WRITE_IDENTITY:
         return store_identity(snapshotter, job)
+    if job.kind == JOB_MEASURE_DISK:
+        job.disk = disk_space_measure(<const Directory*>snapshotter.directory)
+        return STORAGE_OK
     return run_store_job(snapshotter, files, job)
 
 

@@ -75,6 +75,7 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
         offset = space_offset(v.base, blob)
         fresh = item_new(v, <char*>&sort_prefix, key, TYPE_STRING, FORM_BLOB, <char*>&offset, sizeof(offset))
         into = <char*>(blob + 1)
+        h.copied_bytes += size - bytes.size
     memcpy(into, before.bytes, min(at, <uint64_t>before.size))
     if at > before.size:
         memset(into + before.size, 0, at - before.size)

@@ -272,7 +272,7 @@ class EventPump(Leadership):
         super().__init__(core, lifecycle, follow)
         self._host = core
         self._groups = (self, *other_groups)
-        self._memory_monitor = MemoryMonitor(core.member_id)
+        self._memory_monitor = MemoryMonitor(core.member_id, report_spare=core.report_spare_memory)
         self._explain = explain
         self._check = check
 
