@@ -71,8 +71,6 @@ cdef void request_disk_measurement(Host* host) noexcept nogil:
     job.kind = JOB_MEASURE_DISK
     if snapshotter_push(host.snapshotter, job):
         host.headroom.measure_at_ns = INT64_MAX
-    else:
-        snapshot_job_free(job)
 
 
 cdef void update_headroom(Host* host, int64_t monotonic_ns) noexcept nogil:
