@@ -16,7 +16,7 @@ from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
 from tenure.engine._runtime.transient_failures import Reopening, transient_failure
 from tenure.engine.protocol import State, Status
-from tenure.errors import DirectoryLocked, InvalidArgument, TenureError
+from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -173,6 +173,9 @@ class MemberTenant:
             return NotImplemented
         try:
             result = getattr(self.engine, name)(*arguments, **named)
+        except Closed:  # a failed member raises this too, and the caller would then wait for another holder
+            self.engine._calls.check_running()
+            raise
         except (TypeError, ValueError, AttributeError) as error:
             raise error if isinstance(error, TenureError) else InvalidArgument(f"{name}: {error}") from None
         return dataclasses.replace(result, counters=dict(result.counters)) if isinstance(result, Status) else result
