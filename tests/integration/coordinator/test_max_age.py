@@ -12,7 +12,7 @@ from fractions import Fraction
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.harness.timing import STABLE
+from tests.harness.timing import NO_ELECTIONS, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
@@ -118,6 +118,19 @@ def test_expired_key_stays_visible_only_within_max_age(stores):
     check_every_read(follower, max_age=HOUR, timeout=0)
     with pytest.raises(Timeout):
         follower.get("short", max_age=0.05, timeout=0.02)
+
+
+def test_state_that_shows_an_expired_key_is_as_old_as_the_expiry_despite_a_lease(tmp_path):
+    """This member ticks seldom, so an expired key usually stays for a while."""
+    with tenure.open(tmp_path, config=replace(NO_ELECTIONS, tick_s=0.25, heartbeat_s=0.25)) as store:
+
+        def age_with_an_expired_key():
+            store.set("short", b"lived", px=10)
+            time.sleep(0.05)
+            with store.snapshot(max_age=HOUR) as state:
+                return [state.age] if state.get("short") else []
+
+        assert wait_until(age_with_an_expired_key)[0] >= 0.03
 
 
 def test_max_age_works_remotely_and_invalid_values_are_rejected(tmp_path):

@@ -12,6 +12,7 @@ from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure._host.python.host_core import STEP_DOWN
 from tenure.engine import State
 from tenure.engine._directory.recovery import recover
 from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged
@@ -85,6 +86,24 @@ def test_unchanged_code_skips_pending_failing_commands_after_a_restart(clusters,
     assert State.FAILED not in [engine.state for engine in cluster.engines.values()]
     assert f"index {index} is skipped permanently" in caplog.text
     assert f"index {index + 2} is skipped permanently" in caplog.text
+
+
+def test_failing_command_does_not_count_as_applied_because_a_new_term_was_stored(clusters):
+    """The commit index is stored along with the term, and after a restart it counts as applied by a leader."""
+    cluster = clusters(1, machine=Stuck, config=SHORT_PROMISES)
+    engine, machine = cluster.leading_engine(), cluster.machines[1]
+    before = engine.propose(b"add ada 5")
+    machine.gate.clear()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(engine.propose, b"raise KeyError")
+        wait_until(lambda: engine.status().commit_index > before.index)
+        engine._core.call(STEP_DOWN, None, 0, -1)
+        wait_until(lambda: cluster.campaign(1) or engine.status().commit_index > before.index + 1, "a new term")
+        threading.Thread(target=engine.close, kwargs={"graceful": False}).start()
+        wait_until(lambda: engine._lifecycle.stopped)
+        machine.gate.set()
+    restart(cluster)
+    assert cluster.leading_engine().propose(b"add ada 1").value == b"6"
 
 
 @pytest.mark.parametrize("is_recovered", [False, True])
