@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import re
 import socket
@@ -17,9 +16,10 @@ from tenure.errors import TenureError, Timeout
 
 __all__ = ["addresses_of", "members_in_settings", "with_listed_credentials"]
 
-TLS_REQUIRED = b"this port requires TLS"  # part of a member's reply to a plaintext client
+TLS_REQUIRED = "this port requires TLS"  # part of a member's reply to a plaintext client
 MAX_REPLY_BYTES = 1024
 RETRY_DELAY_S = 0.1
+FIRST_PING_TIMEOUT_S = 1.0  # short, so that one silent member does not hold up the command
 
 
 def addresses_of(members: MembersUrl) -> list[str]:
@@ -70,18 +70,33 @@ def with_listed_credentials(typed: MembersUrl, timeout_s: float) -> MembersUrl:
 
 
 def requires_tls(addresses: list[str], timeout_s: float) -> bool:
-    """Whether every member that answers refuses a connection without TLS. Sends no password."""
-    deadline = time.monotonic() + timeout_s
-    while time.monotonic() < deadline:
-        if replies := [reply for address in addresses if (reply := ping(address, timeout_s / len(addresses)))]:
-            return all(TLS_REQUIRED in reply for reply in replies)
+    """Whether every member that answers refuses a connection without TLS. Sends no password.
+
+    Raises:
+        Timeout: no member answered.
+    """
+    deadline, patience_s = time.monotonic() + timeout_s, FIRST_PING_TIMEOUT_S
+    while True:
+        failures = []
+        for address in addresses:
+            try:
+                if TLS_REQUIRED not in ping(address, min(patience_s, timeout_s / len(addresses))):
+                    return False
+            except OSError as error:
+                failures.append(error)
+        if len(failures) < len(addresses):
+            return True
+        if time.monotonic() + RETRY_DELAY_S >= deadline:
+            raise Timeout(f"no member could be reached in time; the last attempt failed with: {failures[-1]}")
         time.sleep(RETRY_DELAY_S)
-    raise Timeout(f"no member answered within {timeout_s:g} s")
+        if any(isinstance(failure, TimeoutError) for failure in failures):
+            patience_s *= 2
 
 
-def ping(address: str, timeout_s: float) -> bytes:
-    """Return a member's reply to a plaintext PING, which is empty if the member cannot be reached."""
-    with contextlib.suppress(OSError), socket.create_connection(split("redis", address), timeout_s) as connection:
+def ping(address: str, timeout_s: float) -> str:
+    """Return a member's reply to a plaintext PING."""
+    with socket.create_connection(split("redis", address), timeout_s) as connection:
         connection.sendall(b"PING\r\n")
-        return connection.recv(MAX_REPLY_BYTES)
-    return b""
+        if not (reply := connection.recv(MAX_REPLY_BYTES)):
+            raise ConnectionError("the member closed the connection")
+        return reply.decode(errors="replace")

@@ -298,6 +298,18 @@ def test_listed_redis_address_gets_the_credentials_of_the_settings_file(cluster)
     )
 
 
+@pytest.mark.parametrize("timeout", ["inf", "1e10"])
+def test_silent_listed_member_does_not_hold_up_a_command_with_an_endless_timeout(cluster, timeout):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        silent = f"127.0.0.1:{listener.getsockname()[1]}"
+        named = ("--redis", f"{silent},{cluster.redis(2)}", "--timeout", timeout)
+        assert run("get", "colour", *named, TENURE_URL=cluster.variant(cluster.redis(1), silent)) == "green\n"
+
+
+def test_command_says_why_no_listed_member_answered(stopped):
+    assert "Connection refused" in stopped.run("get", "colour", "--redis", stopped.redis(), "--timeout", 0.5, code=1)
+
+
 def test_unlisted_redis_address_gets_no_password(cluster):
     alias, ca = cluster.redis().replace("127.0.0.1", "localhost"), cluster.path("authority.crt")
     for addresses in (alias, f"{alias},{cluster.redis(2)}"):
