@@ -8,17 +8,20 @@ import socket
 import time
 from typing import Any
 
+import click
+
 from tenure._configuration.variables import redis_password_variable, variable
 from tenure.cli.listed_addresses import is_listed, listed_addresses, settings_in_variable
 from tenure.engine._network.addresses import split
 from tenure.engine._network.urls import MembersUrl
 from tenure.errors import TenureError, Timeout
 
-__all__ = ["addresses_of", "members_in_settings", "with_listed_credentials"]
+__all__ = ["addresses_of", "members_in_settings", "try_listed_credentials", "with_listed_credentials"]
 
 TLS_REQUIRED = "this port requires TLS"  # part of a member's reply to a plaintext client
 MAX_REPLY_BYTES = 1024
 RETRY_DELAY_S = 0.1
+TRY_TIMEOUT_S = 3.0
 FIRST_PING_TIMEOUT_S = 1.0  # short, so that one silent member does not hold up the command
 
 
@@ -67,6 +70,19 @@ def with_listed_credentials(typed: MembersUrl, timeout_s: float) -> MembersUrl:
         typed = dataclasses.replace(typed, uses_tls=True, ca_file=members.ca_file)
     has_password = redis_password_variable() or variable("redis_password_file")
     return typed if has_password else dataclasses.replace(typed, password=members.password)
+
+
+def try_listed_credentials(typed: MembersUrl, timeout_s: float) -> MembersUrl:
+    """Like `with_listed_credentials`, but if no member answers soon, warn and return `typed` unchanged."""
+    try:
+        return with_listed_credentials(typed, min(timeout_s, TRY_TIMEOUT_S))
+    except Timeout:
+        click.echo(
+            "tenure: warning: no member answers, so it is unknown whether they use TLS; continuing without the "
+            "credentials in TENURE_URL. To use TLS, pass --ca",
+            err=True,
+        )
+        return typed
 
 
 def requires_tls(addresses: list[str], timeout_s: float) -> bool:

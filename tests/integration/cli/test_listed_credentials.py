@@ -11,6 +11,7 @@ import shutil
 import signal
 import socket
 import ssl
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -20,6 +21,7 @@ import pytest
 import redis
 from click.testing import CliRunner
 from tests.harness.ports import consecutive_free_ports, free_port
+from tests.harness.processes import TENURE
 from tests.harness.redis_server import RedisServer
 from tests.harness.served_cluster import toml
 from tests.harness.served_groups import ServedGroups
@@ -27,8 +29,10 @@ from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
+from tenure.admin.client import exchange
 from tenure.cli.app import app
 
+from .processes import environment
 from .processes import tenure as tenure_process
 
 pytest.importorskip("cryptography")
@@ -80,8 +84,8 @@ class Cluster:
 
 
 def run(*arguments, code=0, **variables):
-    environment = {name: str(value) for name, value in variables.items()}
-    done = CliRunner().invoke(app, list(map(str, arguments)), env=environment, catch_exceptions=False)
+    texts = {name: str(value) for name, value in variables.items()}
+    done = CliRunner().invoke(app, list(map(str, arguments)), env=texts, catch_exceptions=False)
     assert done.exit_code == code, done.output
     return done.output
 
@@ -308,6 +312,22 @@ def test_silent_listed_member_does_not_hold_up_a_command_with_an_endless_timeout
 
 def test_command_says_why_no_listed_member_answered(stopped):
     assert "Connection refused" in stopped.run("get", "colour", "--redis", stopped.redis(), "--timeout", 0.5, code=1)
+
+
+@pytest.mark.parametrize("uses_tls", [False, True])
+def test_page_starts_before_its_listed_member(stopped, uses_tls):
+    port, ca = free_port(), ("--ca", stopped.path("authority.crt")) if uses_tls else ()
+    command = [*TENURE, "page", "--port", str(port), "--redis", stopped.redis(), *ca]
+    variables = environment() | {"TENURE_URL": str(stopped.file)}
+    with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as page:
+        try:
+            if not uses_tls:
+                assert "To use TLS, pass --ca" in page.stdout.readline()
+            assert page.stdout.readline() == f"http://127.0.0.1:{port}/\n"
+            with tenure.open(stopped.file if uses_tls else stopped.without_credentials(), member_id=1):
+                wait_until(lambda: exchange(f"127.0.0.1:{port}", "GET", "/health", timeout=HANG_S)[0] == 200)
+        finally:
+            page.kill()
 
 
 def test_unlisted_redis_address_gets_no_password(cluster):
