@@ -16,7 +16,7 @@ from tenure.engine._network.addresses import split
 from tenure.engine._network.urls import MembersUrl
 from tenure.errors import TenureError, Timeout
 
-__all__ = ["addresses_of", "members_in_settings", "try_listed_credentials", "with_listed_credentials"]
+__all__ = ["TLS_REQUIRED", "addresses_of", "members_in_settings", "try_listed_credentials", "with_listed_credentials"]
 
 TLS_REQUIRED = "this port requires TLS"  # part of a member's reply to a plaintext client
 MAX_REPLY_BYTES = 1024

@@ -267,6 +267,12 @@ def test_refusal_of_an_unlisted_address_says_why_the_file_was_not_used(cluster):
         assert "pass --ca AUTHORITY, or set TENURE_URL to a settings file that lists this address" in output
 
 
+def test_refusal_of_an_unlisted_redis_address_recommends_no_other_programs_options(cluster):
+    named = ("get", "colour", "--redis", cluster.redis().replace("127.0.0.1", "localhost"), "--timeout", 1)
+    output = wait_until(lambda: "requires TLS" in (output := cluster.run(*named, code=1)) and output)
+    assert OPTION.findall(output) == ["--ca"]
+
+
 def test_other_refusals_name_only_options_that_can_help(cluster, tmp_path):
     (tmp_path / "wrong").write_text("wrong")
     assert not OPTION.search(cluster.run("get", "colour", "--password-file", tmp_path / "wrong", *TIMEOUT, code=1))
