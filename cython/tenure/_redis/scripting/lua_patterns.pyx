@@ -537,6 +537,8 @@ cdef int gsub(State* L) noexcept nogil:
         lua.pushlstring(L, m.interpreter.text.data, m.interpreter.text.size)
     else:
         join_parts(&m, flush_part(&m, parts))
+    if type == LUA_FUNCTION or type == LUA_TABLE:
+        pause_outside_callbacks(L, m.interpreter)
     lua.pushnumber(L, <double>count)
     return 2
 
