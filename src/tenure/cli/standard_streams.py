@@ -93,7 +93,9 @@ def replace_errors() -> None:
     """Replace `sys.stderr` with a stream that never fails. Python's own would turn the exit code into 1 or 120."""
     old = cast("TextIO | None", sys.stderr)
     is_original = old is sys.__stderr__
-    if old is not None and is_original and os.name == "posix":
+    if old is None:  # it is closed, and `print` would use standard output instead
+        sys.stderr = io.TextIOWrapper(io.FileIO(os.devnull, "w"), "utf-8", "replace")
+    elif is_original and os.name == "posix":
         file = ForgivingWriter(old.fileno(), "w", closefd=False)
         sys.stderr = io.TextIOWrapper(file, old.encoding, old.errors, line_buffering=True)
 

@@ -84,6 +84,12 @@ def test_exit_code_is_kept_if_the_error_message_cannot_be_written(shell, command
     assert shell(f"{'unset PYTHONUNBUFFERED; ' * is_buffered}tenure {command}") == (code, "")
 
 
+def test_closed_standard_error_changes_neither_the_exit_code_nor_the_output(shell, tmp_path):
+    assert shell("tenure get report > /dev/full 2>&-") == (OUTPUT_FAILED, "")
+    assert shell("tenure get --no-such-option > output 2>&-") == (2, "")
+    assert (tmp_path / "output").read_text() == ""
+
+
 def test_get_fails_if_output_is_closed(shell):
     assert shell("tenure get report >&-") == (OUTPUT_FAILED, "tenure: cannot write to standard output: it is closed\n")
     assert shell("tenure get missing >&-") == (1, "tenure: the key 'missing' does not exist\n")
