@@ -8,7 +8,7 @@ snapshot is or could be postponed. Python reports the spare memory every few sec
 current size, so a store that grows quickly cannot outrun the measurements. Loop thread only.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc
 from libcpp.atomic cimport memory_order_relaxed
 
@@ -16,6 +16,7 @@ from tenure._host.snapshots.compiled cimport spacing_bytes, spacing_log_bytes, s
 from tenure._host.state.compiled cimport Member
 from tenure._host.workers.compiled cimport JOB_MEASURE_DISK, SnapshotJob, snapshot_job_free, snapshotter_push
 from tenure._storage.compiled cimport DiskSpace
+from tenure._store.state.compiled cimport Store
 
 cdef enum:
     DISK_CHECK_INTERVAL_NS = 1_000_000_000
@@ -51,6 +52,14 @@ cdef bint is_memory_short(const Headroom* headroom, const StoreTotals* totals) n
         and totals.store_bytes + SPARE_BYTES_PER_LOG_BYTE * totals.log_bytes >= headroom.memory_bytes)
 
 
+cdef uint32_t members_per_disk(const Host* host) noexcept nogil:
+    """If the groups run in separate processes, a member of each may use this disk, and need as much space as this one."""
+    cdef const Member* m = first_member(host)
+    if m.machine.evaluation == NULL:        # only the built-in store evaluates requests
+        return 1
+    return max((<const Store*>m.machine.self).slot_share.group_count, <uint32_t>1)
+
+
 cdef bint is_disk_short(const Host* host, const StoreTotals* totals) noexcept nogil:
     """Whether the disk lacks the space for one more snapshot of each store, two spacings and two log files.
 
@@ -60,7 +69,8 @@ cdef bint is_disk_short(const Host* host, const StoreTotals* totals) noexcept no
     cdef const DiskSpace* disk = &host.headroom.disk
     cdef uint64_t snapshots = 3 * totals.store_bytes - min(disk.snapshot_bytes, 2 * totals.store_bytes)
     # `segment_bytes` never changes, so the loop may read it although the log belongs to its writer
-    return host.headroom.has_measured_disk and disk.free_bytes < snapshots + 2 * (totals.spacing_bytes + host.wal.segment_bytes)
+    cdef uint64_t needed = snapshots + 2 * (totals.spacing_bytes + host.wal.segment_bytes)
+    return host.headroom.has_measured_disk and disk.free_bytes < needed * members_per_disk(host)
 
 
 cdef void request_disk_measurement(Host* host) noexcept nogil:
