@@ -64,7 +64,7 @@ class Hosts(contextlib.ExitStack):
         `earlier_starts` raises the directory's start counter first, out of the cluster's reach.
         """
         for _ in range(earlier_starts):
-            self.start(name, id, free_addresses(self.cluster.addresses)).close(graceful=False)
+            self.start(name, id, free_addresses({*self.cluster.addresses, id}), **options).close(graceful=False)
         engine = NativeEngine(
             KeyValueMachine(),
             directory=self.cluster.directory / name,

@@ -15,6 +15,13 @@ import tenure
 from .hosts import RESERVED, members_of, new_address, notices, wait_for_notice, wait_for_voters
 
 LIVENESS_S = 3  # after this much silence, the peers let another process take an id
+# For tests whose stray first appears while the member is down, and so would replace it after five seconds.
+NO_REPLACEMENTS = dataclasses.replace(SHORT_PROMISES, replace_lost_members=False)
+
+
+def start_counter_of(engine):
+    """Return what a host announces as its own start counter."""
+    return next(start for id, _, start, _ in engine._core.members(-1)["roster"] if id == engine.member_id)
 
 
 def test_staging_hosts_with_higher_start_counters_do_not_take_over_production(make_hosts, tmp_path):
@@ -52,12 +59,14 @@ def test_several_restarted_strays_do_not_displace_a_running_member(hosts, cluste
     assert [notices(engine, "lost_disk") for engine in cluster.engines.values()] == [""] * 3
 
 
-def test_stray_with_the_first_founders_id_leaves_no_notice_on_the_followers(hosts, cluster):
+def test_stray_with_the_first_founders_id_leaves_no_notice_on_the_followers(make_hosts):
     """It asks the followers to found a group, from which they conclude that member 1 has lost its disk."""
+    hosts = make_hosts(config=NO_REPLACEMENTS)
+    cluster = hosts.cluster
     cluster.engines[1].transfer_leadership(2)
     cluster.stop(1)
     stray = hosts.start("stray", 1, earlier_starts=2)
-    wait_for_notice(cluster.engines[3], "id_in_use")
+    wait_until(lambda: cluster.engines[3]._membership_status.report.others[1].claim, ignoring=KeyError)
     cluster.start(1)
     hosts.wait_until_refused(stray, by=(2, 3))
     wait_until(lambda: not any(engine.status().notices for engine in cluster.engines.values()))
@@ -78,16 +87,13 @@ def test_h28_stray_does_not_let_a_waiting_copy_displace_the_member(hosts, cluste
     shutil.copytree(cluster.directory / "3", cluster.directory / "copy")
     member = cluster.start(3)
     hosts.check_members_work()
+    cluster.engines[1].transfer_leadership(
+        3
+    )  # a follower hears another so rarely that a short stall looks like its end
     copy = hosts.start("copy", 3)
     hosts.wait_until_refused(copy, by=(1, 2))
     last_index = copy.status().last_index
-
-    def start_counters():
-        """Return what each of the two announces as its own start counter."""
-        rosters = (engine._core.members(-1)["roster"] for engine in (member, copy))
-        return [start for roster in rosters for id, _, start, _ in roster if id == 3]
-
-    before = start_counters()
+    before = start_counter_of(member), start_counter_of(copy)
     for _ in range(3):
         stray = hosts.start("stray", 3, earlier_starts=2)
         wait_until(lambda stray=stray: any(peer.connected or peer.trouble for peer in stray.peers()))
@@ -97,7 +103,7 @@ def test_h28_stray_does_not_let_a_waiting_copy_displace_the_member(hosts, cluste
     time.sleep(LIVENESS_S + 1.5)  # the copy dials every second
     hosts.check_members_unchanged()
     assert copy.status().last_index == last_index
-    assert start_counters() == before
+    assert (start_counter_of(member), start_counter_of(copy)) == before
 
 
 def test_stray_does_not_displace_a_learner_and_is_checked_again_at_its_promotion(hosts, cluster):
@@ -125,8 +131,10 @@ def test_stray_does_not_displace_a_learner_and_is_checked_again_at_its_promotion
     assert stray.applied_index == 0
 
 
-def test_new_host_does_not_pass_on_a_strays_address(hosts, cluster):
+def test_new_host_does_not_pass_on_a_strays_address(make_hosts):
     """The two hosts talk to each other while both are empty."""
+    hosts = make_hosts(config=NO_REPLACEMENTS)
+    cluster = hosts.cluster
     members = cluster.addresses | {4: new_address()}
     cluster.stop(3)
     new = hosts.start("new", 4, members, bootstrap=(1, 2, 3))
@@ -153,3 +161,26 @@ def test_shared_member_survives_a_restart_beside_a_stray(hosts, cluster):
     wait_for_notice(cluster.engines[1], "id_in_use", RESERVED)
     assert open_shared("3", cluster.addresses).get("key") == b"second"
     assert members_of(cluster.engines[1]) == cluster.addresses
+
+
+def test_stray_does_not_keep_the_leader_from_a_new_host(hosts, cluster):
+    """The new host is empty itself, and meets the stray first."""
+    members = cluster.addresses | {4: new_address()}
+    new = hosts.start("new", 4, members, bootstrap=(1, 2, 3))
+    stray = hosts.start("stray", 1, {1: new_address(), 4: members[4]}, earlier_starts=2, bootstrap=(1, 2, 3))
+    wait_until(lambda: new._membership_status.report.others[1].blank, ignoring=KeyError)
+    cluster.engines[1].add_voter(4, members[4])
+    wait_for_voters(new, 1, 2, 3, 4)
+    assert stray.applied_index == 0
+
+
+def test_h28_empty_host_does_not_tell_a_member_to_outbid_a_stray(hosts, cluster):
+    """A waiting copy of the member's directory would get the same advice, and could then displace the member."""
+    cluster.stop_all(graceful=False)
+    members = {1: new_address(), 2: cluster.addresses[2], 3: new_address()}
+    empty = hosts.start("empty", 2, members)
+    with hosts.start("stray", 3, members, earlier_starts=3):
+        wait_until(lambda: empty._membership_status.report.others[3].greeted, ignoring=KeyError)
+    member = cluster.start(3)
+    wait_until(lambda: any(peer.id == 2 and peer.connected for peer in member.peers()), "the empty host admits it")
+    assert start_counter_of(member) == 2
