@@ -233,7 +233,7 @@ def test_renewal_changes_only_the_certificate_and_keeps_old_names_unless_pruned(
 
 def test_certificate_does_not_outlast_its_authority_which_may_be_the_users_own():
     tenure("init", "shop", "alpha")
-    Authority(MEMBERS).issue(kind=("rsa", "rsa_keygen_bits:2048"))
+    Authority(MEMBERS, days=2).issue(kind=("rsa", "rsa_keygen_bits:2048"))
     assert "when the authority expires" in tenure("certificate", SETTINGS)
     assert (days_left(), is_trusted("alpha")) == (2, True)
 
