@@ -91,12 +91,12 @@ def requires_tls(addresses: list[str], timeout_s: float) -> bool:
     Raises:
         Timeout: no member answered.
     """
-    deadline, patience_s = time.monotonic() + timeout_s, FIRST_PING_TIMEOUT_S
+    deadline, attempt_s = time.monotonic() + timeout_s, FIRST_PING_TIMEOUT_S
     while True:
         failures = []
         for address in addresses:
             try:
-                if TLS_REQUIRED not in ping(address, min(patience_s, timeout_s / len(addresses))):
+                if TLS_REQUIRED not in ping(address, min(attempt_s, timeout_s / len(addresses))):
                     return False
             except OSError as error:
                 failures.append(error)
@@ -106,7 +106,7 @@ def requires_tls(addresses: list[str], timeout_s: float) -> bool:
             raise Timeout(f"no member could be reached in time; the last attempt failed with: {failures[-1]}")
         time.sleep(RETRY_DELAY_S)
         if any(isinstance(failure, TimeoutError) for failure in failures):
-            patience_s *= 2
+            attempt_s *= 2
 
 
 def ping(address: str, timeout_s: float) -> str:
