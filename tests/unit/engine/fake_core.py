@@ -14,6 +14,9 @@ class FakeCore:
         self.close_takes_s = close_takes_s
         self.lock = threading.Lock()
 
+    def report_spare_memory(self, spare_bytes):
+        pass
+
     def close(self, at_once, limit_ns=-1, last_step=None):
         self.closed_with.append((at_once, limit_ns))
         if not at_once:
