@@ -23,6 +23,8 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._dev import file_faults
+from tenure._shared import socket_backend
+from tenure._shared.tenants import MemberTenant
 from tenure.adapters.space import StoreSpace
 from tenure.engine import State, _opening
 from tenure.engine._runtime import transient_failures
@@ -131,6 +133,40 @@ def test_member_recovers_from_disk_after_a_failed_sync(tmp_path, shared):
     file_faults.clear()
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store.get_many(["kept", "later", "doubtful"]) == [b"1", b"2", doubtful]
+
+
+@pytest.mark.parametrize("is_awaited", [False, True], ids=["blocking", "awaited"])
+@pytest.mark.parametrize("has_reopened", [False, True], ids=["closing", "reopened"])
+def test_call_refused_by_a_member_that_is_being_replaced_goes_to_the_new_one(
+    tmp_path, monkeypatch, has_reopened, is_awaited
+):
+    """No holder can name the cause of that refusal, so the call must not claim that the member stopped for good."""
+    is_closing, may_close = threading.Event(), threading.Event()
+    ask_once = socket_backend.ask_once
+
+    def close_slowly(_):
+        is_closing.set()
+        may_close.wait(HANG_S)
+
+    def ask_for_the_cause(link, *arguments):
+        monkeypatch.setattr(socket_backend, "ask_once", ask_once)
+        failed = link.attachment
+        try:
+            if has_reopened:
+                may_close.set()
+                wait_until(lambda: link.attachment not in (None, failed))
+            return ask_once(link, *arguments)
+        finally:
+            may_close.set()
+
+    with tenure.open(tmp_path, shared=True, keeper=False, config=STABLE) as store:
+        monkeypatch.setattr(MemberTenant, "close_endpoints", close_slowly)
+        fail(store)
+        file_faults.clear()
+        assert is_closing.wait(HANG_S)
+        monkeypatch.setattr(socket_backend, "ask_once", ask_for_the_cause)
+        assert (asyncio.run(store.aio.increment("count")) if is_awaited else store.increment("count")) == 1
+        assert may_close.is_set(), "the failed member refused the first attempt"
 
 
 def test_calls_report_the_failure_while_reopening_keeps_failing(tmp_path, caplog):
