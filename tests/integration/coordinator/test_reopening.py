@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import json
 import os
+import shutil
 import subprocess
 import sys
 import threading
@@ -15,6 +17,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from tests.harness.ports import free_port
@@ -167,6 +170,30 @@ def test_call_refused_by_a_member_that_is_being_replaced_goes_to_the_new_one(
         monkeypatch.setattr(socket_backend, "ask_once", ask_for_the_cause)
         assert (asyncio.run(store.aio.increment("count")) if is_awaited else store.increment("count")) == 1
         assert may_close.is_set(), "the failed member refused the first attempt"
+
+
+@pytest.mark.parametrize(
+    "error", [TimeoutError("timed out"), OSError(errno.EMFILE, "Too many open files")], ids=["busy", "descriptors"]
+)
+def test_refused_call_raises_member_failed_if_the_holder_cannot_be_asked(tmp_path, monkeypatch, error):
+    monkeypatch.setattr(MemberTenant, "failure", lambda _: None)  # never reopen
+    with tenure.open(tmp_path, shared=True, keeper=False, config=STABLE) as store:
+        fail(store)
+        monkeypatch.setattr(socket_backend, "ask_once", mock.Mock(side_effect=error))
+        with pytest.raises(MemberFailed, match=f"has stopped, .*{error.args[-1]}"):
+            store.increment("count", timeout=10)
+
+
+def test_shared_store_reports_its_removed_directory_after_a_backup_is_restored(tmp_path):
+    data, backup = tmp_path / "data", tmp_path / "backup"
+    with tenure.open(data, shared=True, keeper=False, config=STABLE) as store:
+        shutil.copytree(data, backup, ignore=shutil.ignore_patterns("*.sock"))
+        shutil.rmtree(data)
+        with pytest.raises((OutcomeUnknown, MemberFailed)):
+            store["doubtful"] = b"x"
+        backup.rename(data)
+        with pytest.raises(MemberFailed, match="directory was removed"):
+            store.increment("count", timeout=10)
 
 
 def test_calls_report_the_failure_while_reopening_keeps_failing(tmp_path, caplog):
