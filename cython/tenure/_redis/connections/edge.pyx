@@ -22,7 +22,7 @@ DEFAULTS = {
     "max_arguments": 1 << 20, "max_argument_bytes": (32 << 20) + (1 << 16), "max_request_bytes": (64 << 20) + (1 << 17),
     "max_clients": 10_000, "io_threads": 0, "max_pending": 1024, "max_pending_bytes": 8 << 20, "max_output_bytes": 1 << 20,
     "max_backlog_bytes": 256 << 20, "time_limit_ns": 5_000_000_000, "stranded_after_ns": 2_000_000_000,
-    "stop_grace_ns": 500_000_000,
+    "stop_grace_ns": 500_000_000, "failure_grace_ns": 5_000_000_000,
 }
 
 
@@ -42,6 +42,7 @@ cdef int set_limits(FrontConfig* config, dict options) except -1:
     config.time_limit_ns = given["time_limit_ns"]
     config.stranded_after_ns = given["stranded_after_ns"]
     config.stop_grace_ns = given["stop_grace_ns"]
+    config.failure_grace_ns = given["failure_grace_ns"]
     if config.io_threads > MAX_IO_THREADS:
         raise ValueError(f"cannot use more than {MAX_IO_THREADS} threads for Redis clients")
     if not (
