@@ -13,6 +13,7 @@ from urllib.parse import quote
 from tenure._configuration.locations import SettingsFile
 from tenure._configuration.variables import client_password, variable
 from tenure.admin.tls import client_tls
+from tenure.cli.named_settings import command_settings
 from tenure.cli.redis_credentials import addresses_of, members_in_settings
 from tenure.engine._network.urls import MembersUrl, parse_url
 from tenure.migration.connection import Connection
@@ -52,9 +53,7 @@ def is_dump(path: Path) -> bool:
 
 
 def members_in_file(path: Path) -> MembersUrl:
-    from tenure._configuration.members import settings_table
-
-    if (members := members_in_settings(settings_table(SettingsFile(path)))) is None:
+    if (members := members_in_settings(command_settings(SettingsFile(path), must_be_certain=True))) is None:
         raise MigrationError(f'{path} lists no `redis` addresses: see "Without a Redis address" in docs/backup.md')
     return members
 
