@@ -110,7 +110,33 @@ def copy_and_extend_a_small_set(engine):
         run(engine, "SADD", "copy", bytes(100))
 
 
-@pytest.mark.parametrize("copy", [set_bits, append, copy_a_large_set, copy_and_extend_a_small_set])
+def set_small_keys(engine):
+    for number in range(80):
+        run(engine, "MSET", *(word for key in range(1000) for word in (key, number)))
+
+
+def change_scores(engine):
+    for number in range(40):
+        run(engine, "ZADD", "ranking", *(word for member in range(1000) for word in (number, member)))
+
+
+def set_keys_with_ttls(engine):
+    for number in range(40):
+        run(engine, "EVAL", "for key = 1, 1000 do redis.call('set', key, ARGV[1], 'ex', 3600) end", 0, number)
+
+
+@pytest.mark.parametrize(
+    "copy",
+    [
+        set_bits,
+        append,
+        copy_a_large_set,
+        copy_and_extend_a_small_set,
+        set_small_keys,
+        change_scores,
+        set_keys_with_ttls,
+    ],
+)
 def test_log_that_is_slow_to_replay_gets_its_snapshot_after_ten_thousand_entries(engine, copy):
     filled = fill(engine)
     copy(engine)

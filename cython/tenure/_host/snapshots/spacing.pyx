@@ -4,9 +4,9 @@ A snapshot writes the whole store. So it is postponed until the log since the la
 the store's current size. Each byte of log then pays for about eight bytes of snapshot.
 
 That applies only to the built-in store with the default `snapshot_every`, because the commands of other state machines can
-take any time to replay. The store's own changes replay in time proportional to their size, except for those that copy stored
-data, such as SETBIT. The store counts the bytes that those copy, and too many end the wait. So does a lack of disk space or
-memory (headroom.pyx).
+take any time to replay. The store's own changes can be slow to replay for their size too: SETBIT copies stored data, and a
+batch of small writes changes a tree for every few bytes. The store counts that work in copied bytes, and too many end the
+wait. So does a lack of disk space or memory (headroom.pyx).
 
 See docs/internals/design/0002-host.md for the reasons behind the numbers.
 """

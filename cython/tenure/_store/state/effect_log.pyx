@@ -60,6 +60,7 @@ cdef inline bint reserve_for_effect(Head* h, uint64_t bytes, uint32_t steps) noe
         return False
     if not h.write_has_begun:
         begin_atomic_write(h)
+    h.copied_bytes += TREE_CHANGE_COST_BYTES    # for the effect's first tree; a TTL or a score adds its own
     return True
 
 

@@ -71,6 +71,7 @@ cdef void tree_put_element(Head* h, CollectionTrees* trees, uint32_t type, Key e
         if fronted:
             tree_remove(v, &trees.by_sort_prefix, item_key(old, BY_SORT_PREFIX))
     if fronted:
+        h.copied_bytes += TREE_CHANGE_COST_BYTES
         put(v, &trees.by_sort_prefix, BY_SORT_PREFIX, item)
     trees.bytes += unretired_bytes(v) - before + item_total_bytes(v.base, item)
     if old != NULL:

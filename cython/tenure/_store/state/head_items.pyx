@@ -11,6 +11,7 @@ from tenure._store.tree.compiled cimport (
 )
 
 cdef enum:
+    TREE_CHANGE_COST_BYTES = 1024   # changing a tree takes about as long as copying this much; see `Head.copied_bytes`
     MAX_INLINE_BYTES = 1024     # a longer value is stored outside of its item, in a blob
 
 # `tree_put`, or `tree_append` where the keys usually come in ascending order
@@ -132,6 +133,7 @@ cdef void insert_item(Head* h, uint32_t database, Item* item, bint inside, TreeP
         if old_end and old_end != end:
             tree_remove(v, &d.expiries, item_key(old, BY_SORT_PREFIX))
     if end:
+        h.copied_bytes += TREE_CHANGE_COST_BYTES
         put(v, &d.expiries, BY_SORT_PREFIX, item)
     d.bytes += unretired_bytes(v) - before
     account_item(v, database, item, 1)
