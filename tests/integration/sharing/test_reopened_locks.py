@@ -1,5 +1,6 @@
 """Locks outlast a member that fails and is reopened at once."""
 
+import contextlib
 import resource
 from concurrent.futures import ThreadPoolExecutor
 
@@ -54,3 +55,10 @@ def test_only_a_waiter_gives_its_member_time_to_come_back(tmp_path, monkeypatch)
         monkeypatch.setattr(socket_backend, "Outage", None)  # a new caller must not get that far
         with pytest.raises(MemberFailed):
             store.lock("other").acquire()
+
+
+def test_locks_left_during_a_failure_are_released(kept):
+    names = ("first", "second")
+    with contextlib.suppress(TenureError), kept.lock(names[0], ttl=600), kept.lock(names[1], ttl=600):
+        break_keeper(kept)
+    wait_until(lambda: not any(kept.lock(name).owner() for name in names), ignoring=TenureError)
