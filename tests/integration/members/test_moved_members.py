@@ -38,8 +38,8 @@ def test_old_id_is_removed_if_an_operator_promotes_the_replacement(hosts, cluste
     leader = cluster.engines[1]
     cluster.stop(3)
     with monkeypatch.context() as patch:
-        patch.setattr(leader._replacer, "_has_caught_up", lambda _: False)
+        patch.setattr(leader._replacer, "_has_caught_up", lambda *_: False)
         new = hosts.start("new", 3, cluster.addresses)
-        wait_until(lambda: leader._replacer._first_predecessors and new.applied_index == leader.applied_index)
+        wait_until(lambda: leader.configuration().learners and new.applied_index == leader.applied_index)
         leader.promote(4)
     wait_for_voters(new, 1, 2, 4)

@@ -10,6 +10,10 @@ whatever order they merge them:
 
 A host trusts only itself about its own address: `own` overrides what others say.
 
+The change that adds a successor for a voter also restates the voter's address (CHANGE_UPDATE, then CHANGE_ADD_LEARNER). Both
+entries then have one index, and the voter's gets the start counter BEING_REPLACED. No announcement overrides that, and every
+release stores it and passes it on. It lasts until a later change removes the voter or restates its address again.
+
 Hosts send their rosters periodically, so that a host that skipped changes through a snapshot learns the addresses. The
 roster does not decide membership; the configuration does.
 
@@ -17,17 +21,19 @@ roster does not decide membership; the configuration does.
              little-endian, sorted by id
 """
 
-from libc.stdint cimport int32_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport UINT64_MAX, int32_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memset
 
 from tenure._net.compiled cimport HOST_NAME_BYTES
 from tenure._raft.compiled cimport conf_change_decode
-from tenure._raft.types cimport CHANGE_REMOVE, OK, ConfChange, MemberChange
+from tenure._raft.types cimport CHANGE_ADD_LEARNER, CHANGE_REMOVE, CHANGE_UPDATE, OK, ConfChange, MemberChange
 
 cdef enum:
     ROSTER_VERSION = 2
     ROSTER_HEADER_BYTES = 3
     ROSTER_ENTRY_BYTES = 26     # the size of an encoded entry, not counting its address
+
+cdef uint64_t BEING_REPLACED = UINT64_MAX
 
 
 cdef size_t roster_position(const Roster* roster, uint64_t id) noexcept nogil:
@@ -117,7 +123,7 @@ cdef RosterCode roster_set(
     if size != 0:
         memcpy(entry.address, address, size)
         if id == roster.own.id:
-            entry.start_counter = roster.own.start_counter
+            entry.start_counter = start if start == BEING_REPLACED else roster.own.start_counter
             memcpy(entry.address, roster.own.address, ROSTER_ADDRESS_BYTES)
     if at < roster.entries.size and roster.entries.data[at].id == id:
         known = &roster.entries.data[at]
@@ -162,6 +168,8 @@ cdef RosterCode roster_apply_change(Roster* roster, const Entry* entry) noexcept
         one = &change.changes[i]
         if one.kind == CHANGE_REMOVE:
             code = roster_set(roster, one.id, entry.index, 0, NULL, 0)
+        elif one.kind == CHANGE_UPDATE and i + 1 < change.count and change.changes[i + 1].kind == CHANGE_ADD_LEARNER:
+            code = roster_set(roster, one.id, entry.index, BEING_REPLACED, one.context, one.context_bytes)
         elif one.context_bytes != 0:
             code = roster_set(roster, one.id, entry.index, 0, one.context, one.context_bytes)
         else:
