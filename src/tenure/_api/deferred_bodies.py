@@ -4,6 +4,8 @@ A lock would not protect such a body, and a schedule would not run it. A bare ge
 refused when it is decorated. If another decorator wraps it, only the result of a call shows whether that decorator ran
 the body, as `async_to_sync` does. A result is refused only if it is an unstarted call of the wrapped function, so a
 plain function can still return any generator or coroutine.
+
+A generator that Cython has compiled does not reveal whether it has started, so it only causes a warning.
 """
 
 from __future__ import annotations
@@ -12,21 +14,31 @@ import functools
 import inspect
 import opcode
 import sys
+from collections.abc import Coroutine
 from contextlib import asynccontextmanager, contextmanager
 from types import AsyncGeneratorType, CoroutineType, FunctionType, GeneratorType, MethodType
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar, cast
 
+from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
     from types import FrameType
 
-__all__ = ["await_checked", "check_decorated", "check_has_run", "is_deferred_call", "wraps_generator"]
+__all__ = ["await_checked", "check_decorated", "check_has_run", "is_deferred_call", "is_function", "wraps_generator"]
+
+logger = get_logger("tenure.locks")
 
 R = TypeVar("R")
 
 GENERATOR_FLAGS = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+COMPILED_FUNCTION = "cython_function_or_method"
+COMPILED_FLAGS = {
+    "coroutine": inspect.CO_COROUTINE,
+    "generator": inspect.CO_GENERATOR,
+    "async_generator": inspect.CO_ASYNC_GENERATOR,
+}
 MAX_LAYERS = 100  # a chain of `__wrapped__` can be circular or endless
 # The classes of the results of `@contextmanager` and `@asynccontextmanager` functions have no public names.
 SYNC_MANAGER: type = type(contextmanager(iter)(()))
@@ -53,9 +65,11 @@ def check_decorated(function: Callable[..., object], *, is_async: bool, call: st
 def check_has_run(result: R, function: Callable[..., object], call: str, *, is_async: bool = False) -> R:
     """Return the `result` of `function`, or raise `InvalidArgument` if the body would run after the lock's release."""
     if not is_deferred_call(result, function):
+        if is_compiled_call(result, function):
+            warn_about_generator(cast("Any", result).__qualname__, call)
         return result
     name = getattr(function, "__qualname__", type(function).__qualname__)
-    if not isinstance(result, CoroutineType):
+    if not isinstance(result, Coroutine):
         problem = (
             f"{name} is a generator function or a context manager, whose body would run after the {call} is "
             "released: use `with` inside it"
@@ -65,6 +79,12 @@ def check_has_run(result: R, function: Callable[..., object], call: str, *, is_a
         remedy = "make its other decorators await it" if is_async else f"decorate it with `store.aio.{call}`"
         problem = f"{name} is a coroutine function, whose body would run after the {call} is released: {remedy}"
     raise refuse("function", problem)
+
+
+@functools.cache
+def warn_about_generator(name: str, call: str) -> None:
+    text = "%s has returned a generator, whose body will run after the %s is released: use `with` inside it"
+    logger.warning(text, name, call)
 
 
 async def await_checked(result: Awaitable[R], function: Callable[..., object], call: str) -> R:
@@ -84,6 +104,10 @@ def is_deferred_call(result: object, function: Callable[..., object]) -> bool:
 
     A coroutine or generator that has yet to start such a call counts too, as in `asyncio.wait_for(call(), 5)`.
     """
+    is_manager = type(result) is SYNC_MANAGER or type(result) is ASYNC_MANAGER
+    body = cast("Any", result).gen if is_manager else result
+    if (is_manager or compiled_kind(body) == "coroutine") and is_compiled_call(body, function):
+        return True
     if (frame := unstarted_frame(result)) is None:
         return False
     flags = GENERATOR_FLAGS | inspect.CO_COROUTINE
@@ -92,11 +116,33 @@ def is_deferred_call(result: object, function: Callable[..., object]) -> bool:
         return False
     frames = [frame]
     for value in frame.f_locals.values():
-        if type(value) is FunctionType and value in wrapped:
+        if any(value is layer for layer in wrapped):
+            return True
+        if compiled_kind(value) == "coroutine" and is_compiled_call(value, function):
             return True
         if (inner := unstarted_frame(value)) is not None:
             frames.append(inner)
     return any(is_call_of(layer, call) for layer in wrapped for call in frames)
+
+
+def compiled_kind(value: object) -> str | None:
+    """Return the name of `value`'s type if Cython defines it. Each version of Cython has types of its own."""
+    kind = type(value)
+    return kind.__name__ if str(getattr(kind, "__module__", "")).startswith("_cython_") else None
+
+
+def is_function(value: object) -> TypeGuard[FunctionType]:
+    """Like `inspect.isfunction`, but also true for a function that Cython has compiled. That has no `__closure__`."""
+    return isinstance(value, FunctionType) or compiled_kind(value) == COMPILED_FUNCTION
+
+
+def is_compiled_call(result: Any, function: Callable[..., object]) -> bool:
+    """Whether `result` is a compiled generator or coroutine, made by `function` or by a function that it wraps."""
+    flag = COMPILED_FLAGS.get(compiled_kind(result) or "", 0)
+    return flag != 0 and any(
+        layer.__code__.co_flags & flag and layer.__qualname__ == result.__qualname__
+        for layer in wrapped_functions(function)
+    )
 
 
 def is_call_of(function: FunctionType, frame: FrameType) -> bool:
@@ -140,8 +186,8 @@ def wrapped_functions(function: Any) -> Iterator[FunctionType]:
         elif isinstance(function, MethodType):
             function = function.__func__
         elif callable(function):
-            body = function if isinstance(function, FunctionType) else type(function).__call__
-            if isinstance(body, FunctionType):
+            body = function if is_function(function) else type(function).__call__
+            if is_function(body):
                 yield body
             # A callable object can be a decorator itself, or have a decorated `__call__`.
             function = getattr(function, "__wrapped__", None) or getattr(body, "__wrapped__", None)

@@ -19,6 +19,7 @@ from uuid import UUID
 from tenure._api.caching.circuit_breaker import warn_once
 from tenure._api.caching.names import default_names_of, qualified_name
 from tenure._api.commands import key_bytes
+from tenure._api.deferred_bodies import is_function
 from tenure.config import refuse
 from tenure.errors import InvalidArgument
 
@@ -157,6 +158,8 @@ class KeyBuilder:
     def __init__(self, function: Callable[..., object], name: str | None, serializer: str) -> None:
         if name is not None:
             names = [name]
+        elif is_function(function) and not inspect.isfunction(function):
+            raise refuse("name", "must be specified for a compiled function, since its captured values are hidden")
         elif not inspect.isfunction(function) or function.__name__ == "<lambda>":
             raise refuse(
                 "name", "must be specified for a lambda, a bound method or any other callable without a unique name"

@@ -6,10 +6,11 @@ forward all other attributes, including `__class__`, so `inspect` still sees a f
 
 from __future__ import annotations
 
-import inspect
 from functools import partial
 from types import MethodType
 from typing import Any
+
+from tenure._api.deferred_bodies import is_function
 
 __all__ = ["Method", "may_be_method"]
 
@@ -18,7 +19,7 @@ own = object.__getattribute__
 
 def may_be_method(function: Any) -> bool:
     """Whether a function was defined in a class, or takes `self`."""
-    if not inspect.isfunction(function):
+    if not is_function(function):
         return False
     is_in_class = function.__qualname__.split(".")[-2:-1] not in ([], ["<locals>"])
     return is_in_class or function.__code__.co_varnames[:1] == ("self",)
