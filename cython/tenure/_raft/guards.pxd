@@ -68,6 +68,9 @@ cdef enum Guard:
     GUARD_GRANT_PAUSE = 56          # H46: a member that has delayed commits gets no grant for a while
     # H65: a follower's request confirms its read only if that follower and the leader are a quorum
     GUARD_ASKER_QUORUM = 58
+    # H66: a learner gets its first entries only from a leader that a majority has confirmed since it heard that process
+    GUARD_FIRST_ENTRIES = 42
+    GUARD_VOTE_FLOOR = 43           # H67: a member that began blank elects no leader that lacks what was committed then
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:

@@ -96,10 +96,13 @@ cdef bint raft_acknowledged_by(const Raft* r, uint64_t id, uint64_t* term, uint6
 
 # ---- lost acknowledgements
 
+cdef bint is_earlier_entry(uint64_t term, uint64_t index, uint64_t other_term, uint64_t other_index) noexcept nogil:
+    """Compare two entries as in elections: by term, then by index."""
+    return term < other_term or (term == other_term and index < other_index)
+
+
 cdef bint log_ends_before(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:
-    """Whether this log ends before the entry (term, index). As in elections, terms are compared first, then indexes."""
-    cdef uint64_t last_term = log_last_term(&r.log)
-    return term > last_term or (term == last_term and index > log_last_index(&r.log))
+    return is_earlier_entry(log_last_term(&r.log), log_last_index(&r.log), term, index)
 
 
 cdef void lost_ack_record(Raft* r, uint64_t term, uint64_t index) noexcept nogil:
@@ -111,7 +114,7 @@ cdef void lost_ack_record(Raft* r, uint64_t term, uint64_t index) noexcept nogil
         r.vote = r.config.id    # use up this term's vote, which may have been cast and forgotten
     if r.lost_ack_term == 0:
         assume_longest_promise(r)
-    if term > r.lost_ack_term or (term == r.lost_ack_term and index > r.lost_ack_index):
+    if is_earlier_entry(r.lost_ack_term, r.lost_ack_index, term, index):
         r.lost_ack_term = term
         r.lost_ack_index = index
 
@@ -121,19 +124,22 @@ cdef void record_last_ack(Raft* r, Progress* p) noexcept nogil:
     cdef uint64_t term
     if not log_term(&r.log, p.match, &term):
         return
-    if term > p.acked_term or (term == p.acked_term and p.match > p.acked_index):
+    if is_earlier_entry(p.acked_term, p.acked_index, term, p.match):
         p.acked_term = term
         p.acked_index = p.match
 
 
 cdef void lost_ack_clear(Raft* r) noexcept nogil:
-    """Let the member vote again, once its log has reached the lost entry and ends with an entry of the current term.
+    """Let the member vote again, once its durable log has reached the lost entry and ends in the current term.
 
-    Call this when the log has grown. The second condition is needed because the member may have acknowledged more than
-    its peers remember. A log with an entry of the current leader's term has all entries that were committed before that
-    leader's election.
+    The second condition is needed because the member may have acknowledged more than its peers remember. A log with an entry
+    of the current leader's term has all entries that were committed before that leader's election. The entries must be
+    durable first, because a full disk stores a Ready's hard state without its entries.
     """
-    if r.lost_ack_term == 0 or log_ends_before(r, r.lost_ack_term, r.lost_ack_index) or log_last_term(&r.log) != r.term:
+    cdef uint64_t term
+    if r.lost_ack_term == 0 or not log_term(&r.log, r.log.stable, &term) or term != r.term:
+        return
+    if is_earlier_entry(term, r.log.stable, r.lost_ack_term, r.lost_ack_index):
         return
     r.lost_ack_term = r.lost_ack_index = 0
     if r.vote == NO_MEMBER:

@@ -111,3 +111,6 @@ cdef inline uint64_t raft_last_index(const Raft* r) noexcept nogil:
 # Fails the member after an error of its storage or state machine. The lease is withdrawn, and the next Ready fails all
 # pending reads.
 cdef void raft_fail(Raft* r, int code) noexcept nogil
+# Makes a failed member a follower that knows no leader. It hears of no election, so it must not name a leader, or itself.
+# Does nothing unless the member has failed.
+cdef void raft_resign(Raft* r) noexcept nogil

@@ -2,91 +2,14 @@
 
 from __future__ import annotations
 
-import itertools
-
 import pytest
 
-from tenure._dev.raft.changes import Change
 from tenure._dev.raft.node import Configuration, Message, RawNode, Snapshot
 
-from .members import MS, NOW, VOTERS, entries, flush
+from .group import Group
+from .members import NOW, VOTERS, entries, flush
 
 with_and_without_snapshot = pytest.mark.parametrize("is_compacted", [False, True], ids=["log", "snapshot"])
-
-
-class Group:
-    """Members with instant disks, led by member 1. Those in `absent` are paused, and messages to them are lost."""
-
-    def __init__(self, founders=VOTERS):
-        self.founders, self.now, self.nonces = founders, NOW, itertools.count(1000)
-        self.nodes, self.absent, self.lost = {}, set(), []
-        self.loses = lambda message: False
-        self.unapplied = {}  # for each member whose state machine is stalled, the entries that wait for it
-        for id in founders:
-            self.start_empty(id)
-        self.tick(3)
-        assert self[1].role == "StateLeader"
-
-    def __getitem__(self, id):
-        return self.nodes[id]
-
-    def start_empty(self, id):
-        self.nodes[id] = RawNode(
-            id,
-            voters=self.founders,
-            found_by_all=True,
-            nonce=next(self.nonces),
-            election_ticks=10,
-            heartbeat_ticks=1,
-            promise_ns=50 * MS,
-            now_ns=self.now,
-        )
-
-    def apply(self, id, committed):
-        for entry in committed:
-            if entry.kind:
-                self[id].apply_conf_change(entry, self.now)
-            self[id].applied_to(entry.index, self.now)
-
-    def deliver(self):
-        while busy := [node for node in self.nodes.values() if node.has_ready()]:
-            for node in busy:
-                ready = node.ready()
-                node.appended(ready.number, self.now)
-                if node.id in self.unapplied:
-                    self.unapplied[node.id] += ready.committed
-                else:
-                    self.apply(node.id, ready.committed)
-                for message in ready.messages + ready.after_append:
-                    if message.to not in self.nodes or {node.id, message.to} & self.absent or self.loses(message):
-                        self.lost.append(message)
-                    else:
-                        self[message.to].step(message, self.now)
-
-    def tick(self, times):
-        for _ in range(times):
-            self.now += 10 * MS
-            for id in sorted(self.nodes.keys() - self.absent):
-                self[id].tick(self.now)
-            self.deliver()
-
-    def change(self, leader, kind, id):
-        assert self[leader].propose_conf_change([Change(kind, id)], self.now) is None
-        self.deliver()
-
-    def add_learner(self, id):
-        self.start_empty(id)
-        self.change(1, "l", id)
-        self.tick(1)
-
-    def compact(self, id):
-        self[id].note_snapshot(self[id].applied)
-        self[id].compact(self[id].applied)
-
-    def elect_another(self):
-        self.tick(60)
-        (leader,) = (id for id in self.nodes.keys() - self.absent if self[id].role == "StateLeader")
-        return leader
 
 
 def has_first_entries(message):
@@ -190,3 +113,35 @@ def test_first_entries_from_a_leader_that_names_no_process_are_accepted(kind):
     node.step(Message(kind, from_=1, to=4, term=1, entries=[] if snapshot else entries(1, 1), snapshot=snapshot), NOW)
     flush(node)
     assert not node.is_blank
+
+
+def wipe_voter_whose_promotion_is_unapplied():
+    """Without leases, the others apply the promotion of 3 before leader 1 does. They elect 2, and 3 is wiped."""
+    group = Group((1, 2), promise_ns=0, check_quorum=False)
+    group.add_learner(3)
+    group.unapplied[1] = []
+    group.change(1, "v", 3)
+    group.absent = {1}
+    group[2].campaign(group.now)
+    group.elect_another()
+    group.start_empty(3)
+    group.absent = {2}
+    group.tick(2)
+    assert (group[1].role, group[2].role) == ("StateLeader", "StateLeader")
+    return group
+
+
+def test_blank_learner_confirms_no_read_of_a_deposed_leader():
+    group = wipe_voter_whose_promotion_is_unapplied()
+    group[1].read_index(7, group.now)
+    group.deliver()
+    group.apply(1, group.unapplied.pop(1))
+    assert not group[1].ready().reads
+
+
+def test_blank_learner_does_not_make_a_deposed_leader_look_fresh():
+    group = wipe_voter_whose_promotion_is_unapplied()
+    fresh_ns = group[1].fresh_ns()
+    group.apply(1, group.unapplied.pop(1))
+    group.tick(2)
+    assert group[1].fresh_ns() == fresh_ns

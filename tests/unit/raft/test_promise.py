@@ -386,3 +386,12 @@ def test_h10_promise_from_peer_with_drifting_clock_is_ignored(peer_elapsed: int,
     acknowledge(node, 2, later, stamp_ns=later, peer_clock_ns=STAMP + peer_elapsed)
     assert lease.valid_at(later) == is_trusted
     assert node.rate_alarms == (0 if is_trusted else 1)
+
+
+def test_leader_resigns_only_after_a_failure_has_revoked_its_lease() -> None:
+    node, lease = granted_lease()
+    node.resign()
+    assert (node.role, node.lead, lease.valid_at(NOW)) == ("StateLeader", 1, True)
+    node.fail()
+    node.resign()
+    assert (node.role, node.lead, lease.valid_at(NOW)) == ("StateFollower", 0, False)

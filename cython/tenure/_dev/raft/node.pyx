@@ -29,8 +29,8 @@ from tenure._raft.compiled cimport (
     raft_has_ready, raft_idle_ticks, raft_is_blank, raft_is_founding, raft_last_index, raft_median_wall_ns,
     raft_missing_founders, raft_new, raft_propose, raft_propose_conf_change, raft_read_index, raft_ready,
     raft_record_frame_progress, raft_record_own_ack, raft_record_snapshot, raft_refusal, raft_report_snapshot,
-    raft_report_unreachable, raft_restore_time, raft_set_wall_clock, raft_step, raft_step_down, raft_tick, raft_time_ns,
-    raft_transfer, raft_want_grants,
+    raft_report_unreachable, raft_resign, raft_restore_time, raft_set_wall_clock, raft_step, raft_step_down, raft_tick,
+    raft_time_ns, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote,
@@ -543,6 +543,9 @@ cdef class RawNode:
     def fail(self) -> None:
         """Fail the member, as a storage error would."""
         raft_fail(self.raft, ERR_INVARIANT)
+
+    def resign(self) -> None:
+        raft_resign(self.raft)
 
     def set_election_timeout(self, int32_t ticks) -> None:
         """Replace the randomised timeout until it is drawn again (tests)."""
