@@ -293,6 +293,8 @@ NOT_EXPRESSED: dict[str, str] = {
     "H47": "The model has no keys or TTLs.",
     "H48": "This is H09 for a grant holder, so no rule can prevent it.",
     "H65": "A follower read that skips the quorum round does not involve a lease. The simulator covers it.",
+    "H66": "The model of founding has a member that is added later, and loses its disk.",
+    "H67": "It needs five members and a demotion. The simulator has a scenario for it.",
 }
 
 

@@ -19,6 +19,7 @@ STALE_READ_INDEX = "a read is confirmed at an index below what was applied befor
 TWO_LEADERS = "two leaders in one term"
 ENTRIES_DISAGREE = "members disagree on a committed entry"
 LEADER_LACKS_ENTRY = "a leader lacks a committed entry"
+LOST_VOTER_RETURNS = "a voter that lost its disk stores entries under its old id"
 WRITES_STALLED = "no write ended well for too long"
 GROUP_TIME_ANOMALY = "the group's time jumped or stood still"
 UNSAFE_LEASE = (TWO_LEASE_HOLDERS, COMMIT_UNDER_LEASE, HOLDER_BEHIND)

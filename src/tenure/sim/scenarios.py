@@ -11,6 +11,7 @@ from __future__ import annotations
 import dataclasses
 
 from tenure.sim.grant_scenarios import GRANT_SCENARIOS
+from tenure.sim.lost_disk_scenarios import lost_disk_scenarios
 from tenure.sim.profile import MS, PROFILES, US, Profile, S
 from tenure.sim.scenario import (
     COMMIT_INDEX_AHEAD,
@@ -506,7 +507,7 @@ SCENARIOS |= {
         operations=6_000,
     ),
 }
-SCENARIOS |= GRANT_SCENARIOS
+SCENARIOS |= GRANT_SCENARIOS | lost_disk_scenarios(_FOUNDED)
 
 # Hazard H09 has no guard: a hypervisor stops an isolated leader's clock while the process keeps running. This scenario
 # verifies that the checker reports the resulting stale read.

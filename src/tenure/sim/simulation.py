@@ -58,6 +58,8 @@ GUARDS: dict[str, int] = {
     "H34": 34,
     "H35": 35,
     "H65": 58,
+    "H66": 42,
+    "H67": 43,
     # guards for read grants
     "H36": 36,
     "H37": 37,

@@ -16,8 +16,8 @@ from tenure._dev.proof.monitor cimport record_violation
 from tenure._dev.proof.raft.guards cimport guard_on
 from tenure._dev.proof.raft.types cimport FOUNDERS_LOST_DISK, Entry, entries_push, entries_release, messages_release
 from tenure._dev.proof.world cimport (
-    COUNT_LOST_WRITES, EV_SYNCED, PLANTED_NO_MARK, VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, random_between,
-    world_schedule,
+    COUNT_LOST_WRITES, EV_SYNCED, PLANTED_NO_MARK, VIOLATION_LOG_ORDER, VIOLATION_LOST_VOTER_RETURNS, DiskWrite, Event,
+    Member, World, random_between, world_schedule,
 )
 
 
@@ -62,6 +62,8 @@ cdef void drop_durable_entries(Member* m) noexcept nogil:
 
 cdef void make_durable(World* w, Member* m, DiskWrite* write) noexcept nogil:
     cdef size_t i, kept
+    if m.was_wiped_as_voter and (write.snapshot != NULL or write.entries.size):
+        record_violation(w, VIOLATION_LOST_VOTER_RETURNS, m, 0, write.entries.size, 0)
     if write.hard_changed:
         m.hard = write.hard
     if write.snapshot != NULL:
@@ -154,6 +156,9 @@ cdef void disk_save_copy(World* w, Member* m) noexcept nogil:
 
 cdef void disk_restore_copy(World* w, Member* m) noexcept nogil:
     """Restores the copy that `disk_save_copy` made. The process must be stopped."""
+    if m.durable_entries.size:
+        m.term_before_restore = m.durable_entries.data[m.durable_entries.size - 1].term
+        m.index_before_restore = disk_last_index(m)
     m.hard = m.copied_hard_state
     m.durable_offset = m.copied_offset
     m.snapshot = m.copied_snapshot

@@ -5,6 +5,7 @@ A fault's end is scheduled when the fault begins, so that the cluster always rec
 
 from libc.stdint cimport int32_t, int64_t, uint64_t
 
+from tenure._dev.proof.raft.compiled cimport ids_contain
 from tenure._dev.proof.world cimport (
     COUNT_APPLY_STALLS, COUNT_CLOCK_FAULTS, COUNT_CLOCK_JUMPS, COUNT_DISK_STALLS, COUNT_PARTITIONS, EV_CLOCK_THAW,
     EV_RESTART, EV_RESUME, FAULT_APPLY_STALL, FAULT_CLOCK_FAILURE, FAULT_CLOCK_FREEZE, FAULT_CLOCK_JUMP, FAULT_CLOCK_RATE,
@@ -102,6 +103,17 @@ cdef void jump_clock(World* w, Member* m, int64_t by_ns) noexcept nogil:
     host_restart_ticks(w, m)
 
 
+cdef void wipe_member(World* w, Member* m) noexcept nogil:
+    cdef const Member* other
+    cdef int32_t i
+    disk_wipe(m)
+    m.wiped = True
+    for i in range(w.count if w.profile.founding and w.max_applied != 0 else 0):
+        other = &w.members[i]
+        if other.alive and other.raft.configuration_index == w.max_conf_change_index:   # it has the newest configuration
+            m.was_wiped_as_voter = ids_contain(other.raft.configuration.voters, other.raft.configuration.voters_count, m.id)
+
+
 cdef void apply_fault(World* w, const Fault* fault) noexcept nogil:
     cdef Member* m = &w.members[fault.member]
     cdef Event* event
@@ -122,14 +134,12 @@ cdef void apply_fault(World* w, const Fault* fault) noexcept nogil:
             event.b = fault.rate_ppm
     elif fault.kind == FAULT_WIPE:
         host_crash(w, m, 0)
-        disk_wipe(m)
-        m.wiped = True
+        wipe_member(w, m)
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
     elif fault.kind == FAULT_LOG_DAMAGE:
         host_crash(w, m, 0)
         if disk_damage(m, <uint64_t>fault.value):
-            disk_wipe(m)    # startup fails, so the operator wipes the directory
-            m.wiped = True
+            wipe_member(w, m)   # startup fails, so the operator wipes the directory
         world_schedule(w, fault.until_ns, EV_RESTART, m.at)
     elif fault.kind == FAULT_DISK_COPY:
         disk_save_copy(w, m)

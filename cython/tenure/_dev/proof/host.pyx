@@ -18,12 +18,13 @@ from libc.string cimport memset
 from tenure._core.blob cimport blob_release
 from tenure._core.compiled cimport lease_new, lease_release
 from tenure._dev.proof.monitor cimport (
-    monitor_apply, monitor_leases, monitor_member, monitor_receive, monitor_restart, monitor_transfer, record_violation,
+    monitor_apply, monitor_leases, monitor_member, monitor_receive, monitor_resigned, monitor_restart, monitor_transfer,
+    record_violation,
 )
 from tenure._dev.proof.raft.compiled cimport (
     backlog_limit_ns, is_tracked, lease_on_vote, progress_of, raft_add_grant_word, raft_appended, raft_applied,
     raft_apply_conf_change, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_ready, raft_last_index,
-    raft_new, raft_ready, raft_record_frame_progress, raft_step, raft_step_down, raft_tick, raft_transfer,
+    raft_new, raft_ready, raft_record_frame_progress, raft_resign, raft_step, raft_step_down, raft_tick, raft_transfer,
 )
 from tenure._dev.proof.raft.guards cimport GUARD_FRESH_CLOCK, GUARD_STALL, guard_on
 from tenure._dev.proof.raft.state cimport RaftConfig
@@ -85,8 +86,9 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     if m.lease == NULL or not machine_reset(w, m):
         w.no_memory = True
         return False
-    if m.at >= w.profile.members if config.found_by_all else m.wiped:
-        memset(&empty, 0, sizeof(empty))      # a joining member learns the membership; a founder has it in its settings
+    # A founder has the membership in its settings. So has every other later member, and the rest start without any.
+    if (m.at >= w.profile.members and m.id % 2 == 1) if config.found_by_all else m.wiped:
+        memset(&empty, 0, sizeof(empty))
         configuration = &empty
     if m.snapshot != NULL:
         memset(&snapshot, 0, sizeof(snapshot))
@@ -169,6 +171,8 @@ cdef void fail_disk(World* w, Member* m) noexcept nogil:
     m.next_sync_fails = False
     count(w, COUNT_DISK_FAILURES)
     raft_fail(m.raft, ERR_INVARIANT)
+    raft_resign(m.raft)
+    monitor_resigned(w, m)
     host_crash(w, m, random_next(&m.rng))
     world_schedule(w, max(m.restart_at_ns, w.now_ns + w.profile.down_min_ns), EV_RESTART, m.at)
 

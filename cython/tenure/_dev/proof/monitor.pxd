@@ -17,6 +17,8 @@ cdef void monitor_send(World* w, Member* m, const Message* message) noexcept nog
 cdef void monitor_leases(World* w) noexcept nogil
 # Call when a reader finds the lease valid.
 cdef void monitor_lease_read(World* w, Member* m) noexcept nogil
+# Call after a member has failed, while its process still runs.
+cdef void monitor_resigned(World* w, Member* m) noexcept nogil
 cdef void monitor_restart(World* w, Member* m) noexcept nogil
 cdef void record_violation(World* w, int kind, const Member* m, uint64_t other, uint64_t a, uint64_t b) noexcept nogil
 cdef uint64_t command_operation(const Entry* entry) noexcept nogil
