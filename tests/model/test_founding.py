@@ -6,9 +6,16 @@ import pytest
 
 from tenure.sim.founding import INITIAL_STATES, RULES, SEARCHES, explore, main
 
-pytestmark = pytest.mark.timeout(600)  # the slowest test takes 3 s on an idle core
+pytestmark = pytest.mark.timeout(600)  # the slowest test takes 10 s on an idle core
 
-BREAKS = {"all": "two groups", "echo": "two groups", "blank": "lost entry"}
+BREAKS = {
+    "all": "two groups",
+    "echo": "two groups",
+    "blank": "lost entry",
+    "stored": "false loss",
+    "confirmed": "lost voter returns",
+    "named": "lost voter returns",
+}
 
 
 @pytest.mark.system
@@ -25,7 +32,7 @@ def test_disabling_a_founding_rule_breaks_an_invariant(rule: str) -> None:
     start, terms = SEARCHES[rule]
     found = explore(start=start, terms=terms, without=rule)
     assert found.broken == BREAKS[rule]
-    assert any("loses its disk" in step for step in found.way)
+    assert any(("crashes" if rule == "stored" else "loses its disk") in step for step in found.way)
 
 
 def test_founding_gets_stuck_if_two_disks_are_lost() -> None:

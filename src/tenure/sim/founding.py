@@ -1,13 +1,16 @@
 """An explicit-state model of group creation, with three founders that can crash or lose a disk at any step.
+One search adds a fourth member, which can be promoted and lose its disk.
 
     python -m tenure.sim.founding
 
 The search tries every message order, including late, duplicated and lost messages. In every state it checks that at
-most one group has committed entries, that no leader lacks a committed entry, and that the group is not stuck (if no
-more faults occur, the remaining members can elect a leader and commit). Disabling any one of the founding rules makes a
-check fail, and the shortest trace to that failure is printed.
+most one group has committed entries, that no leader lacks a committed entry, that a voter which lost its disk stays
+without entries, that no other member believes it lost its disk, and that the group is not stuck (if no more faults
+occur, the remaining members can elect a leader and commit). Disabling any one of the rules makes a check fail, and the
+shortest trace to that failure is printed.
 
-The rules mirror `_raft/admission.pyx`. Pre-vote is omitted, so the model allows more behaviours than the code.
+The rules mirror `_raft/admission.pyx`. Pre-vote is omitted, so the model allows more behaviours than the code. A
+promotion takes effect when it is stored, and the round that confirms a leader is a single step.
 """
 
 from __future__ import annotations
@@ -22,8 +25,8 @@ if TYPE_CHECKING:
 
 __all__ = ["RULES", "Found", "Member", "State", "explore", "main"]
 
-MEMBERS = 3
-MAJORITY = 2
+MEMBERS = 3  # the founders
+LATER = MEMBERS  # the position of the member that is added later
 FOLLOWER, CANDIDATE, LEADER = range(3)
 NO_VOTE = -1
 
@@ -32,18 +35,22 @@ RULES: dict[str, str] = {
     "all": "a majority of the founders is enough, for any candidate",
     "echo": "a founding vote that was given to an earlier incarnation of the candidate counts",
     "blank": "a voter that has neither voted nor stored anything votes and follows like any other",
+    "stored": "the founder sends its first entry before it has stored it",
+    "confirmed": "a leader gives a learner its first entries without asking a majority whether it still leads",
+    "named": "a blank member accepts first entries that were sent to an earlier incarnation",
 }
 
 
 class Log(NamedTuple):
-    """A non-empty log, represented by its first (founding) entry and its last term."""
+    """A non-empty log, represented by its first (founding) entry, its last term, and whether it has the promotion."""
 
     group: tuple[int, int, int]  # founder, term, incarnation
     term: int
+    promoted: bool = False
 
 
 class Member(NamedTuple):
-    """The state of one founder.
+    """The state of one member.
 
     `voted` is set once the member has cast a founding vote, and `lost` once it has discovered that its disk was lost.
     Both flags persist across terms.
@@ -55,7 +62,7 @@ class Member(NamedTuple):
     lost: bool = False
     log: Log | None = None
     role: int = FOLLOWER
-    # The member's incarnation, incremented when it loses its disk. Peers only see it in the nonce of a founding vote.
+    # The member's incarnation, incremented when it loses its disk. Only founding votes and first entries name it.
     life: int = 0
 
     @property
@@ -67,11 +74,11 @@ class Member(NamedTuple):
 class Message(NamedTuple):
     """A message in flight. It may arrive at any time, and repeatedly."""
 
-    kind: str  # ask, vote, append, ack
+    kind: str  # ask, vote, append, ack, or "first entries": an append to a learner
     from_: int
     to: int
     term: int
-    life: int = 0  # the candidate's incarnation
+    life: int = 0  # the incarnation of the candidate, or of the learner
     log: Log | None = None
 
 
@@ -83,6 +90,7 @@ class State(NamedTuple):
     # Every log whose last entry has been committed by a leader.
     committed: frozenset[Log] = frozenset()
     disks_lost: int = 0
+    later_voter_lost: bool = False  # the later member lost its disk after its promotion was committed
 
 
 @dataclass(frozen=True)
@@ -90,24 +98,45 @@ class Found:
     """The result of a search."""
 
     states: int
-    broken: str  # "two groups", "lost entry", "stuck", or empty if every check holds
+    broken: (
+        str  # "two groups", "lost entry", "lost voter returns", "false loss", "stuck", or empty if every check holds
+    )
     way: tuple[str, ...]
 
 
 Step = tuple[str, State]
 
 FIRST_LOG = Log((0, 1, 0), 1)
-# A search starts either before the group exists, or after member 1 has founded it and become its leader.
+FOUNDED = (
+    Member(1, 0, voted=True, log=FIRST_LOG, role=LEADER),
+    *(Member(1, 0, voted=True, log=FIRST_LOG),) * (MEMBERS - 1),
+)
+# A search starts before the group exists, after member 1 has founded it, or after that leader has added a learner.
 INITIAL_STATES: dict[str, State] = {
     "nothing": State(),
-    "a group": State(
-        (
-            Member(1, 0, voted=True, log=FIRST_LOG, role=LEADER),
-            *(Member(1, 0, voted=True, log=FIRST_LOG),) * (MEMBERS - 1),
-        ),
+    "a group": State(FOUNDED, committed=frozenset([FIRST_LOG])),
+    "a learner": State(
+        (*FOUNDED, Member(1, log=FIRST_LOG)),
+        frozenset([Message("first entries", 0, LATER, 1, 0, FIRST_LOG)]),
         committed=frozenset([FIRST_LOG]),
     ),
 }
+
+
+def voters_of(log: Log | None) -> range:
+    """Return the positions of the voters, according to a member with this log."""
+    return range(MEMBERS + (log is not None and log.promoted))
+
+
+def is_majority(members: set[int], log: Log | None) -> bool:
+    """Whether `members` are a majority of the voters, according to a member with this log."""
+    voters = voters_of(log)
+    return 2 * len(members.intersection(voters)) > len(voters)
+
+
+def to_other_voters(kind: str, at: int, term: int, log: Log | None, life: int = 0) -> list[Message]:
+    """Return a message from member `at` to each of the other voters."""
+    return [Message(kind, at, to, term, life, log) for to in voters_of(log) if to != at]
 
 
 def changed(state: State, at: int, member: Member, *sent: Message) -> State:
@@ -117,8 +146,10 @@ def changed(state: State, at: int, member: Member, *sent: Message) -> State:
 
 
 def is_up_to_date(candidate: Log | None, voter: Log | None) -> bool:
-    """Whether the candidate's log is up to date by Raft's rule. With one entry per term, only terms matter."""
-    return voter is None or (candidate is not None and candidate.term >= voter.term)
+    """Whether the candidate's log is up to date by Raft's rule. Within a term, only the promotion adds to a log."""
+    return voter is None or (
+        candidate is not None and (candidate.term, candidate.promoted) >= (voter.term, voter.promoted)
+    )
 
 
 class Rules:
@@ -134,25 +165,48 @@ class Rules:
         for index, member in enumerate(state.members):
             if member.role != FOLLOWER:
                 yield f"{index + 1} crashes", changed(state, index, member._replace(role=FOLLOWER))
-            if state.disks_lost < self.disks:
-                lost = changed(state, index, Member(life=member.life + 1))
-                yield f"{index + 1} loses its disk", lost._replace(disks_lost=state.disks_lost + 1)
+            # The other searches cover the founders' disks.
+            if state.disks_lost < self.disks and (index == LATER or len(state.members) == MEMBERS):
+                yield f"{index + 1} loses its disk", self.lose_disk(state, index)
             if member.term < self.terms:
                 yield from self.campaign(state, index)
             yield from self.elect(state, index)
             yield from self.commit(state, index)
+            if member.role == LEADER and len(state.members) > MEMBERS:
+                yield from self.serve_learner(state, index)
         for message in state.messages:
             yield from self.receive(state, message)
+
+    def lose_disk(self, state: State, at: int) -> State:
+        """Restart member `at` with an empty disk."""
+        return changed(state, at, Member(life=state.members[at].life + 1))._replace(
+            disks_lost=state.disks_lost + 1,
+            later_voter_lost=at == LATER and any(log.promoted for log in state.committed),
+        )
+
+    def serve_learner(self, state: State, at: int) -> Iterator[Step]:
+        """Let leader `at` send its log to the learner, or promote the learner."""
+        me = state.members[at]
+        if me.log is None or me.log.promoted:
+            return
+        followers = {index for index, member in enumerate(state.members) if member.term <= me.term}
+        if is_majority(followers, me.log) or "confirmed" in self.without:
+            first = Message("first entries", at, LATER, me.term, state.members[LATER].life, me.log)
+            yield f"{at + 1} sends first entries", changed(state, at, me, first)
+        if me.log in state.committed and Message("ack", LATER, at, me.term, log=me.log) in state.messages:
+            log = me.log._replace(promoted=True)
+            sent = to_other_voters("append", at, me.term, log)
+            yield f"{at + 1} promotes {LATER + 1}", changed(state, at, me._replace(log=log), *sent)
 
     def campaign(self, state: State, at: int) -> Iterator[Step]:
         """Make member `at` a candidate, and send its vote requests."""
         me = state.members[at]
-        if me.role == LEADER or me.lost or (me.log is None and at != 0 and "all" not in self.without):
+        if me.role == LEADER or me.lost or at not in voters_of(me.log):
+            return
+        if me.log is None and at != 0 and "all" not in self.without:
             return
         term = me.term + 1
-        requests = [
-            Message("ask", at, to, term, me.life if me.log is None else 0, me.log) for to in range(MEMBERS) if to != at
-        ]
+        requests = to_other_voters("ask", at, term, me.log, me.life if me.log is None else 0)
         yield (
             f"{at + 1} campaigns in term {term}",
             changed(state, at, me._replace(term=term, vote=at, role=CANDIDATE), *requests),
@@ -170,11 +224,14 @@ class Rules:
             if (message.kind, message.to, message.term) == ("vote", at, me.term)
             and (not founding or message.life == me.life or "echo" in self.without)
         }
-        if len(votes) + 1 < (MEMBERS if founding and "all" not in self.without else MAJORITY):
+        votes.add(at)
+        if not is_majority(votes, me.log) or (founding and len(votes) < MEMBERS and "all" not in self.without):
             return
-        log = Log((at, me.term, me.life) if me.log is None else me.log.group, me.term)
-        sent = [Message("append", at, to, me.term, log=log) for to in range(MEMBERS) if to != at]
+        log = Log((at, me.term, me.life), me.term) if me.log is None else me.log._replace(term=me.term)
+        sent = to_other_voters("append", at, me.term, log)
         yield f"{at + 1} leads term {me.term}", changed(state, at, me._replace(role=LEADER, log=log), *sent)
+        if founding and "stored" in self.without:
+            yield f"{at + 1} sends its first entry and crashes", changed(state, at, me._replace(role=FOLLOWER), *sent)
 
     def commit(self, state: State, at: int) -> Iterator[Step]:
         """Let leader `at` commit the entry for its term, if a majority has stored that entry."""
@@ -186,7 +243,7 @@ class Rules:
             for message in state.messages
             if (message.kind, message.to, message.term, message.log) == ("ack", at, me.term, me.log)
         }
-        if len(stored) + 1 >= MAJORITY:
+        if is_majority(stored | {at}, me.log):
             yield f"{at + 1} commits", state._replace(committed=state.committed | {me.log})
 
     def receive(self, state: State, message: Message) -> Iterator[Step]:
@@ -199,6 +256,8 @@ class Rules:
             )
         elif message.kind == "append":
             after = self.append(state, me, message)
+        elif message.kind == "first entries":
+            after = self.first_entries(state, me, message)
         if after != state:
             yield f"{message.to + 1} gets {message.kind} of term {message.term} from {message.from_ + 1}", after
 
@@ -236,14 +295,26 @@ class Rules:
         return changed(state, at, me._replace(vote=from_), Message("vote", at, from_, message.term))
 
     def append(self, state: State, me: Member, message: Message) -> State:
-        """Handle an append: store the leader's log and acknowledge it."""
-        at = message.to
+        """Handle an append from a leader that counts this member as a voter."""
         if not self.takes_part(me):
-            return changed(state, at, me._replace(lost=True, role=FOLLOWER))
+            return changed(state, message.to, me._replace(lost=True, role=FOLLOWER))
+        return self.store(state, me, message)
+
+    def first_entries(self, state: State, me: Member, message: Message) -> State:
+        """Handle an append from a leader that counts this member as a learner."""
+        if me.lost or (me.blank and message.life != me.life and "named" not in self.without):
+            return state
+        return self.store(state, me, message)
+
+    def store(self, state: State, me: Member, message: Message) -> State:
+        """Store the leader's log and acknowledge it."""
+        at = message.to
         if message.term < me.term or message.log is None:
             return state
         if me.log is not None and me.log.group != message.log.group:
             return state  # the append is from another group
+        if not is_up_to_date(message.log, me.log):
+            return state  # an earlier append of this leader
         vote = me.vote if message.term == me.term else NO_VOTE
         me = me._replace(term=message.term, vote=vote, role=FOLLOWER, log=message.log)
         return changed(state, at, me, Message("ack", at, message.from_, message.term, log=message.log))
@@ -278,10 +349,14 @@ def find_violation(before: State, after: State) -> str:
     """Return the name of the safety invariant that a step violates, or "" if there is none."""
     if len({log.group for log in after.committed}) > 1:
         return "two groups"
+    if after.later_voter_lost and after.members[LATER].log is not None:
+        return "lost voter returns"
     for old, new in zip(before.members, after.members, strict=True):
+        if new.lost and new.life == 0:
+            return "false loss"
         if new.role == LEADER and old.role != LEADER:
-            owed = [log.term for log in after.committed if log.term < new.term]
-            if owed and (old.log is None or old.log.term < max(owed)):
+            owed = (log for log in after.committed if log.term < new.term)
+            if not all(is_up_to_date(old.log, log) for log in owed):
                 return "lost entry"
     return ""
 
@@ -311,6 +386,8 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
                     continue
                 before[after] = (state, action)
                 broken = find_violation(state, after)
+                if broken == "false loss" and without == "all":
+                    broken = ""  # a late founder does look like a lost disk then; go on to the greater harm
                 if not broken and not without:
                     if after.members not in calm:
                         calm[after.members] = can_recover(after)
@@ -323,7 +400,14 @@ def explore(*, start: str = "nothing", terms: int = 2, disks: int = 1, without: 
 
 
 # For each rule, the initial state and the number of terms needed to find a violation when the rule is omitted.
-SEARCHES: dict[str, tuple[str, int]] = {"all": ("nothing", 1), "echo": ("nothing", 1), "blank": ("a group", 3)}
+SEARCHES: dict[str, tuple[str, int]] = {
+    "all": ("nothing", 1),
+    "echo": ("nothing", 1),
+    "blank": ("a group", 3),
+    "stored": ("nothing", 1),
+    "confirmed": ("a learner", 2),
+    "named": ("a learner", 1),
+}
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -346,7 +430,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 def show(what: str, found: Found) -> None:
     """Print a result and its trace."""
-    print(f"{what:30} {found.broken or 'holds':10} {found.states} states", flush=True)
+    print(f"{what:36} {found.broken or 'holds':18} {found.states} states", flush=True)
     for number, step in enumerate(found.way, 1):
         print(f"    {number:2}. {step}")
 
