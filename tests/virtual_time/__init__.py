@@ -1,0 +1,1 @@
+"""Runs the unchanged package in a deterministic simulation. See docs/internals/virtual-time.md."""

@@ -1,0 +1,94 @@
+"""Records each call of the product, and checks what the manual promises for all calls."""
+
+import asyncio
+from dataclasses import dataclass
+
+from tests.virtual_time.driver.findings import counts, note, unexpected, violation
+from tests.virtual_time.driver.world import SECOND, now
+
+from tenure import errors
+
+GRACE_S = 3  # how long a call may outlast its timeout, not counting pauses
+
+
+class Disconnected(Exception):
+    """A Redis connection broke or stayed silent."""
+
+
+# These can occur without any fault.
+CONTENTION_ERRORS = (errors.LockHeld, errors.Conflict, errors.Compacted, errors.CommandFailed)
+UNAVAILABILITY_ERRORS = (
+    errors.Closed,
+    errors.MemberFailed,
+    errors.NotLeader,
+    errors.OutcomeUnknown,
+    errors.Overloaded,
+    errors.ProposalRefused,
+    errors.StoreFull,
+    errors.Timeout,
+)
+EXPECTED_ERRORS = (*CONTENTION_ERRORS, *UNAVAILABILITY_ERRORS, asyncio.CancelledError, Disconnected)
+
+
+@dataclass(eq=False)
+class Call:
+    """A context manager around one call. It swallows the call's exception, and reports it if it is undocumented."""
+
+    machine: object
+    name: str  # its first word is the kind of call
+    timeout: float
+    is_local: bool = True  # false if it goes to a member that may have a fault of its own
+    status: str = "unknown"  # as in tenure.sim.history; it stays "unknown" if the process is killed
+    value: object = None
+    error: BaseException | None = None
+    began: int | None = None
+    ended: int | None = None
+
+    @property
+    def ok(self) -> bool:
+        return self.status == "ok"
+
+    @property
+    def kind(self) -> str:
+        return self.name.split()[0]
+
+    def elapsed_s(self) -> float:
+        """Return the call's duration on its machine's clock, without the time in which the machine could not run."""
+        excused_ns = self.machine.excused_ns() - self._excused_ns_before
+        return (now() - self.began - excused_ns) / SECOND * self.machine.node.clock_rate
+
+    def __enter__(self):
+        self._excused_ns_before = self.machine.excused_ns()
+        self._strikes_before = self.machine.node.strikes
+        self.began = now()
+        self.machine.calls.add(self)
+        return self
+
+    def __exit__(self, kind, error, traceback) -> bool:
+        self.ended = now()
+        self.error = error
+        self.machine.calls.discard(self)
+        if error is None:
+            self.status = "ok"
+            counts["calls that succeeded"] += 1
+        else:
+            self.status = "fail" if isinstance(error, errors.Refused) else "unknown"
+            counts[f"calls that raised {kind.__name__}"] += 1
+            self._check_error(error)
+        if self.elapsed_s() > self.timeout + GRACE_S:
+            violation("a call outlasts its timeout", self._describe(), subject=self.kind)
+        return True
+
+    def _describe(self) -> str:
+        return f"{self.name} after {self.elapsed_s():.3f} of {self.timeout} s: {self.error!r:.200}"
+
+    def _check_error(self, error: BaseException) -> None:
+        note(self._describe())
+        lacked_memory = isinstance(error, MemoryError) and self.machine.node.strikes > self._strikes_before
+        if not isinstance(error, EXPECTED_ERRORS) and not lacked_memory:
+            unexpected(error)
+            return
+        error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
+        is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error)
+        if isinstance(error, UNAVAILABILITY_ERRORS) and not is_contention and self.is_local:
+            self.machine.cluster.check_failed_call(self)

@@ -1,0 +1,84 @@
+"""Writes the trace, and collects a run's violations and counts."""
+
+import collections
+import logging
+import sys
+import threading
+import traceback
+
+from tests.virtual_time.driver import world
+
+TRACE_FD = 2
+MAX_DETAILS_CHARACTERS = 4000
+
+violations: dict[tuple[str, str], str] = {}  # the details of the first occurrence of each check and subject
+counts: collections.Counter[str] = collections.Counter()
+
+
+class Abandoned(Exception):
+    """The run cannot continue, and has already reported why."""
+
+
+class Deliberate(Exception):
+    """A workload raises this inside the product, so its appearance in the log is no violation."""
+
+
+def write_to_trace(text: str) -> None:
+    """Write without releasing the GIL, so that tracing lets no other thread run."""
+    data = text.encode(errors="replace")
+    world.with_gil.write(TRACE_FD, data, len(data))
+
+
+def note(text: str) -> None:
+    """Add a line to the trace, with the true time and the current node."""
+    write_to_trace(f"{world.seconds():10.6f} [{world.current_node():2}] {text}\n")
+
+
+def violation(check: str, details: object = "", *, subject: str = "") -> None:
+    """Fail the run. `check` must be a literal string, and driver/planted must have a bug that provokes it."""
+    if (check, subject) not in violations:
+        violations[check, subject] = f"at {world.seconds():.3f} s: {details}"[:MAX_DETAILS_CHARACTERS]
+        note(f"VIOLATION {check} {subject}: {details}")
+
+
+def unexpected(error: BaseException) -> None:
+    """Fail the run because of an exception, unless the current node's lack of resources explains it."""
+    frames = traceback.extract_tb(error.__traceback__)
+    node = world.nodes[world.current_node()]
+    if node.lacks_threads_or_descriptors() and isinstance(error, MemoryError | OSError | RuntimeError):
+        note(f"lacks resources: {error!r} in {[frame.name for frame in frames]}")
+        return
+    subject = f"{type(error).__name__} in {frames[-1].name}" if frames else type(error).__name__
+    violation("unexpected exception", "".join(traceback.format_exception(error)), subject=subject)
+
+
+def all_stacks() -> str:
+    return "\n".join("".join(traceback.format_stack(frame, limit=5)) for frame in sys._current_frames().values())
+
+
+class LogRecorder(logging.Handler):
+    """Copies the product's log to the trace. A logged exception is a violation, unless the simulation caused it."""
+
+    def handle(self, record: logging.LogRecord) -> None:  # unlike `emit`, this runs without the handler's lock
+        note(f"{record.levelname} {record.getMessage()}")
+        if record.exc_info:
+            error = record.exc_info[1]
+            if not isinstance(error, Deliberate) and "Input/output error" not in str(error):
+                unexpected(error)
+
+
+def on_unraisable_exception(report) -> None:
+    # The event loop of a killed process is collected while it still seems to run.
+    if "BaseEventLoop.__del__" not in f"{report.object!r} {report.err_msg}":
+        unexpected(report.exc_value)
+
+
+def on_thread_exception(report) -> None:
+    details = "".join(traceback.format_exception(report.exc_value))
+    violation("a thread has died", details, subject=f"{report.exc_type.__name__} in {report.thread.name}")
+
+
+def record_logs_and_exceptions() -> None:
+    logging.basicConfig(level=logging.INFO, handlers=[LogRecorder()])
+    sys.unraisablehook = on_unraisable_exception
+    threading.excepthook = on_thread_exception

@@ -1,0 +1,1 @@
+"""The search "replacements": operators' histories around lost disks and copied member ids."""

@@ -1,0 +1,27 @@
+"""The faults that can strike at one step of a procedure."""
+
+from dataclasses import dataclass
+
+from tests.virtual_time.driver.world import Step
+
+
+@dataclass(frozen=True)
+class Fault:
+    step: Step  # the kind of step that it counts
+    is_lasting: bool = False  # whether the following steps of that kind fail too, for a few seconds
+    is_power_cut: bool = False
+    strikes_all_members: bool = False
+
+
+FAULTS = {
+    "kill": Fault(Step.DISK_CHANGE),
+    "power_cut": Fault(Step.DISK_CHANGE, is_power_cut=True),
+    "blackout": Fault(Step.DISK_CHANGE, is_power_cut=True, strikes_all_members=True),
+    "disk_full": Fault(Step.DISK_SPACE, is_lasting=True),
+    "disk_error": Fault(Step.DISK_ACCESS),
+    "thread": Fault(Step.THREAD),
+    "threads": Fault(Step.THREAD, is_lasting=True),
+    "descriptor": Fault(Step.DESCRIPTOR),
+    "descriptors": Fault(Step.DESCRIPTOR, is_lasting=True),
+    "allocation": Fault(Step.ALLOCATION),
+}

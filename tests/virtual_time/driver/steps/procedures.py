@@ -1,0 +1,167 @@
+"""The rare procedures. Each prepares a group, calls `trial.arm` with the machine to strike, and sets things going."""
+
+import time
+
+from tests.virtual_time.driver.request import Request
+from tests.virtual_time.driver.steps.faults import FAULTS
+from tests.virtual_time.driver.steps.trial import Trial
+from tests.virtual_time.driver.world import Step, wait_until
+
+
+def found(trial: Trial) -> None:
+    # A founder that has stored no entry yet may be given a new id.
+    trial.replaceable_directories.update(host.directory for host in trial.members)
+    trial.arm(trial.members[0])
+    trial.start_all()
+
+
+def restart(trial: Trial) -> None:
+    victim = trial.start_with_data()
+    trial.stop([victim])
+    trial.arm(victim)
+    victim.start()
+
+
+def close(trial: Trial) -> None:
+    trial.start_with_data()
+    leader = trial.leader()
+    trial.arm(leader)
+    trial.stop([leader])
+    trial.disarm()
+
+
+def serve(trial: Trial) -> None:
+    """Not a rare procedure, but its failures are rare: a leader takes writes from each member."""
+    trial.start_with_data()
+    trial.arm(trial.leader())
+    for host in trial.members:
+        trial.write(host, count=4)
+
+
+def take_snapshot(trial: Trial) -> None:
+    victim = trial.start_with_data()
+    trial.insist("take_snapshot", at=victim)
+    trial.write(victim)
+    trial.arm(victim)
+    trial.insist("take_snapshot", at=victim)
+    time.sleep(0.3)  # old files are deleted in the background
+
+
+def install_snapshot(trial: Trial) -> None:
+    lagging = trial.start_with_data()
+    trial.stop([lagging])
+    time.sleep(2.5)  # the leader keeps its log for a member that was active recently
+    trial.write(trial.leader(), count=100, size=100)
+    trial.arm(lagging)
+    lagging.start()
+    assert wait_until(lambda: trial.has_struck() or lagging.has_installed_snapshots(), 30)
+
+
+def reopen(trial: Trial) -> None:
+    """`tenure.open` reopens a member whose disk was full."""
+    victim = trial.start_with_data()
+    is_disk_fault = trial.fault.step in (Step.DISK_CHANGE, Step.DISK_SPACE, Step.DISK_ACCESS)
+    victim.node.shortages[Step.DISK_SPACE] = 1
+    victim.note_lack_of_resources()
+    if not is_disk_fault:  # so that it can also strike while the member fails
+        trial.arm(victim)
+    trial.write(trial.leader(), until=victim.has_failed)
+    victim.node.shortages[Step.DISK_SPACE] = 0
+    if is_disk_fault:
+        trial.arm(victim)
+
+
+def add_member(trial: Trial, *, strikes_leader: bool) -> None:
+    trial.start_with_data()
+    new = trial.add_host()
+    trial.arm(trial.leader() if strikes_leader else new)
+    new.start()
+    trial.insist("add_learner", new.member_id, new.address, is_done=lambda group: group.member(new.member_id))
+    trial.insist("promote", new.member_id, is_done=lambda group: new.member_id in group.voters)
+
+
+def join(trial: Trial) -> None:
+    add_member(trial, strikes_leader=False)
+
+
+def admit(trial: Trial) -> None:
+    add_member(trial, strikes_leader=True)
+
+
+def remove_member(trial: Trial, leaving) -> None:
+    trial.arm(trial.leader())
+    trial.insist("remove", leaving.member_id, is_done=lambda group: not group.member(leaving.member_id))
+    trial.members.remove(leaving)
+    trial.voter_count -= 1
+
+
+def remove_follower(trial: Trial) -> None:
+    remove_member(trial, trial.start_with_data())
+
+
+def remove_leader(trial: Trial) -> None:
+    trial.start_with_data()
+    remove_member(trial, trial.leader())
+
+
+def replace_disk(trial: Trial, *, strikes_leader: bool) -> None:
+    follower = trial.start_with_data()
+    trial.voters_before_change = trial.membership().voters
+    follower.lose_disk()
+    trial.arm(trial.leader() if strikes_leader else follower)
+    follower.start()
+
+
+def rejoin(trial: Trial) -> None:
+    replace_disk(trial, strikes_leader=False)
+
+
+def replace(trial: Trial) -> None:
+    replace_disk(trial, strikes_leader=True)
+
+
+# Each procedure with a deployment and a number of founders. In a group of one, no other member can hide a loss.
+SCENARIOS = {
+    f"{procedure.__name__}-{deployment}-{size}": (procedure, deployment, size)
+    for procedure, deployment, size in [
+        (found, "open", 1),
+        (found, "open", 2),
+        (found, "open", 3),
+        (found, "class", 1),
+        (found, "groups", 1),
+        (found, "groups", 3),
+        (restart, "open", 1),
+        (restart, "open", 3),
+        (restart, "class", 1),
+        (close, "open", 1),
+        (close, "open", 3),
+        (close, "class", 1),
+        (serve, "open", 3),
+        (take_snapshot, "open", 1),
+        (take_snapshot, "class", 1),
+        (install_snapshot, "open", 3),
+        (install_snapshot, "class", 3),
+        (install_snapshot, "groups", 3),
+        (reopen, "open", 1),
+        (reopen, "open", 3),
+        (join, "open", 2),
+        (admit, "open", 2),
+        (remove_follower, "open", 3),
+        (remove_leader, "open", 3),
+        (rejoin, "open", 3),
+        (replace, "open", 3),
+    ]
+}
+
+
+def list_series() -> list[str]:
+    names = []
+    for scenario, (_, _, size) in SCENARIOS.items():
+        names += [f"{scenario}/{name}" for name, fault in FAULTS.items() if size > 1 or not fault.strikes_all_members]
+    return names
+
+
+def run(request: Request) -> None:
+    scenario, fault = request.series.split("/")
+    procedure, deployment, size = SCENARIOS[scenario]
+    Trial(request.seed, deployment, size, FAULTS[fault]).run(procedure)

@@ -1,0 +1,25 @@
+"""What clients do. Each workload checks one promise of the manual."""
+
+from tests.virtual_time.driver.workloads import changes, locks, reads, redis, replicated, services, writes
+
+ALL = (
+    reads.Registers,
+    reads.BoundedAges,
+    reads.Expiries,
+    writes.Appends,
+    writes.Bursts,
+    writes.LargeValues,
+    writes.Bank,
+    locks.Locks,
+    locks.LockBlocks,
+    locks.Semaphores,
+    changes.Watches,
+    changes.Settings,
+    services.Caches,
+    services.Limits,
+    services.Schedules,
+    redis.Queues,
+    redis.Pipelines,
+    redis.Tracking,
+    replicated.Commands,
+)
