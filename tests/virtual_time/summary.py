@@ -51,9 +51,10 @@ class Summary:
         return "\n".join(parts)
 
     def describe_totals(self) -> str:
+        """The last line has the form of pytest's, which the release check parses."""
         lines = [f"{count:10} {name}" for name, count in sorted(self.counts.items())]
         lines.append(
-            f"{self.runs - self.failed_runs} passed, {self.failed_runs} failed; "
-            f"{self.simulated_s:.0f} simulated seconds took {self.processor_s:.0f} processor seconds"
+            f"{self.runs - self.failed_runs} passed, {self.failed_runs} failed "
+            f"in {self.processor_s:.1f}s of processor time, which simulated {self.simulated_s:.0f}s"
         )
         return "\n".join(lines)

@@ -32,6 +32,7 @@ class Cluster:
 
     max_lag_entries = 30  # of a healthy member
     cancel_chance = 0.0
+    has_admin_endpoints = False
 
     def __init__(self, choices: random.Random, deployment: str, voter_count: int) -> None:
         self.random = choices

@@ -1,6 +1,7 @@
 """Writes the trace, and collects a run's violations and counts."""
 
 import collections
+import errno
 import logging
 import sys
 import threading
@@ -9,6 +10,7 @@ import traceback
 from tests.virtual_time.driver import world
 
 TRACE_FD = 2
+INJECTED_ERRORS = (errno.EIO, errno.EMFILE, errno.ENOMEM, errno.ENOSPC)
 MAX_DETAILS_CHARACTERS = 4000
 
 violations: dict[tuple[str, str], str] = {}  # the details of the first occurrence of each check and subject
@@ -56,6 +58,11 @@ def all_stacks() -> str:
     return "\n".join("".join(traceback.format_stack(frame, limit=5)) for frame in sys._current_frames().values())
 
 
+def is_caused_by_simulation(error: BaseException) -> bool:
+    """Whether the exception is the direct result of a fault. Without a fault, none of these can occur."""
+    return isinstance(error, Deliberate | MemoryError) or getattr(error, "errno", None) in INJECTED_ERRORS
+
+
 class LogRecorder(logging.Handler):
     """Copies the product's log to the trace. A logged exception is a violation, unless the simulation caused it."""
 
@@ -63,7 +70,7 @@ class LogRecorder(logging.Handler):
         note(f"{record.levelname} {record.getMessage()}")
         if record.exc_info:
             error = record.exc_info[1]
-            if not isinstance(error, Deliberate) and "Input/output error" not in str(error):
+            if not is_caused_by_simulation(error):
                 unexpected(error)
 
 

@@ -21,6 +21,7 @@ LAZY_PACKAGES = (
     "_process",
     "_redis",
     "_remote",
+    "admin",
     "coordinator",
     "engine",
     "replicated",

@@ -20,6 +20,7 @@ from tenure.store import Store
 
 CLUSTER_NAME = "simulated"
 REDIS_PORT = 7121
+ADMIN_PORT = 7131
 UPTIME_AFTER_BOOT = 5 * SECOND
 FAULT_AFTERMATH = 60 * SECOND  # how long after a fault a member may still show as failed
 OPEN_ERRORS = (errors.TenureError, OSError, RuntimeError, MemoryError)
@@ -51,6 +52,7 @@ class Machine:
         self.node = world.nodes[number]
         self.directory = f"/dev/shm/machines/{number}"
         self.address = f"{host_of(number)}:7101"
+        self.admin_address = f"{host_of(number)}:{ADMIN_PORT}"
         self.peers: dict[int, str] = {}
         self.config = None
         self.paused_ns = 0
@@ -129,12 +131,13 @@ class Machine:
         deployment = self.cluster.deployment
         redis = f"{host_of(self.number)}:{REDIS_PORT}"
         member = {"member_id": self.member_id, "members": self.peers, "config": self.config}
+        admin = self.admin_address if self.cluster.has_admin_endpoints else None
         if self.member_id is None:
             store = tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in self.cluster.member_nodes])
         elif deployment == "open":
-            store = tenure.open(self.directory, cluster=CLUSTER_NAME, redis=redis, **member)
+            store = tenure.open(self.directory, cluster=CLUSTER_NAME, redis=redis, admin=admin, **member)
         elif deployment == "class":
-            store = Replicated(Ledger, self.directory, cluster=CLUSTER_NAME, **member)
+            store = Replicated(Ledger, self.directory, cluster=CLUSTER_NAME, admin=admin, **member)
         else:
             options = {"groups": 3} if deployment == "groups" else {"redis": redis, "io_threads": 2}
             engine = NativeEngine(

@@ -15,6 +15,8 @@ from tests.virtual_time.driver.replacements.machine import Machine
 from tests.virtual_time.driver.request import Request
 from tests.virtual_time.driver.world import wait_until
 
+from tenure.engine._membership.replacement import MAX_A_DAY
+
 FIRST_LEARNER_ID = 50  # far above the ids that successors get
 
 
@@ -103,6 +105,17 @@ def two_at_once(history, old, choices) -> None:
         history.start_fault(any_loss, history, history.holder_of(other_id), random.Random(choices.random()))
         time.sleep(choices.choice([0, 1, 6]))
     any_loss(history, old, choices)
+
+
+def repeated_losses(history, _, choices) -> None:
+    """Followers lose their disks one after the other, until the leader has reached its daily limit."""
+    for _ in range(MAX_A_DAY + 1):
+        settling.settle(history)
+        holders = [history.holder_of(id) for id in history.log.voters]
+        follower = choices.choice([machine for machine in holders if not machine.is_leader()])
+        follower.stop()
+        follower.wipe()
+        follower.start()
 
 
 # ---- strays
@@ -213,6 +226,7 @@ EPISODES = (
     old_machine_runs_again,
     *[lost_twice] * 3,
     two_at_once,
+    repeated_losses,
     *[stray_beside_member] * 2,
     *[stray_during_reboot] * 4,
     stray_with_successors_id,

@@ -66,7 +66,7 @@ def may_wait_for_reservation(history: History, voter: int) -> bool:
     leader = history.leader()
     old_machines = [machine for machine in history.machines if machine.disk.member_id == voter]
     rivals = [machine for machine in history.rules.claimants[voter] if machine not in old_machines]
-    if leader is None or not any(rival.is_on for rival in rivals):
+    if leader is None or all(rival.is_retired for rival in rivals):
         return False
     for old in old_machines or history.wiped_holders_of(voter):
         has_other_address = any(rival is not old for rival in rivals)

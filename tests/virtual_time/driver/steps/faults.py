@@ -4,6 +4,8 @@ from dataclasses import dataclass
 
 from tests.virtual_time.driver.world import Step
 
+from tenure import errors
+
 
 @dataclass(frozen=True)
 class Fault:
@@ -12,6 +14,15 @@ class Fault:
     is_power_cut: bool = False
     strikes_all_members: bool = False
 
+
+# What `Status.failure` must say if a member fails at such a step.
+FAILURE_CAUSES = {
+    Step.DISK_SPACE: errors.DiskFull.code,
+    Step.DISK_ACCESS: errors.StorageError.code,
+    Step.THREAD: "memory",
+    Step.DESCRIPTOR: "too_many_open_files",
+    Step.ALLOCATION: "memory",
+}
 
 FAULTS = {
     "kill": Fault(Step.DISK_CHANGE),

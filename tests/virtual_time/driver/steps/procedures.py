@@ -2,7 +2,11 @@
 
 import time
 
+from tests.virtual_time.driver import threads
+from tests.virtual_time.driver.calls import Call
+from tests.virtual_time.driver.ledger import Ledger
 from tests.virtual_time.driver.request import Request
+from tests.virtual_time.driver.steps import backups
 from tests.virtual_time.driver.steps.faults import FAULTS
 from tests.virtual_time.driver.steps.trial import Trial
 from tests.virtual_time.driver.world import Step, wait_until
@@ -120,6 +124,22 @@ def replace(trial: Trial) -> None:
     replace_disk(trial, strikes_leader=True)
 
 
+def roll_back(trial: Trial) -> None:
+    """A command of a replicated class raises, so each member restores its snapshot and replays the log."""
+    victim = trial.start_with_data()
+    trial.insist("take_snapshot", at=victim)
+    trial.write(victim, count=3)
+    trial.arm(victim)
+    trial.workload.failing_tokens.add(token := b"failing;")
+
+    def call_failing_command() -> None:
+        with Call(victim, "add_and_fail", 10):
+            victim.api.call(Ledger.add_and_fail, token)
+
+    threads.run_on(victim.number, call_failing_command)
+    trial.write(victim, count=2)
+
+
 # Each procedure with a deployment and a number of founders. In a group of one, no other member can hide a loss.
 SCENARIOS = {
     f"{procedure.__name__}-{deployment}-{size}": (procedure, deployment, size)
@@ -150,6 +170,13 @@ SCENARIOS = {
         (remove_leader, "open", 3),
         (rejoin, "open", 3),
         (replace, "open", 3),
+        (roll_back, "class", 1),
+        (roll_back, "class", 3),
+        (backups.send_backup, "open", 1),
+        (backups.send_backup, "class", 1),
+        (backups.save_backup, "open", 1),
+        (backups.restore_backup, "open", 1),
+        (backups.restore_backup, "class", 1),
     ]
 }
 

@@ -1,5 +1,6 @@
 """Runs one procedure with one fault, and checks that the group recovers with all its data."""
 
+import contextlib
 import gc
 import itertools
 import math
@@ -13,11 +14,13 @@ from tests.virtual_time.driver.clients import start_thread_client
 from tests.virtual_time.driver.cluster import Cluster
 from tests.virtual_time.driver.findings import Abandoned, counts, note, violation
 from tests.virtual_time.driver.ledger import Ledger
-from tests.virtual_time.driver.steps.faults import Fault
+from tests.virtual_time.driver.steps.faults import FAILURE_CAUSES, Fault
 from tests.virtual_time.driver.steps.host import Host
 from tests.virtual_time.driver.workloads.replicated import Commands
 from tests.virtual_time.driver.workloads.writes import Appends
 from tests.virtual_time.driver.world import MILLISECOND, Step, now, wait_until
+
+from tenure import errors
 
 LASTING_FAULT_S = 2.5
 CHOSEN_STEP = 0  # as the count of `await_disk_change`
@@ -166,8 +169,7 @@ class Trial(Cluster):
 
     def run(self, procedure: Callable[["Trial"], None]) -> None:
         gc.disable()  # the product must not depend on a collection
-        if self.deployment != "open":
-            threads.in_background(self._reopen_failed_members)
+        threads.in_background(self._supervise)
         procedure(self)
         self._expect_recovery("after the fault")
         time.sleep(0.2)
@@ -183,15 +185,26 @@ class Trial(Cluster):
         self._check_durability()
         self.check_and_stop()
 
-    def _reopen_failed_members(self) -> None:
-        """Do what a program must do that does not use `tenure.open`."""
+    def _supervise(self) -> None:
+        """Check why members fail. Reopen them, as a program must that does not use `tenure.open`."""
         while True:
             time.sleep(0.5)
             for host in self.members:
                 if host.has_failed():
                     self.check_failed_member(host)
-                    self.stop([host])
-                    self.start_if_down(host)
+                    self._check_cause_of_failure(host)
+                    if self.deployment != "open":
+                        self.stop([host])
+                        self.start_if_down(host)
+
+    def _check_cause_of_failure(self, host: Host) -> None:
+        true_causes = {None, FAILURE_CAUSES.get(self.fault.step)}
+        if host.lacked_resources_at is not None:  # the procedure has filled the disk
+            true_causes.add(FAILURE_CAUSES[Step.DISK_SPACE])
+        for group in host.engine.groups:
+            with contextlib.suppress(errors.Closed):
+                if (cause := group.status().failure) not in true_causes:
+                    violation("a member fails with the wrong cause", f"node {host.number}", subject=cause)
 
     def _expect_recovery(self, when: str) -> None:
         for host in self.members:

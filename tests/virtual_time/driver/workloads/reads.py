@@ -112,7 +112,8 @@ class Expiries(Workload):
             if write.ok:
                 self.writes.append((key, ttl_s, write))
         else:
-            key, ttl_s, write = client.random.choice(self.writes[-4:])
+            candidates = self.writes[-4:] if client.random.random() < 0.9 else self.writes
+            key, ttl_s, write = client.random.choice(candidates)
             read = await client.call("get", key)
             if read.ok:
                 self.check_read(key, ttl_s, write, read)

@@ -38,6 +38,12 @@ class Commands(Workload):
                 violation("a replicated class gave a stale result", f"{call.name}: {call.value} < {required}")
             self.longest_seen = max(self.longest_seen, call.value)
 
+    def acknowledged_so_far(self) -> "Commands":
+        """Return a copy whose `check` requires only the commands that have succeeded by now."""
+        copy = Commands(self.cluster, self.failure_chance)
+        copy.calls = {token: call for token, call in self.calls.items() if call.ok}
+        return copy
+
     def check(self, api) -> None:
         entries = api.read(lambda ledger: list(ledger.entries))
         check_effects("command", self.calls, entries)

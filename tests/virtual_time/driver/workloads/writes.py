@@ -20,6 +20,13 @@ class Appends(Workload):
         call = self.calls[key][token] = client.new_call(f"append {token}")
         await client.perform(call, client.api.append, key, token)
 
+    def acknowledged_so_far(self) -> "Appends":
+        """Return a copy whose `check` requires only the writes that have succeeded by now."""
+        copy = Appends(self.cluster)
+        for key, calls in self.calls.items():
+            copy.calls[key] = {token: call for token, call in calls.items() if call.ok}
+        return copy
+
     def check(self, api) -> None:
         for key, calls in self.calls.items():
             value = api.get(key, b"")

@@ -1,0 +1,8 @@
+"""Deliberate bugs, with which test_checks.py shows that each check can fail. `--plant NAME` adds one to a run."""
+
+from tests.virtual_time.driver.planted import data, lifecycle, membership, services, unsupported  # noqa: F401
+from tests.virtual_time.driver.planted.planting import BUGS
+
+
+def plant(name: str) -> None:
+    BUGS[name]()
