@@ -12,7 +12,6 @@ new group has formed or a server opens the directory.
 from __future__ import annotations
 
 import contextlib
-import threading
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
@@ -21,6 +20,7 @@ from tenure._configuration import setting_warnings
 from tenure._configuration.locations import Directory, SettingsFile, has_member_data, location_of
 from tenure._installation import require_compiled_core
 from tenure._process.clock import monotonic_s
+from tenure._process.threads import CheckedThread
 from tenure.config import refuse
 from tenure.engine._arguments import MemberArguments, known_fields
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -126,8 +126,9 @@ class EmptyMemberGuard:
             if member.has_data():
                 return start()
             store = start()
+            stack.callback(store.close, graceful=False)  # the member must not run without its guard
             Path(member.directory, TENTATIVE_FILE).touch(0o664)
-            threading.Thread(target=self._watch, args=(member, store, probe), name="tenure-guard", daemon=True).start()
+            CheckedThread(target=self._watch, args=(member, store, probe), name="tenure-guard", daemon=True).start()
             stack.pop_all()
         return store
 

@@ -31,11 +31,12 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from tenure._process.clock import monotonic_s, now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, this_process
-from tenure._process.greenlets import start_like_the_host, unpatched
+from tenure._process.greenlets import unpatched
 from tenure._process.server_detection import block_uwsgi_signals, may_keep_threads, unblock_signals
 from tenure._process.signals import is_from_signal_handler
 from tenure._process.stacks import stack_of
 from tenure._process.streams import fill_standard_streams
+from tenure._process.threads import start_like_the_host, start_native_thread
 from tenure._process.waiting import Notifier, new_lock, thread_id
 
 if TYPE_CHECKING:
@@ -173,7 +174,7 @@ class Background:
         """
         if self.here[0]:
             self._notes.append((function, arguments))
-            with contextlib.suppress(RuntimeError):
+            with contextlib.suppress(RuntimeError, MemoryError):
                 self._wake()
 
     def start(self, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
@@ -427,7 +428,7 @@ class HelperThread:
         self._work: list[Callable[[], Callable[[], None]]] = []
         self._work_ready = new_lock()
         self._work_ready.acquire()
-        start_new_thread(self._serve, ())
+        start_native_thread(self._serve)
 
     def give(self, work: Callable[[], Callable[[], None]]) -> None:
         """Run `work` on the helper thread. `work` must return a callback that reports the outcome."""

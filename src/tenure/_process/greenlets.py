@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import gc
 import sys
-import threading
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-__all__ = ["application_hub", "gevent_monkey", "note_hub", "start_like_the_host", "thread_starter", "unpatched"]
+__all__ = ["application_hub", "gevent_monkey", "note_hub", "unpatched"]
 
 hubs: dict[None, Any] = {}  # the hub that runs the application's greenlets
 
@@ -28,37 +24,10 @@ def unpatched(module: str, name: str) -> Any:
     return getattr(import_module(module), name) if monkey is None else monkey.get_original(module, name)
 
 
-def thread_starter() -> Callable[[str, Callable[[], None]], None]:
-    """Return a thread-safe function that starts a thread, or under gevent a greenlet on the caller's hub."""
-    if gevent_monkey() is None:
-        return lambda name, body: threading.Thread(target=body, name=name, daemon=True).start()
-    from gevent import get_hub, spawn
-
-    loop = get_hub().loop
-    return lambda _, body: loop.run_callback_threadsafe(spawn, body)
-
-
 def note_hub() -> None:
     """Record the caller's gevent hub, so that other OS threads can spawn greenlets on it."""
     if gevent_monkey() is not None:
         hubs[None] = sys.modules["gevent"].get_hub()
-
-
-def start_like_the_host(name: str, body: Callable[[], object]) -> None:
-    """Start a daemon thread for the application's code, from any OS thread.
-
-    Under gevent, this spawns a greenlet on the application's hub, which owns the application's connections.
-
-    Raises:
-        RuntimeError: no thread can be started.
-    """
-    monkey = gevent_monkey()
-    if monkey is None or not monkey.is_module_patched("threading"):
-        threading.Thread(target=body, name=name, daemon=True).start()
-    elif (hub := application_hub()) is None:
-        unpatched("_thread", "start_new_thread")(body, ())
-    else:
-        hub.loop.run_callback_threadsafe(sys.modules["gevent"].spawn, body)
 
 
 def application_hub() -> Any:

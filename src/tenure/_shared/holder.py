@@ -22,6 +22,7 @@ from tenure._core.reserve import must_refuse
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import this_process
+from tenure._process.threads import CheckedThread, log_and_pause
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
 from tenure._shared.directory import have_all_reattached, new_generation
 from tenure._shared.listener import HolderListener
@@ -114,7 +115,7 @@ class Holder:
                 self._directory, self._channel_listener, self.tenant.exporter, encode_frame(self._introduction())
             )
             stack.callback(self._listener.close)
-            self._acceptor = threading.Thread(target=self._accept, name="tenure-holder", daemon=True)
+            self._acceptor = CheckedThread(target=self._accept, name="tenure-holder", daemon=True)
             self._acceptor.start()
             self._resources = stack.pop_all()
 
@@ -123,10 +124,10 @@ class Holder:
     def _accept(self) -> None:
         checked = monotonic_s()
         while True:
-            has_arrival = self._listener.wait(CHECK_INTERVAL_MS)
-            if self.closing or not self._here[0]:  # under gevent, this "thread" also runs in forked children
-                return
             try:
+                has_arrival = self._listener.wait(CHECK_INTERVAL_MS)
+                if self.closing or not self._here[0]:  # under gevent, this "thread" also runs in forked children
+                    return
                 if has_arrival:
                     self.serve(self._listener.accept())
                 if not has_arrival or monotonic_s() - checked > CHECK_INTERVAL_MS / 1000:
@@ -136,11 +137,13 @@ class Holder:
                     self._listener.restore_socket()
             except OSError:  # out of descriptors, or the directory was deleted
                 time.sleep(RETRY_S)
+            except Exception:  # noqa: BLE001 - such as `MemoryError`; only this thread has a failed member reopened
+                log_and_pause(logger, "the holder of a shared store could not serve its processes, and will try again")
 
     def serve(self, connection: socket.socket) -> None:
         """Serve a connection in a new thread."""
         connection.setblocking(True)
-        thread = threading.Thread(target=self._serve, args=(connection,), name="tenure-attached", daemon=True)
+        thread = CheckedThread(target=self._serve, args=(connection,), name="tenure-attached", daemon=True)
         self._connections[connection] = thread
         try:
             thread.start()
@@ -298,7 +301,7 @@ class Holder:
         """
         with self._changed:
             if not self.closing:
-                threading.Thread(target=self._close_in_background, name="tenure-hand-over", daemon=True).start()
+                CheckedThread(target=self._close_in_background, name="tenure-hand-over", daemon=True).start()
                 self.closing, self._reason = True, reason
                 self._changed.notify_all()
 

@@ -31,6 +31,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, is_dedicated_uwsgi_master, is_uwsgi_master, this_process
 from tenure._process.mutex import new_mutex
 from tenure._process.server_detection import block_uwsgi_signals, is_gevent_arbiter, is_server_worker, unblock_signals
+from tenure._process.threads import CheckedThread, log_and_pause
 from tenure._shared.attachment import Attachment
 from tenure._shared.descriptors import hang_up
 from tenure._shared.directory import NO_GENERATION
@@ -114,23 +115,31 @@ class Link:
         self._connection: socket.socket | None = None
         self._close_options: dict[str, Any] = {}
         self._tend_lock = new_mutex()
-        self._thread = threading.Thread(target=self._run, name="tenure-link", daemon=True)
+        self._thread = self._new_thread()
         self.has_no_thread = is_uwsgi_master()
         if not self.has_no_thread:
             self._thread.start()
 
+    def _new_thread(self) -> CheckedThread:
+        return CheckedThread(target=self._run, name="tenure-link", daemon=True)
+
     def tend(self) -> None:
-        """Drive a link that has no thread, or start its thread if this process has become a worker."""
+        """Drive a link that has no thread, or start its thread if this process has become a worker.
+
+        If the thread cannot be started, callers go on driving the link, and the next call tries again.
+        """
         if not self.has_no_thread or not self.here[0]:
             return
         with self._tend_lock:
-            if self._thread.ident is not None or self.closed:  # another caller started or closed the link
+            if self._thread.is_alive() or self.closed:  # another caller started or closed the link
                 return
             if not is_uwsgi_master():
                 self._mark_attached(self.attachment)
-                self._thread.start()
-                self.has_no_thread = False
-                return
+                self._thread = self._new_thread()  # a thread whose start has failed cannot be started again
+                with contextlib.suppress(RuntimeError):
+                    self._thread.start()
+                    self.has_no_thread = False
+                    return
             if self.attachment is not None and self.attachment.has_ended():
                 self._detach(self.attachment)
             if self.attachment is None:
@@ -181,18 +190,29 @@ class Link:
 
     def _run(self) -> None:
         while self.here[0]:  # under gevent, this "thread" also runs in forked children
-            if (attachment := self.attachment) is not None:
-                blocked = block_uwsgi_signals()
-                attachment.follow()
-                unblock_signals(blocked)  # a keeper would inherit the mask
-                self._detach(attachment)
-            elif self.closed:
-                break
-            else:
-                self._try_to_attach()
+            try:
+                if (attachment := self.attachment) is not None:
+                    self._follow(attachment)
+                elif self.closed:
+                    break
+                else:
+                    self._try_to_attach()
+            except MemoryError:  # without this thread, the process would never attach again
+                log_and_pause(logger, "the link to a shared store is out of memory, and will try again")
         self._release()
         if not self.here[0]:
             threading.current_thread()  # re-register this greenlet: `threading` raises if an unknown thread exits
+
+    def _follow(self, attachment: Attachment) -> None:
+        """Wait until the holder has gone, and detach from it."""
+        blocked = block_uwsgi_signals()
+        try:
+            attachment.follow()
+        except MemoryError:  # part of a message may be lost, so attach again
+            hang_up(attachment.connection)
+        finally:
+            unblock_signals(blocked)  # a keeper would inherit the mask
+        self._detach(attachment)
 
     def _try_to_attach(self) -> None:
         try:

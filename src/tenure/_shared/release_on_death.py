@@ -11,9 +11,9 @@ from __future__ import annotations
 import contextlib
 import os
 import select
-import threading
 from typing import TYPE_CHECKING
 
+from tenure._process.threads import CheckedThread
 from tenure._shared.descriptors import Descriptor, private
 from tenure.errors import TenureError
 
@@ -108,4 +108,4 @@ class DeathWatch:
 
         if not is_over():
             with contextlib.suppress(RuntimeError):  # no thread can be started
-                threading.Thread(target=wait, name="tenure-death", daemon=True).start()
+                CheckedThread(target=wait, name="tenure-death", daemon=True).start()

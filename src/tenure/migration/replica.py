@@ -13,6 +13,7 @@ import threading
 import time
 from typing import IO, TYPE_CHECKING
 
+from tenure._process.threads import CheckedThread
 from tenure._wire.resp import encode_command
 from tenure.migration.connection import REPLY_TIMEOUT_S, TRANSIENT_ERROR_PREFIXES, Connection, Interrupted
 from tenure.migration.report import MigrationError
@@ -186,7 +187,7 @@ class Replica:
         """Start receiving the source's writes."""
         self._spool = Spool(self._resources.enter_context(tempfile.TemporaryFile(buffering=0)))  # noqa: SIM115
         self._parser = CommandParser(self.offset)
-        thread = threading.Thread(target=self._receive_writes, name="tenure-replica", daemon=True)
+        thread = CheckedThread(target=self._receive_writes, name="tenure-replica", daemon=True)
         thread.start()
         self._resources.callback(thread.join)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import gc
 import json
 import os
 import shutil
@@ -21,6 +22,7 @@ from unittest import mock
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.shortages import no_threads
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -65,8 +67,11 @@ def obstacles(monkeypatch):
     return found
 
 
+@pytest.fixture
 def is_reopening():
-    return any(thread.name == "tenure-reopen" for thread in threading.enumerate())
+    """Return a function that says whether a store of this test still has its reopening thread."""
+    of_other_tests = set(threading.enumerate())
+    return lambda: any(thread.name == "tenure-reopen" for thread in set(threading.enumerate()) - of_other_tests)
 
 
 @pytest.fixture
@@ -136,6 +141,59 @@ def test_member_recovers_from_disk_after_a_failed_sync(tmp_path, shared):
     file_faults.clear()
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store.get_many(["kept", "later", "doubtful"]) == [b"1", b"2", doubtful]
+
+
+@both_ways
+def test_member_that_fails_while_no_thread_can_start_is_reopened(tmp_path, monkeypatch, shared):
+    is_due, attempts = transient_failures.Reopening.is_due, []
+    monkeypatch.setattr(
+        transient_failures.Reopening, "is_due", lambda *given: is_due(*given) and not attempts.append(None)
+    )
+
+    def has_tried_twice():
+        with contextlib.suppress(TenureError):
+            store.set("doubtful", b"x", timeout=0.2)
+        return len(attempts) >= 2
+
+    with tenure.open(tmp_path, shared=shared, config=STABLE) as store:
+        store["kept"] = b"1"
+        with no_threads():
+            file_faults.configure("fail_sync=1:EIO")
+            wait_until(has_tried_twice)
+        comes_back(store)
+        assert store["kept"] == b"1"
+
+
+@both_ways
+def test_member_is_reopened_although_looking_at_its_failure_once_lacked_memory(tmp_path, monkeypatch, shared):
+    errors = [MemoryError()]
+
+    def has_files(_):
+        if errors:
+            raise errors.pop()
+        return True
+
+    monkeypatch.setattr(transient_failures, "has_files", has_files)
+    with tenure.open(tmp_path, shared=shared, config=STABLE) as store:
+        fail(store, "fail_sync=1:EIO")
+        comes_back(store)
+        assert not errors
+
+
+@pytest.mark.parametrize("ending", ["close", "close the engine", "drop"])
+def test_reopening_thread_ends_with_its_store(tmp_path, ending):
+    before = set(threading.enumerate())
+    store = tenure.open(tmp_path, config=STABLE)
+    [thread] = [new for new in set(threading.enumerate()) - before if new.name == "tenure-reopen"]
+    if ending == "close":
+        store.close()
+        assert not thread.is_alive()
+    elif ending == "drop":
+        del store
+        gc.collect()
+    else:
+        store.engine.close()
+    wait_until(lambda: not thread.is_alive())
 
 
 @pytest.mark.parametrize("is_awaited", [False, True], ids=["blocking", "awaited"])
@@ -243,7 +301,7 @@ def test_reopening_keeps_adapters_working_and_frees_the_old_memory(tmp_path):
 
 
 @pytest.mark.parametrize("by_engine", [False, True])
-def test_store_closed_during_reopening_stays_closed(tmp_path, by_engine, caplog):
+def test_store_closed_during_reopening_stays_closed(tmp_path, by_engine, caplog, is_reopening):
     store = tenure.open(tmp_path, config=STABLE)
     fail(store)
     wait_until(lambda: "cannot reopen the member" in caplog.text)
@@ -257,7 +315,7 @@ def test_store_closed_during_reopening_stays_closed(tmp_path, by_engine, caplog)
 
 
 @pytest.mark.parametrize("part", ["engine", "coordinator"])
-def test_awaited_close_of_a_failed_member_prevents_reopening(tmp_path, part, caplog):
+def test_awaited_close_of_a_failed_member_prevents_reopening(tmp_path, part, caplog, is_reopening):
     with tenure.open(tmp_path, config=STABLE) as store:
         fail(store)
         wait_until(lambda: "cannot reopen the member" in caplog.text)
@@ -268,7 +326,7 @@ def test_awaited_close_of_a_failed_member_prevents_reopening(tmp_path, part, cap
         tenure.open(tmp_path, config=STABLE).close()
 
 
-def test_close_during_reopening_also_closes_the_replacement(tmp_path, monkeypatch):
+def test_close_during_reopening_also_closes_the_replacement(tmp_path, monkeypatch, is_reopening):
     open_engine, has_closed = _opening.open_engine, threading.Event()
 
     def open_and_close(*arguments):
@@ -308,7 +366,7 @@ def test_member_with_a_relative_secret_file_is_reopened_after_chdir(tmp_path, mo
         comes_back(store)
 
 
-def test_member_is_not_reopened_after_a_permanent_failure(tmp_path, monkeypatch):
+def test_member_is_not_reopened_after_a_permanent_failure(tmp_path, monkeypatch, is_reopening):
     """Reopening would replace the lost store with an empty one."""
     causes = []
 
@@ -362,6 +420,10 @@ with tenure.open(sys.argv[1], admin="127.0.0.1:" + sys.argv[2]) as store:
     with socket.create_connection(("127.0.0.1", sys.argv[2])) as page:
         page.sendall(b"GET /health HTTP/1.0\\r\\n\\r\\n")
         print(store["a"], page.recv(12)[9:])
+
+import gevent
+with tenure.open(sys.argv[1]):
+    gevent.wait()  # the greenlet that watches the member must not count as pending work
 """
     ran = subprocess.run(
         [sys.executable, "-c", program, tmp_path, str(free_port())],

@@ -89,13 +89,13 @@ def run_patched(body, *arguments):
 
 @pytest.mark.parametrize("is_shared", [False, True])
 def test_tenure_objects_hold_no_gevent_locks(tmp_path, is_shared):
-    """`Holder` is exempt, because only greenlets use its lock."""
+    """`Holder` is exempt, because only greenlets use its lock, and a thread's lock belongs to `threading`."""
     body = f"""
         import asyncio, gc, gevent.lock, gevent.thread
         with tenure.open(sys.argv[1], shared={is_shared}) as store:
             asyncio.run(store.aio.set("key", b"", timeout={HANG_S}))
             for one in gc.get_objects():
-                if str(type(one)).startswith("<class 'tenure.") and type(one).__name__ != "Holder":
+                if str(type(one)).startswith("<class 'tenure.") and type(one).__name__ not in ("Holder", "CheckedThread"):
                     for name, value in getattr(one, "__dict__", {{}}).items():
                         value = value[1] if name == "_made" and value else value
                         if isinstance(value, gevent.lock.RLock | gevent.thread.LockType):

@@ -210,7 +210,7 @@ def test_timer_start_failure_frees_the_request_slot(monkeypatch):
 
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
         with monkeypatch.context() as limited:
-            limited.setattr(server_module.threading, "Timer", NoThread)
+            limited.setattr(server_module, "Watchdog", NoThread)
             for _ in range(server_module.MAX_CONCURRENT + 1):
                 with (
                     socket.create_connection((running.host, running.port), timeout=HANG_S) as client,

@@ -147,8 +147,12 @@ class Attempt:
         yield combine_calls([(permit.acquire, permit.acquire_async, (self._deadline,)) for permit in permits])
         # After a slow acquisition, a server on the older version `01a181e4` may omit a permit from the listing.
         was_quick = now_s() < began + self._options.safe_ttl_s
-        for permit in permits:
-            renewals().keep(permit)
+        try:
+            for permit in permits:
+                renewals().keep(permit)
+        except RuntimeError:  # the background thread cannot be started, so it cannot release the permits either
+            yield release_permits(permits)
+            raise
         listing = yield from self._list_until_fresh()
         listed = {permit.token for permit in listing.permits}
         confirmed = [
@@ -164,10 +168,7 @@ class Attempt:
             raise renewals().refusal()
         admitted = {permit for permit in confirmed if not permit.is_lost()}
         if surplus := [permit for permit in permits if permit not in admitted]:
-            for permit in surplus:
-                permit.valid_until = 0.0
-                permit.block.entries.clear()
-            yield combine_calls([(release_acquisition, release_acquisition_async, (permit,)) for permit in surplus])
+            yield release_permits(surplus)
             self.permits = {waiter: permit for waiter, permit in self.permits.items() if permit in admitted}
         return listing
 
@@ -211,6 +212,14 @@ class Attempt:
             if now_s() < asked + margin_s:
                 return listing
         raise Timeout(f"the group is responding too slowly for the `ttl` of {self._options}: retry, or increase `ttl`")
+
+
+def release_permits(permits: list[Acquisition]) -> Step:
+    """End `permits`, which no caller has received, and return the step that releases them."""
+    for permit in permits:
+        permit.valid_until = 0.0
+        permit.block.entries.clear()
+    return combine_calls([(release_acquisition, release_acquisition_async, (permit,)) for permit in permits])
 
 
 def combine_calls(steps: list[Step]) -> Step:

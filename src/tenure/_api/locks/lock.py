@@ -333,6 +333,8 @@ class Lock(LockObject[Loss]):
                     acquisition.acquire(deadline)
         except BaseException as error:
             self._fail(acquisition, entry, error)
+            if lacks_background_thread(acquisition, error):
+                release_acquisition(acquisition)
             raise
 
     def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
@@ -420,6 +422,8 @@ class AsyncLock(LockObject[AsyncLoss]):
                     await acquisition.acquire_async(deadline)
         except BaseException as error:
             self._fail(acquisition, entry, error)
+            if lacks_background_thread(acquisition, error):
+                await release_acquisition_async(acquisition)
             raise
 
     def _leave(self, entry: Entry | None, kind: object = None, *exc_info: Any) -> Awaitable[None]:
@@ -441,6 +445,11 @@ class AsyncLock(LockObject[AsyncLoss]):
 
 
 complete_docstrings(AsyncLock, Lock)
+
+
+def lacks_background_thread(acquisition: Acquisition, error: BaseException) -> bool:
+    """Whether the lock was granted, but the thread that would renew or release it could not be started."""
+    return isinstance(error, RuntimeError) and acquisition.expires_at > 0
 
 
 def release_acquisition(acquisition: Acquisition | None) -> None:

@@ -16,6 +16,7 @@ from tenure._process import exit_hooks
 from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
+from tenure._process.threads import log_and_pause
 from tenure.engine._notices.memory_limit import MemoryMonitor
 from tenure.engine._runtime.leadership_watch import LeadershipWatch
 from tenure.engine._runtime.outcome import (
@@ -278,23 +279,28 @@ class EventPump(Leadership):
 
     def run(self) -> None:
         """Dispatch events until the host stops."""
-        while True:
-            last_round = self._lifecycle.stopped  # read before draining, so that no queued event is missed
-            while (event := self._host.next_event(0 if last_round else slice_end_ns(self._lifecycle))) is not None:
-                *fields, group = event
-                try:
-                    self._groups[group].handle(*fields)
-                except Exception:
-                    logger.exception("an event could not be handled")
-            self._memory_monitor.check()
-            self._check()
-            exit_hooks.watch_sigterm()
-            if not self._lifecycle.closing.is_set():
-                self._explain(self._seen[2] != 0)
-            if last_round:
-                break
+        is_last_round = False
+        while not is_last_round:
+            is_last_round = self._lifecycle.stopped  # read before draining, so that no queued event is missed
+            try:
+                self._run_round(is_last_round=is_last_round)
+            except Exception:  # noqa: BLE001 - such as `MemoryError`; nothing would start this thread again
+                log_and_pause(logger, "the member's periodic checks have failed, and will be repeated")
         for handler in self._groups:  # a forced stop sends no event for the loss of leadership
             handler.lose()
+
+    def _run_round(self, *, is_last_round: bool) -> None:
+        while (event := self._host.next_event(0 if is_last_round else slice_end_ns(self._lifecycle))) is not None:
+            *fields, group = event
+            try:
+                self._groups[group].handle(*fields)
+            except Exception:
+                logger.exception("an event could not be handled")
+        self._memory_monitor.check()
+        self._check()
+        exit_hooks.watch_sigterm()
+        if not self._lifecycle.closing.is_set():
+            self._explain(self._seen[2] != 0)
 
 
 def cause_of_stall() -> str:

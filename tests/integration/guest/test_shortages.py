@@ -1,0 +1,286 @@
+"""A moment without threads or memory makes calls fail, but leaves nothing behind that stays broken."""
+
+import asyncio
+import contextlib
+import os
+import socket
+import subprocess
+import sys
+import textwrap
+import threading
+from unittest import mock
+
+import pytest
+from tests.harness.ports import free_port
+from tests.harness.shortages import HAS_GLIBC, no_threads
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+import tenure
+from tenure._configuration import empty_members
+from tenure._process.shielding import in_thread
+from tenure._shared import attachment, link
+from tenure.admin.embedded import start_endpoint
+from tenure.engine import State
+from tenure.engine._notices.memory_limit import MemoryMonitor
+
+needs_own_heap = pytest.mark.skipif(
+    not HAS_GLIBC or "TENURE_SANITIZED" in os.environ, reason="filling the heap needs glibc's allocator"
+)
+PRELUDE = """
+import asyncio, contextlib, sys, threading, time
+from tests.harness.shortages import little_memory, no_threads, use_one_heap
+use_one_heap()
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+import tenure
+from tenure.engine import State
+
+def keep_a_stack():
+    "glibc reuses the stack of a thread that has ended, so that the kernel grants the next one without memory."
+    import os
+    (thread := threading.Thread()).start()
+    thread.join()
+    wait_until(lambda: not os.path.exists(f"/proc/self/task/{thread.native_id}"))
+
+def can_write(store):
+    with contextlib.suppress(tenure.TenureError):
+        return store.increment("attempts", timeout=2)
+"""
+
+
+def run(program, directory):
+    """Run `program` in a new process, in which tenure has no background thread yet. Returns the words it prints."""
+    ran = subprocess.run(
+        [sys.executable, "-c", PRELUDE + textwrap.dedent(program)],
+        cwd=directory, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, capture_output=True, text=True,
+        check=False, timeout=2 * HANG_S,
+    )  # fmt: skip
+    assert ran.returncode == 0, ran.stderr
+    return ran.stdout.split()
+
+
+def raise_once(monkeypatch, owner, name):
+    """Make the next call of a method raise `MemoryError`. Returns an event that is set by that call."""
+    method, has_raised = getattr(owner, name), threading.Event()
+
+    def fail(*_):
+        monkeypatch.setattr(owner, name, method)
+        has_raised.set()
+        raise MemoryError
+
+    monkeypatch.setattr(owner, name, fail)
+    return has_raised
+
+
+# ------------------------------------------------------------------------------------------------------------- memory
+
+
+@needs_own_heap
+@pytest.mark.parametrize(
+    "start", ["CheckedThread(target=ran.set, daemon=True).start()", "start_native_thread(ran.set)"]
+)
+def test_start_raises_if_the_new_thread_dies_for_lack_of_memory(tmp_path, start):
+    program = f"""
+        from tenure._process.threads import CheckedThread, start_native_thread
+        ran, has_raised = threading.Event(), False
+        keep_a_stack()
+        with little_memory():
+            try:
+                {start}
+            except RuntimeError:
+                has_raised = True
+        print(has_raised or ran.wait(HANG_S), has_raised and (ran.is_set() or threading.active_count() > 1))
+        {start}
+        print(ran.wait(HANG_S))
+    """
+    assert run(program, tmp_path) == ["True", "False", "True"]
+
+
+@needs_own_heap
+def test_member_that_ran_out_of_memory_is_reopened_although_the_first_attempt_lacks_memory_too(tmp_path):
+    program = """
+        from tenure.engine._runtime import transient_failures
+        transient_failures.FIRST_PAUSE_S = 0.05
+        with tenure.open("data", config=STABLE) as store:
+            for number in range(600):
+                store.set("key", b"%d" % number)
+            failed = store.engine
+            keep_a_stack()
+            with little_memory():
+                with contextlib.suppress(tenure.TenureError, MemoryError):
+                    for number in range(100_000):  # until the log must grow
+                        store.set("key", b"%d" % number)
+                time.sleep(1)
+            wait_until(lambda: can_write(store))
+            print(store.engine is not failed)
+    """
+    assert run(program, tmp_path) == ["True"]
+
+
+@needs_own_heap
+def test_leader_that_could_not_record_a_version_stops_rather_than_refusing_every_write(tmp_path):
+    """While a snapshot is open, each write adds to the list of versions that the store must keep."""
+    program = """
+        with tenure.open("data", config=STABLE) as store:
+            for number in range(600):
+                store.set("key", b"%d" % number)
+            with store.snapshot(), little_memory(holes=1000):
+                for _ in range(3):
+                    with contextlib.suppress(tenure.TenureError, MemoryError):
+                        store.set("key", b"new", timeout=2)
+                    time.sleep(0.1)
+            print(wait_until(lambda: can_write(store)) > 0)
+    """
+    assert run(program, tmp_path) == ["True"]
+
+
+def test_events_are_still_handled_after_a_periodic_check_lacked_memory(tmp_path, monkeypatch):
+    has_lost = threading.Event()
+    with tenure.open(tmp_path, config=STABLE) as store:
+        store["a"] = b"1"
+        store.engine.register_leader_loss_callback(has_lost.set)
+        assert raise_once(monkeypatch, MemoryMonitor, "check").wait(HANG_S)
+    assert has_lost.wait(HANG_S)
+
+
+def test_process_attaches_again_after_its_link_lacked_memory(tmp_path, monkeypatch):
+    has_raised = raise_once(monkeypatch, attachment.Attachment, "follow")
+    with tenure.open(tmp_path, shared=True, keeper=False, config=STABLE) as store:
+        assert has_raised.wait(HANG_S)
+        assert store.increment("count") == 1
+        store._backend.link()._holder.hand_over("the test asks for it")
+        wait_until(lambda: store.holder_pid != os.getpid())
+        assert store.increment("count") == 2
+
+
+# ------------------------------------------------------------------------------------------------------------ threads
+
+
+@pytest.mark.parametrize("kind", ["lock('nightly', ttl=600)", "semaphore('nightly', 1, ttl=600)"])
+@pytest.mark.parametrize("is_awaited", [False, True], ids=["blocking", "awaited"])
+def test_acquire_that_lacks_a_thread_does_not_leave_the_lock_held(tmp_path, kind, is_awaited):
+    acquire = f"asyncio.run(store.aio.{kind}.acquire())" if is_awaited else f"store.{kind}.acquire()"
+    holders = f"store.{kind}.owner()" if kind.startswith("lock") else f"store.{kind}.owners()"
+    program = f"""
+        with tenure.open("data", config=STABLE) as store:
+            with no_threads():
+                try:
+                    {acquire}
+                except RuntimeError:
+                    print(bool({holders}))
+            {acquire}
+            print(bool({holders}))
+    """
+    assert run(program, tmp_path) == ["False", "True"]
+
+
+def test_schedule_that_lacks_a_thread_is_not_started_and_frees_its_name(tmp_path):
+    program = """
+        from tenure._api.schedules import runner
+        runner.SETTLING_S = 0
+        with tenure.open("data", config=STABLE) as store:
+            ran, dormant = threading.Event(), store.every(0.1, name="report", take_part=False)(lambda: print("first"))
+            with no_threads():
+                for start in (dormant.start, lambda: store.every(0.1, name="report")(lambda: print("second"))):
+                    try:
+                        start()
+                    except RuntimeError:
+                        print("raised")
+            store.every(0.1, name="report")(lambda: ran.set())
+            print(ran.wait(HANG_S))
+    """
+    assert run(program, tmp_path) == ["raised", "raised", "True"]
+
+
+def test_worker_drives_its_link_until_it_can_start_a_thread(tmp_path, monkeypatch):
+    """Without a master, the uWSGI process that imported the application becomes the first worker."""
+    with monkeypatch.context() as importing:
+        importing.setattr(link, "is_uwsgi_master", lambda: True)
+        store = tenure.open(tmp_path, shared=True, config=STABLE)
+    with store:
+        with no_threads():
+            assert store.increment("count") == 1
+        assert store.increment("count") == 2
+        assert not store._backend._link.has_no_thread
+
+
+@pytest.mark.parametrize("name", ["tenure-events", "tenure-admin", "tenure-reopen"])
+def test_open_that_lacks_one_thread_frees_its_directory_and_its_ports(tmp_path, monkeypatch, name):
+    start, admin = threading.Thread.start, f"127.0.0.1:{free_port()}"
+
+    def start_others(thread):
+        with no_threads() if thread.name == name else contextlib.nullcontext():
+            start(thread)
+
+    with monkeypatch.context() as limited:
+        limited.setattr(threading.Thread, "start", start_others)
+        with pytest.raises(RuntimeError, match="can't start new thread") as failure:
+            tenure.open(tmp_path, admin=admin, config=STABLE)
+    tenure.open(tmp_path, admin=admin, config=STABLE).close()
+    assert failure.traceback  # it has kept the first attempt's objects alive
+
+
+def test_admin_endpoint_serves_again_after_a_request_lacked_a_thread(tmp_path):
+    def status_line():
+        with socket.create_connection((server.host, server.port), HANG_S) as client, contextlib.suppress(OSError):
+            client.sendall(b"GET /status HTTP/1.0\r\n\r\n")
+            return client.makefile("rb").readline()
+
+    options = {"token": None, "certificate": None, "insecure": False, "admins": {}}
+    with (
+        tenure.open(tmp_path, config=STABLE) as store,
+        start_endpoint(store.coordinator, "127.0.0.1:0", **options) as server,
+    ):
+        with no_threads():
+            assert not status_line()
+        assert b" 200 " in status_line()
+
+
+def test_guarded_member_is_closed_if_its_guard_lacks_a_thread(tmp_path):
+    member, store = mock.Mock(directory=tmp_path, has_data=lambda: False), mock.Mock()
+    with mock.patch("tenure.engine._probe.Probe") as probe, no_threads(), pytest.raises(RuntimeError):  # noqa: PT012
+        probe().__enter__().await_answers.return_value = False
+        probe().__exit__.return_value = False
+        empty_members.EmptyMemberGuard(print).start(member, None, lambda: store)
+    store.close.assert_called_once()
+
+
+def test_callback_closes_its_engine_without_a_thread(tmp_path, monkeypatch):
+    store, may_close = tenure.open(tmp_path, config=STABLE), threading.Event()
+    lifecycle = store.engine._lifecycle
+    monkeypatch.setattr(MemoryMonitor, "check", lambda monitor: may_close.is_set() and is_ours() and lifecycle.close())
+    events = lifecycle._pumps[0]
+
+    def is_ours():
+        return threading.current_thread() is events
+
+    with no_threads():
+        may_close.set()
+        wait_until(lambda: lifecycle.ended)
+    store.close()
+
+
+def test_awaited_close_releases_locks_without_a_thread(tmp_path):
+    async def close_while_holding():
+        with contextlib.ExitStack() as shortage:
+            async with tenure.open(tmp_path, config=STABLE) as store:
+                await store.aio.lock("nightly", ttl=600).acquire()
+                shortage.enter_context(no_threads())
+        return store.engine.state
+
+    assert asyncio.run(close_while_holding()) is State.CLOSED
+    with tenure.open(tmp_path, config=STABLE) as store:
+        assert store.lock("nightly").owner() is None
+
+
+def test_call_that_was_refused_a_thread_is_not_made_later():
+    calls = []
+
+    async def call_twice():
+        with no_threads(), pytest.raises(RuntimeError):
+            await in_thread(lambda: calls.append("refused"))
+        await in_thread(lambda: calls.append("accepted"))
+
+    asyncio.run(call_twice())
+    assert calls == ["accepted"]
