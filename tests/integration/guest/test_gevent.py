@@ -94,8 +94,9 @@ def test_tenure_objects_hold_no_gevent_locks(tmp_path, is_shared):
         import asyncio, gc, gevent.lock, gevent.thread
         with tenure.open(sys.argv[1], shared={is_shared}) as store:
             asyncio.run(store.aio.set("key", b"", timeout={HANG_S}))
+            exempt = ("Holder", "CheckedThread")
             for one in gc.get_objects():
-                if str(type(one)).startswith("<class 'tenure.") and type(one).__name__ not in ("Holder", "CheckedThread"):
+                if str(type(one)).startswith("<class 'tenure.") and type(one).__name__ not in exempt:
                     for name, value in getattr(one, "__dict__", {{}}).items():
                         value = value[1] if name == "_made" and value else value
                         if isinstance(value, gevent.lock.RLock | gevent.thread.LockType):
