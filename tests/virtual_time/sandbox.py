@@ -31,8 +31,8 @@ ENVIRONMENT = {
 
 
 def copy_modules(source: Path, target: Path) -> None:
-    """Copy the modules that this interpreter can import."""
-    suffixes = {".py", *importlib.machinery.EXTENSION_SUFFIXES}
+    """Copy the modules that this interpreter can import, and the admin page."""
+    suffixes = {".py", ".html", ".css", ".js", *importlib.machinery.EXTENSION_SUFFIXES}
     for path in sorted(source.rglob("*")):
         if "".join(path.suffixes) in suffixes:
             copy = target / path.relative_to(source)
