@@ -20,6 +20,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from tests.harness.live_directory import remove_live_directory
 from tests.harness.ports import free_port
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
@@ -188,7 +189,7 @@ def test_shared_store_reports_its_removed_directory_after_a_backup_is_restored(t
     data, backup = tmp_path / "data", tmp_path / "backup"
     with tenure.open(data, shared=True, keeper=False, config=STABLE) as store:
         shutil.copytree(data, backup, ignore=shutil.ignore_patterns("*.sock"))
-        shutil.rmtree(data)
+        remove_live_directory(data)
         with pytest.raises((OutcomeUnknown, MemberFailed)):
             store["doubtful"] = b"x"
         backup.rename(data)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 
 import pytest
+from tests.harness.live_directory import remove_live_directory
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
@@ -28,13 +29,8 @@ def replace_by_a_copy(directory):
     shutil.copytree(directory.with_name("moved"), directory, ignore=shutil.ignore_patterns("member.sock"))
 
 
-def remove(directory):
-    """Retry, because the member may create a file during the removal."""
-    wait_until(lambda: shutil.rmtree(directory, ignore_errors=True) or not directory.exists())
-
-
 @pytest.mark.parametrize("shared", [False, True])
-@pytest.mark.parametrize("harm", [remove, empty, move, replace_by_a_copy])
+@pytest.mark.parametrize("harm", [remove_live_directory, empty, move, replace_by_a_copy])
 def test_writes_fail_after_the_directory_is_removed_or_moved(tmp_path, harm, shared):
     with tenure.open(tmp_path / "data", shared=shared, config=STABLE) as store:
         store["key"] = b"before"
@@ -49,7 +45,7 @@ def test_writes_fail_after_the_directory_is_removed_or_moved(tmp_path, harm, sha
 def test_idle_member_detects_directory_removal_and_stops_serving_reads(tmp_path, caplog):
     with tenure.open(tmp_path / "data", config=STABLE) as store:
         store["key"] = b"value"
-        remove(tmp_path / "data")
+        remove_live_directory(tmp_path / "data")
         wait_until(lambda: store.engine.state is State.FAILED)
         assert store.engine.status().failure == "directory_removed"
         with pytest.raises(MemberFailed):
