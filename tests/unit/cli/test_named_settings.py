@@ -23,6 +23,8 @@ def file(tmp_path, monkeypatch):
     [
         (STAGING, "data", "staging:2"),
         (STAGING, "a.toml", "live:2"),
+        (STAGING, "./a.toml", "live:2"),
+        (STAGING, '"a.toml"', "live:2"),
         ('cluster = "shop"', "data", "live:2"),
         ('[members.1]\npeer = "live:1"', "data", "live:2"),
     ],

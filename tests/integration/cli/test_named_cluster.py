@@ -1,0 +1,82 @@
+"""Commands that name one cluster's settings file, on a machine whose variables describe another cluster."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from click.testing import CliRunner
+from tests.harness.ports import free_port
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+
+import tenure
+from tenure.cli.app import app
+
+TIMEOUT = ("--timeout", str(HANG_S))
+
+
+def run(*arguments):
+    return CliRunner().invoke(app, arguments, catch_exceptions=False)
+
+
+def address():
+    return f"127.0.0.1:{free_port()}"
+
+
+@pytest.fixture
+def stores(tmp_path, monkeypatch):
+    """The store that the variables describe, and the one in `staging.toml`. `dump.rdb` has an earlier price."""
+    monkeypatch.chdir(tmp_path)
+    at_live, at_staging = ({"redis": address(), "admin": address()} for _ in range(2))
+    (tmp_path / "staging.toml").write_text(
+        '[members.2]\npeer = "{}"\nredis = "{redis}"\nadmin = "{admin}"\n'.format(address(), **at_staging)
+    )
+    with (
+        tenure.open("live", config=STABLE, **at_live) as live,
+        tenure.open("staging", member_id=2, config=STABLE, **at_staging) as staging,
+    ):
+        staging["price"] = b"earlier"
+        assert run("export", "staging.toml", "dump.rdb").exit_code == 0
+        live["price"], staging["price"] = b"live", b"staging"
+        monkeypatch.setenv("TENURE_URL", "live")
+        monkeypatch.setenv("TENURE_MEMBERS", "1={},redis={redis},admin={admin}".format(address(), **at_live))
+        yield live, staging
+
+
+def prices(stores):
+    return [store.get("price") for store in stores]
+
+
+def test_import_overwrites_the_cluster_in_the_file(stores):
+    done = run("import", "dump.rdb", "staging.toml", "--replace")
+    assert (done.exit_code, prices(stores)) == (0, [b"live", b"earlier"])
+    assert "using those in the file" in done.stderr
+
+
+def test_delete_acts_on_the_cluster_in_the_file(stores):
+    done = run("delete", "price", "--url", "staging.toml", *TIMEOUT)
+    assert (done.exit_code, prices(stores)) == (0, [b"live", None])
+
+
+def test_status_asks_the_members_in_the_file(stores):
+    done = run("status", "--url", "staging.toml", "--json", "--wait", str(HANG_S))
+    assert [member["member_id"] for member in json.loads(done.stdout)["members"].values()] == [2]
+
+
+@pytest.mark.parametrize(
+    "arguments", [("import", "dump.rdb", "staging.toml", "--replace"), ("export", "staging.toml", "new.rdb")]
+)
+def test_import_and_export_refuse_if_it_is_unclear_which_cluster_is_meant(stores, monkeypatch, tmp_path, arguments):
+    monkeypatch.delenv("TENURE_URL")
+    done = run(*arguments)
+    assert (done.exit_code != 0, prices(stores)) == (True, [b"live", b"staging"])
+    assert "unset TENURE_MEMBERS" in done.stderr
+    assert not (tmp_path / "new.rdb").exists()
+
+
+def test_other_commands_warn_and_use_the_variable_if_it_is_unclear_which_cluster_is_meant(stores, monkeypatch):
+    monkeypatch.delenv("TENURE_URL")
+    done = run("get", "price", "--url", "staging.toml", *TIMEOUT)
+    assert done.stdout.strip() == "live"
+    assert done.stderr.count("using TENURE_MEMBERS") == 1
