@@ -1,64 +1,147 @@
-"""Locks outlast a member that fails and is reopened at once."""
+"""Locks on a member that fails, and that is then reopened or stays down."""
 
+from __future__ import annotations
+
+import asyncio
 import contextlib
+import math
 import resource
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
+from tenure._api.locks import renewals
+from tenure._dev import file_faults
 from tenure._shared import socket_backend
 from tenure.engine._runtime.transient_failures import Reopening
-from tenure.errors import MemberFailed, TenureError
+from tenure.errors import MemberFailed, OutcomeUnknown, TenureError
+
+LONG_S = 10 * HANG_S
 
 
 @pytest.fixture
-def kept(tmp_path):
-    with tenure.open(tmp_path / "data", shared=True, keeper=True) as store:
-        yield store
+def pool():
+    made = ThreadPoolExecutor(1)
+    yield made
+    made.shutdown(wait=False)
 
 
-def break_keeper(store):
-    resource.prlimit(store.holder_pid, resource.RLIMIT_FSIZE, (0, 0))
-    with pytest.raises(TenureError):
-        store["filler"] = b"x"
+@pytest.fixture
+def is_due(monkeypatch):
+    """Keeps a failed member of this process down until a test sets `return_value` to True."""
+    monkeypatch.setattr(Reopening, "is_due", made := mock.Mock(return_value=False))
+    return made
 
 
-def test_waiter_outlasts_a_reopening(kept, monkeypatch):
-    monkeypatch.setattr(socket_backend, "REOPENING_S", HANG_S)
-    held = kept.lock("role", ttl=600).acquire()
-    with ThreadPoolExecutor(1) as pool:
-        standby = pool.submit(lambda: kept.lock("role", timeout=HANG_S).acquire().release())
-        wait_until(lambda: kept.engine.status().counters["waiting"])
-        break_keeper(kept)
-        wait_until(lambda: kept.increment("writes"), ignoring=TenureError)
+@pytest.fixture
+def store(tmp_path, is_due):
+    with tenure.open(tmp_path / "data", shared=True, keeper=False, config=STABLE) as opened:
+        yield opened
+
+
+def fail(store):
+    file_faults.configure("fail_sync=1+:EIO")
+    try:
+        with pytest.raises((OutcomeUnknown, MemberFailed)):
+            store["doubtful"] = b"x"
+    finally:
+        file_faults.clear()
+
+
+def take_role(store):
+    with store.lock("role"):
+        pass
+
+
+def take_role_async(store):
+    async def take():
+        async with store.aio.lock("role"):
+            pass
+
+    asyncio.run(take())
+
+
+def start_standby(store, pool, take=take_role):
+    standby = pool.submit(take, store)
+    wait_until(lambda: store.engine.status().counters["waiting"], "the standby waits for the lock")
+    return standby
+
+
+@pytest.mark.parametrize("take", [take_role, take_role_async])
+def test_waiter_outlasts_a_reopening(tmp_path, pool, monkeypatch, take):
+    monkeypatch.setattr(socket_backend, "REOPENING_S", math.inf)
+    with tenure.open(tmp_path / "data", shared=True, keeper=True, config=STABLE) as store:
+        held = store.lock("role", ttl=LONG_S).acquire()
+        standby = start_standby(store, pool, take)
+        resource.prlimit(store.holder_pid, resource.RLIMIT_FSIZE, (0, 0))
+        with pytest.raises(TenureError):
+            store["doubtful"] = b"x"
+        wait_until(lambda: store.increment("writes"), "the member is back", ignoring=TenureError)
+        assert not standby.done()
         held.release()
-        standby.result()
+        standby.result(HANG_S)
 
 
-def test_only_a_waiter_gives_its_member_time_to_come_back(tmp_path, monkeypatch):
-    monkeypatch.setattr(Reopening, "is_due", lambda *_: False)
+def test_waiter_gets_member_failed_if_the_member_stays_down(store, pool, monkeypatch):
     monkeypatch.setattr(socket_backend, "REOPENING_S", 0.1)
-    with tenure.open(tmp_path / "data", shared=True, keeper=False) as store, ThreadPoolExecutor(1) as pool:
-        store.lock("role", ttl=600).acquire()
-        standby = pool.submit(store.lock("role").acquire)
-        wait_until(lambda: store.engine.status().counters["waiting"])
-        limits = resource.getrlimit(resource.RLIMIT_FSIZE)
-        resource.setrlimit(resource.RLIMIT_FSIZE, (0, limits[1]))
+    store.lock("role", ttl=LONG_S).acquire()
+    standby = start_standby(store, pool)
+    fail(store)
+    error = standby.exception(HANG_S)
+    assert (type(error), error.cause) == (MemberFailed, "storage")
+
+
+def test_new_caller_does_not_wait_for_the_reopening(store, pool, monkeypatch):
+    monkeypatch.setattr(socket_backend, "REOPENING_S", math.inf)
+    fail(store)
+    assert isinstance(pool.submit(take_role, store).exception(HANG_S), MemberFailed)
+
+
+def test_waiter_does_not_wait_for_a_member_that_cannot_be_reopened(store, pool, monkeypatch, tmp_path):
+    monkeypatch.setattr(socket_backend, "REOPENING_S", math.inf)
+    store.lock("role", ttl=LONG_S).acquire()
+    standby = start_standby(store, pool)
+    (tmp_path / "data").rename(tmp_path / "moved")
+    assert standby.exception(HANG_S).cause == "directory_removed"
+
+
+def leave_locks_during_a_failure(store, names):
+    """Return a list that collects the background requests that the failed member refuses."""
+    refusals, backend = [], store.lock("any")._options.backend
+    send = backend.send_async
+
+    async def send_and_record(request, timeout_s):
         try:
-            with pytest.raises(TenureError):
-                store["filler"] = b"x"
-        finally:
-            resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-        assert isinstance(standby.exception(HANG_S), MemberFailed)
-        monkeypatch.setattr(socket_backend, "Outage", None)  # a new caller must not get that far
-        with pytest.raises(MemberFailed):
-            store.lock("other").acquire()
+            return await send(request, timeout_s)
+        except MemberFailed:
+            refusals.append(request)
+            raise
+
+    backend.send_async = send_and_record
+    with contextlib.ExitStack() as stack:
+        for name in names:
+            stack.enter_context(store.lock(name, ttl=LONG_S))
+        fail(store)
+    return refusals
 
 
-def test_locks_left_during_a_failure_are_released(kept):
+@pytest.mark.parametrize("shared", [False, True], ids=["own", "shared"])
+def test_locks_left_during_a_failure_are_released_once_the_member_is_back(tmp_path, is_due, shared):
     names = ("first", "second")
-    with contextlib.suppress(TenureError), kept.lock(names[0], ttl=600), kept.lock(names[1], ttl=600):
-        break_keeper(kept)
-    wait_until(lambda: not any(kept.lock(name).owner() for name in names), ignoring=TenureError)
+    with tenure.open(tmp_path / "data", shared=shared, config=STABLE, **{"keeper": False} if shared else {}) as store:
+        refusals = leave_locks_during_a_failure(store, names)
+        wait_until(lambda: len(refusals) >= len(names), "the releases are refused")
+        is_due.return_value = True
+        wait_until(lambda: not any(store.lock(name).owner() for name in names), ignoring=TenureError)
+
+
+def test_only_one_release_keeps_asking_a_failed_member(store, monkeypatch):
+    monkeypatch.setattr(renewals, "RELEASE_RETRY_S", 0.01)
+    names = [f"order/{number}" for number in range(5)]
+    refusals = leave_locks_during_a_failure(store, names)
+    wait_until(lambda: len(refusals) > 4 * len(names))
+    assert sum(refusals.count(request) > 1 for request in set(refusals)) == 1
