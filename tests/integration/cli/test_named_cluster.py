@@ -61,7 +61,7 @@ def test_delete_acts_on_the_cluster_in_the_file(stores):
 
 def test_status_asks_the_members_in_the_file(stores):
     done = run("status", "--url", "staging.toml", "--json", "--wait", str(HANG_S))
-    assert [member["member_id"] for member in json.loads(done.stdout)["members"].values()] == [2]
+    assert [json.loads(line)["member_id"] for line in done.stdout.splitlines()] == [2]
 
 
 @pytest.mark.parametrize(

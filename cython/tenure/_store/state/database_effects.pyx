@@ -9,6 +9,9 @@ from tenure._store.tree.compiled cimport (
     item_total_bytes, put_bytes, put_varint, retire_tree,
 )
 
+cdef enum:
+    ELEMENT_COPY_COST_BYTES = 1024  # inserting an element into a tree takes about as long as copying this much of a string
+
 
 cdef bint transfer_field_expiries(
         Head* h, uint32_t database, Key key, uint32_t to_database, Key to, bint copies) noexcept nogil:
@@ -57,7 +60,7 @@ cdef bint copy_key(Head* h, uint32_t database, Key key, uint32_t to_database, Ke
     log_key_effect(h, EFFECT_COPY, database, key)
     log_target_key(h, EFFECT_COPY, to_database, to)
     if item.type > TYPE_STRING:  # a packed collection counts too, because the next change may convert the copy to trees
-        h.copied_bytes += item_total_bytes(v.base, item) + elements_count(v.base, item) * TREE_CHANGE_COST_BYTES
+        h.copied_bytes += item_total_bytes(v.base, item) + elements_count(v.base, item) * ELEMENT_COPY_COST_BYTES
     if item.form != FORM_TREES:
         put_item(h, to_database, clone_item(v, item, read_item_expiry(item), to), True)
         return transfer_field_expiries(h, database, key, to_database, to, True)
