@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from tests.harness.waiting import wait_until
 
+from tenure._redis.codec import encode
+from tenure._store import deduplication
 from tenure._store.machine import KeyValueMachine
 from tenure.engine._notices.memory_limit import spare_bytes
 
@@ -58,6 +60,14 @@ def test_small_writes_take_a_snapshot_at_an_eighth_of_the_store_even_across_a_re
     assert (written_bytes() - before) / 52_000 < 2000
     wait_until(lambda: engine.status().first_index == taken - EVERY + 1, "the long log stays in memory")
     assert cluster.stores[1].increment("visits") == 52_001
+
+
+def test_stored_answers_do_not_shorten_the_wait(engine):
+    """Each write of a shared store also stores its answer, and drops the previous one."""
+    filled, count = fill(engine), snapshots(engine)
+    for number in range(1, 16_000):  # an eighth of the store is about 22,000 of them
+        engine.propose(deduplication.encode(7, number, number, encode([b"INCR", b"visits"])))
+    assert (snapshot_index(engine), snapshots_since(engine, count)) == (filled, 0)
 
 
 def test_bulk_writes_do_not_rewrite_a_large_store_but_emptying_it_ends_the_wait(cluster, engine):

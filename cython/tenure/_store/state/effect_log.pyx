@@ -60,7 +60,6 @@ cdef inline bint reserve_for_effect(Head* h, uint64_t bytes, uint32_t steps) noe
         return False
     if not h.write_has_begun:
         begin_atomic_write(h)
-    h.copied_bytes += TREE_CHANGE_COST_BYTES    # for the effect's first tree; a TTL or a score adds its own
     return True
 
 
@@ -79,12 +78,17 @@ cdef inline void record_key_change(Head* h, uint32_t kind, uint32_t database, Ke
         put_bytes(&h.changed_keys, key)
 
 
+cdef inline void log_effect_header(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    put_varint(h.log_entry, kind)
+    put_varint(h.log_entry, database)
+    put_bytes(h.log_entry, key)
+    record_key_change(h, kind, database, key)
+
+
 cdef inline void log_key_effect(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:
+    count_replay_cost(h, database, EFFECT_COST_BYTES)
     if h.log_entry != NULL:
-        put_varint(h.log_entry, kind)
-        put_varint(h.log_entry, database)
-        put_bytes(h.log_entry, key)
-        record_key_change(h, kind, database, key)
+        log_effect_header(h, kind, database, key)
 
 
 cdef inline void log_target_key(Head* h, uint32_t kind, uint32_t database, Key key) noexcept nogil:

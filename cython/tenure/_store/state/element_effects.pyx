@@ -71,7 +71,6 @@ cdef void tree_put_element(Head* h, CollectionTrees* trees, uint32_t type, Key e
         if fronted:
             tree_remove(v, &trees.by_sort_prefix, item_key(old, BY_SORT_PREFIX))
     if fronted:
-        h.copied_bytes += TREE_CHANGE_COST_BYTES
         put(v, &trees.by_sort_prefix, BY_SORT_PREFIX, item)
     trees.bytes += unretired_bytes(v) - before + item_total_bytes(v.base, item)
     if old != NULL:
@@ -120,12 +119,15 @@ cdef void log_element_effect_header(Head* h, uint32_t database, Key key, uint32_
     h.collection_key_offset = h.log_entry.size + 2  # the kind and the database take a byte each
     h.element_database = database
     h.element_type = type
-    log_key_effect(h, kind, database, key)
+    log_effect_header(h, kind, database, key)
     if type != TYPE_NONE:
         put_varint(h.log_entry, type)
 
 
 cdef inline void log_element_effect(Head* h, uint32_t database, Key key, uint32_t type, Key element, Key value) noexcept nogil:
+    count_replay_cost(h, database, EFFECT_COST_BYTES)
+    if sort_prefix_bytes(type):
+        count_replay_cost(h, database, SECOND_TREE_COST_BYTES)
     if h.log_entry == NULL:
         return
     log_element_effect_header(h, database, key, type)

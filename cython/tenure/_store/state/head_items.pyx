@@ -11,7 +11,10 @@ from tenure._store.tree.compiled cimport (
 )
 
 cdef enum:
-    TREE_CHANGE_COST_BYTES = 1024   # changing a tree takes about as long as copying this much; see `Head.copied_bytes`
+    # What an effect counts as in `Head.copied_bytes`, and the surcharge if it also enters a tree of TTLs or scores. If their
+    # sum were higher, single writes would no longer reach the spacing of snapshots (_host/snapshots/spacing.pyx).
+    EFFECT_COST_BYTES = 1536
+    SECOND_TREE_COST_BYTES = 512
     MAX_INLINE_BYTES = 1024     # a longer value is stored outside of its item, in a blob
 
 # `tree_put`, or `tree_append` where the keys usually come in ascending order
@@ -111,7 +114,18 @@ cdef Item* string_item_new(Versions* v, const char* sort_prefix, Key key, uint32
     return item_new(v, sort_prefix, key, type, FORM_BLOB, <char*>&offset, sizeof(offset))
 
 
+cdef inline void count_replay_cost(Head* h, uint32_t database, uint64_t cost_bytes) noexcept nogil:
+    """Count work that a restart must repeat, and that the size of the log does not show.
+
+    Internal records are free. A request changes only a few, such as its stored answer, and they are cheap to replay.
+    """
+    if database != INTERNAL_DATABASE:
+        h.copied_bytes += cost_bytes
+
+
 cdef inline void put_item(Head* h, uint32_t database, Item* item, bint inside) noexcept nogil:
+    if read_item_expiry(item):
+        count_replay_cost(h, database, SECOND_TREE_COST_BYTES)
     insert_item(h, database, item, inside, tree_put)
 
 
@@ -133,7 +147,6 @@ cdef void insert_item(Head* h, uint32_t database, Item* item, bint inside, TreeP
         if old_end and old_end != end:
             tree_remove(v, &d.expiries, item_key(old, BY_SORT_PREFIX))
     if end:
-        h.copied_bytes += TREE_CHANGE_COST_BYTES
         put(v, &d.expiries, BY_SORT_PREFIX, item)
     d.bytes += unretired_bytes(v) - before
     account_item(v, database, item, 1)
