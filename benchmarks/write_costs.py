@@ -6,8 +6,11 @@ One member with `fsync="never"` holds values of 1 kB in the temporary directory.
 - overwrite: replaces 1,000 values with each call.
 - increment: increments one counter.
 - setbit: sets bits in a bitmap of 1 MB, which copies the bitmap each time.
+- pipeline: sends pipelines of 50 `SET ... EX` commands, with random keys and small values.
+- mset: sets 50 such keys with each `MSET`.
+- zadd: changes the scores of 50 random members of a sorted set with each `ZADD`.
 
-The last three are measured over one whole period between snapshots. They then crash near the end of the next period,
+All but the first are measured over one whole period between snapshots. They then crash near the end of the next period,
 which is the worst moment for a restart. The writer waits while a snapshot is being written, like any writer that is
 slower than the disk, so the counts of bytes do not depend on the machine's load. Times are processor times. A
 workload's peak memory includes its recovery from the previous workload's crash.
@@ -19,6 +22,8 @@ import functools
 import json
 import logging
 import os
+import random
+import socket
 import statistics
 import subprocess
 import sys
@@ -37,11 +42,13 @@ from tenure._redis.codec import encode
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-WORKLOADS = ("load", "overwrite", "increment", "setbit")
+BATCH_WORKLOADS = ("pipeline", "mset", "zadd")
+WORKLOADS = ("load", "overwrite", "increment", "setbit", *BATCH_WORKLOADS)
 VALUE = bytes(1000)
 STEP_BYTES = 1000 * (len(b"key/000000/000") + len(VALUE))  # the keys and values of one step of load or overwrite
-STEP_CALLS = 200  # the calls in one step of increment or setbit
-RESTARTS = 5
+STEP_CALLS = 200  # the calls or batches in one step of any other workload
+BATCH_WRITES = 50
+SMALL_KEYS_PER_MEGABYTE = 1000  # the batches choose from a million keys or members in a store of 1 GB
 TIMEOUT_S = 600
 
 
@@ -53,13 +60,27 @@ def peak_memory_mb() -> float:
     return process_number("status", "VmHWM") * 1024 / 1e6
 
 
+def batch_commands(workload: str, numbers: list[int]) -> list[tuple[bytes, ...]]:
+    """Return the commands of one batch, which writes the keys or members with these numbers."""
+    pairs = [(b"%s/%d" % (workload.encode(), number), b"%d" % random.getrandbits(20)) for number in numbers]
+    if workload == "pipeline":
+        return [(b"SET", key, value, b"EX", b"86400") for key, value in pairs]
+    if workload == "mset":
+        return [(b"MSET", *(argument for pair in pairs for argument in pair))]
+    return [(b"ZADD", b"ranking", *(argument for member, score in pairs for argument in (score, member)))]
+
+
+def resp_request(command: tuple[bytes, ...]) -> bytes:
+    return b"*%d\r\n" % len(command) + b"".join(b"$%d\r\n%s\r\n" % (len(argument), argument) for argument in command)
+
+
 class Member:
     """A store, and the measurements of the process that runs it."""
 
     def __init__(self, folder: Path, megabytes: int, snapshot_every: int) -> None:
         self.folder, self.megabytes, self.peak_disk_bytes = folder, megabytes, 0
         config = tenure.Config(fsync="never", call_timeout_s=TIMEOUT_S, snapshot_every=snapshot_every)
-        self.store = tenure.open(folder, config=config)
+        self.store = tenure.open(folder, config=config, redis="127.0.0.1:0")
         self.store.get("visits")  # waits until the log is replayed
 
     def snapshots(self) -> int:
@@ -80,8 +101,21 @@ class Member:
             self.peak_disk_bytes = max(self.peak_disk_bytes, used)
             time.sleep(0.03)
 
+    def send_batches(self, workload: str) -> None:
+        host, _, port = self.store.engine.redis_address.rpartition(":")
+        numbers = range(self.megabytes * SMALL_KEYS_PER_MEGABYTE)
+        with socket.create_connection((host, int(port)), TIMEOUT_S) as connection, connection.makefile("rb") as replies:
+            for _ in range(STEP_CALLS):
+                commands = batch_commands(workload, random.choices(numbers, k=BATCH_WRITES))
+                connection.sendall(b"".join(map(resp_request, commands)))
+                for _ in commands:
+                    if not (reply := replies.readline()).startswith((b"+", b":")):
+                        raise RuntimeError(f"unexpected reply: {reply!r}")
+
     def step(self, workload: str, number: int) -> None:
-        if workload == "increment":
+        if workload in BATCH_WORKLOADS:
+            self.send_batches(workload)
+        elif workload == "increment":
             for _ in range(STEP_CALLS):
                 self.store.increment("visits")
         elif workload == "setbit":
@@ -110,7 +144,10 @@ class Member:
         if workload != "load":
             for number in range(steps, steps + int(steps * 0.95) - 2):
                 self.step(workload, number)
-        unit, count = ("call", STEP_CALLS) if workload in {"increment", "setbit"} else ("byte", STEP_BYTES)
+        if workload in BATCH_WORKLOADS:
+            unit, count = "write", STEP_CALLS * BATCH_WRITES
+        else:
+            unit, count = ("call", STEP_CALLS) if workload in {"increment", "setbit"} else ("byte", STEP_BYTES)
         return {
             f"disk bytes for each {unit}": written / steps / count,
             "peak disk space, MB": self.peak_disk_bytes / 1e6,
@@ -121,6 +158,7 @@ class Member:
 def run_and_crash(workload: str, folder: str, megabytes: str, snapshot_every: str) -> None:
     warnings.simplefilter("ignore")
     logging.disable(logging.WARNING)
+    random.seed(1)
     began_s = time.process_time()
     member = Member(Path(folder), int(megabytes), int(snapshot_every))
     if workload == "restart":
@@ -135,11 +173,11 @@ def run_child(python: str, arguments: list[object], workload: str) -> dict[str, 
     return json.loads(subprocess.check_output([python, __file__, "--child", workload, *map(str, arguments)]))
 
 
-def report(workload: str, builds: list[Callable[[str], dict[str, float]]]) -> None:
+def report(workload: str, builds: list[Callable[[str], dict[str, float]]], restart_count: int) -> None:
     """Run a workload with each build, then restart the builds in alternating rounds, and print the medians."""
     results = [run(workload) for run in builds]
     if workload != "load":
-        rounds = [[run("restart") for run in builds] for _ in range(RESTARTS)]
+        rounds = [[run("restart") for run in builds] for _ in range(restart_count)]
         for found, restarts in zip(results, zip(*rounds, strict=True), strict=True):
             found |= {name: statistics.median(one[name] for one in restarts) for name in restarts[0]}
     own, *others = results
@@ -153,8 +191,9 @@ def main() -> None:
     parser.add_argument("--megabytes", type=int, default=1000, help="the size of the store")
     parser.add_argument("--workloads", nargs="*", choices=WORKLOADS[1:], default=WORKLOADS[1:], help="run after load")
     parser.add_argument("--snapshot-every", type=int, default=tenure.Config().snapshot_every)
+    parser.add_argument("--restarts", type=int, default=5, help="how often to restart after each workload")
     parser.add_argument("--beside", metavar="PYTHON", help="also measure the tenure that this interpreter imports")
-    given = options.parse(parser, megabytes=2, workloads=["setbit"], snapshot_every=300)
+    given = options.parse(parser, megabytes=2, workloads=["setbit", *BATCH_WORKLOADS], snapshot_every=300, restarts=1)
     pythons = [sys.executable, *([given.beside] if given.beside else [])]
     with tempfile.TemporaryDirectory() as folder:
         builds = [
@@ -162,7 +201,7 @@ def main() -> None:
             for number, python in enumerate(pythons)
         ]
         for workload in ("load", *given.workloads):
-            report(workload, builds)
+            report(workload, builds, given.restarts)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ ENDS = {
     "wal": r"64 entries of 1 KiB +off +\d",
     "watches": r"a change reaches settings +\d",
     "web_service": r"get\(\) +[1-9]",
-    "write_costs": r"setbit: restart, peak memory, MB +[1-9]",
+    "write_costs": r"zadd: restart, peak memory, MB +[1-9]",
 }
 NEEDS = {
     "awaited_writes": "redis-server",
