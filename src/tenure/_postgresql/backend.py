@@ -89,6 +89,11 @@ class InstanceBackend(Backend):
         """A key that identifies the store's data. The URL is omitted, since a database can have several URLs."""
         return ("postgresql", self._terms.address.name)
 
+    @property
+    def given_address(self) -> str:
+        """See `Backend`."""
+        return str(self._terms.address)
+
     def _begin(self) -> Local:
         exit_hooks.install_exit_hooks()
         fill_standard_streams()
