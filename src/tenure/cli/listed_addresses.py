@@ -11,25 +11,42 @@ from tenure._installation import has_compiled_core
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
-__all__ = ["is_listed", "listed_addresses", "settings_in_variable"]
+__all__ = ["fix_for_settings", "is_listed", "listed_addresses", "settings_in_variable"]
 
 
 def settings_in_variable() -> dict[str, Any] | None:
     """Return the contents of the settings file in `$TENURE_URL`, or None if that is not a readable settings file.
 
-    The typed addresses may have nothing to do with the variable, so its mistakes are not reported.
+    The typed addresses may have nothing to do with the variable, so its mistakes are not reported here.
     """
+    try:
+        return load_settings_in_variable()
+    except TenureError:
+        return None
+
+
+def load_settings_in_variable() -> dict[str, Any] | None:
     if not (variable("url") or "").lower().endswith(".toml") or not has_compiled_core():
         return None
     from tenure._configuration.members import settings_table
 
+    with collect_warnings():
+        return settings_table(file) if isinstance(file := location_of(None), SettingsFile) else None
+
+
+def fix_for_settings(use: Callable[[dict[str, Any]], object]) -> str | None:
+    """Return advice that names the mistake in the settings file in `$TENURE_URL`, or None if there is none.
+
+    This explains why a typed address got no credentials. `use` reads from the file what the command needs.
+    """
     try:
-        with collect_warnings():
-            return settings_table(file) if isinstance(file := location_of(None), SettingsFile) else None
-    except TenureError:
-        return None
+        if (table := load_settings_in_variable()) is not None:
+            use(table)
+    except TenureError as error:
+        return f"fix the settings file in TENURE_URL, which was ignored: {error}"
+    return None
 
 
 def listed_addresses(table: dict[str, Any], kind: str) -> tuple[str, ...]:

@@ -273,6 +273,24 @@ def test_refusal_of_an_unlisted_redis_address_recommends_no_other_programs_optio
     assert OPTION.findall(output) == ["--ca"]
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "cause"), [(r"\[config\]", "[config", "variant.toml"), (r"peer =", "pier =", "pier")]
+)
+def test_refusal_names_the_mistake_in_the_file_that_has_the_credentials(cluster, old, new, cause):
+    file, typed = cluster.variant(old, new), ("get", "colour", "--redis", cluster.redis())
+
+    def refusal(*arguments):
+        return run(*arguments, code=1, TENURE_URL=file)
+
+    for output in (
+        wait_until(lambda: "requires TLS" in (text := refusal(*typed, "--timeout", 1)) and text),
+        refusal(*typed, "--ca", cluster.path("authority.crt"), *TIMEOUT),
+        refusal("members", "list", "--admin", cluster.admin(), *TIMEOUT),
+    ):
+        assert cause in output.partition("fix the settings file in TENURE_URL")[2]
+        assert "set TENURE_URL" not in output
+
+
 def test_other_refusals_name_only_options_that_can_help(cluster, tmp_path):
     (tmp_path / "wrong").write_text("wrong")
     assert not OPTION.search(cluster.run("get", "colour", "--password-file", tmp_path / "wrong", *TIMEOUT, code=1))
