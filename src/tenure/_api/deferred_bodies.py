@@ -26,7 +26,15 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
     from types import FrameType
 
-__all__ = ["await_checked", "check_decorated", "check_has_run", "is_deferred_call", "is_function", "wraps_generator"]
+__all__ = [
+    "await_checked",
+    "check_decorated",
+    "check_has_run",
+    "is_deferred_call",
+    "is_function",
+    "warn_if_compiled_generator",
+    "wraps_generator",
+]
 
 logger = get_logger("tenure.locks")
 
@@ -65,8 +73,7 @@ def check_decorated(function: Callable[..., object], *, is_async: bool, call: st
 def check_has_run(result: R, function: Callable[..., object], call: str, *, is_async: bool = False) -> R:
     """Return the `result` of `function`, or raise `InvalidArgument` if the body would run after the lock's release."""
     if not is_deferred_call(result, function):
-        if is_compiled_call(result, function):
-            warn_about_generator(cast("Any", result).__qualname__, call)
+        warn_if_compiled_generator(result, function, call)
         return result
     name = getattr(function, "__qualname__", type(function).__qualname__)
     if not isinstance(result, Coroutine):
@@ -81,10 +88,19 @@ def check_has_run(result: R, function: Callable[..., object], call: str, *, is_a
     raise refuse("function", problem)
 
 
-@functools.cache
+def warn_if_compiled_generator(result: Any, function: Callable[..., object], call: str) -> None:
+    """Warn if `function` has returned its compiled generator. `call` is "lock", "semaphore" or "schedule"."""
+    if is_compiled_call(result, function):
+        warn_about_generator(result.__qualname__, call)
+
+
+@functools.cache  # warn once for each function
 def warn_about_generator(name: str, call: str) -> None:
-    text = "%s has returned a generator, whose body will run after the %s is released: use `with` inside it"
-    logger.warning(text, name, call)
+    if call == "schedule":
+        get_logger("tenure.schedules").warning("the job %s has returned a generator, whose body will not run", name)
+    else:
+        text = "%s has returned a generator, whose body will run after the %s is released: use `with` inside it"
+        logger.warning(text, name, call)
 
 
 async def await_checked(result: Awaitable[R], function: Callable[..., object], call: str) -> R:
