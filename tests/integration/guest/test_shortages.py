@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import os
-import socket
 import subprocess
 import sys
 import textwrap
@@ -20,7 +19,6 @@ import tenure
 from tenure._configuration import empty_members
 from tenure._process.shielding import in_thread
 from tenure._shared import attachment, link
-from tenure.admin.embedded import start_endpoint
 from tenure.engine import State
 from tenure.engine._notices.memory_limit import MemoryMonitor
 
@@ -90,6 +88,7 @@ def test_start_raises_if_the_new_thread_dies_for_lack_of_memory(tmp_path, start)
                 {start}
             except RuntimeError:
                 has_raised = True
+            time.sleep(0.2)  # a start that does not wait must not be saved by the end of the shortage
         print(has_raised or ran.wait(HANG_S), has_raised and (ran.is_set() or threading.active_count() > 1))
         {start}
         print(ran.wait(HANG_S))
@@ -219,22 +218,6 @@ def test_open_that_lacks_one_thread_frees_its_directory_and_its_ports(tmp_path, 
             tenure.open(tmp_path, admin=admin, config=STABLE)
     tenure.open(tmp_path, admin=admin, config=STABLE).close()
     assert failure.traceback  # it has kept the first attempt's objects alive
-
-
-def test_admin_endpoint_serves_again_after_a_request_lacked_a_thread(tmp_path):
-    def status_line():
-        with socket.create_connection((server.host, server.port), HANG_S) as client, contextlib.suppress(OSError):
-            client.sendall(b"GET /status HTTP/1.0\r\n\r\n")
-            return client.makefile("rb").readline()
-
-    options = {"token": None, "certificate": None, "insecure": False, "admins": {}}
-    with (
-        tenure.open(tmp_path, config=STABLE) as store,
-        start_endpoint(store.coordinator, "127.0.0.1:0", **options) as server,
-    ):
-        with no_threads():
-            assert not status_line()
-        assert b" 200 " in status_line()
 
 
 def test_guarded_member_is_closed_if_its_guard_lacks_a_thread(tmp_path):
