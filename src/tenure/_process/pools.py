@@ -21,8 +21,9 @@ from typing import TYPE_CHECKING
 
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.server_detection import is_spawning
 from tenure._process.servers import KNOWN
-from tenure._process.stacks import is_called_by, main_stack
+from tenure._process.stacks import is_called_by, main_stack, module_of
 from tenure._process.supervision import (
     CREDENTIALS,
     IS_LINUX,
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
 
     from tenure._process.background import UnpatchedSocket
 
-__all__ = ["pool_schedules"]
+__all__ = ["may_become_pool_worker", "pool_schedules"]
 
 POOL_WORKERS = ("multiprocessing.pool.worker", "concurrent.futures.process._process_worker")
 QUESTION, ANSWER = b"?", b"!"  # an answer continues with the digest of each schedule
@@ -53,6 +54,20 @@ def address_of(pid: int) -> str:
 
 def digest_of(schedule: str) -> bytes:
     return hashlib.sha256(ascii(schedule).encode()).digest()[:DIGEST_BYTES]
+
+
+def may_become_pool_worker() -> bool:
+    """Whether `multiprocessing` has yet to call this process's target, which shows whether it is a pool's worker."""
+    if is_spawning(frames := main_stack()):
+        return True
+    calls = [(module_of(frame), frame.f_code.co_name) for frame in frames]  # innermost first
+    if (bootstrap := ("multiprocessing.process", "_bootstrap")) not in calls:
+        return False
+    if (depth := calls.index(bootstrap)) == 0:
+        return True
+    module, function = calls[depth - 1]
+    is_setup = function not in ("run", "_exit_function", "_shutdown")
+    return is_setup and module.partition(".")[0] in ("multiprocessing", "threading")
 
 
 def pool_parent() -> int | None:

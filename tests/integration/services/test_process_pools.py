@@ -88,6 +88,22 @@ def test_worker_runs_a_schedule_only_after_its_parent_has_stopped_it(run, method
     run(body, method=method, pool=pool, more=more)
 
 
+def test_worker_takes_no_run_between_its_imports_and_its_first_task(run):
+    more = """
+if is_parent:
+    runner.may_exit_soon = lambda: os.path.exists("parent")  # so that the parent does not win every run
+else:
+    import multiprocessing.util
+
+    def pause(message, *_):
+        if "calling self.run" in message:
+            time.sleep(1.5)
+
+    multiprocessing.util._logger = type("Logger", (), {"log": lambda _, level, message, *a, **k: pause(message)})()
+"""
+    run('jobs.wait_for("declined", "worker"); assert not os.path.exists("worker")', more=more)
+
+
 def test_worker_runs_a_schedule_of_the_same_name_in_another_store(run):
     run('jobs.wait_for("worker")', address="{first!r} if is_parent else {second!r}")
 
