@@ -1,6 +1,6 @@
 """Converts the storage package's error structs to the exceptions of `tenure.errors`."""
 
-from libc.errno cimport EACCES, EDQUOT, EIO, EMFILE, ENFILE, ENOSPC, ENOTEMPTY, EPERM
+from libc.errno cimport EACCES, EDQUOT, EIO, EMFILE, ENFILE, ENOMEM, ENOSPC, ENOTEMPTY, EPERM
 from libc.stdint cimport int32_t, uint64_t
 from libc.string cimport memset, strlen
 
@@ -33,6 +33,8 @@ cdef void storage_error_set(
 cdef int32_t storage_code_from_errno(int32_t errno_value) noexcept nogil:
     if errno_value == EMFILE or errno_value == ENFILE:
         return STORAGE_DESCRIPTORS
+    if errno_value == ENOMEM:
+        return STORAGE_MEMORY
     return STORAGE_FULL if errno_value == ENOSPC or errno_value == EDQUOT else STORAGE_IO
 
 

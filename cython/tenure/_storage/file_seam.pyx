@@ -7,7 +7,7 @@ data, stall, fail or write short, which also exercises the retry loops.
 Thread-safe. A failed sync is never retried.
 """
 
-from libc.errno cimport EACCES, EAGAIN, EEXIST, EINTR, EINVAL, EIO, EMFILE, ENFILE, ENOENT, EOPNOTSUPP, errno
+from libc.errno cimport EACCES, EAGAIN, EEXIST, EINTR, EINVAL, EIO, EMFILE, ENFILE, ENOENT, ENOMEM, EOPNOTSUPP, errno
 from libc.stdint cimport uint32_t, uint64_t
 from libc.stdio cimport snprintf
 from libc.string cimport memset, strlen
@@ -218,7 +218,7 @@ cdef int system_directory_list(const char* path, Vec[FileName]* names) noexcept 
         for i in range(min(length, sizeof(name.text) - 1)):
             name.text[i] = found.d_name[i]
         if not names.push(name):
-            result = EIO
+            result = ENOMEM
             break
     closedir(stream)
     return result

@@ -114,16 +114,14 @@ def test_read_only_recovery_reports_a_torn_tail_without_erasing_it(open_log, fol
 FAIL_EACH_ALLOCATION = """
 import ctypes, itertools, sys
 from tenure._storage.wal import WriteAheadLog
-from tenure.errors import StorageError
 
 countdown = ctypes.c_int.in_dll(ctypes.CDLL(None), "allocations_until_failure")
 for failing in itertools.count(1):
     countdown.value = failing
     try:
         WriteAheadLog(sys.argv[1], bytes(range(16)), 7, sync=False).close()
-    except (MemoryError, StorageError) as error:
+    except MemoryError:
         assert countdown.value == 0
-        assert isinstance(error, MemoryError) or error.errno, "an intact log was reported as damaged"
     else:
         assert countdown.value > 0, f"the failure of allocation {failing} was ignored"
         break
