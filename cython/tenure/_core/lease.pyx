@@ -76,3 +76,7 @@ cdef class Lease:
 
     def __repr__(self) -> str:
         return f"<Lease generation={self.generation} expiry_ns={self.expiry_ns} remaining_ns={self.remaining_ns}>"
+
+
+# The first lease of a module registers its fork handlers, and a failure to do so is permanent. So let the import fail instead.
+Lease()

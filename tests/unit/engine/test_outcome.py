@@ -25,6 +25,11 @@ def test_not_leader_error_includes_leader_id_and_address(outcomes):
     assert error.retryable
 
 
+def test_request_that_lacks_memory_on_a_running_member_can_be_retried():
+    error = Outcomes(ADDRESSES, 1000, lambda: None).error(Call.WRITE, Code.MEMORY)
+    assert (type(error), error.limit, error.retryable) == (errors.Overloaded, "memory", True)
+
+
 def test_divergence_error_includes_both_hashes():
     gauges = {"diverged_index": 7, "diverged_hash": 0xAB, "leader_hash": 0xCD}
     failed = Outcomes(ADDRESSES, 1000, lambda: failure_name(Code.DIVERGED), lambda: gauges)

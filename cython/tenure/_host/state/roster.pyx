@@ -274,6 +274,8 @@ cdef class RosterView:
     cdef bint check(self, RosterCode code) except? -1:
         if code == ROSTER_MALFORMED:
             raise RosterError("malformed")
+        if code == ROSTER_FULL and self.roster.entries.size < MAX_ROSTER_MEMBERS:
+            raise MemoryError("cannot allocate memory for a roster")
         if code == ROSTER_FULL:
             raise RosterError("too many members")
         return code == ROSTER_CHANGED

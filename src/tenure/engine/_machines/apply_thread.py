@@ -7,6 +7,7 @@ roll back to or stops sending work. While changing the state, the thread holds a
 
 from __future__ import annotations
 
+import errno
 import sys
 import time
 from functools import partial
@@ -19,8 +20,8 @@ from tenure.engine._machines.object_machine import ObjectMachine
 from tenure.engine._machines.rollbacks import is_from_environment, summarize_error
 from tenure.engine._machines.starting_state import restore_tolerating_same_state
 from tenure.engine._runtime.events import slice_end_ns
-from tenure.engine._runtime.outcome import Code
-from tenure.errors import Refused
+from tenure.engine._runtime.outcome import FAILURE_CAUSES, TRANSIENT_FAILURES, Code
+from tenure.errors import Refused, StorageError
 from tenure.machine import Command, WrongAnswer, refusal_to_bytes
 
 if TYPE_CHECKING:
@@ -311,9 +312,9 @@ class ApplyPump:
                 self._machine.restore(self._chunks_to_restore(index, term))
             else:
                 restore_tolerating_same_state(self._machine, lambda: self._chunks_to_restore(index, term))
-        except BaseException:
+        except BaseException as error:
             logger.exception("member %d: %s could not be restored", self._member, self._machine.name)
-            self._fail(Code.STATE_MACHINE_RESTORE)
+            self._fail(restore_failure_code(error))
             return False
         if back:
             self._rollbacks.restored()
@@ -330,10 +331,22 @@ class ApplyPump:
 
     def _fail(self, code: Code) -> None:
         member = self._member
-        logger.error(
-            "member %d is stopping: its state machine failed", member, extra={"event": "apply", "member": member}
-        )
+        is_transient = FAILURE_CAUSES[code] in TRANSIENT_FAILURES
+        reason = FAILURE_CAUSES[code] if is_transient else "its state machine failed"
+        logger.error("member %d is stopping: %s", member, reason, extra={"event": "apply", "member": member})
         self._edge.fail(code)
+
+
+def restore_failure_code(error: BaseException) -> Code:
+    """Blame the state machine for a failed restore, unless the process lacked resources or the disk failed."""
+    for cause in (error, error.__cause__):
+        if isinstance(cause, MemoryError):
+            return Code.MEMORY
+        if isinstance(cause, OSError | StorageError) and cause.errno in (errno.EMFILE, errno.ENFILE):
+            return Code.STORAGE_DESCRIPTORS
+        if isinstance(cause, StorageError) and cause.errno == errno.EIO:
+            return Code.STORAGE_IO
+    return Code.STATE_MACHINE_RESTORE
 
 
 def answer_for_host(answer: object) -> object:

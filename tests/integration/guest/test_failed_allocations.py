@@ -1,0 +1,161 @@
+"""One failed allocation, or a lack of descriptors, is reported as what it is, and does no lasting harm."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+from tests.harness.ports import free_port
+from tests.harness.preloading import preload
+from tests.harness.shortages import HAS_GLIBC
+
+pytestmark = [
+    pytest.mark.uninstrumented,  # a sanitizer replaces the allocator itself
+    pytest.mark.skipif(not HAS_GLIBC, reason="the failing allocator needs glibc"),
+]
+
+PREAMBLE = """
+import ctypes, itertools, os, resource, sys, time
+import tenure
+from tenure.engine import NativeEngine, State
+from tenure.errors import Closed, MemberFailed, TenureError
+from tenure.replicated import Replicated, command
+
+directory = sys.argv[1]
+
+def countdown_of_this_thread():
+    return ctypes.c_int.in_dll(ctypes.CDLL(None), "allocations_until_failure")
+
+def wait_for_failure(engine, error):
+    deadline = time.monotonic() + 60
+    while engine.state is not State.FAILED:
+        assert time.monotonic() < deadline, f"the member still runs after {error!r}"
+        time.sleep(0.01)
+
+class Counter:
+    def __init__(self):
+        self.value = 0
+
+    @command
+    def add(self):
+        self.value += 1
+        return self.value
+
+    @command
+    def fail(self):
+        raise KeyError
+"""
+
+
+def run(program, tmp_path, *arguments):
+    command = [sys.executable, "-c", PREAMBLE + program, tmp_path / "data", *map(str, arguments)]
+    environment = os.environ | preload("failing_allocator", tmp_path)
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout.strip()
+
+
+FAIL_EACH_ALLOCATION_OF_OPEN = """
+import tenure._redis.connections.edge  # `open` would import it, and a failed import cannot be repeated
+
+members = {1: f"127.0.0.1:{sys.argv[2]}", 2: f"127.0.0.1:{sys.argv[3]}"}
+countdown = countdown_of_this_thread()
+for failing in itertools.count(1):
+    countdown.value = failing
+    try:
+        store = tenure.open(directory, cluster="test", member_id=1, members=members)
+    except Exception as error:
+        assert countdown.value == 0, f"allocation {failing - 1} did lasting harm: {error!r}"
+        assert "memory" in str(error).lower() or "threads" in str(error), f"allocation {failing}: {error!r}"
+    else:
+        has_failed, countdown.value = countdown.value == 0, 0
+        store.close()
+        if not has_failed:
+            break
+print(failing)
+"""
+
+
+def test_open_blames_each_failed_allocation_on_memory_and_works_afterwards(tmp_path):
+    assert int(run(FAIL_EACH_ALLOCATION_OF_OPEN, tmp_path, free_port(), free_port())) > 30
+
+
+FAIL_EACH_ALLOCATION_OF_A_CALL = """
+from tenure._store.machine import KeyValueMachine
+from tenure.store import Store
+
+countdown = ctypes.c_int.in_dll(ctypes.CDLL(None), "loop_allocations_until_failure")
+errors = set()
+for failing in itertools.count(1):
+    engine = NativeEngine(
+        KeyValueMachine(), directory=f"{directory}{failing}", cluster_id="test", member_id=1, members={1: sys.argv[2]}
+    )
+    with Store(engine) as store:
+        store.set("key", b"old", timeout=60)
+        countdown.value = failing
+        try:
+            engine.configuration()
+            store.set("key", b"new", timeout=60)
+        except (TenureError, MemoryError) as error:
+            errors.add(type(error).__name__)
+            if isinstance(error, Closed | MemberFailed):
+                wait_for_failure(engine, error)
+        has_failed, countdown.value = countdown.value == 0, 0
+    if not has_failed:
+        break
+print(*errors)
+"""
+
+
+def test_call_that_lacks_memory_does_not_claim_that_a_running_member_has_stopped(tmp_path):
+    errors = run(FAIL_EACH_ALLOCATION_OF_A_CALL, tmp_path, f"127.0.0.1:{free_port()}").split()
+    assert "MemoryError" in errors  # from `configuration`; the store retries a write that was refused
+
+
+FAIL_AN_ALLOCATION_OF_THE_ANNOUNCEMENT = """
+propose = NativeEngine.propose
+
+def propose_without_memory(*arguments, **options):
+    NativeEngine.propose = propose
+    countdown_of_this_thread().value = 1
+    return propose(*arguments, **options)
+
+NativeEngine.propose = propose_without_memory
+with Replicated(Counter, directory) as counter:
+    print(counter.with_timeout(60).call(Counter.add), NativeEngine.propose is propose)
+"""
+
+
+def test_replicated_class_accepts_calls_after_its_announcement_lacked_memory(tmp_path):
+    assert run(FAIL_AN_ALLOCATION_OF_THE_ANNOUNCEMENT, tmp_path) == "1 True"
+
+
+ROLL_BACK_DURING_A_SHORTAGE = """
+from tenure.engine._machines.apply_thread import ApplyPump
+restore, limits = ApplyPump._restore, resource.getrlimit(resource.RLIMIT_NOFILE)
+
+def restore_during_shortage(*arguments):
+    if sys.argv[2] == "memory":
+        countdown_of_this_thread().value = 1
+    else:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
+    try:
+        return restore(*arguments)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+with Replicated(Counter, directory) as counter:
+    counter.with_timeout(60).call(Counter.add)
+    counter.engine.take_snapshot(timeout=60)
+    ApplyPump._restore = restore_during_shortage
+    try:
+        counter.with_timeout(60).call(Counter.fail)
+    except TenureError as error:
+        wait_for_failure(counter.engine, error)
+    print(counter.engine.status().failure)
+"""
+
+
+@pytest.mark.parametrize("cause", ["memory", "too_many_open_files"])
+def test_rollback_that_lacks_resources_does_not_blame_the_class(tmp_path, cause):
+    assert run(ROLL_BACK_DURING_A_SHORTAGE, tmp_path, cause) == cause
