@@ -12,11 +12,9 @@ from pathlib import Path
 
 from tests.virtual_time.cases import Case, Result
 from tests.virtual_time.requirements import unmet_need
-from tests.virtual_time.searches import run_cases, run_steps
+from tests.virtual_time.searches import FULL_SEED_COUNT, run_cases, run_steps
 from tests.virtual_time.simulation import Simulation
 from tests.virtual_time.summary import Summary
-
-FULL_SEED_COUNT = 2000
 
 
 def parse_seeds(text: str) -> range:

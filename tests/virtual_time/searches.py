@@ -11,6 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.virtual_time.cases import Case, Result
 from tests.virtual_time.simulation import Simulation
 
+FULL_SEED_COUNT = 2000  # for each of the two searches that take seeds
+
 
 def run_cases(simulations: Sequence[Simulation], cases: Iterable[Case]) -> Iterator[Result]:
     """Yield the results in the order of the cases."""

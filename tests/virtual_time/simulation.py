@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import fcntl
 import importlib.util
 import json
@@ -30,7 +31,7 @@ class Simulation:
 
     def __init__(self, package: Path | None = None) -> None:
         """`package` is the folder of the tenure to test, with its compiled modules."""
-        self._trace = os.memfd_create("trace")
+        self._trace = ctypes.CDLL(None).memfd_create(b"trace", 0)  # some builds of Python lack `os.memfd_create`
         fcntl.fcntl(self._trace, fcntl.F_SETFL, os.O_APPEND)
         script = [sys.executable, "-I", sandbox.__file__, built_library(), package or installed_package()]
         self._driver = subprocess.Popen(

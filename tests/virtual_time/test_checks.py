@@ -72,6 +72,7 @@ PLANTED_BUGS = [
         Case("random", only="open,Bursts,move_member"),
     ),
     ("opening fails without a reason", "fail_first_open", procedure("found-open-1")),
+    ("opening fails with the wrong error", "blame_the_arguments", procedure("found-open-1", "allocation", 1)),
     ("a member with an intact disk was replaced", "delete_data_on_first_restart", procedure("restart-open-3")),
     ("a member has failed without a fault", "fail_the_member", calm("Appends")),
     ("the group does not recover", "never_reach_first_member", procedure("found-open-2")),

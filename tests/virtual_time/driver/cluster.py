@@ -17,6 +17,7 @@ from tenure.engine import State
 # "open" uses `tenure.open`, which reopens a failed member by itself. "engine" and "groups" use a `NativeEngine` with
 # one and three groups, and "class" uses `Replicated`.
 DEPLOYMENTS = ("open", "engine", "groups", "class")
+QUERY_ERRORS = (errors.TenureError, MemoryError)  # the member may lack memory for its answer
 
 
 class Cluster:
@@ -78,7 +79,7 @@ class Cluster:
     def membership(self):
         """Return the leader's view of the membership, or None."""
         if leader := self.leader():
-            with contextlib.suppress(errors.TenureError):
+            with contextlib.suppress(*QUERY_ERRORS):
                 return leader.engine.configuration()
         return None
 
@@ -100,7 +101,7 @@ class Cluster:
         groups = [group for machine in self.members for group in machine.engine.groups[1:]]
         try:
             memberships = [group.configuration() for group in groups]
-        except errors.TenureError:
+        except QUERY_ERRORS:
             return False
         return all(membership.voters == voters and not membership.joint for membership in memberships)
 
@@ -121,7 +122,7 @@ class Cluster:
         for machine in list(self.members):
             lines.append(f"node {machine.number} is {machine.phase.name.lower()}")
             for group in machine.engine.groups if machine.is_up else ():
-                with contextlib.suppress(errors.TenureError):
+                with contextlib.suppress(*QUERY_ERRORS):
                     lines.append(f"  {describe_status(group.status())}")
         return "\n".join(lines)
 

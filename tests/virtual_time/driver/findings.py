@@ -60,6 +60,8 @@ def all_stacks() -> str:
 
 def is_caused_by_simulation(error: BaseException) -> bool:
     """Whether the exception is the direct result of a fault. Without a fault, none of these can occur."""
+    if isinstance(error, RuntimeError) and "can't start new thread" in str(error):
+        return True
     return isinstance(error, Deliberate | MemoryError) or getattr(error, "errno", None) in INJECTED_ERRORS
 
 

@@ -100,6 +100,10 @@ class Machine:
             return False
         return now() - world.skipped_ns < self.lacked_resources_at + FAULT_AFTERMATH
 
+    def can_fault_explain(self, error: BaseException) -> bool:
+        """Whether this error of a failed open fits the fault. No fault damages files or spoils the arguments."""
+        return not isinstance(error, errors.CorruptLog | errors.ForeignCluster | errors.InvalidArgument)
+
     # ---- starting
 
     def start(self) -> None:
@@ -121,8 +125,10 @@ class Machine:
             self.store, self.api = self.open()
         except OPEN_ERRORS as error:
             note(f"cannot open: {error!r}")
-            if isinstance(error, errors.CorruptLog) or not self.may_fail():
+            if not self.may_fail():
                 violation("opening fails without a reason", error, subject=type(error).__name__)
+            elif not self.can_fault_explain(error):
+                violation("opening fails with the wrong error", error, subject=type(error).__name__)
             return False
         return True
 

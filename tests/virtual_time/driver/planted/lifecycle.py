@@ -71,6 +71,14 @@ def fail_first_open(open_store, directory, **options):
 
 
 @instead_of(tenure, "open")
+def blame_the_arguments(open_store, directory, **options):
+    try:
+        return open_store(directory, **options)
+    except MemoryError:
+        raise errors.InvalidArgument("planted") from None
+
+
+@instead_of(tenure, "open")
 def delete_data_on_first_restart(open_store, directory, **options):
     node = world.nodes[world.current_node()]
     if node.process == 1 and node.boot == 0:

@@ -13,6 +13,7 @@ from tenure import errors
 from tenure.admin import backup as admin_backup
 from tenure.admin.client import Credentials
 from tenure.migration import backup as backup_file
+from tenure.migration.report import MigrationError
 
 FILE = Path("/dev/shm/backups/store.backup")
 
@@ -23,7 +24,7 @@ def run_command(host: Host, command) -> bool:
     def run() -> bool:
         try:
             command()
-        except (errors.TenureError, OSError, MemoryError) as error:
+        except (MigrationError, errors.TenureError, OSError, MemoryError) as error:
             note(f"{command.__name__} fails: {error!r}")
             return False
         return True
@@ -43,7 +44,7 @@ def check_file() -> None:
     try:
         with FILE.open("rb") as file:
             backup_file.verify(file, str(FILE))
-    except (errors.TenureError, OSError) as error:
+    except (MigrationError, OSError) as error:
         violation("a backup is damaged", error)
         raise Abandoned from None
 

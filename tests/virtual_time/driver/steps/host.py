@@ -5,7 +5,7 @@ import gc
 from tests.virtual_time.driver import world
 from tests.virtual_time.driver.findings import all_stacks, violation
 from tests.virtual_time.driver.machine import Machine
-from tests.virtual_time.driver.world import wait_until
+from tests.virtual_time.driver.world import Step, wait_until
 
 
 class Host(Machine):
@@ -20,6 +20,11 @@ class Host(Machine):
         if self._strikes_before_opening is None:
             return self.node.strikes > 0 or super().may_fail()
         return self.node.strikes > self._strikes_before_opening or any(self.node.shortages)
+
+    def can_fault_explain(self, error: BaseException) -> bool:
+        if self.cluster.fault.step is Step.ALLOCATION:
+            return "memory" in str(error).lower() or "threads could not be started" in str(error)
+        return super().can_fault_explain(error)
 
     def try_to_open(self) -> bool:
         self._strikes_before_opening = self.node.strikes

@@ -1,0 +1,54 @@
+"""The part of the three searches that CI runs. `make virtual-time` runs them at full length."""
+
+import pytest
+from tests.virtual_time.cases import Case
+from tests.virtual_time.searches import run_cases, run_series
+from tests.virtual_time.summary import Summary
+
+SAMPLE_PARTS = 10  # so that no test takes long
+STEPS_PER_SERIES = 2
+
+
+def expect_no_failure(results):
+    summary = Summary()
+    for result in results:
+        summary.add(result)
+    if summary.failed_runs:
+        pytest.fail(summary.describe_failures(), pytrace=False)
+    return summary
+
+
+@pytest.mark.parametrize("first_seed", range(0, 30, 5))
+def test_random_workloads_and_faults(simulation, first_seed):
+    cases = [Case("random", seed) for seed in range(first_seed, first_seed + 5)]
+    counts = expect_no_failure(run_cases([simulation], cases)).counts
+    assert counts["faults"] > 10
+    assert counts["calls that succeeded"] > 1000
+
+
+@pytest.mark.parametrize("first_seed", range(0, 60, 20))
+def test_histories_of_lost_disks(simulation, first_seed):
+    cases = [Case("replacements", seed) for seed in range(first_seed, first_seed + 20)]
+    assert expect_no_failure(run_cases([simulation], cases)).counts["replacements begun"] > 5
+
+
+@pytest.mark.parametrize("part", range(SAMPLE_PARTS))
+def test_some_steps_of_every_procedure_with_every_fault(simulation, part):
+    results = []
+    for series in simulation.list_series()[part::SAMPLE_PARTS]:
+        results += run_series([simulation], Case("steps", series=series), STEPS_PER_SERIES)
+    assert expect_no_failure(results).counts["faults"] > 10
+
+
+# Each of these series has found a bug at only one or two of its steps. Any change to the code can move those steps.
+@pytest.mark.parametrize(
+    "series",
+    [
+        "found-open-1/allocation",  # a leader that had once lacked memory refused every write
+        "found-open-2/kill",  # a founder that crashed before storing its first entry seemed to have lost its disk
+        "found-open-2/disk_error",  # the same, if that write failed
+    ],
+)
+def test_every_step(simulation, series):
+    summary = expect_no_failure(run_series([simulation], Case("steps", series=series)))
+    assert summary.counts["faults"] == summary.runs - 1 > 50
