@@ -130,6 +130,27 @@ def test_replicated_class_accepts_calls_after_its_announcement_lacked_memory(tmp
     assert run(FAIL_AN_ALLOCATION_OF_THE_ANNOUNCEMENT, tmp_path) == "1 True"
 
 
+FAIL_AN_ALLOCATION_AFTER_CHECKING_A_SNAPSHOT = """
+from tenure.engine._machines.snapshots import SnapshotTaker
+check = SnapshotTaker._check
+
+def check_without_memory(taker, index, load):
+    def load_and_use_up_memory():
+        load()
+        countdown_of_this_thread().value = 1
+    check(taker, index, load_and_use_up_memory)
+
+SnapshotTaker._check = check_without_memory
+with Replicated(Counter, directory) as counter:
+    counter.with_timeout(60).call(Counter.add)
+    print(counter.engine.take_snapshot(timeout=60))
+"""
+
+
+def test_snapshot_completes_although_reporting_its_check_lacked_memory(tmp_path):
+    assert int(run(FAIL_AN_ALLOCATION_AFTER_CHECKING_A_SNAPSHOT, tmp_path)) > 0
+
+
 ROLL_BACK_DURING_A_SHORTAGE = """
 from tenure.engine._machines.apply_thread import ApplyPump
 restore, limits = ApplyPump._restore, resource.getrlimit(resource.RLIMIT_NOFILE)

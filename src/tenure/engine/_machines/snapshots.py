@@ -6,6 +6,7 @@ thread while commands continue to be applied. The host does not request another 
 
 from __future__ import annotations
 
+import contextlib
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -29,6 +30,7 @@ logger = get_logger("tenure.engine")
 
 SNAPSHOT_PAUSE_FACTOR = 5  # the minimum delay between snapshots, as a multiple of the CPU time that the last one took
 FIRST_RETRY_S, MAX_RETRY_S = 2.0, 3600.0
+MEMORY_RETRY_S = 0.1
 SERIALIZE_TIME_FRACTION = 0.75  # the fraction of the remaining shutdown time for serialising; the rest is for writing
 
 
@@ -100,7 +102,15 @@ class SnapshotTaker:
             return
         self.failure, self._retry_s = None, FIRST_RETRY_S
         is_spaced = isinstance(self._config.snapshot_every, UsualValue)
-        self._edge.checked(index, True, round(SNAPSHOT_PAUSE_FACTOR * self.cost_s * 1e9) if is_spaced else 0)
+        self._report_check(index, True, round(SNAPSHOT_PAUSE_FACTOR * self.cost_s * 1e9) if is_spaced else 0)
+
+    def _report_check(self, index: int, is_sound: bool, rest_ns: int) -> None:
+        """Keep trying if memory is short, because the host takes no further snapshot until it has this answer."""
+        while True:
+            with contextlib.suppress(MemoryError):
+                self._edge.checked(index, is_sound, rest_ns)
+                return
+            time.sleep(MEMORY_RETRY_S)
 
     def _record_failure(self, index: int, step: str, error: BaseException) -> None:
         machine, name = self._machine.machine, self._machine.name
@@ -108,7 +118,7 @@ class SnapshotTaker:
         if is_object := isinstance(machine, ObjectMachine):
             name = type(machine.owner).__name__
             remedy = "use a command to remove the value that pickle cannot handle, or define __reduce__ on its class"
-            self._edge.checked(index, False, round(max(self._retry_s, SNAPSHOT_PAUSE_FACTOR * self.cost_s) * 1e9))
+            self._report_check(index, False, round(max(self._retry_s, SNAPSHOT_PAUSE_FACTOR * self.cost_s) * 1e9))
             self._retry_s = min(2 * self._retry_s, MAX_RETRY_S)
         message = (
             f"member {self._member}: could not take a snapshot of {name}, because its state cannot be {step} "
