@@ -1,6 +1,5 @@
 """Runs one procedure with one fault, and checks that the group recovers with all its data."""
 
-import contextlib
 import gc
 import itertools
 import math
@@ -25,6 +24,15 @@ from tenure import errors
 LASTING_FAULT_S = 2.5
 CHOSEN_STEP = 0  # as the count of `await_disk_change`
 FOREVER_S = 10_000
+
+
+def cause_of_failure(group) -> str | None:
+    try:
+        return group.status().failure
+    except errors.MemberFailed as error:  # it has been closed, and is about to be reopened
+        return error.cause
+    except (errors.Closed, MemoryError):
+        return None
 
 
 class Trial(Cluster):
@@ -202,9 +210,8 @@ class Trial(Cluster):
         if host.lacked_resources_at is not None:  # the procedure has filled the disk
             true_causes.add(FAILURE_CAUSES[Step.DISK_SPACE])
         for group in host.engine.groups:
-            with contextlib.suppress(errors.Closed):
-                if (cause := group.status().failure) not in true_causes:
-                    violation("a member fails with the wrong cause", f"node {host.number}", subject=cause)
+            if (cause := cause_of_failure(group)) not in true_causes:
+                violation("a member fails with the wrong cause", f"node {host.number}", subject=cause)
 
     def _expect_recovery(self, when: str) -> None:
         for host in self.members:
