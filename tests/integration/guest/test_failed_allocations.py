@@ -151,6 +151,29 @@ def test_snapshot_completes_although_reporting_its_check_lacked_memory(tmp_path)
     assert int(run(FAIL_AN_ALLOCATION_AFTER_CHECKING_A_SNAPSHOT, tmp_path)) > 0
 
 
+FAIL_TO_FETCH_EVERY_ANNOUNCED_REPORT = """
+from tenure.engine._runtime.events import EVENT_MEMBERSHIP_STATUS, Leadership
+handle = Leadership.handle
+
+def handle_without_memory(handler, kind, *fields):
+    countdown_of_this_thread().value = kind == EVENT_MEMBERSHIP_STATUS
+    handle(handler, kind, *fields)
+
+Leadership.handle = handle_without_memory
+members = {1: f"127.0.0.1:{sys.argv[2]}", 2: f"127.0.0.1:{sys.argv[3]}"}
+with tenure.open(directory, cluster="test", member_id=1, members=members) as store:
+    deadline = time.monotonic() + 60
+    while not any("to found the group" in notice.message for notice in store.engine.status().notices):
+        assert time.monotonic() < deadline, "the member never learns the host's report"
+        time.sleep(0.1)
+"""
+
+
+def test_membership_report_is_fetched_again_after_a_lack_of_memory(tmp_path):
+    """The same report tells a leader that a member has lost its disk."""
+    run(FAIL_TO_FETCH_EVERY_ANNOUNCED_REPORT, tmp_path, free_port(), free_port())
+
+
 ROLL_BACK_DURING_A_SHORTAGE = """
 from tenure.engine._machines.apply_thread import ApplyPump
 restore, limits = ApplyPump._restore, resource.getrlimit(resource.RLIMIT_NOFILE)
