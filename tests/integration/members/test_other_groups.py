@@ -1,6 +1,7 @@
 """A member that was removed from the first group is needed until the host's other groups have followed."""
 
 import logging
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.frame_tap import FrameTap
@@ -38,6 +39,7 @@ def lead_other_groups(cluster, id):
 def drop_first_group(network, sender, receiver):
     tap = FrameTap(network.directions[sender, receiver])
     tap.change = lambda frame: [] if frame.name.startswith("Msg") and frame.group == 0 else [frame]
+    return tap
 
 
 @pytest.mark.usefixtures("patient")
@@ -69,6 +71,21 @@ def test_member_that_missed_its_removal_hands_over_the_groups_that_it_leads(netw
     cluster.engines[1].remove(3, timeout=60)
     assert cluster.engines[1].groups[1].configuration().voters == (1, 2)
     assert cluster.engines[3].configuration().voters == (1, 2, 3)
+
+
+def test_removal_returns_once_a_group_has_copied_it_together_with_the_next(network, make_hosts, caplog):
+    cluster = make_hosts(5, groups=2, network=network).cluster
+    lead_other_groups(cluster, 2)
+    tap, leader = drop_first_group(network, 1, 2), cluster.engines[1]
+    with caplog.at_level(logging.WARNING, "tenure.engine"), ThreadPoolExecutor(2) as pool:
+        removals = []
+        for id, remaining in ((5, (1, 2, 3, 4)), (4, (1, 2, 3))):
+            removals.append(pool.submit(leader.remove, id, timeout=40))
+            wait_until(lambda to=remaining: (found := leader.configuration()).voters == to and not found.joint)
+        tap.drop()
+        assert all(5 not in removal.result().voters for removal in removals)
+    assert leader.groups[1].configuration().voters == (1, 2, 3)
+    assert not [record for record in caplog.records if getattr(record, "event", None) == "groups_lag"]
 
 
 @pytest.mark.parametrize("removed", [1, 2], ids=["leader", "follower"])

@@ -52,7 +52,7 @@ def wait_for_groups(
     pause: Callable[[int], None],
     deadline_ns: int,
 ) -> None:
-    """Wait until every group has the members of `target`, or else log which do not. The change stands in either case.
+    """Wait until every group has followed the change to `target`, or else log which have not. The change stands anyway.
 
     `leavers` are the members that the change has removed. A leader without a vote must also have handed over, because
     until then the remaining voters may not know that they can do without it.
@@ -62,12 +62,15 @@ def wait_for_groups(
         limit_ns = monotonic_ns() + MAX_LEAVING_WAIT_NS
         deadline_ns = limit_ns if deadline_ns < 0 else min(deadline_ns, limit_ns)
 
-    def lags(state: dict[str, Any], is_leader: bool) -> bool:
-        found = tuple(state["voters"]), tuple(state["outgoing"]), tuple(state["learners"])
-        return found != (target.voters, (), target.learners) or (is_leader and not has_vote)
-
     def lagging_groups() -> list[int]:
-        # The first group has made the change, and may have gone on to the next.
+        # The first group may have gone on to a later change, and another group then copies both at once.
+        goals = [(target.voters, target.learners)]
+        if (latest := cores[0].members(monotonic_ns() + QUERY_TIMEOUT_NS)) and not latest["outgoing"]:
+            goals.append(members_of(latest))
+
+        def lags(state: dict[str, Any], is_leader: bool) -> bool:
+            return bool(state["outgoing"]) or members_of(state) not in goals or (is_leader and not has_vote)
+
         handing_over = [] if has_vote else select_groups(cores[:1], lambda _, is_leader: is_leader, first=0)
         return handing_over + select_groups(cores[1:], lags, first=1)
 
@@ -83,6 +86,10 @@ def wait_for_groups(
                 advice,
                 extra={"event": "groups_lag", "member": own, "groups": lagging},
             )
+
+
+def members_of(state: dict[str, Any]) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    return tuple(state["voters"]), tuple(state["learners"])
 
 
 def select_groups(cores: Sequence[GroupCore], test: Callable[[dict[str, Any], bool], bool], *, first: int) -> list[int]:
