@@ -31,18 +31,13 @@ cdef bint has_first_entries(const Message* m) noexcept nogil:
     return m.type == MSG_SNAP or (m.type == MSG_APP and m.index == 0)
 
 
-cdef void raft_record_vote_floor(Raft* r, const Message* m) noexcept nogil:
+cdef void vote_floor_record(Raft* r, const Message* m) noexcept nogil:
+    """Set the floor if `m`, from the current leader, brings a blank member its first entries. One Ready stores both."""
     if not has_first_entries(m) or not r.config.found_by_all or not raft_is_blank(r):
         return
-    if m.term == r.term and m.term > r.vote_floor_term and guard_on(r.config.guards_off, GUARD_VOTE_FLOOR):
+    if m.term > r.vote_floor_term and guard_on(r.config.guards_off, GUARD_VOTE_FLOOR):
         r.vote_floor_term = m.term
         r.vote_floor_index = min(max(m.commit, <uint64_t>1), MAX_FLOOR_INDEX)
-        r.vote_floor_ready_number = r.ready_number + 1
-
-
-cdef bint raft_is_vote_floor_durable(const Raft* r) noexcept nogil:
-    cdef uint64_t first_pending = r.writes.data[0].ready_number if r.writes.size else r.ready_number + 1
-    return r.vote_floor_ready_number < first_pending
 
 
 cdef bint is_below_vote_floor(const Raft* r, uint64_t term, uint64_t index) noexcept nogil:

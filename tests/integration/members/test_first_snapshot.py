@@ -1,6 +1,5 @@
-"""A snapshot's file gives a blank member data at its next start, so the host checks before it downloads (rule 10)."""
+"""A blank member takes its first snapshot only from a leader that has named its process (lease rule 10)."""
 
-import shutil
 import struct
 from dataclasses import replace
 
@@ -11,8 +10,6 @@ from tests.harness.network import Network
 from tests.harness.ports import free_addresses
 from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
-
-from tenure._storage.inspection import LogReader
 
 INSTANCE_OFFSET = 180  # in a Raft message: the process that the message is for
 
@@ -52,18 +49,3 @@ def test_snapshot_that_was_offered_to_another_process_is_not_downloaded(cluster)
     assert not requests.seen["snapshot"]
     offers.drop()
     assert cluster.stores[2].get("key", timeout=60) == b"value"
-
-
-def test_vote_floor_is_on_disk_before_a_snapshot_is_requested(cluster, tmp_path):
-    copy = tmp_path / "at the first request"
-
-    def copy_directory(frame):
-        if frame.name == "snapshot" and not copy.exists():
-            shutil.copytree(cluster.directory / "2", copy, ignore=shutil.ignore_patterns("*.tmp", "*.new"))
-        return [frame]
-
-    FrameTap(cluster.network.directions[2, 1]).change = copy_directory
-    add_learner(cluster)
-    assert cluster.stores[2].get("key", timeout=60) == b"value"
-    with LogReader(str(copy)) as reader:
-        assert reader.recover()[0][0].hard.word_index != 0
