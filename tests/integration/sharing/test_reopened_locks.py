@@ -14,9 +14,12 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
+from tenure._api.codec import locks
 from tenure._api.locks import renewals
 from tenure._dev import file_faults
 from tenure._shared import socket_backend
+from tenure._shared.attachment import Attachment
+from tenure._shared.channels import LOST_REPLY
 from tenure.engine._runtime.transient_failures import Reopening
 from tenure.errors import MemberFailed, OutcomeUnknown, TenureError
 
@@ -93,6 +96,21 @@ def test_waiter_gets_member_failed_if_the_member_stays_down(store, pool, monkeyp
     fail(store)
     error = standby.exception(HANG_S)
     assert (type(error), error.cause) == (MemberFailed, "storage")
+
+
+def test_waiter_gets_member_failed_even_if_the_failed_holder_drops_its_retry(store, pool, monkeypatch):
+    """A holder that is closing drops requests. Its member has failed, so they cannot have taken effect."""
+    monkeypatch.setattr(socket_backend, "REOPENING_S", 0.1)
+    store.lock("role", ttl=LONG_S).acquire()
+    standby = start_standby(store, pool)
+    ask = Attachment.ask
+
+    def lose_retries(self, kind, request, *arguments):
+        return LOST_REPLY if locks.kind_of(request) == locks.ACQUIRE else ask(self, kind, request, *arguments)
+
+    monkeypatch.setattr(Attachment, "ask", lose_retries)
+    fail(store)
+    assert type(standby.exception(HANG_S)) is MemberFailed
 
 
 def test_new_caller_does_not_wait_for_the_reopening(store, pool, monkeypatch):
