@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import math
 import resource
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
@@ -21,7 +23,7 @@ from tenure._shared import socket_backend
 from tenure._shared.attachment import Attachment
 from tenure._shared.channels import LOST_REPLY
 from tenure.engine._runtime.transient_failures import Reopening
-from tenure.errors import MemberFailed, OutcomeUnknown, TenureError
+from tenure.errors import Closed, MemberFailed, OutcomeUnknown, TenureError
 
 LONG_S = 10 * HANG_S
 
@@ -41,7 +43,8 @@ def is_due(monkeypatch):
 
 
 @pytest.fixture
-def store(tmp_path, is_due):
+def store(tmp_path, is_due, monkeypatch):
+    monkeypatch.setattr(socket_backend, "REPLY_MARGIN_S", HANG_S)  # so that a slow machine does not hide the cause
     with tenure.open(tmp_path / "data", shared=True, keeper=False, config=STABLE) as opened:
         yield opened
 
@@ -109,6 +112,48 @@ def test_waiter_gets_member_failed_even_if_the_failed_holder_drops_its_retry(sto
         return LOST_REPLY if locks.kind_of(request) == locks.ACQUIRE else ask(self, kind, request, *arguments)
 
     monkeypatch.setattr(Attachment, "ask", lose_retries)
+    fail(store)
+    assert type(standby.exception(HANG_S)) is MemberFailed
+
+
+# With hundreds of waiters, the holder's backlog of connections overflows, and its answers are late.
+unanswered = pytest.mark.parametrize("error", [Closed("the backlog is full"), TimeoutError()], ids=["refused", "late"])
+
+
+def refuse_questions(monkeypatch, errors):
+    """Raise the next of `errors` when the standby asks the holder for the cause. Returns an event that this sets."""
+    ask_once, has_asked = socket_backend.ask_once, threading.Event()
+
+    def ask_or_raise(*arguments):
+        if threading.current_thread() is not threading.main_thread() and (error := next(errors, None)):
+            has_asked.set()
+            raise error
+        return ask_once(*arguments)
+
+    monkeypatch.setattr(socket_backend, "ask_once", ask_or_raise)
+    return has_asked
+
+
+@unanswered
+def test_waiter_outlasts_a_reopening_although_it_cannot_ask_for_the_cause(store, pool, is_due, monkeypatch, error):
+    monkeypatch.setattr(socket_backend, "REOPENING_S", math.inf)
+    held = store.lock("role", ttl=LONG_S).acquire()
+    standby = start_standby(store, pool)
+    has_asked = refuse_questions(monkeypatch, iter([error]))
+    fail(store)
+    assert has_asked.wait(HANG_S)
+    is_due.return_value = True
+    wait_until(lambda: store.increment("writes"), "the member is back", ignoring=TenureError)
+    held.release()
+    standby.result(HANG_S)
+
+
+@unanswered
+def test_waiter_that_never_learns_the_cause_still_gets_member_failed(store, pool, monkeypatch, error):
+    monkeypatch.setattr(socket_backend, "REOPENING_S", 0.1)
+    store.lock("role", ttl=LONG_S).acquire()
+    standby = start_standby(store, pool)
+    refuse_questions(monkeypatch, itertools.repeat(error))
     fail(store)
     assert type(standby.exception(HANG_S)) is MemberFailed
 
