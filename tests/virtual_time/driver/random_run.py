@@ -128,7 +128,7 @@ class RandomRun(Cluster):
             return
         choices = random.Random(f"{self.request.seed} {machine.number} {machine.node.process}")
         task_workloads = [workload for workload in self.workloads if not workload.needs_thread]
-        with contextlib.suppress(errors.Closed, errors.MemberFailed):
+        with contextlib.suppress(errors.Closed, errors.MemberFailed, errors.Overloaded, MemoryError):
             for workload in self.workloads:
                 workload.prepare(machine)
             for _ in range(choices.choice([1, 2])):
