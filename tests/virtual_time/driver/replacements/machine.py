@@ -22,6 +22,7 @@ class Disk:
     path: str
     member_id: int | None = None  # the id under which it holds data; None while it is empty
     applied_index: int = 0
+    adopted_id: int | None = None  # the id that its process has last used, even without data
 
 
 class Machine:
@@ -129,7 +130,10 @@ class Machine:
     def observe(self) -> None:
         """Bring `disk` up to date."""
         engine = self.engine
-        if engine is not None and engine.applied_index > self.disk.applied_index:
+        if engine is None:
+            return
+        self.disk.adopted_id = engine.member_id
+        if engine.applied_index > self.disk.applied_index:
             self.disk.applied_index = engine.applied_index
             self.disk.member_id = engine.member_id
             self.history.rules.on_progress(self)

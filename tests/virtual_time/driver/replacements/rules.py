@@ -94,8 +94,8 @@ class Rules:
         for rival in self.history.machines:
             if not rival.is_stray or rival.is_retired or rival.first_started_s is None:
                 continue
-            # A rival without a volume may have been given a successor's id, which it forgets when it restarts.
-            uses_the_id = rival.keeps_volume or (rival.engine and rival.engine.member_id == rival.configured_id)
+            # A stray that has been given a successor's id no longer claims the voter's, and so causes no reservation.
+            uses_the_id = rival.disk.adopted_id == rival.configured_id
             present_for_s = seconds() - max(rival.first_started_s, rival.unreachable_until_s)
             if rival.configured_id == member.disk.member_id and uses_the_id and present_for_s > ACQUAINTANCE_S:
                 return True
