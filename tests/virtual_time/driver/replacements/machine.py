@@ -22,6 +22,7 @@ class Disk:
     path: str
     member_id: int | None = None  # the id under which it holds data; None while it is empty
     applied_index: int = 0
+    last_index: int = 0
     adopted_id: int | None = None  # the id that its process has last used, even without data
 
 
@@ -34,6 +35,7 @@ class Machine:
         is_retired: whether the operator has turned it off permanently.
         keeps_volume: whether its directory survives when its supervisor restarts it.
         unreachable_until_s: when its connections will have recovered from the last cut.
+        last_index_at_start: where the longest log of any machine ended when this one last started.
     """
 
     def __init__(self, history, number: int, configured_id: int, peers: dict[int, str], *, is_stray=False) -> None:
@@ -44,13 +46,14 @@ class Machine:
         self.configured_id = configured_id
         self.peers = peers
         self.disk = Disk(f"/dev/shm/machines/{number}")
-        self.wiped_ids: list[int | None] = []  # the ids whose data it has lost
+        self.wiped_ids: dict[int | None, float] = {}  # the ids whose data it has lost, and when it last ran with that
         self.is_stray = is_stray
         self.is_retired = False
         self.is_on = False
         self.keeps_volume = True
         self.engine = self.store = None
         self.first_started_s = None
+        self.last_index_at_start = 0
         self.started_s = self.stopped_s = self.unreachable_until_s = 0.0
 
     def __repr__(self) -> str:
@@ -66,6 +69,9 @@ class Machine:
         if self.is_on or self.is_retired:
             return
         note(f"STARTS {self}, with id {self.configured_id} in its settings and the data of {self.disk.member_id}")
+        for machine in self.history.machines:
+            machine.observe()
+        self.last_index_at_start = max(machine.disk.last_index for machine in self.history.machines)
         self.is_on = True
         self.node.is_off = False
         self.started_s = seconds()
@@ -118,7 +124,7 @@ class Machine:
     def wipe(self) -> None:
         note(f"WIPES {self}")
         shutil.rmtree(self.disk.path, ignore_errors=True)
-        self.wiped_ids.append(self.disk.member_id)
+        self.wiped_ids[self.disk.member_id] = self.stopped_s
         self.disk = Disk(self.disk.path)
 
     def limit_incoming_rate(self, bytes_per_s: int) -> None:
@@ -133,6 +139,7 @@ class Machine:
         if engine is None:
             return
         self.disk.adopted_id = engine.member_id
+        self.disk.last_index = engine._core.gauges()["last_index"]
         if engine.applied_index > self.disk.applied_index:
             self.disk.applied_index = engine.applied_index
             self.disk.member_id = engine.member_id

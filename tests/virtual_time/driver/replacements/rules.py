@@ -1,6 +1,6 @@
 """The rules that must hold throughout a history: which voters may be removed, and who may act as a voter.
 
-The manual states two exceptions. Each is recognized here by its exact conditions, and is counted instead of reported.
+The manual states some exceptions. Each is recognized here by its exact conditions, and is counted instead of reported.
 """
 
 import collections
@@ -25,7 +25,7 @@ class Rules:
     Attributes:
         claimants: for each id, the machines that have started with that id and an empty directory.
         reserved_disks: those of voters that the group has seen running beside a rival.
-        twins: for an operator's learner, the directories that already had its data when it was promoted.
+        twins: for a learner, the directories that already had its data when it was promoted.
         acting_disks: for each voter, the directories that have applied entries since its promotion.
     """
 
@@ -53,14 +53,16 @@ class Rules:
         acting.add(disk)
         if len(acting) == 1:
             return
-        if acting <= self.twins.get(disk.member_id, set()):
+        if not acting <= self.twins.get(disk.member_id, set()):
+            violation("two directories act as one voter", acting)
+        elif disk.member_id in self.history.operators_learners:
             count_limit("two processes with a learner's id got data, and share its vote after `promote`")
         else:
-            violation("two directories act as one voter", acting)
+            count_limit("a stray with the next unused id got data while the successor restarted, and shares its vote")
 
     def on_membership_change(self, promoted: set[int], removed: set[int]) -> None:
         machines = self.history.machines
-        for id in promoted & self.history.operators_learners:
+        for id in promoted:
             for machine in machines:
                 machine.observe()
             self.twins[id] = {machine.disk for machine in machines if machine.disk.member_id == id}
@@ -72,9 +74,11 @@ class Rules:
         """Check the removal of a voter whose data still exists."""
         id = machine.disk.member_id
         details = f"member {id} on {machine}"
+        # A removal that is in a log cannot be withdrawn, even if it is committed only with the voter's own help.
+        was_proposed_after_its_return = self.history.log.index > machine.last_index_at_start
         if not self.claimants[id]:
             violation("a voter that no process claimed is removed", details)
-        elif machine.reachable_for_s() > RECONNECTION_S:
+        elif machine.reachable_for_s() > RECONNECTION_S and was_proposed_after_its_return:
             violation("a running voter is removed", f"{details}, reachable for {machine.reachable_for_s():.0f} s")
         elif machine.disk in self.reserved_disks and seconds() - machine.stopped_s < RESERVATION_S:
             violation("a voter is removed while its id is reserved", details)

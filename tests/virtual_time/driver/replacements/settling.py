@@ -5,6 +5,7 @@ exact conditions, and is counted. The driver then does what the manual says, and
 """
 
 import time
+from functools import partial
 
 from tests.virtual_time.driver.findings import Abandoned, note, violation
 from tests.virtual_time.driver.replacements.history import History
@@ -58,6 +59,13 @@ def restart_strays_that_vote(history: History) -> None:
 # ---- the stated limits
 
 
+def ran_beside(old: Machine, other: Machine, id: int) -> bool:
+    """Whether `other` used the id in the last two minutes of `old`. That may have been in the previous episode."""
+    if other is old or other.first_started_s is None or id not in (other.configured_id, other.disk.adopted_id):
+        return False
+    return other.first_started_s < old.stopped_s and (other.is_on or other.stopped_s > old.stopped_s - RESERVATION_S)
+
+
 def may_wait_for_reservation(history: History, voter: int) -> bool:
     """Whether the voter's new machine has another address, and the leader has a reason to reserve the id.
 
@@ -70,11 +78,16 @@ def may_wait_for_reservation(history: History, voter: int) -> bool:
         return False
     for old in old_machines or history.wiped_holders_of(voter):
         has_other_address = any(rival is not old for rival in rivals)
-        was_contested = any(rival is not old and rival.first_started_s < old.stopped_s for rival in rivals)
-        was_never_heard = leader.started_s > old.stopped_s - STABLE_S
+        was_contested = any(ran_beside(old, other, voter) for other in history.machines)
+        was_never_heard = leader.started_s > old.wiped_ids.get(voter, old.stopped_s) - STABLE_S
         if has_other_address and (was_contested or was_never_heard):
             return True
     return False
+
+
+def says_that_it_is_out(machine: Machine) -> bool:
+    """After a restart, a removed member can only report that its peers refuse it."""
+    return not machine.notices().keys().isdisjoint({"removed", "refused"})
 
 
 def find_abandoned_successor(history: History, voter: int) -> Machine | None:
@@ -83,12 +96,12 @@ def find_abandoned_successor(history: History, voter: int) -> Machine | None:
     if not old_machines or not all(old.is_retired for old in old_machines):
         return None
     for machine in history.rules.claimants[voter]:
-        if machine.engine is None or machine.is_stray:
+        if machine.is_retired or machine.is_stray:
             continue
-        successor = machine.engine.member_id
+        successor = machine.disk.member_id
         was_removed = history.log.predecessors.get(successor) == voter and successor not in history.members()
         ran_again = any(old.stopped_s > old.started_s > machine.first_started_s for old in old_machines)
-        if was_removed and ran_again and "removed" in machine.notices():
+        if was_removed and ran_again and wait_until(partial(says_that_it_is_out, machine), 10):
             return machine
     return None
 
