@@ -92,6 +92,10 @@ def test_run_that_cannot_continue_names_the_reason_instead_of_hanging(simulation
     assert [str(violation) for violation in result.violations] == [f"the run was aborted: {reason}"]
 
 
+def test_call_that_does_not_wait_is_not_taken_for_a_blocking_one(simulation):
+    assert not simulation.run(Case("replacements", plant="check_a_real_pipe_without_waiting", faults="none")).violations
+
+
 def test_misspelt_name_fails_the_run(simulation):
     [violation] = simulation.run(Case("random", only="open,Lokcs")).violations
     assert "--only does not know ['Lokcs']" in violation.details

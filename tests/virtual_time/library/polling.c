@@ -3,6 +3,7 @@
 #include "network.h"
 
 #include <poll.h>
+#include <signal.h>
 
 #define PAIR_BUFFER_BYTES (1 << 16)
 #define ALWAYS_REPORTED (EPOLLERR | EPOLLHUP)
@@ -79,6 +80,14 @@ static Nanoseconds deadline_of(int timeout_ms) {
 
 /* ---- poll */
 
+/* A real descriptor is checked, but wakes nobody. Signals must wait, because even a poll that does not wait fails with EINTR if
+   one arrives, and the watchdog would take it for a blocking call. */
+static void check_real_descriptor(struct pollfd *request) {
+    sigset_t all_signals;
+    sigfillset(&all_signals);
+    REAL(ppoll)(request, 1, &(struct timespec){0}, &all_signals);
+}
+
 static int count_ready(struct pollfd *fds, nfds_t count) {
     int ready = 0;
     for (nfds_t i = 0; i < count; i++) {
@@ -86,7 +95,7 @@ static int count_ready(struct pollfd *fds, nfds_t count) {
         if (socket)
             fds[i].revents = ready_events(socket) & (fds[i].events | ALWAYS_REPORTED);
         else
-            REAL(poll)(&fds[i], 1, 0); /* a real descriptor is checked, but wakes nobody */
+            check_real_descriptor(&fds[i]);
         if (fds[i].revents)
             ready++;
     }

@@ -21,6 +21,16 @@ def read_a_real_pipe():
 
 
 @at_start
+def check_a_real_pipe_without_waiting():
+    """This is no bug. It takes long enough for the library's timer to interrupt some of the calls."""
+    events = select.poll()
+    for _ in range(100):
+        events.register(os.pipe()[0], select.POLLIN)
+    for _ in range(50_000):
+        events.poll(0)
+
+
+@at_start
 def wait_for_a_file_lock():
     for _ in range(2):
         fcntl.flock(os.open("/dev/shm/lock", os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX)
