@@ -43,6 +43,7 @@ class Call:
     error: BaseException | None = None
     began: int | None = None
     ended: int | None = None
+    attempts: int = 0  # of a transaction, which starts again after each conflict
 
     @property
     def ok(self) -> bool:
@@ -89,6 +90,6 @@ class Call:
             unexpected(error)
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
-        is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error)
+        is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error) or self.attempts > 1
         if isinstance(error, UNAVAILABILITY_ERRORS) and not is_contention and self.is_local:
             self.machine.cluster.check_failed_call(self)

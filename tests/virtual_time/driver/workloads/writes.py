@@ -83,6 +83,7 @@ class Bank(Workload):
         source, target = client.random.sample(self.ACCOUNTS, 2)
 
         def move_one(transaction) -> None:
+            call.attempts += 1
             transaction[source] = b"%d" % (int(transaction.get(source, 0)) - 1)
             transaction[target] = b"%d" % (int(transaction.get(target, 0)) + 1)
             transaction[self.RECEIPTS + token] = transaction.get(self.RECEIPTS + token, b"") + token
