@@ -3,6 +3,7 @@
 Any mutable global that is not handled here is shared by all nodes, and can fake a bug.
 """
 
+import concurrent.futures.thread
 import contextlib
 import importlib
 import logging
@@ -13,7 +14,7 @@ from collections.abc import Callable
 from tests.virtual_time.driver import world
 
 SWITCH_INTERVAL_S = 0.0001  # as in library/python.c
-LAZY_STANDARD_MODULES = ("concurrent.futures.thread", "encodings.cp437", "encodings.idna", "ssl")
+LAZY_STANDARD_MODULES = ("encodings.cp437", "encodings.idna", "ssl")
 LAZY_PACKAGES = (
     "_api",
     "_configuration",
@@ -84,6 +85,7 @@ def separate_nodes() -> None:
 
     own_writes.followers = PerNodeDict()
     logging._lock = NoLock()
+    concurrent.futures.thread._global_shutdown_lock = NoLock()  # held while a pool starts a thread
     sys.setswitchinterval(SWITCH_INTERVAL_S)
 
 
