@@ -15,7 +15,9 @@ hubs: dict[None, Any] = {}  # the hub that runs the application's greenlets
 def gevent_monkey() -> Any:
     """Return `gevent.monkey` if it has patched this process, else None."""
     monkey = sys.modules.get("gevent.monkey")
-    return monkey if monkey is not None and monkey.is_anything_patched() else None
+    if monkey is None or not hasattr(monkey, "is_anything_patched"):  # another thread may still be importing it
+        return None
+    return monkey if monkey.is_anything_patched() else None
 
 
 def unpatched(module: str, name: str) -> Any:

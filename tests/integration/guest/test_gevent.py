@@ -157,3 +157,56 @@ def test_process_with_a_blocked_hub_starts_no_jobs(tmp_path):
     """
     with tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member:
         assert run_patched(body, member.engine.redis_address) == "['schedule_blocked'] False\n"
+
+
+def run_to_end(program, directory):
+    """Returns what the program has printed."""
+    pytest.importorskip("gevent")
+    command = [sys.executable, "-c", textwrap.dedent(program), str(directory)]
+    ran = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False, timeout=2 * HANG_S)
+    assert ran.returncode == 0, ran.stderr
+    return ran.stdout
+
+
+def test_threads_of_an_open_store_tolerate_a_half_imported_gevent(tmp_path):
+    """The thread that reopens a member asks about gevent several times a second, whatever the others are doing."""
+    program = """
+        import sys
+        from tenure._process.greenlets import gevent_monkey
+
+        answers = set()
+
+        class Bystander:
+            def find_spec(self, name, *_):
+                if "gevent.monkey" in sys.modules:
+                    answers.add(gevent_monkey())
+
+        sys.meta_path.insert(0, Bystander())
+        import gevent.monkey
+        print(answers)
+    """
+    assert run_to_end(program, tmp_path) == "{None}\n"
+
+
+@pytest.mark.parametrize("use", ["pass", "gevent.sleep(0.01)"], ids=["hub never ran", "hub ran"])
+def test_closed_store_is_freed_although_the_thread_that_opened_it_has_ended(tmp_path, use):
+    program = f"""
+        from gevent import monkey; monkey.patch_all(thread=False)
+        import gc, gevent, sys, threading, time, weakref, tenure
+
+        def open_store():
+            stores.append(tenure.open(sys.argv[1]))
+            {use}
+
+        stores = []
+        (thread := threading.Thread(target=open_store)).start()
+        thread.join()
+        core = weakref.ref(stores[0].engine._lifecycle._core)
+        stores.pop().close()
+        deadline = time.monotonic() + {HANG_S}
+        while core() is not None and time.monotonic() < deadline:
+            gc.collect()
+            time.sleep(0.05)
+        print(core())
+    """
+    assert run_to_end(program, tmp_path) == "None\n"
