@@ -108,6 +108,15 @@ def remove_leader(trial: Trial) -> None:
     remove_member(trial, trial.leader())
 
 
+def demote_leader(trial: Trial) -> None:
+    """The leader becomes a learner, and then a voter again."""
+    trial.start_with_data()
+    leader = trial.leader()
+    trial.arm(leader)
+    trial.insist("demote", leader.member_id, is_done=lambda group: leader.member_id not in group.voters)
+    trial.insist("promote", leader.member_id, is_done=lambda group: leader.member_id in group.voters)
+
+
 def replace_disk(trial: Trial, *, strikes_leader: bool) -> None:
     follower = trial.start_with_data()
     trial.voters_before_change = trial.membership().voters
@@ -168,6 +177,8 @@ SCENARIOS = {
         (admit, "open", 2),
         (remove_follower, "open", 3),
         (remove_leader, "open", 3),
+        (remove_leader, "groups", 3),
+        (demote_leader, "open", 3),
         (rejoin, "open", 3),
         (replace, "open", 3),
         (roll_back, "class", 1),
