@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 import weakref
-from functools import partial
+from functools import cache, partial
 from types import BuiltinFunctionType
 from typing import TYPE_CHECKING, Any
 
@@ -66,6 +66,7 @@ class CheckedThread(threading.Thread):
             if isinstance(_thread.start_new_thread, BuiltinFunctionType):
                 self._start_native()
             else:  # monkey-patching has made this a greenlet
+                self.__class__ = with_base(type(self), threading.Thread)  # type: ignore[arg-type]
                 super().start()
         except MemoryError:
             raise RuntimeError(OUT_OF_MEMORY_ERROR) from None
@@ -92,6 +93,15 @@ class CheckedThread(threading.Thread):
             vars(self).pop("_bootstrap", None)
             vars(started).pop("set", None)
             vars(started).pop("wait", None)
+
+
+@cache
+def with_base(kind: type[CheckedThread], base: type[threading.Thread]) -> type[CheckedThread]:
+    """Make `kind` inherit from the current `threading.Thread`, which gevent may have replaced since this import.
+
+    Before Python 3.13, only gevent's class notices the end of a greenlet, so `join` would otherwise never return.
+    """
+    return kind if issubclass(kind, base) else type(kind.__name__, (kind, base), {})
 
 
 def start_native_thread(body: Callable[[], object]) -> None:

@@ -210,3 +210,15 @@ def test_closed_store_is_freed_although_the_thread_that_opened_it_has_ended(tmp_
         print(core())
     """
     assert run_to_end(program, tmp_path) == "None\n"
+
+
+def test_thread_can_be_joined_if_gevent_patches_after_the_import(tmp_path):
+    """A worker of `gunicorn --preload -k gevent` has this order, and joins a shared store's thread at its exit."""
+    program = f"""
+        from tenure._process.threads import CheckedThread
+        {PATCH}
+        (thread := CheckedThread(target=print, args=("ran",))).start()
+        thread.join({HANG_S})
+        print(thread.is_alive())
+    """
+    assert run_to_end(program, tmp_path) == "ran\nFalse\n"
