@@ -28,7 +28,7 @@ from tenure._core.posix cimport (
 )
 from tenure._core.vec cimport Vec
 from tenure._host.compiled cimport SUBMIT_PROPOSE, SUBMIT_READ, Host, Submission, host_submit, submission_free
-from tenure._host.python.compiled cimport HostCore
+from tenure._host.python.compiled cimport HOST_RUNNING, HostCore
 from tenure._host.state.compiled cimport (
     Inbox, Waiter, inbox_new, inbox_release, inbox_retain, waiter_new, waiter_release, waiter_wait,
 )
@@ -193,7 +193,7 @@ cdef Waiter* submit(
 
 cdef int require_running(HostCore core) except -1:
     # acquire: makes the started threads visible
-    if core.host == NULL or not core.running.load(memory_order_acquire):
+    if core.host == NULL or core.stage.load(memory_order_acquire) != HOST_RUNNING:
         raise ValueError("the host is not running")
     return 0
 
