@@ -10,6 +10,8 @@ from tests.harness.served_cluster import ServedCluster
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure import errors
+
 from .hosts import new_address, wait_for_notice, wait_for_voters
 
 
@@ -71,3 +73,15 @@ def test_status_names_two_processes_with_one_id(tmp_path):
     assert line.startswith("2 processes report the id of member 1")
     assert admin in line
     assert other_admin in line
+
+
+def test_notices_stay_if_the_member_closes_while_their_details_are_fetched(hosts, cluster, monkeypatch):
+    def closed(*_):
+        raise errors.Closed("closed")
+
+    cluster.engines[1].remove(3)
+    text = wait_for_notice(cluster.engines[3], "removed")
+    status = cluster.engines[3]._membership_status
+    monkeypatch.setattr(status, "_with_groups_in_need", closed)
+    status.refresh()
+    assert wait_for_notice(cluster.engines[3], "removed") == text
