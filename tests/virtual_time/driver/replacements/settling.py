@@ -98,7 +98,7 @@ def find_abandoned_successor(history: History, voter: int) -> Machine | None:
     for machine in history.rules.claimants[voter]:
         if machine.is_retired or machine.is_stray:
             continue
-        successor = machine.disk.member_id
+        successor = machine.disk.adopted_id
         was_removed = history.log.predecessors.get(successor) == voter and successor not in history.members()
         ran_again = any(old.stopped_s > old.started_s > machine.first_started_s for old in old_machines)
         if was_removed and ran_again and wait_until(partial(says_that_it_is_out, machine), 10):
