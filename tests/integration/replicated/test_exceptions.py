@@ -146,6 +146,8 @@ def test_changing_declared_exceptions_does_not_affect_replay(tmp_path, first, th
 
 def test_exception_declarations_are_ignored_until_all_members_support_them(monkeypatch):
     with LocalCluster(3, machine=Strict) as cluster:
+        for replica in cluster.replicas.values():
+            replica.read(left)  # waits for its announcement, which the patch below would otherwise change too
         cluster.stop(3)
         with monkeypatch.context() as patch:
             patch.setattr(_machine, "RAISES_FEATURE", "<nothing>")
