@@ -68,6 +68,7 @@ cdef extern from "tenure/_core/posix.hpp" namespace "tenure" nogil:
     void futex_wake(atomic[uint32_t]* word, int count) noexcept
     void futex_wake_all(atomic[uint32_t]* word) noexcept
     void cpu_pause() noexcept
+    void forget_errno() noexcept                          # before a call whose result does not show whether it set errno
     # how many descriptors this process may open; raises the soft limit to the hard one
     uint64_t descriptor_limit() noexcept
 

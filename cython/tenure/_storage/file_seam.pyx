@@ -14,6 +14,7 @@ from libc.string cimport memset, strlen
 from libcpp.atomic cimport atomic, memory_order_acquire, memory_order_relaxed, memory_order_release
 from posix.unistd cimport usleep
 
+from tenure._core.posix cimport forget_errno
 from tenure._core.vec cimport Vec
 
 
@@ -47,7 +48,6 @@ cdef extern from *:
         return 0;
     }
     static thread_local void* stop_of_thread;
-    static inline void forget_errno() noexcept { errno = 0; }
     static inline int size_of_file(int fd, unsigned long long* size) noexcept {
         struct stat found;
         if (fstat(fd, &found) != 0) return -1;
@@ -113,7 +113,6 @@ cdef extern from *:
     int lock_whole_file(int fd, short how) noexcept nogil
     int holds_lock(int fd, bint* locked) noexcept nogil
     void* stop_of_thread        # see file_enable_descriptor_wait
-    void forget_errno() noexcept nogil
     int free_bytes_at(const char* path, uint64_t* bytes) noexcept nogil
     int size_of_file(int fd, unsigned long long* size) noexcept nogil
     bint was_removed(int fd, const char* path, uint64_t* inode) noexcept nogil
