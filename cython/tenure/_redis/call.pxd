@@ -131,6 +131,8 @@ cdef bint copy_keys(Vec[Key]* keys, Vec[char]* copies) noexcept nogil
 cdef bint record_write_result(Call* c, bint done) noexcept nogil
 # Replies with the reason for `store_full`. Returns True if the call exceeded a size limit, so other writes may succeed.
 cdef bint reply_store_full(Call* c) noexcept nogil
+# Replies that a write did not fit, and says whether the store is full or an allocation has failed.
+cdef void reply_no_space(Call* c) noexcept nogil
 
 # ---- time. The state and `now_ms` use the group's time. Clients use the *date*: Unix time as the group sees it.
 

@@ -13,7 +13,7 @@ from tenure._core.vec cimport Vec
 from tenure._net.compiled cimport emit_raw
 from tenure._redis.compiled cimport (
     FLAG_WHILE_PAUSED, Call, Command, check_request, execute_atomic_write, reply_array, reply_error, reply_nil_array,
-    resume_atomic_write,
+    reply_no_space, resume_atomic_write,
 )
 from tenure._redis.scripting.compiled cimport busy_error
 from tenure._redis.users.compiled cimport (
@@ -359,7 +359,7 @@ cdef int end_transaction(RunningRequest* t, int code) noexcept nogil:
         store_undo(c.store, &t.savepoint)
         c.reply.clear()
     if code == EVALUATION_DONE and c.store_full:
-        reply_error(c, b"OOM command not allowed when used memory > 'maxmemory'.")
+        reply_no_space(c)
     elif code == EVALUATION_DONE and c.out_of_memory:
         return EVALUATION_NO_MEMORY
     return code

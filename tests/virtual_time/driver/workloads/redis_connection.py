@@ -15,7 +15,7 @@ CONNECT_TIMEOUT_S = 2
 ERRORS = {
     b"CLUSTERDOWN": errors.Timeout,
     b"EXECABORT": errors.Timeout,
-    b"OOM": errors.StoreFull,
+    b"OOM not enough memory": errors.Overloaded,  # no run fills the store, so any other OOM is unexpected
     b"TRYAGAIN": errors.Timeout,
     b"UNKNOWN": errors.OutcomeUnknown,
 }
@@ -89,7 +89,8 @@ class RedisConnection:
             return None
         match kind:
             case b"-":
-                raise ERRORS.get(rest.split()[0], RuntimeError)(rest.decode())
+                error = next((error for start, error in ERRORS.items() if rest.startswith(start)), RuntimeError)
+                raise error(rest.decode())
             case b"*" | b">":
                 return [self._read_value() for _ in range(int(rest))]
             case b"%":
