@@ -6,7 +6,7 @@ may belong to something else is never modified. Not thread-safe.
 """
 
 cimport cython
-from libc.errno cimport EAGAIN, EDQUOT, EIO, ENAMETOOLONG, ENOMEM, ENOSPC, ENOTEMPTY
+from libc.errno cimport EAGAIN, EDQUOT, EIO, EMFILE, ENAMETOOLONG, ENFILE, ENOMEM, ENOSPC, ENOTEMPTY
 from libc.stdint cimport uint8_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcmp, memcpy, memset, strcmp, strlen
@@ -199,7 +199,7 @@ cdef Directory* directory_open(
         if directory.was_empty and sync:
             # Sync even if the directory existed: a killed process may have created it without syncing.
             result = directory_sync_parent(path)
-            if result not in (0, EIO, ENOSPC, EDQUOT, ENOMEM):
+            if result not in (0, EIO, ENOSPC, EDQUOT, ENOMEM, EMFILE, ENFILE):
                 # The disk works, but the parent belongs to another user, is read-only, or does not support syncing.
                 directory.parent_sync_error = result
                 result = 0
