@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     import threading
     from collections.abc import Callable, Coroutine
 
-__all__ = ["Background", "Overdue", "background", "sleep"]
+__all__ = ["SHORTAGE_ERRORS", "Background", "Overdue", "background", "sleep"]
 
 logger = get_logger("tenure.background")
 
@@ -52,6 +52,8 @@ T = TypeVar("T")
 IDLE_S = 3.0  # a thread exits after this long without work
 EXCLUSIVE_CALL_TIMEOUT_S = 0.01  # how long a helper waits for the background thread to go to sleep
 LOOP_RETRY_DELAY_S = 0.02  # the delay between attempts to create the event loop
+# Any call to a store may lack memory or a file descriptor. A task must outlast that, since nothing may start it again.
+SHORTAGE_ERRORS = (MemoryError, OSError)
 BACKGROUND_WAIT_ERROR = (
     "a finaliser cannot wait for a store operation while it is running on tenure's background thread"
 )
@@ -137,11 +139,13 @@ class Background:
 
     Attributes:
         here: `here[0]` is true only in the process that created this object.
+        lacks_descriptors: whether all work is on hold, because the event loop cannot be created.
     """
 
     def __init__(self) -> None:
         process = this_process()
         self.here = process.here
+        self.lacks_descriptors = False
         fill_standard_streams()
         self._wakeup_reader, self._wakeup_writer = (UnpatchedSocket(fileno=end.detach()) for end in socket.socketpair())
         for end in (self._wakeup_reader, self._wakeup_writer):
@@ -367,7 +371,11 @@ class Background:
 
     def _serve(self) -> None:
         if self._loop is None:
-            if (loop := self._wait_for_loop()) is None:
+            try:
+                loop = self._wait_for_loop()
+            finally:
+                self.lacks_descriptors = False
+            if loop is None:
                 return
             loop.set_debug(False)
             loop.add_reader(self._wakeup_reader.fileno(), self._drain_wakeups)
@@ -381,7 +389,6 @@ class Background:
 
     def _wait_for_loop(self) -> asyncio.AbstractEventLoop | None:
         """Create the event loop. If file descriptors have run out, wait rather than fail, as work is already queued."""
-        has_warned = False
         while self._is_wanted() and not sys.is_finalizing():
             try:
                 with contextlib.closing(_socket.socket()), contextlib.closing(_socket.socket()):
@@ -390,8 +397,8 @@ class Background:
             except OSError as error:
                 if error.errno not in (errno.EMFILE, errno.ENFILE):
                     raise
-                if not has_warned:
-                    has_warned = True
+                if not self.lacks_descriptors:
+                    self.lacks_descriptors = True
                     logger.warning(
                         "tenure's background thread is waiting for a free file descriptor: raise `ulimit -n`"
                     )

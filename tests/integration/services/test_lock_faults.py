@@ -283,6 +283,31 @@ def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
     assert "is waiting for a free file descriptor" in run_program(addresses, program)
 
 
+@both_faces
+def test_semaphore_times_out_during_file_descriptor_exhaustion(cluster, addresses, is_async):
+    program = f"""
+        import asyncio, contextlib, resource
+        from tenure._api.locks import renewals
+        async def request():
+            store.get("the connection is open"), await store.aio.get("this one too"), renewals.renewals()
+            resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+            with contextlib.suppress(OSError):
+                while True:
+                    os.dup(0)
+            try:
+                if {is_async}:
+                    await store.aio.semaphore("desks", 1, timeout=3).acquire()
+                else:
+                    store.semaphore("desks", 1, timeout=3).acquire()
+            except tenure.errors.Timeout as error:
+                print(error, flush=True)
+            os._exit(0)
+        asyncio.run(request())
+    """
+    with cluster.leader.semaphore("desks", 1, ttl=600):
+        assert "no file descriptor is free" in run_program(addresses, program)
+
+
 def test_an_exit_on_the_background_thread_releases_roles(cluster, addresses):
     program = """
         from tenure._process import background, exit_hooks
