@@ -2,7 +2,7 @@
 
    Set `allocations_until_failure` to N, and the Nth allocation fails. The variable is 0 from then on. Each thread has its own
    copy of it, and ctypes finds the copy of the thread that looks it up. `loop_allocations_until_failure` does the same for the
-   host's loop thread. */
+   host's loop thread. If `counted_folder` is set, such as to "/_store/", only the modules in that folder count. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -18,6 +18,7 @@ void *__libc_realloc(void *memory, size_t size);
 
 __thread int allocations_until_failure __attribute__((tls_model("initial-exec")));
 int loop_allocations_until_failure;
+char counted_folder[64];
 
 static int *countdown_of_this_thread(void) {
     char name[16];
@@ -27,7 +28,8 @@ static int *countdown_of_this_thread(void) {
 
 static int is_in_tenure(void *code) {
     Dl_info module;
-    return dladdr(code, &module) && strstr(module.dli_fname, "tenure/_") && strstr(module.dli_fname, "/compiled.");
+    const char *path = dladdr(code, &module) ? strstr(module.dli_fname, "tenure/_") : NULL;
+    return path && strstr(path, "/compiled.") && strstr(path, counted_folder);
 }
 
 static int must_fail(void *caller) {

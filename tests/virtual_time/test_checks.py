@@ -81,6 +81,7 @@ PLANTED_BUGS = [
     ("a member fails with the wrong cause", "blame_the_state_machine", procedure("serve-open-3", "disk_error", 1)),
     ("a backup is damaged", "overwrite_backup_in_place", procedure("save_backup-open-1", "disk_full", 1)),
     ("a thread has died", "crash_a_thread", procedure("found-open-1")),
+    ("a background task has died", "crash_a_task", procedure("found-open-1")),
     ("threads outlive close", "leak_a_thread", calm("Appends")),
     ("resources are never released", "leak_a_socket", procedure("found-open-1")),
     ("only a garbage collection releases resources", "leave_a_socket_in_a_cycle", procedure("found-open-1")),

@@ -26,6 +26,14 @@ def test_random_workloads_and_faults(simulation, first_seed):
     assert counts["calls that succeeded"] > 1000
 
 
+@pytest.mark.parametrize("first_seed", range(0, 15, 5))
+def test_random_workloads_and_shortages(simulation, first_seed):
+    """The general search seldom strikes the few allocations of a background task."""
+    shortages = "fail_allocations,use_up_descriptors,use_up_threads"
+    cases = [Case("random", seed, only=shortages) for seed in range(first_seed, first_seed + 5)]
+    assert expect_no_failure(run_cases([simulation], cases)).counts["faults"] > 10
+
+
 @pytest.mark.parametrize("first_seed", range(0, 60, 20))
 def test_histories_of_lost_disks(simulation, first_seed):
     cases = [Case("replacements", seed) for seed in range(first_seed, first_seed + 20)]

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, Held, held_from, holders_command, notice_request, own_note
 from tenure._process import exit_hooks
-from tenure._process.background import background
+from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError
 
@@ -161,7 +161,7 @@ class NoticePublisher:
 
     async def _send(self, name: Name, kind: int, ttl_s: float = 0, note: bytes = b"") -> None:
         lock = b"%b%b:%b" % (PREFIX, name[1].encode(), name[2])
-        with contextlib.suppress(TenureError):  # best effort: the problem is also logged
+        with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):  # best effort: the problem is also logged
             await name[0].send_async(notice_request(kind, lock, ttl_s, note), None)
 
     def log_in_background(self, record: Callable[[], None]) -> None:

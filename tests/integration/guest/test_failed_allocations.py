@@ -3,11 +3,15 @@
 import os
 import subprocess
 import sys
+from dataclasses import replace
 
 import pytest
-from tests.harness.ports import free_port
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses, free_port
 from tests.harness.preloading import preload
 from tests.harness.shortages import HAS_GLIBC
+from tests.harness.timing import STABLE
+from tests.harness.waiting import wait_until
 
 pytestmark = [
     pytest.mark.uninstrumented,  # a sanitizer replaces the allocator itself
@@ -112,6 +116,81 @@ def test_call_that_lacks_memory_does_not_claim_that_a_running_member_has_stopped
     assert "MemoryError" in errors  # from `configuration`; the store retries a write that was refused
 
 
+FAIL_EACH_ALLOCATION_OF_A_REQUEST = """
+VALUE = bytes(100_000)  # the buffers of a new member must grow for this
+
+def write(store):
+    store.set("key", VALUE, timeout=60)
+
+def transact(store):
+    store.run(lambda transaction: transaction.set("key", VALUE), timeout=60)
+
+countdown = ctypes.c_int.in_dll(ctypes.CDLL(None), "loop_allocations_until_failure")
+peers, clients, client, request = sys.argv[2:]
+errors = set()
+for failing in itertools.count(1):
+    local = tenure.open(f"{directory}{failing}", cluster="test", member_id=1, members={1: peers}, redis=clients)
+    with local, tenure.connect(clients) as remote:
+        remote.set("key", b"old", timeout=60)
+        countdown.value = failing
+        try:
+            globals()[request](globals()[client])
+        except TenureError as error:
+            errors.add(type(error).__name__)
+        has_failed, countdown.value = countdown.value == 0, 0
+    if not has_failed:
+        break
+print(failing, *errors)
+"""
+
+
+@pytest.mark.parametrize("call", ["local write", "local transact", "remote write", "remote transact"])
+def test_request_that_lacks_memory_does_not_claim_that_the_store_is_full(tmp_path, call):
+    addresses = free_addresses([1, 2]).values()
+    allocations, *errors = run(FAIL_EACH_ALLOCATION_OF_A_REQUEST, tmp_path, *addresses, *call.split()).split()
+    assert int(allocations) > 1
+    assert "StoreFull" not in errors
+
+
+FAIL_AN_ALLOCATION_WHILE_SETTINGS_RECOVER = """
+import dataclasses, threading
+from tenure._api.codec import encode
+from tenure._api.reads import try_pin_state
+from tenure._api.settings.live import LiveSettings
+follow, pinned, has_failed = LiveSettings._follow_changes, [], threading.Event()
+
+async def time_out_without_memory(settings, *_):
+    LiveSettings._follow_changes, countdown = follow, countdown_of_this_thread()
+    try:
+        while True:  # until pinning the next state needs memory
+            await store.aio.increment("writes", timeout=60)
+            countdown.value = 1
+            pinned.append(try_pin_state(settings._backend, fenced=False))
+            countdown.value = 0
+    except MemoryError:
+        countdown.value = 1
+    has_failed.set()
+    raise tenure.errors.Timeout("no leader answers")
+
+@dataclasses.dataclass
+class Flags:
+    level: int = 0
+
+LiveSettings._follow_changes = time_out_without_memory
+with tenure.open(directory) as store:
+    flags, deadline = store.settings("flags/", Flags, timeout=60), time.monotonic() + 60
+    assert has_failed.wait(60)
+    store.engine.propose(encode((b"SET", b"flags/level", b"1")), timeout=60)  # `set` would refresh the settings itself
+    while flags.level != 1:
+        assert time.monotonic() < deadline, "the settings no longer follow the store"
+        time.sleep(0.01)
+"""
+
+
+def test_settings_follow_the_store_after_a_lack_of_memory(tmp_path):
+    run(FAIL_AN_ALLOCATION_WHILE_SETTINGS_RECOVER, tmp_path)
+
+
 FAIL_AN_ALLOCATION_OF_THE_ANNOUNCEMENT = """
 propose = NativeEngine.propose
 
@@ -149,6 +228,39 @@ with Replicated(Counter, directory) as counter:
 
 def test_snapshot_completes_although_reporting_its_check_lacked_memory(tmp_path):
     assert int(run(FAIL_AN_ALLOCATION_AFTER_CHECKING_A_SNAPSHOT, tmp_path)) > 0
+
+
+FAIL_AN_ALLOCATION_WHILE_ADOPTING_A_SNAPSHOT = """
+from tenure._store.machine import KeyValueMachine
+from tenure.store import Store
+
+def start_learner():
+    group = {"cluster_id": "test", "members": {1: sys.argv[2], 2: sys.argv[3]}, "bootstrap": [1]}
+    return NativeEngine(KeyValueMachine(), directory=directory, member_id=2, **group)
+
+# On the loop thread, an empty store allocates nothing until it adopts the snapshot.
+(ctypes.c_char * 64).in_dll(ctypes.CDLL(None), "counted_folder").value = b"/_store/"
+ctypes.c_int.in_dll(ctypes.CDLL(None), "loop_allocations_until_failure").value = 1
+with start_learner() as engine:
+    wait_for_failure(engine, "the snapshot")
+    print(engine.status().failure, engine.status().counters["snapshots_installed"])
+with Store(start_learner()) as store:
+    print(store.get("key", timeout=60).decode())
+"""
+
+
+def test_member_that_lacks_memory_for_adopting_a_snapshot_can_be_reopened(tmp_path):
+    with LocalCluster(1, config=replace(STABLE, snapshot_every=20)) as cluster:
+        leader, address = cluster.engines[1], f"127.0.0.1:{free_port()}"
+
+        def is_compacted_after_a_write():
+            cluster.stores[1].set("key", b"value")
+            return leader.status().first_index > 2
+
+        wait_until(is_compacted_after_a_write)
+        leader.add_learner(2, address)
+        printed = run(FAIL_AN_ALLOCATION_WHILE_ADOPTING_A_SNAPSHOT, tmp_path, cluster.addresses[1], address)
+    assert printed.split() == ["memory", "1", "value"]
 
 
 FAIL_TO_FETCH_EVERY_ANNOUNCED_REPORT = """

@@ -66,13 +66,16 @@ def is_caused_by_simulation(error: BaseException) -> bool:
 
 
 class LogRecorder(logging.Handler):
-    """Copies the product's log to the trace. A logged exception is a violation, unless the simulation caused it."""
+    """Copies the product's log to the trace. A logged exception is a violation, unless it is a handled fault."""
 
     def handle(self, record: logging.LogRecord) -> None:  # unlike `emit`, this runs without the handler's lock
         note(f"{record.levelname} {record.getMessage()}")
         if record.exc_info:
             error = record.exc_info[1]
-            if not is_caused_by_simulation(error):
+            if record.name == "tenure.background":  # it logs only what a task or a callback has not handled
+                task = traceback.extract_tb(error.__traceback__)[0].name
+                violation("a background task has died", "".join(traceback.format_exception(error)), subject=task)
+            elif not is_caused_by_simulation(error):
                 unexpected(error)
 
 

@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 from tenure._api import problems
 from tenure._api.activity import activity_of, count
 from tenure._api.databases import Database
-from tenure._process.background import background
+from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
@@ -148,7 +148,7 @@ class CircuitBreaker:
             await data.write_async(b"SET", PROBE_KEY, b"", b"PX", b"1")
         except (StoreFull, InvalidArgument):
             return None
-        except (TenureError, OSError) as error:
+        except (TenureError, *SHORTAGE_ERRORS) as error:
             return error
         return None
 

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from tenure._api import problems
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
-from tenure._process.background import background
+from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, TenureError, Timeout
@@ -147,7 +147,7 @@ class Credit:
                     pause_s, has_failed = await self._review_reservation(), False
                 except Closed:
                     return
-                except TenureError as error:
+                except (TenureError, *SHORTAGE_ERRORS) as error:
                     if not has_failed and not isinstance(error, Timeout | OutcomeUnknown):  # `Sender` reports timeouts
                         problems.log(logger, logging.WARNING, NO_CREDIT_WARNING, error)
                     pause_s, has_failed = REVIEW_S, True
@@ -230,7 +230,7 @@ class Credit:
     async def _release(self) -> None:
         self._lower_grants(0)
         self._renewed_at = 0.0
-        with contextlib.suppress(TenureError):  # on failure, the reservation simply expires
+        with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):  # on failure, the reservation simply expires
             if await self._send_counts():
                 await self._drop_reservations(keep=0)
 

@@ -20,7 +20,7 @@ from tenure._api.codec import locks
 from tenure._api.holders import notice_request
 from tenure._api.limits.windows import window_ms
 from tenure._api.locks.acquisitions import MAX_NAME_BYTES
-from tenure._process.background import background
+from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
 from tenure._process.server_detection import may_keep_threads
 from tenure.errors import TenureError
@@ -61,7 +61,7 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
 
 async def post(backend: Backend, name: Name, limit: int) -> None:
     notice = b"%b%d:%d:%b" % (PREFIX, window_ms(name[1]), limit, name[0])
-    with contextlib.suppress(TenureError):  # retried in the next period
+    with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):  # retried in the next period
         await backend.send_async(notice_request(locks.ACQUIRE, notice[:MAX_NAME_BYTES], NOTICE_TTL_S), None)
 
 

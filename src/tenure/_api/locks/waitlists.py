@@ -33,7 +33,7 @@ from tenure._api.locks.blocks import Entry
 from tenure._api.locks.lock import release_acquisition_async
 from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
-from tenure._process.background import background
+from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.waiting import Notifier
@@ -384,7 +384,7 @@ async def leave_queue(turn: Acquisition) -> None:
                 turn.block.entries.clear()
                 await release_acquisition_async(turn)
                 return
-            with contextlib.suppress(TenureError, OSError):
+            with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):
                 await turn.options.backend.send_async(turn.request(locks.RELEASE), turn.release_timeout_s)
     finally:
         discard(turn)  # repeats the release later if the acquire request is still in flight

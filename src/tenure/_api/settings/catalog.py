@@ -17,6 +17,7 @@ from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, held_from, holders_command, notice_request
 from tenure._api.locks.acquisitions import MAX_NAME_BYTES
 from tenure._api.snapshots import span
+from tenure._process.background import SHORTAGE_ERRORS
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError
 
@@ -110,6 +111,8 @@ async def maintain_notices(backend: Backend, prefix: bytes, fields: Mapping[str,
                 await refresh_notices(backend, prefix, notes)
             except TenureError as error:  # for example, members on release `3757888` do not support lock notes
                 await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
+            except SHORTAGE_ERRORS:
+                await asyncio.sleep(RETRY_S)
             else:
                 await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
     finally:

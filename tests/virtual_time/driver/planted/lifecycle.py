@@ -12,6 +12,7 @@ from tests.virtual_time.driver.planted.planting import Overridden, at_start, in_
 
 import tenure
 from tenure import errors
+from tenure._process.background import background
 from tenure.admin import backup as admin_backup
 from tenure.engine import NativeEngine
 from tenure.engine._runtime import outcome
@@ -129,6 +130,15 @@ def overwrite_backup_in_place(new_file, path, replace):
 @instead_of(tenure, "open")
 def crash_a_thread(open_store, directory, **options):
     threading.Thread(target=int, args=["not a number"]).start()
+    return open_store(directory, **options)
+
+
+@instead_of(tenure, "open")
+def crash_a_task(open_store, directory, **options):
+    async def lack_memory():
+        raise MemoryError
+
+    background().start(lack_memory)
     return open_store(directory, **options)
 
 
