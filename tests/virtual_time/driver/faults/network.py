@@ -50,9 +50,13 @@ def slow_links(run, victim, choices):
     slowed = [link for link in links if choices.random() < 0.6]
     delay_s = choices.choice([0.02, 0.15, 0.6, 1.5])
     note(f"delays {len(slowed)} links by {delay_s} s")
+    duration_s = choices.duration_s()
+    if delay_s > 0.5 and victim.is_leader():  # it can stay the leader, and every call then takes seconds
+        for machine in run.machines:
+            run.excuse(machine, duration_s + 5)
     for link in slowed:
         link.delay_ns += int(delay_s * SECOND)
-    time.sleep(choices.duration_s())
+    time.sleep(duration_s)
     for link in slowed:
         link.delay_ns -= int(delay_s * SECOND)
 
