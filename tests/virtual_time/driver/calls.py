@@ -24,7 +24,6 @@ UNAVAILABILITY_ERRORS = (
     errors.OutcomeUnknown,
     errors.Overloaded,
     errors.ProposalRefused,
-    errors.StoreFull,
     errors.Timeout,
 )
 EXPECTED_ERRORS = (*CONTENTION_ERRORS, *UNAVAILABILITY_ERRORS, asyncio.CancelledError, Disconnected)
@@ -90,6 +89,7 @@ class Call:
             unexpected(error)
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
-        is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error) or self.attempts > 1
+        was_cut_short = self.attempts > 1 and isinstance(error, errors.OutcomeUnknown)  # in the commit of a retry
+        is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error) or was_cut_short
         if isinstance(error, UNAVAILABILITY_ERRORS) and not is_contention and self.is_local:
             self.machine.cluster.check_failed_call(self)

@@ -53,12 +53,14 @@ class Rules:
         acting.add(disk)
         if len(acting) == 1:
             return
-        if not acting <= self.twins.get(disk.member_id, set()):
-            violation("two directories act as one voter", acting)
-        elif disk.member_id in self.history.operators_learners:
+        are_twins = acting <= self.twins.get(disk.member_id, set())
+        strays = [other for other in self.history.machines if other.is_stray and other.disk in acting]
+        if are_twins and disk.member_id in self.history.operators_learners:
             count_limit("two processes with a learner's id got data, and share its vote after `promote`")
-        else:
+        elif are_twins and any(stray.configured_id == disk.member_id for stray in strays):
             count_limit("a stray with the next unused id got data while the successor restarted, and shares its vote")
+        else:
+            violation("two directories act as one voter", acting)
 
     def on_membership_change(self, promoted: set[int], removed: set[int]) -> None:
         machines = self.history.machines
