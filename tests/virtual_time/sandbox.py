@@ -11,15 +11,17 @@ import importlib.machinery
 import os
 import resource
 import shutil
+import socket
 import subprocess
 import sys
 from pathlib import Path
 
-NAMESPACES = ("unshare", "--map-root-user", "--net", "--mount")
+NAMESPACES = ("unshare", "--map-root-user", "--net", "--mount", "--uts")
 FIXED_ADDRESSES = ("setarch", "--addr-no-randomize")
 MOUNT_POINT = "/mnt"
 MAX_OPEN_FILES = 16384
 STACK_BYTES = 8 << 20  # the kernel derives the address of the first mapping from this limit
+UNUSED_STANDARD_PACKAGES = ("idlelib", "lib2to3", "test", "tkinter", "turtledemo")
 ENVIRONMENT = {
     "LD_PRELOAD": f"{MOUNT_POINT}/simulation.so",
     "LD_LIBRARY_PATH": f"{MOUNT_POINT}/python/lib",
@@ -40,6 +42,16 @@ def copy_modules(source: Path, target: Path) -> None:
             shutil.copyfile(path, copy)
 
 
+def copy_standard_library(source: Path, target: Path) -> None:
+    """Leave out the cached bytecode, since importing from it leaves another heap than compiling does."""
+    target.mkdir()
+    for path in sorted(source.iterdir()):
+        if path.is_file() and path.suffix == ".py":
+            shutil.copyfile(path, target / path.name)
+        elif path.name == "lib-dynload" or (path.name.isidentifier() and path.name not in UNUSED_STANDARD_PACKAGES):
+            copy_modules(path, target / path.name)
+
+
 def mount_code(library: Path, package: Path) -> None:
     """Assemble the files in /dev/shm first, because the originals may be below the mount point."""
     staging = Path("/dev/shm")
@@ -50,6 +62,10 @@ def mount_code(library: Path, package: Path) -> None:
     copy_modules(Path(__file__).with_name("driver"), staging / "code/tests/virtual_time/driver")
     (staging / "python").mkdir()
     subprocess.run(["mount", "--rbind", sys.base_prefix, staging / "python"], check=True)
+    standard_library = Path(os.__file__).parent
+    copy_standard_library(standard_library, staging / "standard")
+    original = staging / "python" / standard_library.relative_to(sys.base_prefix)
+    subprocess.run(["mount", "--bind", staging / "standard", original], check=True)
     subprocess.run(["mount", "--rbind", staging, MOUNT_POINT], check=True)
 
 
@@ -60,6 +76,7 @@ def set_soft_limit(kind: int, limit: int) -> None:
 def main() -> None:
     library, package = sys.argv[1:]
     mount_code(Path(library), Path(package))
+    socket.sethostname("simulated")  # the holder of a lock stores this name
     set_soft_limit(resource.RLIMIT_NOFILE, MAX_OPEN_FILES)
     set_soft_limit(resource.RLIMIT_STACK, STACK_BYTES)
     os.chdir(f"{MOUNT_POINT}/code")
