@@ -38,6 +38,7 @@ def main() -> None:
         print(*procedures.list_series(), file=sys.stderr, flush=True)
         os._exit(0)
     random.seed(request.seed)
+    os.mkdir("/dev/shm/machines")  # noqa: PTH102 - if a node made this shared folder, its power cut could undo that
     if request.plant:
         from tests.virtual_time.driver import planted
 

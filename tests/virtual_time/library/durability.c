@@ -1,7 +1,7 @@
 /* Tracks which changes have reached the disk, and loses the others in a power cut.
 
-   The model is stricter than most file systems: only a sync of the directory makes a name durable. A new directory, however, is
-   durable at once. */
+   The model is stricter than most file systems: only a sync of the directory makes a name durable. Removing a directory,
+   however, is durable at once. */
 
 #include "disk.h"
 
@@ -203,11 +203,18 @@ void sync_names(const char *directory, uint64_t up_to_change) {
     }
 }
 
+/* Moves the name out of the way, because that also works for a directory with files in it. */
+static void undo_creation(const NameChange *change) {
+    char lost_path[64];
+    snprintf(lost_path, sizeof lost_path, DISK_ROOT "lost-%lu", change->number);
+    REAL(rename)(change->path, lost_path);
+}
+
 static void undo_name_change(const NameChange *change) {
     if (change->old_path)
         REAL(rename)(change->path, change->old_path);
     else if (!change->displaced_path)
-        REAL(unlink)(change->path);
+        undo_creation(change);
     if (change->displaced_path)
         REAL(rename)(change->displaced_path, change->path);
 }

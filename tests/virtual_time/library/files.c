@@ -4,10 +4,12 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/syscall.h>
 
 #define DISK_PAGES (1 << 25)
 #define TIME_FOR_THE_DRIVER (5 * MILLISECOND) /* enough for it to wake up, get the GIL and strike */
@@ -271,6 +273,30 @@ EXPORTED int statvfs64(const char *path, struct statvfs64 *into) {
     return 0;
 }
 
+/* The kernel numbers each new tmpfs. Python allocates memory for a number only if it is large, and that would change the run. */
+static int examine(int directory_fd, const char *path, struct stat64 *into, int flags) {
+    int result = REAL(syscall)(SYS_newfstatat, directory_fd, path, into, flags);
+    if (result == 0)
+        into->st_dev = 1;
+    return result;
+}
+
+EXPORTED int stat64(const char *path, struct stat64 *into) {
+    return examine(AT_FDCWD, path, into, 0);
+}
+
+EXPORTED int lstat64(const char *path, struct stat64 *into) {
+    return examine(AT_FDCWD, path, into, AT_SYMLINK_NOFOLLOW);
+}
+
+EXPORTED int fstat64(int fd, struct stat64 *into) {
+    return examine(fd, "", into, AT_EMPTY_PATH);
+}
+
+EXPORTED int fstatat64(int directory_fd, const char *path, struct stat64 *into, int flags) {
+    return examine(directory_fd, path, into, flags);
+}
+
 /* ---- Names */
 
 EXPORTED int rename(const char *old_path, const char *path) {
@@ -297,8 +323,21 @@ EXPORTED int unlink(const char *path) {
     return 0;
 }
 
+/* `shutil.rmtree` removes files with this call. */
+EXPORTED int unlinkat(int directory_fd, const char *name, int flags) {
+    OpenFile *parent = find_open_file(directory_fd);
+    if (!parent || !parent->directory || flags)
+        return REAL(unlinkat)(directory_fd, name, flags);
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", parent->directory, name);
+    return unlink(path);
+}
+
 EXPORTED int mkdir(const char *path, mode_t mode) {
-    if (is_simulated_path(path) && !exists(path) && !begin_change(true))
+    if (!is_simulated_path(path) || exists(path))
+        return REAL(mkdir)(path, mode);
+    if (!begin_change(true) || REAL(mkdir)(path, mode) != 0)
         return -1;
-    return REAL(mkdir)(path, mode);
+    record_name_change(prepare_name_change(NULL, path));
+    return 0;
 }

@@ -394,8 +394,11 @@ void kill_sockets(int node, bool is_power_cut) {
         Socket *socket = sockets[fd];
         if (!socket || socket->node != node)
             continue;
-        if (is_power_cut && !is_eventfd_or_epoll(socket))
-            break_connection(socket, 0); /* so that closing sends nothing */
+        if (is_power_cut && !is_eventfd_or_epoll(socket)) { /* so that closing sends nothing */
+            break_connection(socket, 0);
+            for (Socket *waiting = socket->backlog; waiting; waiting = waiting->next_in_backlog)
+                break_connection(waiting, 0);
+        }
         close_socket(fd);
     }
 }
