@@ -113,7 +113,7 @@ print(*errors)
 
 def test_call_that_lacks_memory_does_not_claim_that_a_running_member_has_stopped(tmp_path):
     errors = run(FAIL_EACH_ALLOCATION_OF_A_CALL, tmp_path, f"127.0.0.1:{free_port()}").split()
-    assert "MemoryError" in errors  # from `configuration`; the store retries a write that was refused
+    assert "MemoryError" in errors  # from `configuration`
 
 
 FAIL_EACH_ALLOCATION_OF_A_REQUEST = """
@@ -126,6 +126,7 @@ def transact(store):
     store.run(lambda transaction: transaction.set("key", VALUE), timeout=60)
 
 countdown = ctypes.c_int.in_dll(ctypes.CDLL(None), "loop_allocations_until_failure")
+(ctypes.c_char * 64).in_dll(ctypes.CDLL(None), "counted_folder").value = b"/_store/"
 peers, clients, client, request = sys.argv[2:]
 errors = set()
 for failing in itertools.count(1):
