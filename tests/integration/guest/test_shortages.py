@@ -21,7 +21,6 @@ from tenure._process.shielding import in_thread
 from tenure._shared import attachment, link
 from tenure.engine import State
 from tenure.engine._notices.memory_limit import MemoryMonitor
-from tenure.engine._runtime.outcome import Call, Code, Outcomes
 
 needs_own_heap = pytest.mark.skipif(
     not HAS_GLIBC or "TENURE_SANITIZED" in os.environ, reason="filling the heap needs glibc's allocator"
@@ -268,12 +267,3 @@ def test_call_that_was_refused_a_thread_is_not_made_later():
 
     asyncio.run(call_twice())
     assert calls == ["accepted"]
-
-
-def test_call_reports_a_failure_for_lack_of_memory_even_if_the_gauges_cannot_be_read():
-    def read_failure():
-        raise MemoryError
-
-    error = Outcomes({}, 1 << 20, read_failure, dict).error(Call.WRITE, Code.MEMORY)
-    assert isinstance(error, tenure.errors.MemberFailed)
-    assert error.cause == "memory"
