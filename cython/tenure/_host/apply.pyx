@@ -23,7 +23,8 @@ from tenure._host.group.compiled cimport (
     publish_gauges,
 )
 from tenure._host.machines.compiled cimport (
-    DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_step,
+    DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_on_change, skipping_step,
+    skipping_undecided_index,
 )
 from tenure._host.state.compiled cimport (
     ENTRY_MEMORY_OVERHEAD_BYTES, OUTCOME_LOST, OUTCOME_NEWER, OUTCOME_OK, OUTCOME_SKIPPED, OUTCOME_UNKNOWN, Answer, ApplyResult,
@@ -153,6 +154,8 @@ cdef bint apply_membership_change(Member* m, const Entry* entry, int64_t now_ns)
     If the Raft core rejects the change, every member ignores it. The proposer still gets OUTCOME_OK.
     """
     cdef int32_t voters = count_voters(m.raft)
+    if m.python.present:
+        skipping_on_change(m)
     if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
         # record the peer addresses that the entry carries; an invalid address only makes that peer unreachable
         roster_apply_change(m.roster, entry)
@@ -315,6 +318,7 @@ cdef bint process_python_machine(Member* m, int64_t now_ns) noexcept nogil:
         code = skipping_step(m, now_ns, clock_monotonic_ns(), &more)
     if code == OK:
         code = python_dispatch(m)
+    m.raft.undecided_index = skipping_undecided_index(m)
     if code != OK:
         member_fail(m, code, OUTCOME_UNKNOWN)
     return more

@@ -1,6 +1,7 @@
 """The rare procedures. Each prepares a group, calls `trial.arm` with the machine to strike, and sets things going."""
 
 import time
+from functools import partial
 
 from tests.virtual_time.driver import threads
 from tests.virtual_time.driver.calls import Call
@@ -8,8 +9,11 @@ from tests.virtual_time.driver.ledger import Ledger
 from tests.virtual_time.driver.request import Request
 from tests.virtual_time.driver.steps import backups
 from tests.virtual_time.driver.steps.faults import FAULTS
+from tests.virtual_time.driver.steps.host import Host
 from tests.virtual_time.driver.steps.trial import Trial
-from tests.virtual_time.driver.world import Step, wait_until
+from tests.virtual_time.driver.world import SECOND, Step, now, wait_until
+
+from tenure.engine import Change, MemberChange
 
 
 def found(trial: Trial) -> None:
@@ -133,20 +137,48 @@ def replace(trial: Trial) -> None:
     replace_disk(trial, strikes_leader=True)
 
 
+def call_failing_command(trial: Trial, host: Host) -> None:
+    trial.workload.failing_tokens.add(token := b"failing;")
+    if host.is_up:
+        with Call(host, "add_and_fail", 10):
+            host.api.call(Ledger.add_and_fail, token)
+
+
 def roll_back(trial: Trial) -> None:
     """A command of a replicated class raises, so each member restores its snapshot and replays the log."""
     victim = trial.start_with_data()
     trial.insist("take_snapshot", at=victim)
     trial.write(victim, count=3)
     trial.arm(victim)
-    trial.workload.failing_tokens.add(token := b"failing;")
-
-    def call_failing_command() -> None:
-        with Call(victim, "add_and_fail", 10):
-            victim.api.call(Ledger.add_and_fail, token)
-
-    threads.run_on(victim.number, call_failing_command)
+    threads.run_on(victim.number, partial(call_failing_command, trial, victim))
     trial.write(victim, count=2)
+
+
+def demote_between_failing_commands(trial: Trial, count: int) -> None:
+    """Log a command that raises, the demotion of `count` members and another such command, before any is applied."""
+    trial.start_with_data()
+    leader = trial.leader()
+    ids = [host.member_id for host in sorted(trial.members, key=Host.is_leader, reverse=True)[:count]]
+    changes = [MemberChange(Change.DEMOTE, id) for id in ids]
+    trial.arm(leader)
+    for host in trial.members:
+        host.node.disk_stalled_until = now() + SECOND // 10
+    threads.spawn(leader.number, partial(call_failing_command, trial, leader))
+    time.sleep(0.02)
+    threads.in_background(partial(leader.operate, "change_members", changes))
+    time.sleep(0.02)
+    threads.spawn(leader.number, partial(call_failing_command, trial, leader))
+    time.sleep(12)
+    for id in ids:
+        trial.insist("promote", id, is_done=lambda group, id=id: id in group.voters)
+
+
+def demote_one_in_rollback(trial: Trial) -> None:
+    demote_between_failing_commands(trial, 1)
+
+
+def demote_two_in_rollback(trial: Trial) -> None:
+    demote_between_failing_commands(trial, 2)
 
 
 # Each procedure with a deployment and a number of founders. In a group of one, no other member can hide a loss.
@@ -183,6 +215,8 @@ SCENARIOS = {
         (replace, "open", 3),
         (roll_back, "class", 1),
         (roll_back, "class", 3),
+        (demote_one_in_rollback, "class", 3),
+        (demote_two_in_rollback, "class", 3),
         (backups.send_backup, "open", 1),
         (backups.send_backup, "class", 1),
         (backups.save_backup, "open", 1),
