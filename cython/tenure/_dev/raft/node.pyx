@@ -628,6 +628,10 @@ cdef class RawNode:
     @property
     def pending_change_index(self) -> int: return self.raft.pending_change_index
     @property
+    def undecided_index(self) -> int: return self.raft.undecided_index
+    @undecided_index.setter
+    def undecided_index(self, index): self.raft.undecided_index = index
+    @property
     def transferee(self) -> int: return self.raft.transferee
     @property
     def round(self) -> int: return self.raft.round
