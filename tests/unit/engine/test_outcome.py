@@ -27,7 +27,8 @@ def test_not_leader_error_includes_leader_id_and_address(outcomes):
 
 def test_request_that_lacks_memory_on_a_running_member_can_be_retried():
     error = Outcomes(ADDRESSES, 1000, lambda: None).error(Call.WRITE, Code.MEMORY)
-    assert (type(error), error.limit, error.retryable) == (errors.Overloaded, "memory", True)
+    assert isinstance(error, errors.Overloaded)
+    assert (error.code, error.limit, error.retryable) == ("overloaded", "memory", True)
 
 
 def test_divergence_error_includes_both_hashes():
