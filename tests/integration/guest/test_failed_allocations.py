@@ -116,31 +116,6 @@ def test_call_that_lacks_memory_does_not_claim_that_a_running_member_has_stopped
     assert "MemoryError" in errors  # from `configuration`
 
 
-TELL_THE_CAUSE_WITHOUT_GAUGES = """
-from tenure.engine import native
-from tenure.engine._runtime.outcome import Call, Code
-
-class WithoutGauges(native.HostCore):
-    is_short = False
-
-    def gauges(self):
-        if self.is_short:
-            raise MemoryError
-        return super().gauges()
-
-native.HostCore = WithoutGauges
-with tenure.open(directory) as store:
-    WithoutGauges.is_short = True
-    error = store.engine._calls.error(Call.WRITE, Code.MEMORY, 0)
-    WithoutGauges.is_short = False
-print(error.code)
-"""
-
-
-def test_call_tells_whether_its_member_runs_even_if_the_gauges_cannot_be_read(tmp_path):
-    assert run(TELL_THE_CAUSE_WITHOUT_GAUGES, tmp_path) == "overloaded"
-
-
 FAIL_EACH_ALLOCATION_OF_A_REQUEST = """
 VALUE = bytes(100_000)  # the buffers of a new member must grow for this
 

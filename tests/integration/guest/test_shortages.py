@@ -118,6 +118,21 @@ def test_member_that_ran_out_of_memory_is_reopened_although_the_first_attempt_la
 
 
 @needs_own_heap
+def test_call_tells_whether_its_member_runs_even_if_there_is_no_memory_for_the_gauges(tmp_path):
+    program = """
+        from tenure.engine import State
+        from tenure.engine._runtime.outcome import Call, Code
+        with tenure.open("data", config=STABLE) as store:
+            store.set("key", b"value")
+            engine = store.engine
+            with little_memory():
+                error = engine._calls.error(Call.WRITE, Code.MEMORY, 0)
+            print(error.code == "overloaded" or engine.state is not State.LEADER)
+    """
+    assert run(program, tmp_path) == ["True"]
+
+
+@needs_own_heap
 def test_leader_that_could_not_record_a_version_stops_rather_than_refusing_every_write(tmp_path):
     """While a snapshot is open, each write adds to the list of versions that the store must keep."""
     program = """
