@@ -51,7 +51,7 @@ def slow_links(run, victim, choices):
     delay_s = choices.choice([0.02, 0.15, 0.6, 1.5])
     note(f"delays {len(slowed)} links by {delay_s} s")
     duration_s = choices.duration_s()
-    if delay_s > 0.5 and victim.is_leader():  # it can stay the leader, and every call then takes seconds
+    if delay_s > 0.1 and victim.is_leader():  # it can stay the leader, and a call may take several round trips
         for machine in run.machines:
             run.excuse(machine, duration_s + 5)
     for link in slowed:
