@@ -14,6 +14,7 @@ CONNECT_TIMEOUT_S = 2
 # The store's errors with the same meaning, so that `Call` knows whether a write may have taken effect.
 ERRORS = {
     b"CLUSTERDOWN": errors.Timeout,
+    b"ERR the command was executed, but there is no memory": errors.OutcomeUnknown,
     b"EXECABORT": errors.Timeout,
     b"OOM not enough memory": errors.Overloaded,  # no run fills the store, so any other OOM is unexpected
     b"TRYAGAIN": errors.Timeout,
