@@ -23,7 +23,7 @@ from tenure._host.group.compiled cimport (
     publish_gauges,
 )
 from tenure._host.machines.compiled cimport (
-    DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_on_change, skipping_step,
+    DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_step,
     skipping_undecided_index,
 )
 from tenure._host.state.compiled cimport (
@@ -32,9 +32,11 @@ from tenure._host.state.compiled cimport (
 )
 from tenure._host.state.gauges cimport gauge_add, gauge_set
 from tenure._host.workers.compiled cimport WriteJob, write_job_free, writer_has_capacity, writer_push
-from tenure._raft.compiled cimport raft_applied, raft_apply_conf_change, raft_has_ready, raft_last_index
+from tenure._raft.compiled cimport (
+    raft_applied, raft_apply_conf_change, raft_apply_conf_change_early, raft_has_ready, raft_last_index,
+)
 from tenure._raft.state cimport Raft
-from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, OK, Entry, entry_bytes, is_change
+from tenure._raft.types cimport ENTRY_NORMAL, ERR_MEMORY, LEADER, OK, Entry, entry_bytes, is_change
 
 cdef enum:
     MAX_WRITES_IN_FLIGHT = 1024        # the limit on one member's pending log writes
@@ -148,15 +150,16 @@ cdef void persist_commit_index(Member* m, uint64_t applied) noexcept nogil:
         m.oldest_write_ns = now_ns
 
 
-cdef bint apply_membership_change(Member* m, const Entry* entry, int64_t now_ns) noexcept nogil:
+cdef bint apply_membership_change(Member* m, const Entry* entry, int64_t now_ns, bint is_early=False) noexcept nogil:
     """Apply a committed change of membership. Returns False if the change has made this member fail.
 
     If the Raft core rejects the change, every member ignores it. The proposer still gets OUTCOME_OK.
     """
     cdef int32_t voters = count_voters(m.raft)
-    if m.python.present:
-        skipping_on_change(m)
-    if raft_apply_conf_change(m.raft, entry, now_ns) == OK and m.group == 0:
+    cdef int code = (
+        raft_apply_conf_change_early(m.raft, entry.index, now_ns) if is_early
+        else raft_apply_conf_change(m.raft, entry, now_ns))
+    if code == OK and m.group == 0:
         # record the peer addresses that the entry carries; an invalid address only makes that peer unreachable
         roster_apply_change(m.roster, entry)
     if m.raft.failed == OK and count_voters(m.raft) < voters:
@@ -309,6 +312,26 @@ cdef void member_applied(Member* m, uint64_t index, ApplyResult* results, size_t
         answer_reads(m)
 
 
+cdef bint apply_held_up_changes(Member* m, int64_t now_ns) noexcept nogil:
+    """Apply the changes of membership that a leader has applied, ahead of a machine that waits for a leader.
+
+    Otherwise this member could not campaign, and there might never be a leader. Returns whether there were any changes.
+    """
+    cdef const Entry* entry
+    cdef uint64_t last = min(m.python.leader_applied_index, m.raft.log.committed), index
+    cdef bint is_changed = False
+    if m.raft.role == LEADER or m.python.dumping:  # the snapshot will be stored with the configuration that it finds
+        return False
+    for index in range(max(m.python.searched_index, m.raft.log.applied, m.raft.log.offset) + 1, last + 1):
+        m.python.searched_index = index
+        entry = &m.raft.log.entries.data[index - m.raft.log.offset - 1]
+        if is_change(entry):
+            is_changed = True
+            if not apply_membership_change(m, entry, now_ns, is_early=True):
+                break
+    return is_changed
+
+
 cdef bint process_python_machine(Member* m, int64_t now_ns) noexcept nogil:
     cdef bint more = False
     cdef int code = OK
@@ -321,6 +344,8 @@ cdef bint process_python_machine(Member* m, int64_t now_ns) noexcept nogil:
     m.raft.undecided_index = skipping_undecided_index(m)
     if code != OK:
         member_fail(m, code, OUTCOME_UNKNOWN)
+    elif m.raft.undecided_index:
+        more = apply_held_up_changes(m, now_ns) or more
     return more
 
 

@@ -9,13 +9,14 @@ from dataclasses import replace
 
 import pytest
 from tests.harness.local_cluster import CLUSTER_ID
+from tests.harness.ports import free_port
 from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._host.python.host_core import STEP_DOWN
 from tenure.engine import State
 from tenure.engine._directory.recovery import recover
-from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged
+from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged, Timeout
 
 from .ledger import GatedLedger, Ledger, PlainLedger
 from .test_machines import counters, restart, same_everywhere
@@ -190,6 +191,61 @@ def test_skip_index_suggested_by_the_error_recovers_the_group(clusters, caplog, 
     cluster.config = SHORT_PROMISES
     restart(cluster)
     assert same_everywhere(cluster) == {"ada": 6}
+
+
+def change_members(cluster, count):
+    """Log `count` changes that leave the voters as they are, and stop all members."""
+    leader = cluster.leading_engine()
+    for id in range(11, 11 + count):
+        leader.add_learner(id, f"127.0.0.1:{free_port()}")
+    leader.propose(b"add bob 1")
+    same_everywhere(cluster)
+    cluster.stop_all()
+
+
+class Strict(Ledger):
+    def on_add(self, name, amount):
+        assert name != "ada"
+        return super().on_add(name, amount)
+
+
+class PlainStrict(Strict, PlainLedger):
+    pass
+
+
+@pytest.mark.parametrize("changes", [1, 3])
+@pytest.mark.parametrize("size", [1, 3])
+def test_new_code_that_fails_before_changes_of_members_is_reported_and_can_be_skipped(clusters, size, changes):
+    """Only a leader can decide about the command, so the election must not wait until the changes are applied."""
+    cluster = clusters(size, machine=Ledger, config=SHORT_PROMISES)
+    index = cluster.leading_engine().propose(b"add ada 5").index
+    change_members(cluster, changes)
+    cluster.machine = Strict
+    assert start_until_stopped(cluster).index == index
+    cluster.config = replace(FAILOVER, skip_failing_up_to=index)
+    cluster.start_all()
+    assert same_everywhere(cluster) == {"bob": 1}
+
+
+@pytest.mark.parametrize("changes", [1, 3])
+def test_new_code_without_snapshots_that_fails_before_changes_of_members_is_reported(clusters, changes):
+    cluster = clusters(1, machine=PlainLedger, config=SHORT_PROMISES)
+    index = cluster.leading_engine().propose(b"add ada 5").index
+    change_members(cluster, changes)
+    cluster.machine = PlainStrict
+    assert start_until_stopped(cluster).index == index
+
+
+def test_member_takes_no_snapshot_while_its_configuration_is_ahead_of_its_machine(clusters):
+    """After a restart from that snapshot, the member would apply the changes a second time."""
+    cluster = clusters(3, machine=Ledger, config=SHORT_PROMISES)
+    cluster.leading_engine().propose(b"add ada 5")
+    change_members(cluster, 2)
+    engine = cluster.start(1, state_machine=Strict())
+    wait_until(lambda: engine.configuration().learners)
+    with pytest.raises(Timeout):
+        engine.take_snapshot(timeout=0.5)
+    assert counters(engine)["snapshot_index"] == 0
 
 
 def test_skip_failing_option_drops_commands_only_up_to_the_given_index(clusters):

@@ -6,15 +6,12 @@ import dataclasses
 import json  # noqa: F401 - used through exec
 import signal
 import threading
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
-from tests.harness.ports import free_port
-from tests.harness.timing import FAILOVER, STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.timing import STABLE
+from tests.harness.waiting import wait_until
 
-from tenure.engine import Change, MemberChange
 from tenure.engine._machines import apply_thread, rollbacks
 from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, _machine, command, workload
@@ -161,78 +158,6 @@ def test_exception_declarations_are_ignored_until_all_members_support_them(monke
         cluster.engines[1].remove(3)
         with pytest.raises(KeyError):
             cluster.replicas[1].call(Strict.take, "coat", 1)
-
-
-PATIENT = dataclasses.replace(STABLE, apply_limit_s=HANG_S)
-GATES = {"first": threading.Event(), "last": threading.Event()}
-
-
-class Gated(Stock):
-    @command
-    def step(self, name):
-        if name == "fail":
-            raise KeyError(name)
-        if name in GATES:
-            GATES[name].wait(HANG_S)
-
-
-@pytest.fixture
-def log():
-    """Start a call in a thread, and return its future once the leader has logged it. The gates begin closed."""
-
-    def start(leader, function, *arguments):
-        before = leader.status().last_index
-        future = pool.submit(function, *arguments)
-        wait_until(lambda: leader.status().last_index > before)
-        return future
-
-    for gate in GATES.values():
-        gate.clear()
-    with ThreadPoolExecutor(5) as pool:
-        yield start
-
-
-@pytest.mark.parametrize("demoted", [[1], [1, 2]])
-def test_follower_takes_over_if_a_change_lies_between_a_command_and_its_skip_entry(log, demoted):
-    """The leader announces the change as committed, but not the skip entry, which the followers need first.
-
-    Demoting two members takes a second change, which must wait, or the followers would have two unapplied ones.
-    """
-    with LocalCluster(3, machine=Gated, config=PATIENT) as cluster:
-        leader, call = cluster.engines[1], cluster.replicas[1].call
-        for replica in cluster.replicas.values():
-            replica.read(left)  # waits for its announcement, so that only `log` adds entries
-        call(Gated.step, "pass")  # a command's first call reads the state, which a closed gate would prevent
-        log(leader, call, Gated.step, "first")
-        log(leader, call, Gated.step, "fail")
-        log(leader, leader.change_members, [MemberChange(Change.DEMOTE, id) for id in demoted])
-        change_index = leader.status().last_index
-        log(leader, call, Gated.step, "fail")
-        log(leader, call, Gated.step, "last")
-        GATES["first"].set()
-        try:
-            wait_until(lambda: all(cluster.engines[id].status().commit_index >= change_index for id in (2, 3)))
-            cluster.kill(1)
-            wait_until(lambda: cluster.engines[3].leader in (2, 3))
-        finally:
-            GATES["last"].set()
-        assert cluster.replicas[3].call(Gated.add, "scarf", 1) == 1
-
-
-def test_member_restarts_with_a_skip_entry_between_two_changes(log):
-    """Its stored commit index does not cover the skip entry, without which it cannot apply the first change."""
-    with LocalCluster(1, machine=Gated, config=FAILOVER) as cluster:
-        leader, call = cluster.engines[1], cluster.replicas[1].call
-        call(Gated.step, "pass")
-        log(leader, call, Gated.step, "first")
-        log(leader, call, Gated.step, "fail")
-        adding = log(leader, leader.add_learner, 2, f"127.0.0.1:{free_port()}")
-        GATES["first"].set()
-        adding.result()
-        leader.remove(2)
-        cluster.kill(1)
-        cluster.start(1)
-        assert cluster.replicas[1].call(Gated.add, "scarf", 1) == 1
 
 
 def test_simulator_treats_declared_exceptions_as_results():

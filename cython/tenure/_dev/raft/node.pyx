@@ -24,13 +24,13 @@ from tenure._dev.raft.describe cimport (
 )
 from tenure._raft.compiled cimport (
     fill_ids, leader_check_read, lease_add_dependent, lease_drop_dependent, quorum_joint_vote, quorum_value, quorum_vote,
-    raft_acknowledged_by, raft_add_grant_word, raft_appended, raft_applied, raft_apply_conf_change, raft_begin_time,
-    raft_campaign, raft_compact, raft_default_config, raft_fail, raft_forget_leader, raft_free, raft_has_lost_entries,
-    raft_has_ready, raft_idle_ticks, raft_is_blank, raft_is_founding, raft_last_index, raft_median_wall_ns,
-    raft_missing_founders, raft_new, raft_propose, raft_propose_conf_change, raft_read_index, raft_ready,
-    raft_record_frame_progress, raft_record_own_ack, raft_record_snapshot, raft_refusal, raft_report_snapshot,
-    raft_report_unreachable, raft_resign, raft_restore_time, raft_set_wall_clock, raft_step, raft_step_down, raft_tick,
-    raft_time_ns, raft_transfer, raft_want_grants,
+    raft_acknowledged_by, raft_add_grant_word, raft_appended, raft_applied, raft_apply_conf_change,
+    raft_apply_conf_change_early, raft_begin_time, raft_campaign, raft_compact, raft_default_config, raft_fail,
+    raft_forget_leader, raft_free, raft_has_lost_entries, raft_has_ready, raft_idle_ticks, raft_is_blank, raft_is_founding,
+    raft_last_index, raft_median_wall_ns, raft_missing_founders, raft_new, raft_propose, raft_propose_conf_change,
+    raft_read_index, raft_ready, raft_record_frame_progress, raft_record_own_ack, raft_record_snapshot, raft_refusal,
+    raft_report_snapshot, raft_report_unreachable, raft_resign, raft_restore_time, raft_set_wall_clock, raft_step,
+    raft_step_down, raft_tick, raft_time_ns, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote,
@@ -486,6 +486,9 @@ cdef class RawNode:
         push_entries(&carrier.c.entries, (entry,))
         raise_on_error(self.raft, raft_apply_conf_change(self.raft, &carrier.c.entries.data[0], now_ns))
         return configuration_to_python(&self.raft.configuration)
+
+    def apply_conf_change_early(self, uint64_t index, int64_t now_ns) -> None:
+        raise_on_error(self.raft, raft_apply_conf_change_early(self.raft, index, now_ns))
 
     def read_index(self, uint64_t read_id, int64_t now_ns) -> None:
         raise_on_error(self.raft, raft_read_index(self.raft, read_id, now_ns))

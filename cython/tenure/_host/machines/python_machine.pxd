@@ -31,9 +31,9 @@ cdef DumpChunks* dump_chunks_new() noexcept nogil
 cdef bint dump_chunks_add(DumpChunks* chunks, const char* bytes, size_t size) noexcept nogil
 cdef void dump_chunks_free(DumpChunks* chunks) noexcept nogil  # accepts null
 
-# Call after opening the member. The machine's state includes all entries up to `applied`, and a leader has announced
-# commits up to `leader_applied_index`. Returns False if out of memory.
-cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil
+# Call after opening the member. The machine's state includes all entries up to `applied`, and a leader has applied
+# all entries up to the recovered commit index. Returns False if out of memory.
+cdef bint python_open(Member* m, uint64_t applied) noexcept nogil
 # Call when `entries` are appended to the log. Returns False if out of memory.
 cdef bint python_on_append(Member* m, const Entry* entries, size_t count) noexcept nogil
 # Hands committed entries to the machine's thread. Returns OK, or the code that the member must fail with.

@@ -27,7 +27,7 @@ from tenure._core.vec cimport Vec
 from tenure._host.state.compiled cimport BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, ApplyBatch, Member
 from tenure._raft.compiled cimport raft_resume_lease, raft_suspend_lease
 from tenure._raft.types cimport (
-    ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, OK, Entry, Snapshot, entries_push, entries_release, entry_bytes, is_change,
+    ENTRY_NORMAL, ERR_INVARIANT, ERR_MEMORY, OK, Entry, Snapshot, entries_push, entries_release, entry_bytes,
 )
 
 cdef enum:
@@ -160,30 +160,10 @@ cdef bint apply_queue_has_capacity(const Member* m) noexcept nogil:
     return queue_size(m.apply_queue) < queue_capacity(m.apply_queue)
 
 
-cdef void recover_committed_skips(Member* m) noexcept nogil:
-    """After a restart, raise the commit index to the skip entries that the second-to-last change of membership needs.
-
-    A leader applied that change before it proposed the last one, so these entries are committed (see
-    `membership_on_start`). Without them, this member could neither apply the change nor campaign.
-    """
-    cdef uint64_t index, previous = 0, last = 0
-    cdef size_t i
-    for index in range(m.raft.log.offset + 1, m.raft.log.offset + m.raft.log.entries.size + 1):
-        if is_change(&m.raft.log.entries.data[index - m.raft.log.offset - 1]):
-            previous, last = last, index
-    for i in range(m.python.skip_entries.size):
-        if m.python.skip_entries.data[i].index < previous and m.python.skip_entries.data[i].entry_index < last:
-            m.raft.log.committed = max(m.raft.log.committed, m.python.skip_entries.data[i].entry_index)
-
-
-cdef bint python_open(Member* m, uint64_t applied, uint64_t passed) noexcept nogil:
+cdef bint python_open(Member* m, uint64_t applied) noexcept nogil:
     m.python.dispatched_index = m.python.restore_index = applied
-    m.python.leader_applied_index = passed
-    if not python_on_append(m, m.raft.log.entries.data, m.raft.log.entries.size):
-        return False
-    if m.python.skip_entries.size:
-        recover_committed_skips(m)
-    return True
+    m.python.leader_applied_index = m.raft.log.committed
+    return python_on_append(m, m.raft.log.entries.data, m.raft.log.entries.size)
 
 
 cdef bint python_on_append(Member* m, const Entry* entries, size_t count) noexcept nogil:

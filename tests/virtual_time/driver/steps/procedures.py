@@ -215,6 +215,7 @@ SCENARIOS = {
         (replace, "open", 3),
         (roll_back, "class", 1),
         (roll_back, "class", 3),
+        (demote_one_in_rollback, "class", 2),
         (demote_one_in_rollback, "class", 3),
         (demote_two_in_rollback, "class", 3),
         (backups.send_backup, "open", 1),

@@ -1,0 +1,146 @@
+"""A group elects a leader even if a command that raised keeps its members from applying a change of members."""
+
+from __future__ import annotations
+
+import dataclasses
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_port
+from tests.harness.timing import FAILOVER, STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+from tenure._host.python.host_core import STEP_DOWN
+from tenure.engine import Change, MemberChange
+from tenure.replicated import command
+from tenure.replicated._machine import ReplicatedMachine
+
+from .stock import Stock, left
+
+PATIENT = dataclasses.replace(STABLE, apply_limit_s=HANG_S)
+GATES = {name: threading.Event() for name in ("first", "last", "snapshot")}
+
+
+class Gated(Stock):
+    @command
+    def step(self, name):
+        if name == "fail":
+            raise KeyError(name)
+        if name in GATES:
+            GATES[name].wait(HANG_S)
+
+
+@pytest.fixture
+def log():
+    """Start a call in a thread, and return its future once the leader has logged it. The gates begin closed."""
+
+    def start(leader, function, *arguments):
+        before = leader.status().last_index
+        future = pool.submit(function, *arguments)
+        wait_until(lambda: leader.status().last_index > before)
+        return future
+
+    for gate in GATES.values():
+        gate.clear()
+    with ThreadPoolExecutor(5) as pool:
+        yield start
+
+
+def warm_up(cluster):
+    for replica in cluster.replicas.values():
+        replica.read(left)  # waits for its announcement, so that only `log` adds entries
+    cluster.replicas[1].call(Gated.step, "pass")  # a first call reads the state, which a closed gate would prevent
+
+
+def hold_up(cluster, log, changes):
+    """Have the leader announce a change as committed, but not the skip entry that the followers need before it."""
+    leader, call, followers = cluster.engines[1], cluster.replicas[1].call, cluster.following_engines()
+    log(leader, call, Gated.step, "first")
+    log(leader, call, Gated.step, "fail")
+    log(leader, leader.change_members, changes)
+    change_index = leader.status().last_index
+    log(leader, call, Gated.step, "fail")
+    log(leader, call, Gated.step, "last")
+    GATES["first"].set()
+    wait_until(lambda: all(follower.status().commit_index >= change_index for follower in followers))
+
+
+@pytest.mark.parametrize(
+    ("size", "change", "ids"),
+    [(3, Change.DEMOTE, [1]), (3, Change.DEMOTE, [1, 2]), (2, Change.DEMOTE, [1]), (2, Change.REMOVE, [1])],
+)
+def test_follower_takes_over_if_a_change_lies_between_a_command_and_its_skip_entry(log, size, change, ids):
+    """Demoting two members takes a second change. In a group of two, only the new configuration allows a win."""
+    with LocalCluster(size, machine=Gated, config=PATIENT) as cluster:
+        warm_up(cluster)
+        try:
+            hold_up(cluster, log, [MemberChange(change, id) for id in ids])
+            cluster.kill(1)
+            wait_until(lambda: cluster.engines[size].leader in (2, 3))
+        finally:
+            GATES["last"].set()
+        assert cluster.replicas[size].call(Gated.add, "scarf", 1) == 1
+
+
+def test_change_waits_for_a_snapshot_of_the_state_before_it(log, monkeypatch):
+    """Otherwise the snapshot would be stored with the configuration after the change."""
+    slow_machines, has_begun = [], threading.Event()
+
+    def slow_snapshot(self, snapshot=ReplicatedMachine.snapshot_to_check):
+        if self in slow_machines:
+            has_begun.set()
+            GATES["snapshot"].wait(HANG_S)
+        return snapshot(self)
+
+    monkeypatch.setattr(ReplicatedMachine, "snapshot_to_check", slow_snapshot)
+    with LocalCluster(3, machine=Gated, config=PATIENT) as cluster, ThreadPoolExecutor(1) as pool:
+        follower = cluster.engines[2]
+        warm_up(cluster)
+        slow_machines.append(cluster.machines[2])
+        pool.submit(follower.take_snapshot)
+        try:
+            assert has_begun.wait(HANG_S)
+            hold_up(cluster, log, [MemberChange(Change.DEMOTE, 3)])
+            assert 3 in follower.configuration().voters
+            GATES["snapshot"].set()
+            wait_until(lambda: 3 not in follower.configuration().voters)
+        finally:
+            GATES["snapshot"].set()
+            GATES["last"].set()
+
+
+def test_former_leader_is_reelected_with_a_change_that_no_leader_has_applied(log):
+    """Only it has the skip entry, so only it can win. Applying the change early would keep it from campaigning."""
+    with LocalCluster(2, machine=Gated, config=dataclasses.replace(PATIENT, promise_s=0.3)) as cluster:
+        leader, call = cluster.engines[1], cluster.replicas[1].call
+        warm_up(cluster)
+        log(leader, call, Gated.step, "first")
+        log(leader, call, Gated.step, "fail")
+        log(leader, leader.change_members, [MemberChange(Change.DEMOTE, 1)])
+        change_index = leader.status().last_index
+        wait_until(lambda: leader.status().commit_index == change_index)
+        cluster.kill(2)
+        GATES["first"].set()
+        wait_until(lambda: leader.status().last_index > change_index)
+        leader._core.call(STEP_DOWN, None, 0, -1)
+        cluster.start(2)
+        wait_until(lambda: cluster.campaign(1) or leader.applied_index >= change_index)
+        assert cluster.replicas[2].call(Gated.add, "scarf", 1) == 1
+
+
+def test_member_restarts_with_a_skip_entry_between_two_changes(log):
+    """Its stored commit index does not cover the skip entry, without which it cannot apply the first change."""
+    with LocalCluster(1, machine=Gated, config=FAILOVER) as cluster:
+        leader, call = cluster.engines[1], cluster.replicas[1].call
+        warm_up(cluster)
+        log(leader, call, Gated.step, "first")
+        log(leader, call, Gated.step, "fail")
+        adding = log(leader, leader.add_learner, 2, f"127.0.0.1:{free_port()}")
+        GATES["first"].set()
+        adding.result()
+        leader.remove(2)
+        cluster.kill(1)
+        cluster.start(1)
+        assert cluster.replicas[1].call(Gated.add, "scarf", 1) == 1
