@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from tenure._api import commands, reads
@@ -19,6 +19,7 @@ from tenure._installation import has_compiled_core
 from tenure._memory.backend import PlainBackend, PlainGroup
 from tenure._process import clock
 from tenure._process.forks import PerProcess
+from tenure._process.shielding import in_thread
 from tenure.config import as_seconds, refuse
 from tenure.testing._jobs import DrivenScheduler
 from tenure.testing._overrides import SETTINGS_TIMEOUT_S, override
@@ -146,7 +147,7 @@ class Sandbox:
 
         See `Sandbox.advance`.
         """
-        await asyncio.to_thread(self.advance, by)
+        await in_thread(partial(self.advance, by))
 
     def _held_acquisitions(self) -> list[Acquisition]:
         return [
@@ -191,7 +192,7 @@ class Sandbox:
 
         See `Sandbox.run_job`.
         """
-        return await asyncio.to_thread(self.run_job, job)
+        return await in_thread(partial(self.run_job, job))
 
     @contextmanager
     def unavailable(self) -> Iterator[None]:

@@ -12,6 +12,7 @@ from functools import partial
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.product_timeouts import ENDLESS_S, OUTAGE
+from tests.harness.shortages import no_threads
 from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S, wait_until, wait_until_async
 
@@ -346,6 +347,15 @@ def test_waiting_requests_share_writes(connect):
     writes = writes_of(store := connect(), "tenure:limit:")
     assert asyncio.run(passed()) == 500
     assert len(writes) < 100
+
+
+def test_awaited_limit_times_out_even_if_no_thread_can_start():
+    with LocalCluster(2) as cluster, cluster.stores[1].watch("k"):  # the watch keeps the background thread running
+        store = cluster.stores[1]
+        assert store.limit("small", 5, per=HOUR)
+        cluster.kill(2)
+        with asyncio.Runner() as runner, no_threads(), pytest.raises(Timeout, match="did not answer in time"):
+            runner.run(store.aio.limit("small", 5, per=HOUR, timeout=0.05))
 
 
 @pytest.mark.speed

@@ -6,13 +6,13 @@ of the *model* (the user's dataclass or pydantic model). `DeferredFeed` takes it
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Any, cast
 
 from tenure._api.codec import read_from
 from tenure._api.settings.models import ModelBuilder
 from tenure._api.settings.proxy import make_proxy, source_of
 from tenure._process.forks import UNSET_MARK
+from tenure._process.shielding import in_thread
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -89,7 +89,7 @@ class DeferredFeed:
 
     async def wait_async(self, timeout_s: float) -> bool:
         """The asyncio version of `wait`."""
-        return await (self._live or await asyncio.to_thread(self._feed)).wait_async(timeout_s)
+        return await (self._live or await in_thread(self._feed)).wait_async(timeout_s)
 
     def add_callback(self, callback: Callable[[Any, Any], object]) -> None:
         """Register a callback once the store is open. Called at import time, so it must not open the store itself."""
