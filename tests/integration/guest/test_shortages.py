@@ -168,6 +168,20 @@ def test_process_attaches_again_after_its_link_lacked_memory(tmp_path, monkeypat
         assert store.increment("count") == 2
 
 
+def test_close_finishes_a_shutdown_that_has_lacked_memory(tmp_path, monkeypatch):
+    store = tenure.open(tmp_path, config=STABLE)
+    store.set("key", b"value")
+    engine, failures = store.engine, []
+    monkeypatch.setattr(threading, "excepthook", lambda failure: failures.append(failure.exc_type))
+    raise_once(monkeypatch, type(engine._lifecycle), "_shut_down")
+    engine._lifecycle.begin()
+    wait_until(lambda: failures == [MemoryError])
+    store.close()
+    assert engine._lifecycle.ended
+    with tenure.open(tmp_path, config=STABLE) as store:
+        assert store.get("key") == b"value"
+
+
 # ------------------------------------------------------------------------------------------------------------ threads
 
 
@@ -270,6 +284,26 @@ def test_awaited_close_releases_locks_without_a_thread(tmp_path):
     assert asyncio.run(close_while_holding()) is State.CLOSED
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store.lock("nightly").owner() is None
+
+
+def test_serve_stops_cleanly_without_a_thread(tmp_path):
+    program = f"""
+        import os, signal
+        from tenure.cli import main
+        from tenure.cli.serve import ServedMember
+        shortage = no_threads()
+
+        def stop_when_ready(member):
+            shortage.__enter__()
+            os.kill(os.getpid(), signal.SIGTERM)
+            return "ready"
+
+        ServedMember.ready_line = stop_when_ready
+        sys.argv = "tenure serve --id 1 --cluster test --directory data --member 1=127.0.0.1:{free_port()}".split()
+        sys.stderr = sys.stdout
+        main()
+    """
+    assert run(program, tmp_path)[-1] == "stopped"
 
 
 def test_call_that_was_refused_a_thread_is_not_made_later():
