@@ -320,7 +320,7 @@ cdef bint apply_held_up_changes(Member* m, int64_t now_ns) noexcept nogil:
     cdef const Entry* entry
     cdef uint64_t last = min(m.python.leader_applied_index, m.raft.log.committed), index
     cdef bint is_changed = False
-    if m.raft.role == LEADER or m.python.dumping:  # the snapshot will be stored with the configuration that it finds
+    if m.raft.role == LEADER:
         return False
     for index in range(max(m.python.searched_index, m.raft.log.applied, m.raft.log.offset) + 1, last + 1):
         m.python.searched_index = index

@@ -97,7 +97,7 @@ cdef int raft_applied(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
 cdef int raft_apply_conf_change(Raft* r, const Entry* entry, int64_t now_ns) noexcept nogil
 # Applies the change of membership at `index` ahead of the state machine. It must be the next change, some leader must have
 # applied it, and this member must not lead. Returns the same codes as `raft_apply_conf_change`, which the host still calls
-# when the machine reaches the entry. Until then, the host must take no snapshot (`is_configuration_ahead`).
+# when the machine reaches the entry. Until then, a snapshot must be stored with `applied_configuration`.
 cdef int raft_apply_conf_change_early(Raft* r, uint64_t index, int64_t now_ns) noexcept nogil
 # Reports a durable snapshot of the state machine at `index` <= applied. The leader sends this snapshot to lagging members.
 # `configuration` is the one at `index`. Null means the current configuration; the result is then ERR_UNAVAILABLE if the

@@ -14,9 +14,11 @@ from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._host.python.host_core import STEP_DOWN
+from tenure._storage.directory import identity_of
+from tenure._storage.snapshot_file import SnapshotFolder
 from tenure.engine import State
 from tenure.engine._directory.recovery import recover
-from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged, Timeout
+from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged
 
 from .ledger import GatedLedger, Ledger, PlainLedger
 from .test_machines import counters, restart, same_everywhere
@@ -236,16 +238,19 @@ def test_new_code_without_snapshots_that_fails_before_changes_of_members_is_repo
     assert start_until_stopped(cluster).index == index
 
 
-def test_member_takes_no_snapshot_while_its_configuration_is_ahead_of_its_machine(clusters):
+def test_snapshot_does_not_include_changes_that_were_applied_early(clusters):
     """After a restart from that snapshot, the member would apply the changes a second time."""
     cluster = clusters(3, machine=Ledger, config=SHORT_PROMISES)
-    cluster.leading_engine().propose(b"add ada 5")
+    cluster.leading_engine().add_learner(9, f"127.0.0.1:{free_port()}")
+    index = cluster.leading_engine().propose(b"add ada 5").index
     change_members(cluster, 2)
     engine = cluster.start(1, state_machine=Strict())
-    wait_until(lambda: engine.configuration().learners)
-    with pytest.raises(Timeout):
-        engine.take_snapshot(timeout=0.5)
-    assert counters(engine)["snapshot_index"] == 0
+    wait_until(lambda: 11 in engine.configuration().learners)
+    engine.take_snapshot()
+    cluster.stop(1)
+    files = SnapshotFolder(cluster.directory / "1", identity_of(cluster.directory / "1")[0])
+    snapshot, _ = files.read(0, *max(files.list(0)))
+    assert (snapshot.index, snapshot.learners) == (index - 1, (9,))
 
 
 def test_skip_failing_option_drops_commands_only_up_to_the_given_index(clusters):

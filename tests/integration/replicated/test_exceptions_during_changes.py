@@ -15,12 +15,11 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._host.python.host_core import STEP_DOWN
 from tenure.engine import Change, MemberChange
 from tenure.replicated import command
-from tenure.replicated._machine import ReplicatedMachine
 
 from .stock import Stock, left
 
 PATIENT = dataclasses.replace(STABLE, apply_limit_s=HANG_S)
-GATES = {name: threading.Event() for name in ("first", "last", "snapshot")}
+GATES = {name: threading.Event() for name in ("first", "last")}
 
 
 class Gated(Stock):
@@ -84,33 +83,6 @@ def test_follower_takes_over_if_a_change_lies_between_a_command_and_its_skip_ent
         assert cluster.replicas[size].call(Gated.add, "scarf", 1) == 1
 
 
-def test_change_waits_for_a_snapshot_of_the_state_before_it(log, monkeypatch):
-    """Otherwise the snapshot would be stored with the configuration after the change."""
-    slow_machines, has_begun = [], threading.Event()
-
-    def slow_snapshot(self, snapshot=ReplicatedMachine.snapshot_to_check):
-        if self in slow_machines:
-            has_begun.set()
-            GATES["snapshot"].wait(HANG_S)
-        return snapshot(self)
-
-    monkeypatch.setattr(ReplicatedMachine, "snapshot_to_check", slow_snapshot)
-    with LocalCluster(3, machine=Gated, config=PATIENT) as cluster, ThreadPoolExecutor(1) as pool:
-        follower = cluster.engines[2]
-        warm_up(cluster)
-        slow_machines.append(cluster.machines[2])
-        pool.submit(follower.take_snapshot)
-        try:
-            assert has_begun.wait(HANG_S)
-            hold_up(cluster, log, [MemberChange(Change.DEMOTE, 3)])
-            assert 3 in follower.configuration().voters
-            GATES["snapshot"].set()
-            wait_until(lambda: 3 not in follower.configuration().voters)
-        finally:
-            GATES["snapshot"].set()
-            GATES["last"].set()
-
-
 def test_former_leader_is_reelected_with_a_change_that_no_leader_has_applied(log):
     """Only it has the skip entry, so only it can win. Applying the change early would keep it from campaigning."""
     with LocalCluster(2, machine=Gated, config=dataclasses.replace(PATIENT, promise_s=0.3)) as cluster:
@@ -144,3 +116,35 @@ def test_member_restarts_with_a_skip_entry_between_two_changes(log):
         cluster.kill(1)
         cluster.start(1)
         assert cluster.replicas[1].call(Gated.add, "scarf", 1) == 1
+
+
+class Doubling(Gated):
+    @command
+    def add(self, article, n=1):
+        return super().add(article, 2 * n)
+
+    @command
+    def step(self, name):
+        """Never raises, since the second command that failed may not have its skip entry yet."""
+
+
+def test_leader_with_an_early_change_sends_a_snapshot_instead_of_calls_that_other_code_has_run(log):
+    """The leader needs the lagging member to commit the skip entry, so the snapshot cannot wait for the machine."""
+    with LocalCluster(3, machine=Gated, config=dataclasses.replace(PATIENT, promise_s=0.3)) as cluster:
+        warm_up(cluster)
+        cluster.stop(3)
+        cluster.replicas[1].call(Gated.add, "scarf", 1)
+        before = cluster.engines[1].status().last_index
+        try:
+            hold_up(cluster, log, [MemberChange(Change.ADD_LEARNER, 4, f"127.0.0.1:{free_port()}")])
+            # Member 2 stores its commit index with the next entry, which follows five calls and a skip entry.
+            wait_until(lambda: cluster.engines[1].status().commit_index >= before + 7)
+            cluster.kill(1)
+        finally:
+            GATES["last"].set()
+        cluster.stop(2)
+        cluster.machine = Doubling
+        cluster.start(2)
+        cluster.start(3)
+        cluster.elect(2)
+        assert [cluster.replicas[id].read(left)["scarf"] for id in (2, 3)] == [1, 1]

@@ -33,7 +33,7 @@ from tenure._raft.compiled cimport (
     raft_step_down, raft_tick, raft_time_ns, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport (
-    REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote,
+    REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote, applied_configuration,
 )
 from tenure._raft.types cimport (
     ENTRY_FOUNDING, ENTRY_NORMAL, ERR_BAD_TARGET, ERR_CHANGE_PENDING, ERR_COMPACTED, ERR_INVARIANT, ERR_LEADER_LACKS,
@@ -626,6 +626,8 @@ cdef class RawNode:
     def entries(self) -> tuple: return entries_to_python(&self.raft.log.entries)
     @property
     def configuration(self): return configuration_to_python(&self.raft.configuration)
+    @property
+    def applied_configuration(self): return configuration_to_python(applied_configuration(self.raft))
     @property
     def configuration_index(self) -> int: return self.raft.configuration_index
     @property

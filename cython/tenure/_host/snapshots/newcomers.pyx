@@ -15,7 +15,6 @@ from libc.stdint cimport uint64_t
 from tenure._host.machines.compiled cimport has_code_changed
 from tenure._host.state.compiled cimport Member
 from tenure._raft.compiled cimport is_voter, log_term, raft_record_snapshot
-from tenure._raft.state cimport is_configuration_ahead
 from tenure._raft.types cimport MSG_APP, MSG_SNAP, Message
 
 
@@ -43,7 +42,7 @@ cdef bint hold_back_for_snapshot(Member* m, const Message* message) noexcept nog
         return False
     if m.snapshots.latest.index < needed:
         m.snapshots.requested_index = max(m.snapshots.requested_index, needed)
-        return not m.snapshots.has_failed and not is_configuration_ahead(m.raft)
+        return not m.snapshots.has_failed
     if m.python.dispatched_index >= needed:  # a rollback may still need the entries
         # Report the snapshot again: Raft rejected it earlier if its entries were not yet durable.
         raft_record_snapshot(m.raft, m.snapshots.latest.index, &m.snapshots.latest.configuration)
