@@ -7,6 +7,7 @@ import subprocess
 import sys
 import textwrap
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
@@ -316,3 +317,16 @@ def test_call_that_was_refused_a_thread_is_not_made_later():
 
     asyncio.run(call_twice())
     assert calls == ["accepted"]
+
+
+def test_call_that_its_pool_drops_is_cancelled():
+    async def drop_a_call():
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit((may_end := threading.Event()).wait, HANG_S)
+            call = in_thread(int, pool)
+            pool.shutdown(wait=False, cancel_futures=True)
+            may_end.set()
+        await asyncio.wait([call], timeout=HANG_S)
+        return call.cancelled()
+
+    assert asyncio.run(drop_a_call())
