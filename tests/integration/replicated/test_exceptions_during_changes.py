@@ -14,6 +14,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._host.python.host_core import STEP_DOWN
 from tenure.engine import Change, MemberChange
+from tenure.engine._directory.machine_file import PASSED_FILE
 from tenure.replicated import command
 
 from .stock import Stock, left
@@ -102,7 +103,8 @@ def test_former_leader_is_reelected_with_a_change_that_no_leader_has_applied(log
         assert cluster.replicas[2].call(Gated.add, "scarf", 1) == 1
 
 
-def test_member_restarts_with_a_skip_entry_between_two_changes(log):
+@pytest.mark.parametrize("is_applied_index_saved", [True, False])
+def test_member_restarts_with_a_skip_entry_between_two_changes(log, is_applied_index_saved):
     """Its stored commit index does not cover the skip entry, without which it cannot apply the first change."""
     with LocalCluster(1, machine=Gated, config=FAILOVER) as cluster:
         leader, call = cluster.engines[1], cluster.replicas[1].call
@@ -114,6 +116,8 @@ def test_member_restarts_with_a_skip_entry_between_two_changes(log):
         adding.result()
         leader.remove(2)
         cluster.kill(1)
+        if not is_applied_index_saved:  # as after a crash: only the second change shows that the first was applied
+            (cluster.directory / "1" / PASSED_FILE).unlink()
         cluster.start(1)
         assert cluster.replicas[1].call(Gated.add, "scarf", 1) == 1
 
