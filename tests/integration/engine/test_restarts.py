@@ -16,7 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tenure._host.python.host_core import STEP_DOWN
 from tenure._storage.directory import identity_of
 from tenure._storage.snapshot_file import SnapshotFolder
-from tenure.engine import State
+from tenure.engine import Change, MemberChange, State
 from tenure.engine._directory.recovery import recover
 from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged
 
@@ -251,6 +251,47 @@ def test_snapshot_does_not_include_changes_that_were_applied_early(clusters):
     files = SnapshotFolder(cluster.directory / "1", identity_of(cluster.directory / "1")[0])
     snapshot, _ = files.read(0, *max(files.list(0)))
     assert (snapshot.index, snapshot.learners) == (index - 1, (9,))
+
+
+class Blocking(Ledger):
+    """`wait` waits for `gate`."""
+
+    def __init__(self):
+        super().__init__()
+        self.gate = threading.Event()
+
+    def on_wait(self):
+        assert self.gate.wait(HANG_S)
+
+
+class StrictWithoutWaiting(Strict):
+    def on_wait(self):
+        pass
+
+
+def test_snapshot_keeps_a_joint_configuration_that_was_left_early(clusters):
+    """The member restarts from that snapshot, and must then leave the joint configuration again."""
+    cluster = clusters(3, machine=Blocking, config=replace(SHORT_PROMISES, apply_limit_s=HANG_S))
+    leader = cluster.leading_engine()
+    leader.propose(b"add bob 1")
+    demotions = [MemberChange(Change.DEMOTE, id) for id in (2, 3)]
+    with ThreadPoolExecutor(3) as pool:
+        for call in (leader.propose, b"wait"), (leader.change_members, demotions), (leader.propose, b"add ada 5"):
+            index = leader.status().last_index + 1
+            pool.submit(*call)
+            wait_until(lambda index=index: leader.status().last_index == index)
+        for machine in cluster.machines.values():
+            machine.gate.set()
+    change_members(cluster, 1)
+    for _ in range(2):
+        engine = cluster.start(2, state_machine=StrictWithoutWaiting())
+        wait_until(lambda engine=engine: engine.applied_index == index - 1 and not engine.configuration().joint)
+        engine.take_snapshot()
+        cluster.stop(2)
+    files = SnapshotFolder(cluster.directory / "2", identity_of(cluster.directory / "2")[0])
+    snapshot, _ = files.read(0, *max(files.list(0)))
+    assert (snapshot.index, snapshot.voters, snapshot.outgoing) == (index - 1, (1,), (1, 2, 3))
+    assert snapshot.auto_leave
 
 
 def test_skip_failing_option_drops_commands_only_up_to_the_given_index(clusters):
