@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import signal
 import sys
 import threading
 import time
@@ -356,6 +357,22 @@ def test_awaited_limit_times_out_even_if_no_thread_can_start():
         cluster.kill(2)
         with asyncio.Runner() as runner, no_threads(), pytest.raises(Timeout, match="did not answer in time"):
             runner.run(store.aio.limit("small", 5, per=HOUR, timeout=0.05))
+
+
+def test_awaited_limit_passes_on_a_signal_handlers_runtime_error(monkeypatch):
+    def interrupt(number, frame):
+        raise RuntimeError("from the handler")
+
+    monkeypatch.setattr(limits, "in_thread", lambda _: signal.raise_signal(signal.SIGUSR1))
+    usual = signal.signal(signal.SIGUSR1, interrupt)
+    try:
+        with LocalCluster(2) as cluster:
+            assert cluster.stores[1].limit("small", 5, per=HOUR)
+            cluster.kill(2)
+            with pytest.raises(RuntimeError, match="from the handler"):
+                asyncio.run(cluster.stores[1].aio.limit("small", 5, per=HOUR, timeout=0.05))
+    finally:
+        signal.signal(signal.SIGUSR1, usual)
 
 
 @pytest.mark.speed
