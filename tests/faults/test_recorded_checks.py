@@ -44,7 +44,7 @@ class Doubling(Counter):
     step = 2
 
 
-@pytest.fixture(params=["fb06f1ce", "ad8c931b", "0cf2017e", "fb6e8398", "f6e28089", "589506bf", "5edf34fc"])
+@pytest.fixture(params=["fb06f1ce", "ad8c931b", "0cf2017e", "fb6e8398", "f6e28089", "589506bf", "5edf34fc", "c1dcb18f"])
 def sample(request, tmp_path):
     return Sample(request.param, tmp_path)
 
