@@ -2,6 +2,7 @@
 
 include "admission.pxd"
 include "backlog.pxd"
+include "catch_up.pxd"
 include "changer.pxd"
 include "conf_change.pxd"
 include "contact.pxd"

@@ -15,6 +15,7 @@ include "granting.pyx"             # the leader's side of grants
 include "holding.pyx"              # a follower's side of grants
 include "membership_status.pyx"    # the founding entry, and lost acknowledgements
 include "vote_floor.pyx"           # what a member that began blank demands of candidates
+include "catch_up.pyx"             # whether a learner may become a voter
 include "reads.pyx"                # ReadIndex
 include "freshness.pyx"            # the staleness bound for reads with `max_age`
 include "leader_check.pyx"         # stops a follower whose leader lacks a committed entry

@@ -4,6 +4,9 @@
 #pragma once
 #include <cstdint>
 
+// One bit for each guard that is switched off.
+typedef unsigned __int128 TenureGuardSet __attribute__((aligned(8)));
+
 #ifdef TENURE_PROOF
 #define TENURE_GUARD(guards_off, guard) ((((guards_off) >> (guard)) & 1) == 0)
 #define TENURE_PROOF_BUILD 1

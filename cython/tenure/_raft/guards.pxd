@@ -1,12 +1,10 @@
 """The guards (safety checks) that the proof build, a build for the simulator, can switch off: one bit each.
 
 They are numbered like the hazards in docs/internals/lease-safety.md: H01 is 1, and the store's hazards begin with S01 at
-41. H40 and later take free bits. Each comment says what holds while the guard is on.
+41. Where the two series would collide, a guard takes a free bit. Each comment says what holds while the guard is on.
 
 "Reader's side", "host's side" and "client's side" mark guards that are implemented outside the Raft core.
 """
-
-from libc.stdint cimport uint64_t
 
 cdef enum Guard:
     GUARD_SEND_STAMP = 1            # H01: a lease counts from when the request was sent, not from the reply
@@ -71,8 +69,20 @@ cdef enum Guard:
     # H66: a learner gets its first entries only from a leader that a majority has confirmed since it heard that process
     GUARD_FIRST_ENTRIES = 42
     GUARD_VOTE_FLOOR = 43           # H67: a member that began blank elects no leader that lacks what was committed then
+    GUARD_OWN_VOTE = 68             # H68: a candidate wins only once its own vote is durable
+    GUARD_DURABLE_LOG = 69          # H69: a member asks for votes only while its whole log is durable
+    GUARD_SILENT_LEADER = 70        # H70: a member ignores candidates only while it hears its leader
+    GUARD_LOSS_NOTED = 71           # H71: a member reports lost entries only once its note of the loss is durable
+    GUARD_EMPTY_LOG_NONCE = 72      # H72: a member without entries belongs to no group, whatever nonce it has stored
+    GUARD_VOTER_SUPPORT = 73        # H73: only a reply to a request that addressed a voter supports a lease or freshness
+    GUARD_CAUGHT_UP = 74            # H74: a learner is promoted only if it has just shown that it stores the log
+    GUARD_COMMIT_IN_REQUEST = 75    # H75: a request for votes reports what is committed
+    GUARD_HELD_UP_CHANGE = 76       # H76: a member campaigns despite one change that it cannot apply without a leader
+    GUARD_LEADER_TIME = 60          # S20: a follower takes the leader's time, even if that sets its own back
+    GUARD_VOTER_TIME = 77           # S21: a candidate takes a later time from a voter with the same log
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:
-    bint guard_on "TENURE_GUARD"(uint64_t guards_off, int guard) noexcept
+    ctypedef unsigned long long GuardSet "TenureGuardSet"
+    bint guard_on "TENURE_GUARD"(GuardSet guards_off, int guard) noexcept
     const bint PROOF_BUILD "TENURE_PROOF_BUILD"

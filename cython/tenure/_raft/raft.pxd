@@ -11,7 +11,7 @@
 # A function that returns a Code leaves the member unchanged unless it returns OK; ERR_MEMORY and ERR_INVARIANT fail it.
 #
 # Members: a new member starts with an empty configuration and waits for the log; a leader learns of it by applying the change
-# that adds it (`raft_propose_conf_change`, as a learner first, promoted when its progress has caught up). A host connects to
+# that adds it (`raft_propose_conf_change`, as a learner first, promoted when `raft_has_caught_up` allows). A host connects to
 # every member of the configuration and keeps receiving from every host that connects: a joining member hears from its leader
 # before it knows any configuration, and a removed member is notified by one last heartbeat. A leader that applied its own
 # removal refuses proposals with ERR_REMOVED and steps down when the remaining members know of it (`on_removal`); its host

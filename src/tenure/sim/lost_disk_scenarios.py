@@ -1,23 +1,25 @@
-"""Scenarios in which a member loses its disk after its role has changed (lease rule 10)."""
+"""Scenarios in which a member loses its disk, or part of its log, at a bad moment (lease rules 10, 11 and 27)."""
 
 from __future__ import annotations
 
 import dataclasses
 
 from tenure.sim.profile import MS, Profile, S
-from tenure.sim.scenario import LEADER_LACKS_ENTRY, LOST_VOTER_RETURNS, Scenario
+from tenure.sim.scenario import (
+    LEADER_LACKS_ENTRY,
+    LOST_VOTER_RETURNS,
+    SENT_BEFORE_STORED,
+    STALE_FRESHNESS,
+    UNSAFE_LEASE,
+    WRITES_STALLED,
+    Scenario,
+    block,
+    crash_before_sync,
+    separate,
+)
 from tenure.sim.schedule import Fault
 
 __all__ = ["lost_disk_scenarios"]
-
-
-def separate(group: tuple[int, ...], others: tuple[int, ...], from_ms: int, until_ms: int) -> list[Fault]:
-    """Return faults that cut all links between two sets of members for a while."""
-    return [
-        Fault(kind="partition", at_ns=from_ms * MS, member=member, other=other, until_ns=until_ms * MS)
-        for member in group
-        for other in others
-    ]
 
 
 def wipe(member: int, at_ms: int) -> Fault:
@@ -31,7 +33,13 @@ def lost_disk_scenarios(founded: Profile) -> dict[str, Scenario]:
     profile = dataclasses.replace(
         founded, pre_vote=True, readers=1, clients=8, read_percent=70, epoch_operations=10_000
     )
-    return {"H66": missed_promotion(profile), "H67": missed_demotion(profile)}
+    return {
+        "H66": missed_promotion(profile),
+        "H67": missed_demotion(profile),
+        "H71": forgotten_loss(profile),
+        "H73": inherited_promotion(profile),
+        "H74": dead_learner(profile),
+    }
 
 
 def missed_promotion(founded: Profile) -> Scenario:
@@ -90,4 +98,72 @@ def missed_demotion(founded: Profile) -> Scenario:
         breaks=(LEADER_LACKS_ENTRY,),
         operations=None,
         until_ns=end_ms * MS,
+    )
+
+
+def forgotten_loss(founded: Profile) -> Scenario:
+    """Only members 1 and 2 have some writes. Then 2 starts on an old copy, reports the loss, and crashes."""
+    end_ms = 10_000
+    faults = (
+        Fault(kind="copy", at_ns=4 * S, member=2),
+        *separate((1,), (3,), 4_000, end_ms),
+        Fault(kind="put_back", at_ns=5 * S, member=2, until_ns=5_010 * MS),
+        *crash_before_sync(2, 5 * S, 5_200 * MS),
+        # The leader's heartbeats still arrive for a while, but without replies it sends no more entries.
+        block(2, 1, 5_200 * MS, end_ms * MS),
+        block(1, 2, 5_500 * MS, end_ms * MS),
+    )
+    return Scenario(
+        hazard="a member reports lost entries before it has stored its note of the loss",
+        idea="a follower on an old copy of its directory crashes after its report, which the leader does not repeat",
+        profile=founded,
+        faults=faults,
+        breaks=(SENT_BEFORE_STORED,),
+        operations=None,
+        until_ns=end_ms * MS,
+    )
+
+
+def inherited_promotion(founded: Profile) -> Scenario:
+    """Member 1 leads without having applied the promotion of 3, which helps to elect 2 and then loses its disk."""
+    end_ms = 11_000
+    faults = (
+        Fault.membership(3_000 * MS, 1, "add-learner 3"),
+        Fault(kind="transfer", at_ns=4 * S, member=1, other=2),
+        # Member 1 takes over before it hears that the promotion is committed.
+        Fault(kind="apply_stall", at_ns=4_900 * MS, member=1, until_ns=10 * S),
+        Fault.membership(5_000 * MS, 2, "add 3"),
+        Fault(kind="transfer", at_ns=5_000 * MS + 1, member=2, other=1),
+        *separate((1,), (2,), 5_100, end_ms),
+        *separate((1,), (3,), 5_100, 9_000),
+        *separate((2,), (3,), 8_900, end_ms),
+        wipe(3, 8_950),
+    )
+    return Scenario(
+        hazard="the promise of an empty learner counts once its promotion is applied",
+        idea="a deposed leader with a slow state machine hears from the empty process of a voter that has left it",
+        profile=dataclasses.replace(founded, members=2, spares=1),
+        faults=faults,
+        breaks=(*UNSAFE_LEASE, STALE_FRESHNESS),
+        operations=None,
+        until_ns=end_ms * MS,
+    )
+
+
+def dead_learner(founded: Profile) -> Scenario:
+    """The only voter is asked to promote a learner whose disk is gone."""
+    faults = (
+        Fault.membership(3 * S, 1, "add-learner 2"),
+        Fault(kind="wipe", at_ns=4 * S, member=2, until_ns=6 * S),
+        Fault.membership(5_500 * MS, 1, "add 2"),
+    )
+    return Scenario(
+        hazard="a learner is promoted because of what it acknowledged before it died",
+        idea="a sole voter promotes a learner that is down, and that comes back with an empty disk",
+        profile=dataclasses.replace(founded, members=1, spares=1, write_liveness_ns=4 * S),
+        faults=faults,
+        breaks=(WRITES_STALLED,),
+        history=False,
+        operations=None,
+        until_ns=11 * S,
     )

@@ -47,6 +47,8 @@ FAULTS = (
     "replace",
     "slow_link",
     "damage",
+    "full_disk",
+    "raise",
 )
 
 
@@ -167,6 +169,8 @@ class Profile:
     # On a slow link, a large frame delays the messages behind it. Links are chosen in the same way as for a partition.
     slow_link_every_ns: int = 0
     damage_every_ns: int = 0  # truncates a voter's log, if the group can survive the loss (requires `founding`)
+    full_disk_every_ns: int = 0  # a sync stores the term and the vote, but not the entries, and the member stops
+    raise_every_ns: int = 0  # a command holds up the state machines until a leader decides about it (not with `store`)
     fault_min_ns: int = 50 * MS
     fault_max_ns: int = 3 * S
     pause_min_ns: int = 20 * MS  # duration of a pause or clock failure
@@ -177,6 +181,8 @@ class Profile:
     one_way_percent: int = 40  # share of partitions that block only one direction
     isolate_percent: int = 60  # share of partitions that isolate a member rather than cut a single link
     companion_percent: int = 0  # share of partitions that cut off a pair of members from the rest
+    # The share of changes of term after which the member sends its early messages, and crashes before its sync ends.
+    crash_before_sync_percent: int = 0
     # The share of pauses that are soon followed by a partition, so that the paused member wakes up to stale messages.
     pause_isolates_percent: int = 0
     freeze_isolates: bool = False  # a member is also isolated while its clock is stopped
@@ -426,6 +432,12 @@ PROFILES: dict[str, Profile] = {
     "membership": _MEMBERSHIP,
     "founding": _FOUNDING,
     "damage": dataclasses.replace(_FOUNDING, wipe_every_ns=0, damage_every_ns=500 * MS, partition_every_ns=1 * S),
+    "unsynced": dataclasses.replace(
+        _TRANSFERS, founding=True, step_down_every_ns=1 * S, crash_before_sync_percent=15, full_disk_every_ns=4 * S
+    ),
+    "raises": dataclasses.replace(
+        _MEMBERSHIP, founding=True, raise_every_ns=200 * MS, apply_stall_every_ns=1 * S, step_down_every_ns=1 * S
+    ),
     "swarm": _SWARM,
     "swarm5": dataclasses.replace(_SWARM, members=5),
     "swarm-plain-raft": dataclasses.replace(_SWARM, pre_vote=False, check_quorum=False, change_every_ns=0),

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from tenure.sim.profile import Profile, S
+from tenure.sim.profile import MS, Profile, S
 from tenure.sim.schedule import Fault
 from tenure.sim.simulation import Simulation, SimulationReport
 
-__all__ = ["Scenario", "cut", "hand_over_to_first"]
+__all__ = ["Scenario", "block", "crash_before_sync", "cut", "hand_over_to_first", "separate"]
 
 TWO_LEASE_HOLDERS = "two members hold a valid lease"
 COMMIT_UNDER_LEASE = "an entry of a higher term is committed under a valid lease"
@@ -20,6 +20,8 @@ TWO_LEADERS = "two leaders in one term"
 ENTRIES_DISAGREE = "members disagree on a committed entry"
 LEADER_LACKS_ENTRY = "a leader lacks a committed entry"
 LOST_VOTER_RETURNS = "a voter that lost its disk stores entries under its old id"
+SENT_BEFORE_STORED = "a message relies on something that its sender has not stored"
+STALE_FRESHNESS = "a member's state is older than the member believes"
 WRITES_STALLED = "no write ended well for too long"
 GROUP_TIME_ANOMALY = "the group's time jumped or stood still"
 UNSAFE_LEASE = (TWO_LEASE_HOLDERS, COMMIT_UNDER_LEASE, HOLDER_BEHIND)
@@ -73,3 +75,25 @@ def hand_over_to_first(members: int) -> tuple[Fault, ...]:
 def cut(at_ns: int, member: int, other: int) -> Fault:
     """Cut the link between two members for the rest of the scenario."""
     return Fault(kind="partition", at_ns=at_ns, member=member, other=other, until_ns=9 * S)
+
+
+def separate(group: tuple[int, ...], others: tuple[int, ...], from_ms: int, until_ms: int) -> list[Fault]:
+    """Return faults that cut all links between two sets of members for a while."""
+    return [
+        Fault(kind="partition", at_ns=from_ms * MS, member=member, other=other, until_ns=until_ms * MS)
+        for member in group
+        for other in others
+    ]
+
+
+def block(sender: int, receiver: int, from_ns: int, until_ns: int) -> Fault:
+    """Return a fault that drops the messages of one direction. A `receiver` of 0 means all members."""
+    return Fault(kind="partition", at_ns=from_ns, member=sender, other=receiver, direction="out", until_ns=until_ns)
+
+
+def crash_before_sync(member: int, stall_ns: int, crash_ns: int) -> tuple[Fault, Fault]:
+    """Return faults that make a member lose all that it writes from `stall_ns` until its crash. It restarts at once."""
+    return (
+        Fault(kind="disk_stall", at_ns=stall_ns, member=member, until_ns=crash_ns + 1),
+        Fault(kind="crash", at_ns=crash_ns, member=member, until_ns=crash_ns + 10 * MS),
+    )

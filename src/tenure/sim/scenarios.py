@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import dataclasses
 
+from tenure.sim.election_scenarios import election_scenarios
 from tenure.sim.grant_scenarios import GRANT_SCENARIOS
 from tenure.sim.lost_disk_scenarios import lost_disk_scenarios
 from tenure.sim.profile import MS, PROFILES, US, Profile, S
@@ -25,6 +26,7 @@ from tenure.sim.scenario import (
     UNSAFE_LEASE,
     WRITES_STALLED,
     Scenario,
+    block,
     cut,
     hand_over_to_first,
 )
@@ -429,6 +431,9 @@ STEPPING_CLOCKS = dataclasses.replace(
     wall_step_max_ns=3600 * S,
 )
 
+# The wall clocks are right. They step only in name, which switches the check of the group's time on.
+_TIMED = dataclasses.replace(_FOUNDED, pre_vote=True, store=True, began_ns=1_800_000_000 * S, wall_step_every_ns=1 * S)
+
 # These scenarios run the real store, where the leader evaluates requests (docs/internals/design/0007-evaluation.md).
 _EVALUATING = dataclasses.replace(PROFILES["retries"], store=True)
 SCENARIOS |= {
@@ -506,8 +511,37 @@ SCENARIOS |= {
         breaks=(),
         operations=6_000,
     ),
+    "S20": Scenario(
+        hazard="followers stay ahead of a leader whose clock has stopped, so the time jumps at the next election",
+        idea="the leader's machine is paused for ten seconds while a follower is down; later it hands over",
+        profile=_TIMED,
+        faults=(
+            Fault(kind="crash", at_ns=4 * S, member=3, until_ns=30 * S),
+            Fault(kind="pause", at_ns=5 * S, member=1, value=10 * S),
+            Fault(kind="clock_freeze", at_ns=5 * S, member=1, until_ns=15 * S),
+            Fault(kind="transfer", at_ns=17 * S, member=1, other=2),
+        ),
+        breaks=(GROUP_TIME_ANOMALY,),
+        history=False,
+        operations=None,
+        until_ns=18 * S,
+    ),
+    "S21": Scenario(
+        hazard="a member that was paused takes the time from old messages, and is elected",
+        idea="a follower is paused for ten seconds just before the leader dies, and reads its last messages afterwards",
+        profile=_TIMED,
+        faults=(
+            Fault(kind="pause", at_ns=5 * S, member=2, value=10 * S),
+            Fault(kind="crash", at_ns=5_200 * MS, member=1, until_ns=30 * S),
+            block(3, 2, 5 * S, 16 * S),
+        ),
+        breaks=(GROUP_TIME_ANOMALY,),
+        history=False,
+        operations=None,
+        until_ns=19 * S,
+    ),
 }
-SCENARIOS |= GRANT_SCENARIOS | lost_disk_scenarios(_FOUNDED)
+SCENARIOS |= GRANT_SCENARIOS | election_scenarios(_FOUNDED) | lost_disk_scenarios(_FOUNDED)
 
 # Hazard H09 has no guard: a hypervisor stops an isolated leader's clock while the process keeps running. This scenario
 # verifies that the checker reports the resulting stale read.

@@ -60,6 +60,15 @@ GUARDS: dict[str, int] = {
     "H65": 58,
     "H66": 42,
     "H67": 43,
+    "H68": 68,
+    "H69": 69,
+    "H70": 70,
+    "H71": 71,
+    "H72": 72,
+    "H73": 73,
+    "H74": 74,
+    "H75": 75,
+    "H76": 76,
     # guards for read grants
     "H36": 36,
     "H37": 37,
@@ -81,6 +90,8 @@ GUARDS: dict[str, int] = {
     "S11": 51,
     "S14": 54,
     "S19": 59,
+    "S20": 60,
+    "S21": 77,
 }
 
 # Deliberate bugs that can be enabled in the simulated host, to verify that the checks catch them. Some only stall the

@@ -12,6 +12,7 @@ include "disk.pyx"                 # a member's disk
 include "network.pyx"              # the network
 include "observers.pyx"            # watchers, lock holders and bank tellers
 include "snapshots.pyx"            # taking, sending and installing snapshots
+include "raising.pyx"              # a command that holds up the state machines
 include "host.pyx"                 # a member's process
 include "membership_faults.pyx"    # changes of membership
 include "requests.pyx"             # proposals and reads at a member

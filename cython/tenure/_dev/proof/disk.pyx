@@ -1,6 +1,7 @@
 """A member's log on a simulated disk. A sync is usually fast, but it can be slow, stall for a long time, or fail.
 
 Writes become durable in order, one whole Ready at a time. A crash loses the unsynced writes, except possibly a prefix.
+Only a full disk splits a write: it stores the hard state without the entries.
 One sync runs at a time, and covers the writes queued before it began. After each sync, the mark records where the log ends.
 `disk_damage` removes entries from the end of the log without updating the mark.
 
@@ -14,7 +15,9 @@ from tenure._core.blob cimport blob_release
 from tenure._core.vec cimport Vec
 from tenure._dev.proof.monitor cimport record_violation
 from tenure._dev.proof.raft.guards cimport guard_on
-from tenure._dev.proof.raft.types cimport FOUNDERS_LOST_DISK, Entry, entries_push, entries_release, messages_release
+from tenure._dev.proof.raft.types cimport (
+    FOUNDERS_LOST_DISK, Entry, HardState, entries_push, entries_release, messages_release,
+)
 from tenure._dev.proof.world cimport (
     COUNT_LOST_WRITES, EV_SYNCED, PLANTED_NO_MARK, VIOLATION_LOG_ORDER, VIOLATION_LOST_VOTER_RETURNS, DiskWrite, Event,
     Member, World, random_between, world_schedule,
@@ -99,6 +102,25 @@ cdef size_t disk_complete_sync(World* w, Member* m, uint64_t number) noexcept no
     if guard_on(w.guards_off, PLANTED_NO_MARK):
         m.mark = disk_last_index(m)
     return done
+
+
+cdef bint disk_store_only_hard_state(Member* m, uint64_t number) noexcept nogil:
+    """End a sync on a full disk, as `write_hard_states_only` in _storage/wal.pyx does.
+
+    Returns False, and stores nothing, if the sync has no entries: such writes still fit into the log's reserve.
+    """
+    cdef HardState hard = m.hard
+    cdef bint has_entries = False
+    cdef size_t i
+    for i in range(m.writes.size):
+        if m.writes.data[i].number <= number:
+            has_entries = has_entries or m.writes.data[i].entries.size != 0
+            if m.writes.data[i].hard_changed:
+                hard = m.writes.data[i].hard
+    if has_entries:
+        hard.commit = m.hard.commit
+        m.hard = hard
+    return has_entries
 
 
 cdef size_t disk_crash(World* w, Member* m, uint64_t luck) noexcept nogil:

@@ -10,9 +10,9 @@ from tenure._dev.proof.world cimport (
     COUNT_APPLY_STALLS, COUNT_CLOCK_FAULTS, COUNT_CLOCK_JUMPS, COUNT_DISK_STALLS, COUNT_PARTITIONS, EV_CLOCK_THAW,
     EV_RESTART, EV_RESUME, FAULT_APPLY_STALL, FAULT_CLOCK_FAILURE, FAULT_CLOCK_FREEZE, FAULT_CLOCK_JUMP, FAULT_CLOCK_RATE,
     FAULT_CONF_CHANGE, FAULT_CRASH, FAULT_DISK_COPY, FAULT_DISK_FAILURE, FAULT_DISK_RESTORE, FAULT_DISK_STALL,
-    FAULT_FORGET_LEADER, FAULT_LATE_EXTENSION, FAULT_LOG_DAMAGE, FAULT_PARTITION, FAULT_PAUSE, FAULT_SLOW_DISK,
-    FAULT_SLOW_LINK, FAULT_STEP_DOWN, FAULT_TRANSFER, FAULT_WIPE, STREAM_CLOCK, TRACE_FAULT, Event, Fault, Member, World,
-    clock_change, count, random_below, random_between, seed_stream, world_schedule, world_trace,
+    FAULT_FORGET_LEADER, FAULT_FULL_DISK, FAULT_LATE_EXTENSION, FAULT_LOG_DAMAGE, FAULT_PARTITION, FAULT_PAUSE, FAULT_RAISE,
+    FAULT_SLOW_DISK, FAULT_SLOW_LINK, FAULT_STEP_DOWN, FAULT_TRANSFER, FAULT_WIPE, STREAM_CLOCK, TRACE_FAULT, Event, Fault,
+    Member, World, clock_change, count, random_below, random_between, seed_stream, world_schedule, world_trace,
 )
 
 
@@ -155,6 +155,11 @@ cdef void apply_fault(World* w, const Fault* fault) noexcept nogil:
     elif fault.kind == FAULT_DISK_FAILURE:
         m.next_sync_fails = m.alive
         m.restart_at_ns = fault.until_ns
+    elif fault.kind == FAULT_FULL_DISK:
+        m.is_disk_full = True
+        m.restart_at_ns = fault.until_ns
+    elif fault.kind == FAULT_RAISE:
+        w.next_command_raises = True
     elif fault.kind == FAULT_APPLY_STALL:
         count(w, COUNT_APPLY_STALLS)
         m.apply_stalled_until_ns = fault.until_ns
@@ -198,4 +203,5 @@ cdef void end_fault(World* w, Event* event) noexcept nogil:
     elif event.kind == EV_CLOCK_THAW:
         if m.clock.frozen:
             clock_change(w, m, m.clock.rate_ppm, False)
+            w.baseline_group_time_ns = 0    # the group's time may rightly have stood still with this clock
             host_restart_ticks(w, m)

@@ -6,8 +6,8 @@ acknowledged by number after their sync. Its committed entries queue for the sta
 
 A crash destroys everything in memory and the unsynced writes, of which a prefix may survive. A restart loads the newest durable
 snapshot and replays the durable log. During a pause, inputs queue up. After the pause they are handled in order of arrival,
-each with a fresh clock reading. A leader whose disk does not answer for `stall_limit_ns` steps down (H26). A failed disk stops
-the member.
+each with a fresh clock reading. A leader whose disk does not answer for `stall_limit_ns` steps down (H26). A failed or full disk
+stops the member.
 
 Guards of the host that the proof build can switch off: H08 (fresh readings), H26 (step down on a stalled disk).
 """
@@ -33,14 +33,14 @@ from tenure._dev.proof.raft.types cimport (
 )
 from tenure._dev.proof.wall_clocks cimport restore_group_time, save_group_time
 from tenure._dev.proof.world cimport (
-    COUNT_CRASHES, COUNT_DISK_FAILURES, COUNT_DISK_STEP_DOWNS, COUNT_FORGETS, COUNT_PAUSES, COUNT_PROGRESS, COUNT_RESTARTS,
-    COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_PASS_END, EV_REQUEST, EV_RESTART,
-    EV_SNAPSHOT_RECEIVED, EV_SNAPSHOT_TIMEOUT, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK, INPUT_APPENDED, INPUT_APPLIED,
-    INPUT_FORGET_LEADER, INPUT_PROGRESS, INPUT_READY, INPUT_START, INPUT_STEP, INPUT_STEP_DOWN, INPUT_STOP, INPUT_TICK,
-    INPUT_TRANSFER, PLANTED_BACKLOG_STAYS, PLANTED_LEASE_BY_PROGRESS, PLANTED_LOST_WAKEUP, PLANTED_SLOW_LEADER_STAYS,
-    STATUS_FAIL, TRACE_APPLIED, TRACE_CRASH, TRACE_PAUSE, VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, clock_now,
-    clock_span_to_true, count, message_free, random_below, random_between, random_next, world_record_input, world_schedule,
-    world_trace, world_trace_message,
+    COUNT_CRASHES, COUNT_DISK_FAILURES, COUNT_DISK_STEP_DOWNS, COUNT_FORGETS, COUNT_FULL_DISKS, COUNT_PAUSES,
+    COUNT_PROGRESS, COUNT_RESTARTS, COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_PASS_END,
+    EV_REQUEST, EV_RESTART, EV_SNAPSHOT_RECEIVED, EV_SNAPSHOT_TIMEOUT, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK,
+    INPUT_APPENDED, INPUT_APPLIED, INPUT_FORGET_LEADER, INPUT_PROGRESS, INPUT_READY, INPUT_START, INPUT_STEP,
+    INPUT_STEP_DOWN, INPUT_STOP, INPUT_TICK, INPUT_TRANSFER, PLANTED_BACKLOG_STAYS, PLANTED_LEASE_BY_PROGRESS,
+    PLANTED_LOST_WAKEUP, PLANTED_SLOW_LEADER_STAYS, STATUS_FAIL, TRACE_APPLIED, TRACE_CRASH, TRACE_PAUSE,
+    VIOLATION_LOG_ORDER, DiskWrite, Event, Member, World, clock_now, clock_span_to_true, count, message_free, random_below,
+    random_between, random_next, world_record_input, world_schedule, world_trace, world_trace_message,
 )
 
 
@@ -58,10 +58,11 @@ cdef bint host_start(World* w, Member* m) noexcept nogil:
     raft_default_config(&config)
     config.id = m.id
     config.election_ticks = <int32_t>w.profile.election_ticks
+    config.election_timeout_ns = w.profile.election_ticks * w.profile.tick_ns
     config.heartbeat_ticks = <int32_t>w.profile.heartbeat_ticks
     config.check_quorum = w.profile.check_quorum != 0
     if guard_on(w.guards_off, PLANTED_SLOW_LEADER_STAYS):
-        config.backlog_limit_ns = backlog_limit_ns(w.profile.election_ticks * w.profile.tick_ns)
+        config.backlog_limit_ns = backlog_limit_ns(config.election_timeout_ns)
     config.campaigns_in_turns = w.profile.turns != 0
     config.pre_vote = w.profile.pre_vote != 0
     config.async_storage = True
@@ -166,14 +167,14 @@ cdef void host_crash(World* w, Member* m, uint64_t luck) noexcept nogil:
     host_stop(w, m)
 
 
-cdef void fail_disk(World* w, Member* m) noexcept nogil:
+cdef void fail_disk(World* w, Member* m, uint64_t luck) noexcept nogil:
     """Handle a failed sync: the member answers its callers, withdraws its lease and stops. A restart is scheduled."""
-    m.next_sync_fails = False
+    m.next_sync_fails = m.is_disk_full = False
     count(w, COUNT_DISK_FAILURES)
     raft_fail(m.raft, ERR_INVARIANT)
     raft_resign(m.raft)
     monitor_resigned(w, m)
-    host_crash(w, m, random_next(&m.rng))
+    host_crash(w, m, luck)
     world_schedule(w, max(m.restart_at_ns, w.now_ns + w.profile.down_min_ns), EV_RESTART, m.at)
 
 
@@ -360,6 +361,8 @@ cdef bint process_ready(World* w, Member* m) noexcept nogil:
             snapshots_on_sent(w, m, &ready.messages.data[i])
         network_send(w, m, &ready.messages.data[i])
     ready.messages.clear()
+    if ready.hard_changed and ready.hard.term != m.hard.term:
+        maybe_crash_before_sync(w, m)
     for i in range(ready.reads.size):
         answer_read_state(w, m, &ready.reads.data[i])
     if ready.snapshot != NULL:
@@ -414,7 +417,11 @@ cdef void finish_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
 cdef void on_disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
     cdef size_t i, done
     if m.next_sync_fails:
-        fail_disk(w, m)
+        fail_disk(w, m, random_next(&m.rng))
+        return
+    if m.is_disk_full and disk_store_only_hard_state(m, number):
+        count(w, COUNT_FULL_DISKS)
+        fail_disk(w, m, 0)
         return
     if (not guard_on(w.guards_off, PLANTED_LOST_WAKEUP) and m.writes.size
             and w.now_ns - m.writes.data[0].queued_ns > w.profile.stall_limit_ns):
@@ -455,6 +462,13 @@ cdef void apply_committed(World* w, Member* m) noexcept nogil:
         return
     if w.profile.apply_max_ns > 0 and random_below(&m.rng, 2):
         batch = 1 + <size_t>random_below(&m.rng, <int64_t>batch)
+    batch = count_decided_entries(w, m, batch)
+    if batch == 0:
+        propose_decision(w, m, host_read_clock(w, m))
+        m.apply_stalled_until_ns = max(m.apply_stalled_until_ns, w.now_ns + w.profile.tick_ns)
+        host_after_input(w, m)
+        schedule_apply(w, m)
+        return
     if not machine_apply_batch(w, m, m.apply_queue.data, batch):
         w.stopped = True
         return

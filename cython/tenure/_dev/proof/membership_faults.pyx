@@ -14,14 +14,14 @@ from libc.stdint cimport int32_t, int64_t, uint8_t, uint64_t
 from libc.string cimport memset
 
 from tenure._dev.proof.raft.compiled cimport (
-    ids_contain, progress_of, raft_is_blank, raft_last_index, raft_propose_conf_change, raft_refusal,
+    ids_contain, raft_has_caught_up, raft_is_blank, raft_propose_conf_change, raft_refusal,
 )
 from tenure._dev.proof.raft.types cimport (
     CHANGE_ADD_LEARNER, CHANGE_ADD_VOTER, CHANGE_REMOVE, OK, REFUSED_LOST_DISK, TRANSITION_AUTO, TRANSITION_EXPLICIT,
     TRANSITION_IMPLICIT, ConfChange, Configuration,
 )
 from tenure._dev.proof.world cimport (
-    FAULT_CONF_CHANGE, INPUT_CONF_CHANGE, Fault, Member, World, random_below, world_record_input,
+    FAULT_CONF_CHANGE, INPUT_CONF_CHANGE, Fault, Member, World, clock_now, random_below, world_record_input,
 )
 
 
@@ -83,6 +83,20 @@ cdef bint any_voter_lost_disk(const World* w, const Configuration* c) noexcept n
     return False
 
 
+cdef bint does_other_voter_know_configuration(const World* w, const Configuration* c, const Member* m) noexcept nogil:
+    """Whether a voter other than `m` has stored that the last change is committed.
+
+    Until then, the others act on the configuration before it, which may not be able to spare `m`.
+    """
+    cdef const Member* voter
+    cdef int32_t i
+    for i in range(c.voters_count):
+        voter = &w.members[c.voters[i] - 1]
+        if voter != m and max(voter.hard.commit, voter.durable_offset) >= w.max_conf_change_index:
+            return True
+    return False
+
+
 cdef bint can_lose_disk(World* w, const Member* m, const Member* leader) noexcept nogil:
     """Whether `m` may lose its disk: founding is on, and no acknowledged write would be lost, whatever else crashes."""
     cdef const Configuration* c
@@ -100,7 +114,7 @@ cdef bint can_lose_disk(World* w, const Member* m, const Member* leader) noexcep
     c = &leader.raft.configuration
     if c.outgoing_count or c.voters_count < 3 or any_voter_lost_disk(w, c):
         return False
-    return ids_contain(c.voters, c.voters_count, m.id)
+    return ids_contain(c.voters, c.voters_count, m.id) and does_other_voter_know_configuration(w, c, m)
 
 
 cdef bint draw_voter_replacement(World* w, Fault* fault, Member* leader) noexcept nogil:
@@ -119,7 +133,7 @@ cdef bint draw_voter_replacement(World* w, Fault* fault, Member* leader) noexcep
         return False
     for i in range(c.learners_count):
         id = c.learners[i]
-        if not w.members[id - 1].wiped and progress_of(leader.raft, id).match + 100 > raft_last_index(leader.raft):
+        if not w.members[id - 1].wiped and raft_has_caught_up(leader.raft, id, clock_now(w, leader)):
             fault.value = pack_change(CHANGE_ADD_VOTER, id) | pack_change(CHANGE_REMOVE, lost) << 8
             return True
     if c.learners_count:

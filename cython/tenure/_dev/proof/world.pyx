@@ -5,12 +5,13 @@ from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport blob_release
+from tenure._dev.proof.raft.guards cimport GuardSet
 from tenure._dev.proof.raft.types cimport Message, Snapshot, entries_push, entries_release, message_release
 
 cdef Event spare_event
 
 
-cdef World* world_new(const ProfileC* profile, uint64_t seed, uint64_t guards_off) noexcept nogil:
+cdef World* world_new(const ProfileC* profile, uint64_t seed, GuardSet guards_off) noexcept nogil:
     cdef World* w = <World*>calloc(1, sizeof(World))
     cdef int32_t i
     cdef Client client

@@ -26,8 +26,9 @@ cdef void set_options(RaftConfig* raft, HostConfig* host, WalOptions* wal, Trans
     raft.max_pending_reads = left.pop("max_pending_reads", raft.max_pending_reads)
     raft.seed = left.pop("seed", raft.seed)
     host.tick_ns = left.pop("tick_ns", 10_000_000)
-    raft.backlog_limit_ns = backlog_limit_ns(raft.election_ticks * host.tick_ns)
-    host.stall_limit_ns = left.pop("stall_limit_ns", raft.election_ticks * host.tick_ns)
+    raft.election_timeout_ns = raft.election_ticks * host.tick_ns
+    raft.backlog_limit_ns = backlog_limit_ns(raft.election_timeout_ns)
+    host.stall_limit_ns = left.pop("stall_limit_ns", raft.election_timeout_ns)
     host.shutdown_limit_ns = left.pop("shutdown_limit_ns", 2_000_000_000)
     host.busy_poll_ns = left.pop("busy_poll_ns", 0)
     host.upgrade_trial_ns = left.pop("upgrade_trial_ns", 0)
