@@ -228,7 +228,7 @@ cdef bint submit_transaction(
         blob_release(request)
         return False
     op.has_author_marks = marked
-    op.has_config_set = t.has_config_set
+    op.awaits_apply = t.has_config_set
     op.finish = finish_exec if command.session == SESSION_EXEC else finish_marked_write
     op.argument_count = t.parts_count
     op.queued_commands = t.queued_commands
