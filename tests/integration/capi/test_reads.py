@@ -14,11 +14,15 @@ from pathlib import Path
 
 import pytest
 import redis
+from tests.harness.lagging import Lag
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
 from tests.harness.postgresql_server import new_store
+from tests.harness.proxy import port_of
 from tests.harness.speed import fast_enough
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, collect_garbage, wait_until
+from tests.harness.wire import Wire
 from tests.integration.engine.ledger import Ledger
 from tests.integration.sharing.workers import OPEN, Worker, keepers
 
@@ -182,6 +186,19 @@ def test_follower_serves_reads_only_within_max_age(guest):
         time.sleep(0.3)
         assert reader.get(b"key") == reader.get(b"key", 0.2) == reader.read() == guest.ASK
         assert reader.get(b"key", FOR_EVER) == b"value"
+
+
+def test_read_with_max_age_does_not_miss_a_redis_write_through_the_same_follower(guest):
+    with Network() as network:
+        lag = Lag(network, 1, 2)
+        with LocalCluster(3, redis=True, network=network) as cluster:
+            follower = cluster.stores[2]
+            assert follower.get("key") is None
+            reader = guest.Reader(follower)
+            with Wire(port_of(follower.engine.redis_address)).confirmed() as wire, lag.without_entries():
+                wire.call("SET", "key", "value")
+                assert reader.get(b"key", FOR_EVER) == guest.ASK
+            assert answer(guest, reader, b"key", FOR_EVER) == b"value"
 
 
 def test_follower_serves_reads_while_it_has_a_grant(guest):

@@ -49,7 +49,7 @@ from tenure._store.state.compiled cimport (
     ReadLog, Store, read_log_add, read_log_drain, read_log_set_databases, store_release, store_retain,
 )
 from tenure._store.tree.compiled cimport (
-    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Root, Space, Versions, full_memory_fence, hold_end,
+    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Root, Slots, Space, Versions, full_memory_fence, hold_end,
     slots_oldest_version, space_allocate, space_allocated_bytes, space_at, space_can_allocate, space_disown, space_offset,
     versions_hold,
 )
@@ -247,6 +247,18 @@ cdef uint64_t scan_attachment_pins(void* self) noexcept nogil:
     return oldest
 
 
+cdef void gather_max_age_readers(void* self) noexcept nogil:
+    """Copy `has_max_age_reader` from the attached processes, which cannot write to the store's memory, to the member."""
+    cdef Export* x = <Export*>self
+    cdef Slots* own = &x.store.versions.shared.slots
+    cdef Attachment* a = attachments(x)
+    # relaxed throughout: the flag orders no other memory
+    while a != NULL and not own.has_max_age_reader.load(memory_order_relaxed):
+        if a.page.slots.has_max_age_reader.load(memory_order_relaxed):
+            own.has_max_age_reader.store(True, memory_order_relaxed)
+        a = a.next
+
+
 cdef uint64_t scan_pins_after_close(void* self) noexcept nogil:
     return 0
 
@@ -297,6 +309,7 @@ cdef void export_begin(Export* x) noexcept nogil:
     x.is_open = True
     x.store.versions.exporter = x
     x.store.versions.scan_external_pins = scan_attachment_pins
+    x.store.versions.gather_max_age_readers = gather_max_age_readers
 
 
 cdef void export_serve(void* self, int64_t monotonic_ns) noexcept nogil:
@@ -364,6 +377,7 @@ cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
             continue
         for i in range(link[0].holds.size):
             sync_cell_hold(x.store.versions, &link[0].holds.data[i], 0)
+        gather_max_age_readers(x)       # the process that replaces this one is likely to read in the same way
         detach(x, link)
 
 
@@ -378,6 +392,7 @@ cdef void export_close(void* self) noexcept nogil:
     announce_shutdown(x)
     if x.is_open:
         x.store.versions.scan_external_pins = scan_pins_after_close
+        x.store.versions.gather_max_age_readers = NULL
         # Clear AddressSanitizer's marks on the store's memory now, because a forked child inherits the marks and may
         # map another store at these addresses. `export_after_fork` clears them in a child, but is not called in a child
         # that is forked after this close.

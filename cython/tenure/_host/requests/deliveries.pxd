@@ -104,3 +104,5 @@ cdef struct Forwarder:
     # For each `Delivery.lane`, modulo LANE_SLOTS: the highest `Delivery.number` among the successful commands with the
     # flag ONCE. A ONCE command with a lower number was overtaken, and is not resent.
     uint64_t last_answered[LANE_SLOTS]
+    # The highest log index whose answer was passed on before this member had applied it; 0 once it is applied.
+    uint64_t early_answer_index

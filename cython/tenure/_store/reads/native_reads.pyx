@@ -16,7 +16,7 @@ from tenure._store.state.compiled cimport TYPE_STRING, record_read, value_bytes
 from tenure._store.tree.compiled cimport (
     NO_VERSION, Item, Key, ReaderSlot, Root, Shared, Slots, slot_is_intact, slots_try_pin, space_at, tree_find,
 )
-from tenure._store.views.age cimport age_s
+from tenure._store.views.age cimport age_for_read_s
 from tenure._store.views.compiled cimport (
     EXPIRY_PASSED, EXPIRY_UNDECIDED, AttachedReader, ExpiryState, View, expiry_state_of, is_from_this_process,
     is_key_covered,
@@ -41,7 +41,7 @@ cdef inline bint is_recent(const ReadTarget* target, int64_t max_age_ns) noexcep
     return (
         max_age_ns > 0
         and (target.is_alive == NULL or member_is_alive(target))
-        and age_s((<View>target.view).shared) < max_age_ns * 1e-9)
+        and age_for_read_s((<View>target.view).shared, (<View>target.view).slots) < max_age_ns * 1e-9)
 
 
 cdef inline int64_t copy_value(

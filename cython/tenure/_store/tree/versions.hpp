@@ -26,6 +26,7 @@ struct alignas(64) ReaderSlot {
 // The slots in which the reader threads of one process pin the versions that they read.
 struct Slots {
     std::atomic<uint32_t> used{0};  // slots from this index on were never taken
+    std::atomic<bool> has_max_age_reader{false};  // set by the first read with `max_age`, and never cleared
     ReaderSlot readers[READERS];
 };
 
@@ -37,6 +38,8 @@ struct alignas(64) Shared {
     // The published state has everything that was committed before the lease clock showed this time; 0 = unknown.
     std::atomic<int64_t> fresh_ns{0};
     std::atomic<double> slowest_rate{0};  // the lease clock's slowest rate, as a fraction of real time
+    // The member has answered a client from a state that is newer than the published one; see `views/age.pxd`.
+    std::atomic<bool> is_behind_answers{false};
     Slots slots;                         // the pins of the member's own process
     // The fields below record which keys this member's received log entries may change. Reads under a grant (a
     // follower's read lease) consult them; see `views/received.pxd`.

@@ -24,6 +24,7 @@
 # rest, up to a limit for each call.
 
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
+from libcpp cimport bool as cbool
 from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
@@ -39,6 +40,7 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
         atomic[uint64_t] version
     cdef cppclass Slots:
         atomic[uint32_t] used
+        atomic[cbool] has_max_age_reader
         ReaderSlot readers[128]
     cdef cppclass Shared:
         atomic[uint32_t] published
@@ -46,6 +48,7 @@ cdef extern from "tenure/_store/tree/versions.hpp" namespace "tenure" nogil:
         atomic[int64_t] ahead_ns
         atomic[int64_t] fresh_ns
         atomic[double] slowest_rate
+        atomic[cbool] is_behind_answers
         Slots slots
         atomic[int64_t] received
         atomic[int64_t] barrier
@@ -114,6 +117,8 @@ cdef struct Versions:
     # version that those processes have pinned, and begins or ends the holds that those processes have asked for.
     uint64_t (*scan_external_pins)(void* exporter) noexcept nogil
     void* exporter
+    # Null unless other processes read the space. Sets `has_max_age_reader` in `shared.slots` if any of them has set its own.
+    void (*gather_max_age_readers)(void* exporter) noexcept nogil
 
 cdef struct Savepoint:
     Root root
