@@ -229,7 +229,8 @@ class ProcessCluster(MemberProcesses):
     # ---- starting and stopping
 
     def settings(self, id: int) -> dict[str, Any]:
-        return {"upgrade_trial_s": 0.001} | settings_of(self.config) | self._settings
+        # In network namespaces, the default for `reads` would depend on the machine that runs the tests.
+        return {"upgrade_trial_s": 0.001, "reads": "lease"} | settings_of(self.config) | self._settings
 
     def options(self, id: int) -> dict[str, object]:
         """Return the options for `member_process.py`. None omits an option."""

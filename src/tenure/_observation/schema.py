@@ -205,6 +205,7 @@ class MemberDetails(ServiceSummary, total=False):
     last_index: int
     lease_remaining_ns: int
     lease_duration_ns: int
+    no_lease_reason: str  # only if the member has turned leases off because of its platform
     grant_remaining_ns: int
     failure: str | None  # why the member has stopped
     groups: list[GroupState]  # only if the host runs several

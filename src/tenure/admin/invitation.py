@@ -7,6 +7,7 @@ from fractions import Fraction
 from typing import TYPE_CHECKING, Any
 
 from tenure.config import CREDENTIAL_FILES
+from tenure.engine._arguments import sendable_reads
 from tenure.engine._directory import members_file
 from tenure.errors import Refused
 
@@ -42,14 +43,16 @@ def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Co
     roster = members_file.read(directory)
     if roster is None:
         raise Refused("this member does not know its cluster's initial configuration")
+    reads, extra = sendable_reads(config)
     invitation: dict[str, Any] = {
         "cluster": cluster,
         "roster": members_file.roster_json(roster),
         "config": {
             name: str(value) if isinstance(value, Fraction) else value
-            for name, value in dataclasses.asdict(config).items()
+            for name, value in (dataclasses.asdict(config) | {"reads": reads}).items()
             if name not in LOCAL_ONLY_SETTINGS and (name, value) not in NEWER_DEFAULTS
         },
+        **extra,  # not in "config", where older releases reject unknown names
     }
     if roster.share is not None:
         invitation["config"][GROUP_GUARD_SETTING] = roster.share.group

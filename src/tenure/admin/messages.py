@@ -120,10 +120,23 @@ def problem_lines(reports: Iterable[ServiceSummary]) -> list[str]:
 
 def notice_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
     """Return one line for each distinct notice, prefixed with the ids of the members that report it."""
+    return lines_with_ids(
+        (report["member_id"], notice["message"]) for report in reports for notice in report.get("notices", ())
+    )
+
+
+def no_lease_lines(reports: Iterable[AnyMemberStatus]) -> list[str]:
+    """Return the reasons for which members have turned leases off by default, prefixed with the members' ids."""
+    return lines_with_ids(
+        (report["member_id"], report["no_lease_reason"]) for report in reports if "no_lease_reason" in report
+    )
+
+
+def lines_with_ids(messages: Iterable[tuple[int, str]]) -> list[str]:
+    """Merge `(member id, message)` pairs into one line for each distinct message."""
     reporters: dict[str, list[int]] = {}
-    for report in reports:
-        for notice in report.get("notices", ()):
-            reporters.setdefault(notice["message"], []).append(report["member_id"])
+    for id, message in messages:
+        reporters.setdefault(message, []).append(id)
     return [f"{', '.join(map(str, ids))}: {message}" for message, ids in reporters.items()]
 
 

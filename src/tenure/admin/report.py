@@ -138,6 +138,8 @@ class MemberReport:
 
     def _measurements(self, engine: NativeEngine) -> MemberDetails:
         fields: MemberDetails = {"certificates": dict(engine.certificate_expiries)}
+        if engine._no_lease_reason is not None:
+            fields["no_lease_reason"] = engine._no_lease_reason
         fields["lease_reads"] = sum_read_counts(engine.groups)
         if (use := fullest_store_usage(group.state_machine for group in engine.groups)) is not None:
             fields["store"] = cast("StoreMemory", {name: getattr(use, name) for name in STORE_HELP})

@@ -16,9 +16,18 @@ from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 if TYPE_CHECKING:
     import uuid
 
-__all__ = ["IDENTITY_ARGUMENTS", "MemberArguments", "differences", "known_fields", "with_absolute_files"]
+__all__ = [
+    "IDENTITY_ARGUMENTS",
+    "MemberArguments",
+    "differences",
+    "known_fields",
+    "received_reads",
+    "sendable_reads",
+    "with_absolute_files",
+]
 
 IDENTITY_ARGUMENTS = {"cluster", "member_id"}  # these never change for a data directory
+CHOSE_LEASE = "chose_lease"  # see `sendable_reads`
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
@@ -54,7 +63,7 @@ class MemberArguments:
         """Rebuild the arguments from the result of `plain`, ignoring any that this version does not know."""
         known = known_fields(cls, given)
         if "config" in known:
-            known["config"] = Config(**known_fields(Config, known["config"]))
+            known["config"] = Config(**known_fields(Config, received_settings(known["config"])))
         return cls(**known)
 
 
@@ -75,9 +84,29 @@ def with_absolute_files(config: Config) -> Config:
     return result
 
 
+def sendable_reads(config: Config) -> tuple[str, dict[str, bool]]:
+    """Return the value to send for `reads`, and the extra field that `received_reads` needs.
+
+    Release c1dcb18f rejects None, and sends "lease" even if that is only its default. So None is sent as "lease" too,
+    and the extra field, which that release ignores, says whether the user chose it.
+    """
+    return config.reads or "lease", {CHOSE_LEASE: config.reads == "lease"}
+
+
+def received_reads(reads: object, fields: Mapping[str, object]) -> object:
+    """Undo `sendable_reads`. If the sender may have used "lease" only as its default, the result is None."""
+    return None if reads == "lease" and not fields.get(CHOSE_LEASE) else reads
+
+
+def received_settings(plain: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings of a `Config` that `plain_value` has encoded, with `reads` restored."""
+    return {**plain, "reads": received_reads(plain.get("reads"), plain)}
+
+
 def plain_value(value: object) -> object:
     if isinstance(value, Config):
-        settings = dataclasses.asdict(value)
+        reads, extra = sendable_reads(value)
+        settings = dataclasses.asdict(value) | {"reads": reads} | extra
         # Do not resolve symlinks, since their targets change when a certificate is renewed.
         value = settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
     if isinstance(value, Mapping):
@@ -104,6 +133,7 @@ def describe_difference(name: str, here: Any, there: Any) -> str | None:
     if here == there or (name == "cluster" and cluster_uuid(here) == cluster_uuid(there)):
         return None
     if name == "config":
+        here, there = received_settings(here), received_settings(there)
         differing = [key for key in here if key in there and here[key] != there[key]]
         if "secret" in differing:
             return "secret differs from the one"

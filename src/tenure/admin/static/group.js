@@ -129,7 +129,9 @@ function dataOf(report) {
 }
 
 function showLease(own, leader) {
-  if (own.lease_duration_ns === 0) return show("lease-now", "Leases are switched off in the settings: every read asks a quorum.");
+  const decider = leader ?? own; // members may differ, and only the leader's choice matters
+  if (decider.no_lease_reason) return show("lease-now", `Member ${decider.member_id}: ${decider.no_lease_reason}.`);
+  if (decider.lease_duration_ns === 0) return show("lease-now", "Leases are switched off in the settings: every read asks a quorum.");
   const now = Date.now();
   const left = leader?.lease_remaining_ns ?? 0;
   const renewals = own.groups ? ", in the first group" : renewalRate(leaseSamples.at(-1)?.leader, leader);
