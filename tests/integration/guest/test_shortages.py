@@ -12,12 +12,16 @@ from unittest import mock
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.shortages import HAS_GLIBC, no_threads
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
+from tenure._api.locks import renewals, waitlists
+from tenure._api.locks.permit_acquirer import PermitAcquirer
 from tenure._configuration import empty_members
+from tenure._process.background import Background
 from tenure._process.shielding import in_thread
 from tenure._shared import attachment, link
 from tenure.engine import State
@@ -63,7 +67,7 @@ def raise_once(monkeypatch, owner, name):
     """Make the next call of a method raise `MemoryError`. Returns an event that is set by that call."""
     method, has_raised = getattr(owner, name), threading.Event()
 
-    def fail(*_):
+    def fail(*_, **__):
         monkeypatch.setattr(owner, name, method)
         has_raised.set()
         raise MemoryError
@@ -181,6 +185,98 @@ def test_close_finishes_a_shutdown_that_has_lacked_memory(tmp_path, monkeypatch)
     assert engine._lifecycle.ended
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store.get("key") == b"value"
+
+
+def fail_to_spawn_once(monkeypatch, name):
+    """Make the next start of the background coroutine `name` raise `MemoryError`."""
+    spawn = Background.spawn
+
+    def spawn_others(background, coroutine):
+        if coroutine.__name__ != name:
+            return spawn(background, coroutine)
+        monkeypatch.setattr(Background, "spawn", spawn)
+        coroutine.close()
+        raise MemoryError
+
+    monkeypatch.setattr(Background, "spawn", spawn_others)
+
+
+def use_semaphore(tmp_path, scenario):
+    """Run `scenario(semaphore)` with the semaphore's only permit taken. Afterwards, it must still work."""
+
+    async def main():
+        async with tenure.open(tmp_path, config=STABLE) as store:
+            semaphore = store.aio.semaphore("exports", 1, ttl=10 * HANG_S)
+            await semaphore.acquire()
+            await scenario(semaphore)
+            waiter = await queued_waiter(semaphore)
+            await semaphore.release()
+            await waiter
+            await semaphore.release()
+            assert await semaphore.owners() == []
+
+    asyncio.run(asyncio.wait_for(main(), HANG_S))
+
+
+async def queued_waiter(semaphore):
+    """Start a task that acquires `semaphore`, and return it once it is in the queue."""
+    waitlist, waiter = waitlists.get_waitlist(semaphore._options), asyncio.ensure_future(semaphore.acquire())
+    while not waitlist._in_queue:  # noqa: ASYNC110 - the state belongs to another thread
+        await asyncio.sleep(0.001)
+    return waiter
+
+
+@pytest.mark.parametrize("step", ["release_acquisition_async", "discard"])
+def test_semaphore_admits_its_waiter_although_leaving_the_queue_lacks_memory(tmp_path, monkeypatch, caplog, step):
+    async def scenario(semaphore):
+        waiter = await queued_waiter(semaphore)
+        has_raised = raise_once(monkeypatch, waitlists, step)
+        await semaphore.release()
+        await waiter
+        assert has_raised.is_set()
+
+    use_semaphore(tmp_path, scenario)
+    assert "background thread has failed" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("owner", "step"),
+    [
+        (waitlists.Waitlist, "_gather_new_waiters"),
+        (waitlists, "Attempt"),
+        (waitlists, "LockOptions"),
+        (Background, "_queue_new_waiters"),
+        (Background, "_queue"),
+    ],
+)
+def test_semaphore_waiter_gets_the_error_if_queueing_it_lacks_memory(tmp_path, monkeypatch, owner, step):
+    async def scenario(semaphore):
+        fail_to_spawn_once(monkeypatch, step) if owner is Background else raise_once(monkeypatch, owner, step)
+        with pytest.raises(MemoryError):
+            await semaphore.acquire()
+
+    use_semaphore(tmp_path, scenario)
+
+
+@pytest.mark.usefixtures("long_grace_for_locks")
+def test_semaphore_waiter_gets_the_error_if_timing_it_out_lacks_memory(tmp_path, monkeypatch):
+    async def scenario(semaphore):
+        fail_to_spawn_once(monkeypatch, "time_out")
+        monkeypatch.setattr(PermitAcquirer, "_may_try_directly", lambda _: False)  # that could use up the timeout
+        monkeypatch.setattr(waitlists.Waitlist, "_admit_directly", mock.AsyncMock())
+        with pytest.raises(MemoryError):
+            await semaphore.acquire(timeout=0.05)
+
+    use_semaphore(tmp_path, scenario)
+
+
+def test_locks_are_still_renewed_after_a_scan_lacked_memory(tmp_path, monkeypatch):
+    with tenure.open(tmp_path, config=STABLE) as store, store.lock("nightly", ttl=10 * HANG_S):
+        (acquisition,) = (one for one in renewals.renewals().acquisitions.copy() if one.options.name == b"nightly")
+        valid_until = acquisition.valid_until
+        assert raise_once(monkeypatch, renewals.Renewals, "_scan").wait(HANG_S)
+        acquisition.renew_at = 0.0
+        wait_until(lambda: acquisition.valid_until > valid_until)
 
 
 # ------------------------------------------------------------------------------------------------------------ threads

@@ -9,6 +9,9 @@ A batch's *turn* lasts as long as it holds the queue lock. During its turn, the 
 permits and takes them. Releasing a permit in this process triggers an immediate poll. The batch releases the queue lock
 before its last waiter returns, so that this waiter finds the queue empty if it immediately asks for another permit.
 
+Nothing restarts a task that fails, for example for lack of memory, and a waiter may have no deadline. So every task and
+callback that is responsible for waiters passes its errors on to them; see `Waitlist._passing_errors_to`.
+
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
 
@@ -40,6 +43,8 @@ from tenure._process.waiting import Notifier
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
     from tenure._api.backend import Backend
     from tenure._api.locks.waiters import Waiter
 
@@ -140,30 +145,34 @@ class Waitlist:
     # --------------------------------------------------------------------------------------------------------- arrival
 
     def _add_waiter(self, waiter: Waiter) -> None:
-        self._new_waiters.waiters[waiter] = None
-        self._batch_of[waiter] = self._new_waiters
-        self._end_direct_attempt(waiter)
-        if waiter.deadline != math.inf:
-            self._schedule_deadline_check(waiter.deadline, waiter)
-        if not self._is_queueing_waiters:
-            self._is_queueing_waiters = True
-            background().spawn(self._queue_new_waiters())
+        with self._passing_errors_to([waiter]):
+            self._batch_of[waiter] = self._new_waiters
+            self._new_waiters.waiters[waiter] = None
+            self._end_direct_attempt(waiter)
+            if waiter.deadline != math.inf:
+                self._schedule_deadline_check(waiter.deadline, waiter)
+            if not self._is_queueing_waiters:
+                background().spawn(self._queue_new_waiters())
+                self._is_queueing_waiters = True
 
     async def _queue_new_waiters(self) -> None:
         """Group new waiters into batches and queue them. If the queue is empty, first try to admit them directly."""
         try:
             while self._new_waiters.waiters:
-                batch = await self._gather_new_waiters()
-                if not self._queued:
-                    await self._admit_directly(batch)
-                self._mark_in_queue(list(batch.waiters))
-                if batch.waiters:
-                    self._queued.add(batch)
-                    self._gathers_until = now_s() + min(GATHER_S * len(self._queued), MAX_GATHER_S)
-                    batch.task = background().spawn(self._queue(batch))
-                    batch.task.add_done_callback(partial(self._unqueue, batch))
+                with self._passing_errors_to(self._new_waiters.waiters):  # these become the batch
+                    await self._queue_batch(await self._gather_new_waiters())
         finally:
             self._is_queueing_waiters = False
+
+    async def _queue_batch(self, batch: WaiterBatch) -> None:
+        if not self._queued:
+            await self._admit_directly(batch)
+        self._mark_in_queue(list(batch.waiters))
+        if batch.waiters:
+            batch.task = background().spawn(self._queue(batch))
+            batch.task.add_done_callback(partial(self._unqueue, batch))
+            self._queued.add(batch)
+            self._gathers_until = now_s() + min(GATHER_S * len(self._queued), MAX_GATHER_S)
 
     def _unqueue(self, batch: WaiterBatch, _: object) -> None:
         self._queued.discard(batch)
@@ -178,7 +187,8 @@ class Waitlist:
         if self._queued:
             await asyncio.sleep(self._gathers_until - now_s())
         batch, self._new_waiters = self._new_waiters, WaiterBatch()
-        batch.waiters = OrderedDict.fromkeys(sorted(batch.waiters, key=lambda waiter: waiter.number))
+        for waiter in sorted(batch.waiters, key=lambda waiter: waiter.number):
+            batch.waiters.move_to_end(waiter)
         return batch
 
     async def _admit_directly(self, batch: WaiterBatch) -> None:
@@ -207,23 +217,29 @@ class Waitlist:
     # ------------------------------------------------------------------------------------------------------- the queue
 
     async def _queue(self, batch: WaiterBatch) -> None:
-        while batch.waiters:
-            first = batch.first
-            ttl_s = min(first.options.ttl_ms / 1000, QUEUE_TTL_S)
-            options = LockOptions(first.options.backend, first.options.name, ttl_s, release_on_death=True)
-            turn = Acquisition(options, first.block.copy_for(Entry()))
-            last: Outcomes = {}
-            try:
-                renewals().add(turn)
-                await turn.acquire_async(math.inf)
-                turn.valid_until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
-                last = await self._admit_from_queue(batch, turn)
-            except asyncio.CancelledError:  # the batch's last waiter has left
-                await leave_queue(turn)
-                raise
-            except Exception as error:  # noqa: BLE001 - re-raised in the callers
-                self._answer(dict.fromkeys(batch.waiters, Closed(CLOSED_ERROR) if turn.is_store_closing else error))
+        with self._passing_errors_to(batch.waiters):
+            while batch.waiters:
+                await self._take_turn(batch)
+
+    async def _take_turn(self, batch: WaiterBatch) -> None:
+        first = batch.first
+        ttl_s = min(first.options.ttl_ms / 1000, QUEUE_TTL_S)
+        options = LockOptions(first.options.backend, first.options.name, ttl_s, release_on_death=True)
+        turn = Acquisition(options, first.block.copy_for(Entry()))
+        last: Outcomes = {}
+        try:
+            renewals().add(turn)
+            await turn.acquire_async(math.inf)
+            turn.valid_until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
+            last = await self._admit_from_queue(batch, turn)
+        except asyncio.CancelledError:  # the batch's last waiter has left
             await leave_queue(turn)
+            raise
+        except Exception as error:  # noqa: BLE001 - re-raised in the callers
+            self._answer(dict.fromkeys(batch.waiters, Closed(CLOSED_ERROR) if turn.is_store_closing else error))
+        try:
+            await leave_queue(turn)
+        finally:  # the waiters in `last` have already left the batch, so nothing else would answer them
             if not batch.waiters:
                 self._queued.discard(batch)
             self._answer(last)
@@ -287,6 +303,16 @@ class Waitlist:
 
     # --------------------------------------------------------------------------------------------------------- answers
 
+    @contextlib.contextmanager
+    def _passing_errors_to(self, waiters: Collection[Waiter]) -> Iterator[None]:
+        """If the block raises, deliver the error to the waiters that are in `waiters` by then."""
+        try:
+            yield
+        except Exception as error:
+            if not waiters:
+                raise
+            self._answer(dict.fromkeys(waiters, error))
+
     def _answer(self, outcomes: Outcomes) -> None:
         for waiter, outcome in outcomes.items():
             self._remove(waiter)
@@ -313,7 +339,7 @@ class Waitlist:
         if (timer := self._timers.pop(waiter, None)) is not None:
             timer.cancel()
         if (batch := self._batch_of.pop(waiter, None)) is not None:
-            del batch.waiters[waiter]
+            batch.waiters.pop(waiter, None)
         return batch
 
     def _dismiss(self, waiter: Waiter) -> asyncio.Task[None] | None:
@@ -338,13 +364,14 @@ class Waitlist:
 
     def _check_deadline(self, waiter: Waiter) -> None:
         """Time out a waiter. If its attempt is still in progress, extend the deadline while the group is responding."""
-        if waiter in self._in_queue:
-            background().spawn(time_out(waiter, self._dismiss(waiter)))
-        elif (ends_at := max(waiter.deadline, self._answered_at) + acquisitions.GRACE_S) > now_s():
-            self._schedule_deadline_check(ends_at, waiter)
-        else:
-            self._dismiss(waiter)
-            waiter.answer(Timeout(f"the group did not answer in time, so {waiter.options} was not acquired"))
+        with self._passing_errors_to([waiter]):
+            if waiter in self._in_queue:
+                background().spawn(time_out(waiter, self._dismiss(waiter)))
+            elif (ends_at := max(waiter.deadline, self._answered_at) + acquisitions.GRACE_S) > now_s():
+                self._schedule_deadline_check(ends_at, waiter)
+            else:
+                self._dismiss(waiter)
+                waiter.answer(Timeout(f"the group did not answer in time, so {waiter.options} was not acquired"))
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
@@ -353,13 +380,14 @@ async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
     `leaving` is the task, if any, that is releasing the queue lock.
     """
     options, ends_at = waiter.options, now_s() + acquisitions.GRACE_S
-    error: Exception = options.held()
     try:
         await options.backend.query_async(holders_command(options.name, options.name + b"\0"), acquisitions.GRACE_S)
+        error: Exception = options.held()
     except Exception as failure:  # noqa: BLE001 - re-raised in the caller
         error = failure
     if leaving is not None:
-        await asyncio.wait([leaving], timeout=max(0.0, ends_at - now_s()))
+        with contextlib.suppress(MemoryError):
+            await asyncio.wait([leaving], timeout=max(0.0, ends_at - now_s()))
     waiter.answer(error)
 
 
@@ -377,17 +405,17 @@ async def renew_queue_lock(turn: Acquisition) -> bool:
 
 
 async def leave_queue(turn: Acquisition) -> None:
-    """Release the queue lock, or withdraw the request for it."""
-    try:
-        if turn.may_be_held and not turn.is_store_closing:
-            if turn.expires_at:
-                turn.block.entries.clear()
-                await release_acquisition_async(turn)
-                return
-            with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):
-                await turn.options.backend.send_async(turn.request(locks.RELEASE), turn.release_timeout_s)
-    finally:
-        discard(turn)  # repeats the release later if the acquire request is still in flight
+    """Release the queue lock, or withdraw the request for it. If that fails, `Renewals` tries again."""
+    with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):
+        try:
+            if turn.may_be_held and not turn.is_store_closing:
+                if turn.expires_at:
+                    turn.block.entries.clear()
+                    await release_acquisition_async(turn)
+                else:
+                    await turn.options.backend.send_async(turn.request(locks.RELEASE), turn.release_timeout_s)
+        finally:
+            discard(turn)  # also repeats the release if the acquire request is still in flight
 
 
 def copy_error(error: TenureError) -> TenureError:
