@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 
+from tenure._core.lease import Lease
 from tenure._dev.raft.changes import Change
 from tenure._dev.raft.node import RawNode
 
@@ -44,6 +45,7 @@ class Group:
             found_by_all=True,
             nonce=next(self.nonces),
             now_ns=self.now,
+            lease=Lease(),
             **stored,
             **self.options,
         )

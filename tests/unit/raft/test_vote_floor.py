@@ -127,7 +127,8 @@ def test_snapshot_offer_carries_the_commit_index():
 
 
 def test_member_that_was_promoted_below_its_floor_elects_the_only_other_voter():
-    group = Group((1,), max_message_bytes=len(WRITE))
+    """A leader of release c1dcb18f promotes such a learner. This one does so because it skips all checks."""
+    group = Group((1,), max_message_bytes=len(WRITE), disable_change_validation=True)
     for _ in range(3):
         group[1].propose(WRITE, group.now)
     group.loses = lambda message: message.type == "MsgApp" and 2 in group.nodes and group[2].last_index > 0

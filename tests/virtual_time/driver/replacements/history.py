@@ -46,8 +46,7 @@ class History:
         for machine in self.machines:
             machine.start()
         assert wait_until(self.leader, 30)
-        # A learner is promoted when it lacks at most 100 entries, so the large ones must be older than that.
-        self.write_ballast(BALLAST_SIZES + [1] * 100)
+        self.write_ballast(BALLAST_SIZES)
         time.sleep(2.5)
         self.has_begun = True
 
