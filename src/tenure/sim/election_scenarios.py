@@ -18,7 +18,8 @@ def election_scenarios(founded: Profile) -> dict[str, Scenario]:
 
     The faults are timed for messages that take 1 ms, and syncs that take 0.2 ms.
     """
-    profile = dataclasses.replace(founded, readers=1, clients=8, read_percent=70, epoch_operations=10_000)
+    # With many keys, a lost write is likely to be read before it is overwritten.
+    profile = dataclasses.replace(founded, keys=20, readers=1, clients=8, read_percent=70, epoch_operations=10_000)
     return {
         "H68": term_led_twice(profile),
         "H69": votes_for_a_lost_log(profile),
@@ -51,12 +52,10 @@ def term_led_twice(founded: Profile) -> Scenario:
         block(2, 1, 5_002_500 * US, 5_300 * MS),
         *separate((3,), (1, 2), 5_300, 8_000),
     )
-    # Many keys are written once or twice, so that reads on member 3 show the writes that only it has.
-    profile = dataclasses.replace(founded, pre_vote=True, keys=20, lease_read_percent=0, stray_percent=50)
     return Scenario(
         hazard="a candidate wins before its own vote is durable",
         idea="a member whose disk stalls takes over, crashes, and stands for the same term again",
-        profile=profile,
+        profile=dataclasses.replace(founded, pre_vote=True, stray_percent=50),
         faults=faults,
         breaks=(SENT_BEFORE_STORED,),
         operations=None,

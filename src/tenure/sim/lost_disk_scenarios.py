@@ -142,7 +142,9 @@ def inherited_promotion(founded: Profile) -> Scenario:
     return Scenario(
         hazard="the promise of an empty learner counts once its promotion is applied",
         idea="a deposed leader with a slow state machine hears from the empty process of a voter that has left it",
-        profile=dataclasses.replace(founded, members=2, spares=1),
+        profile=dataclasses.replace(
+            founded, members=2, spares=1, keys=20, stray_percent=60, client_timeout_ns=100 * MS
+        ),
         faults=faults,
         breaks=(*UNSAFE_LEASE, STALE_FRESHNESS),
         operations=None,

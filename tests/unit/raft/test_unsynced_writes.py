@@ -26,7 +26,10 @@ def test_vote_requests_leave_before_the_new_term_is_durable():
 
 @pytest.mark.parametrize(
     ("pre_vote", "reply", "waiting", "winning"),
-    [(False, "MsgVoteResp", "StateCandidate", "StateLeader"), (True, "MsgPreVoteResp", "StatePreCandidate", "StateCandidate")],
+    [
+        (False, "MsgVoteResp", "StateCandidate", "StateLeader"),
+        (True, "MsgPreVoteResp", "StatePreCandidate", "StateCandidate"),
+    ],
     ids=["votes", "pre-votes"],
 )
 def test_h68_majority_of_peers_wins_only_after_the_candidates_own_sync(pre_vote, reply, waiting, winning):
