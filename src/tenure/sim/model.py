@@ -73,6 +73,7 @@ class World:
     # Whether only learners get grants. The learner then models a voter that is left out of an election, as can happen
     # in a group of five.
     only_learners_hold: bool = False
+    lost_disks: bool = False  # the initial learners may lose their disks, before or after a promotion
 
 
 @dataclass(frozen=True)
@@ -158,6 +159,17 @@ WORLDS: dict[str, World] = {
         changes=1,
         change_kinds=("promote",),
         slow_apply=True,
+    ),
+    "lost-disk": World(
+        "a learner becomes a voter, and loses its disk",
+        voters=2,
+        learners=1,
+        terms=3,
+        log=3,
+        writes=0,
+        changes=1,
+        change_kinds=("promote",),
+        lost_disks=True,
     ),
     "grants": World("grants, elections, leaders that step down", grants=UNLIMITED, step_downs=True),
     "grants-restart": World("grants and restarts", terms=1, grants=UNLIMITED, restarts=UNLIMITED),
@@ -252,7 +264,9 @@ GAPS: dict[str, Gap] = {
     "H17-durable": Gap(
         "the commit index that came with a change is lost by a restart", "removals-restart", "commit-under-lease"
     ),
-    "H18-learner": Gap("a learner does not keep its promise", "learner", "commit-under-lease"),
+    "H18-learner": Gap(
+        "a learner that has not heard of its promotion does not keep its promise", "learner", "commit-under-lease"
+    ),
     "H18-forget": Gap("replies from a member that has left are remembered", "replace", None),
     "H19": Gap("the role changes before the word is cleared", "core", "commit-under-lease"),
     "H20": Gap("a late extension does not compare the word's generation", "late", "commit-under-lease"),
@@ -270,6 +284,11 @@ GAPS: dict[str, Gap] = {
     "H42-bound": Gap("a grant is given before its bound is durable", "grants-bounds", "grant-behind"),
     "H43": Gap("a holder accepts a grant after reporting that it gave it up", "grants", "grant-behind"),
     "H44": Gap("a holder is removed, and its grant is forgotten", "grants-removal", "grant-behind"),
+    "H73-learner": Gap("a reply counts although its request addressed a learner", "lost-disk", "commit-under-lease"),
+    "H73-blank": Gap("an empty process answers a request that addresses a voter", "lost-disk", "commit-under-lease"),
+    "H76": Gap(
+        "the exception to H17-campaign overlooks a second, uncommitted change", "removals", "commit-under-lease"
+    ),
 }
 
 NOT_EXPRESSED: dict[str, str] = {
@@ -295,6 +314,17 @@ NOT_EXPRESSED: dict[str, str] = {
     "H65": "A follower read that skips the quorum round does not involve a lease. The simulator covers it.",
     "H66": "The model of founding has a member that is added later, and loses its disk.",
     "H67": "It needs five members and a demotion. The simulator has a scenario for it.",
+    "H68, H69, H72": "The model of founding has unsynced writes. Its rules are `own-vote`, `durable-log` and `nonce`.",
+    "H70": "Neither model has an election timer. The simulator's scenario H70 covers it.",
+    "H71": "It needs a restored copy of a directory (H35), which neither model has. The scenario H71 covers it.",
+    "H74": (
+        "This concerns liveness, and lag that is measured in time. The lease model promotes any learner, even one that "
+        "has lost its disk, so leases do not depend on the rule. The scenario H74 covers it."
+    ),
+    "H75": (
+        "This concerns liveness, which only the model of founding checks. There, a promotion takes effect as soon as "
+        "it is stored. The scenario H75 covers it."
+    ),
 }
 
 

@@ -2,7 +2,7 @@
 
 Each `*_steps` function adds the successors that one rule allows. A step that may happen at some time may happen now, so a delay
 is modelled by taking another step first. A *gap* is a missing guard: a rule tests for it with `is_guard_missing`. The
-numbers H01 to H44 and "rule n" are those of docs/internals/lease-safety.md. The model omits pre-vote, check-quorum's stickiness
+hazard numbers and "rule n" are those of docs/internals/lease-safety.md. The model omits pre-vote, check-quorum's stickiness
 and election timers. That is safe, because they can only stop a member from campaigning or voting, never force it.
 
 The functions are pure and thread-safe. Only `steps` allocates, and the return value reports a failure.
@@ -201,13 +201,25 @@ cdef bint promise_forbids_vote(const World* w, const Member* m, int candidate, i
     return not (release_term != 0 and is_guard_missing(w, GAP_H03_LATE))
 
 
+cdef bint is_change_held_up(const World* w, const Member* m) noexcept nogil:
+    """Whether the log has only one unapplied change, so that the member may campaign although it is committed (H76).
+
+    The core also requires that the state machine waits for a leader. The model does not, so it allows more.
+    """
+    cdef int index, changes = 0
+    for index in range(m.applied, m.commit if is_guard_missing(w, GAP_H76) else m.length):
+        changes += is_change(m.log[index])
+    return changes == 1
+
+
 cdef bint may_campaign(const World* w, const State* s, int i, int release_term) noexcept nogil:
     cdef const Member* m = &s.members[i]
-    if m.term >= w.max_term or not is_voter(applied_configuration(s, m), i):
+    if m.term >= w.max_term or m.blank or not is_voter(applied_configuration(s, m), i):
         return False
     # Until a committed change is applied, the member cannot tell which votes count (H17).
     if has_change_after(m, m.applied, m.commit) and not is_guard_missing(w, GAP_H17_CAMPAIGN):
-        return False
+        if release_term != 0 or not is_change_held_up(w, m):
+            return False
     return not promise_forbids_vote(w, m, i, m.term + 1, release_term)
 
 
@@ -320,7 +332,7 @@ cdef void add_vote_steps(const World* w, const State* s, int voter, int candidat
     cdef const Member* v = &s.members[voter]
     cdef const Member* c = &s.members[candidate]
     cdef State* n
-    if v.term > c.term or (v.term == c.term and (v.voted or v.role != FOLLOWER)):
+    if v.blank or v.term > c.term or (v.term == c.term and (v.voted or v.role != FOLLOWER)):
         return
     if promise_forbids_vote(w, v, candidate, c.term, c.release_term):
         return      # a refusal under a promise changes neither term nor timer
@@ -362,6 +374,7 @@ cdef void add_broadcast_steps(const World* w, const State* s, int i, Steps* step
         b.sent = True
         b.sender = i
         b.recipients = members_of(applied_configuration(s, m)) & ~(1u << i)
+        b.learners = learners_of(applied_configuration(s, m))
         b.length = m.length
         b.commit = 0 if left_out else m.commit if is_guard_missing(w, GAP_H12) else m.applied
         b.stamp = lease_length(w)
@@ -375,7 +388,9 @@ cdef void add_receive_steps(const World* w, const State* s, int i, int term, Ste
     cdef int count, promises
     if not b.sent or not mask_contains(b.recipients, i) or s.members[i].term > term:
         return
-    for count in range(b.length + 1):
+    if s.members[i].blank and not mask_contains(b.learners, i) and not is_guard_missing(w, GAP_H73_BLANK):
+        return      # a voter without data has lost its disk, and refuses (rule 10)
+    for count in range(1 if s.members[i].blank else b.length + 1):
         for promises in range(0 if w.unread_clocks else 1, 2):
             n = add_successor(steps, s, RECEIVE, i, term, count, promises)
             if n != NULL:
@@ -401,6 +416,8 @@ cdef void receive(const World* w, State* n, const Broadcast* b, int i, int term,
             m.promise_term = term
     elif not is_guard_missing(w, GAP_H07):
         return      # the reply says that nothing was promised
+    if mask_contains(b.learners, i) and not is_guard_missing(w, GAP_H73_LEARNER):
+        return      # a blank process answers as a learner, although an earlier one may have voted for a successor
     if leader != NULL:
         leader.peers[i].reply = larger(leader.peers[i].reply, lease_length(w) if is_guard_missing(w, GAP_H01) else b.stamp)
 
@@ -723,14 +740,26 @@ cdef void add_membership_steps(const World* w, const State* s, int i, Steps* ste
 
 
 cdef void add_wipe_steps(const World* w, const State* s, int i, Steps* steps) noexcept nogil:
-    """A member restarts with an empty directory under its old id. It must wait unless it provably never joined (H04)."""
+    """A member restarts with an empty directory under its old id. It stays blank, unless guard H04 is missing.
+
+    A blank member answers only as a learner. So for the initial voters, a lost disk is the same as a crash without a restart.
+    """
     cdef State* n
     if s.restarts != 0 and is_guard_missing(w, GAP_H04_WIPED):
         n = add_successor(steps, s, WIPE, i)
         if n != NULL:
-            memset(&n.members[i], 0, sizeof(Member))
-            n.members[i].bound_durable = True
+            wipe(&n.members[i], False)
             n.restarts -= s.restarts != UNLIMITED_BUDGET
+    elif w.lost_disks and mask_contains(learners_of(s.base), i) and not s.members[i].blank:
+        n = add_successor(steps, s, WIPE, i)
+        if n != NULL:
+            wipe(&n.members[i], True)
+
+
+cdef void wipe(Member* m, bint stays_blank) noexcept nogil:
+    memset(m, 0, sizeof(Member))
+    m.bound_durable = True
+    m.blank = stays_blank
 
 
 # ---------------------------------------------------------------------------------------------------------------- grants
@@ -742,6 +771,8 @@ cdef bint may_grant(const World* w, const State* s, int i, int p) noexcept nogil
     if p == i or not mask_contains(learners_of(c) if w.only_learners_hold else members_of(c), p):
         return False
     if s.members[p].term != m.term or s.members[p].role != FOLLOWER:    # it would not accept the grant
+        return False
+    if s.members[p].blank:      # its report would show an empty log
         return False
     if not m.bound_durable and not is_guard_missing(w, GAP_H42_BOUND):
         return False

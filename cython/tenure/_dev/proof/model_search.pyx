@@ -27,6 +27,7 @@ GAPS = (
     "H10", "H11", "H12", "H13", "H14", "H15", "H16-half", "H16-switch", "H17-applied", "H17-carried", "H17-campaign",
     "H17-durable", "H18-learner", "H18-forget", "H19", "H20", "H21",
     "H36", "H37", "H38", "H39", "H41-first", "H41-applied", "H41-later", "H42-vote", "H42-bound", "H43", "H44",
+    "H73-learner", "H73-blank", "H76",
 )
 CHANGES = ("remove", "add", "promote", "demote", "joint-shrink", "joint-grow", "joint-swap")
 ACTIONS = (
@@ -85,7 +86,7 @@ cdef uint8_t* pack_member(uint8_t* out, const World* w, const Member* m, const P
     out[1] = m.length | m.durable_commit << 4
     out[2] = m.commit | m.applied << 4
     out[3] = o.mask[m.votes_granted] | m.release_term << 4 | m.lease_term << 6
-    out[4] = m.term_start_index | m.late_term << 4 | m.late_generation_matches << 6
+    out[4] = m.term_start_index | m.late_term << 4 | m.late_generation_matches << 6 | m.blank << 7
     out[5] = m.promise
     out[6] = (0 if m.promised_to == 0 else o.position[m.promised_to - 1] + 1) | m.promise_term << 4
     out[7] = m.lease_left
@@ -113,7 +114,8 @@ cdef const uint8_t* unpack_member(const uint8_t* packed, const World* w, Member*
     m.length, m.durable_commit = packed[1] & 15, packed[1] >> 4
     m.commit, m.applied = packed[2] & 15, packed[2] >> 4
     m.votes_granted, m.release_term, m.lease_term = packed[3] & 15, packed[3] >> 4 & 3, packed[3] >> 6
-    m.term_start_index, m.late_term, m.late_generation_matches = packed[4] & 15, packed[4] >> 4 & 3, packed[4] >> 6
+    m.term_start_index, m.late_term, m.late_generation_matches = packed[4] & 15, packed[4] >> 4 & 3, packed[4] >> 6 & 1
+    m.blank = packed[4] >> 7
     m.promise, m.promised_to, m.promise_term = packed[5], packed[6] & 15, packed[6] >> 4
     m.lease_left = packed[7]
     m.late_lease_left = packed[8]
@@ -145,7 +147,8 @@ cdef size_t pack(const World* w, const State* s, const Permutation* o, uint8_t* 
             out[0] = o.position[b.sender] | o.mask[b.recipients] << 4
             out[1] = b.length | b.commit << 4
             out[2] = b.stamp
-            out = pack_log(out + 3, b.log, b.length, o)
+            out[3] = o.mask[b.learners]
+            out = pack_log(out + 4, b.log, b.length, o)
     out = pack_log(out, &s.base, 1, o)
     out[0] = s.writes | s.restarts << 4
     out[1] = s.transfers | s.changes << 4
@@ -169,7 +172,8 @@ cdef void unpack(const World* w, const uint8_t* packed, State* s) noexcept nogil
         if b.sent:
             b.sender, b.recipients = packed[0] & 15, packed[0] >> 4
             b.length, b.commit, b.stamp = packed[1] & 15, packed[1] >> 4, packed[2]
-            packed = unpack_log(packed + 3, b.log, b.length)
+            b.learners = packed[3]
+            packed = unpack_log(packed + 4, b.log, b.length)
     packed = unpack_log(packed, &s.base, 1)
     s.writes, s.restarts = packed[0] & 15, packed[0] >> 4
     s.transfers, s.changes = packed[1] & 15, packed[1] >> 4
@@ -318,6 +322,7 @@ cdef class Search:
         self.w.changes = world["changes"]
         self.w.grant_budget = world["grants"]
         self.w.only_learners_hold = world["only_learners_hold"]
+        self.w.lost_disks = world["lost_disks"]
         self.w.step_downs = world["step_downs"]
         self.w.late = world["late"]
         self.w.reader = world["reader"]

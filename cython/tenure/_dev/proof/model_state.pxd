@@ -68,6 +68,9 @@ cdef enum Gap:          # one bit each: the guard that is missing
     GAP_H42_BOUND
     GAP_H43
     GAP_H44
+    GAP_H73_LEARNER
+    GAP_H73_BLANK
+    GAP_H76
 
 cdef enum Change:       # bit positions in the mask of membership changes that the model allows
     CHANGE_REMOVE           # a voter leaves
@@ -141,6 +144,7 @@ ctypedef struct Member:
     uint8_t length                      # of the log
     uint8_t durable_commit              # the commit index that is certain to survive a crash
     uint8_t bound_durable               # whether the bound on its promises is durable (H04)
+    uint8_t blank                       # whether it has lost its disk; it then never votes or stores entries
     LogEntry log[5]
     # In memory, lost by a restart
     uint8_t commit
@@ -169,6 +173,7 @@ ctypedef struct Broadcast:
     uint8_t sent
     uint8_t sender
     uint8_t recipients
+    uint8_t learners        # the recipients that it addresses as learners
     uint8_t length
     uint8_t commit
     uint8_t stamp           # lease time left if a recipient answers this append with a promise
@@ -194,7 +199,7 @@ ctypedef struct World:               # limits, features and missing guards
     int members, max_term, max_log, steps
     int writes, restarts, transfers, changes, grant_budget
     unsigned int change_kinds
-    bint step_downs, late, reader, bound_unsaved, unread_clocks, slow_apply, only_learners_hold
+    bint step_downs, late, reader, bound_unsaved, unread_clocks, slow_apply, only_learners_hold, lost_disks
     unsigned int voters, learners
     uint64_t gaps
     unsigned int checked_invariants  # the invariants to check
