@@ -279,6 +279,13 @@ def test_locks_are_still_renewed_after_a_scan_lacked_memory(tmp_path, monkeypatc
         wait_until(lambda: acquisition.valid_until > valid_until)
 
 
+def test_renewal_task_starts_although_the_first_attempt_lacks_memory(monkeypatch):
+    idle = renewals.Renewals()  # the process's own task may still be running
+    fail_to_spawn_once(monkeypatch, "_run")
+    idle.request_scan()
+    wait_until(lambda: idle._task)
+
+
 # ------------------------------------------------------------------------------------------------------------ threads
 
 
