@@ -106,7 +106,7 @@ def received_settings(plain: Mapping[str, Any]) -> dict[str, Any]:
 def plain_value(value: object) -> object:
     if isinstance(value, Config):
         reads, extra = sendable_reads(value)
-        settings = dataclasses.asdict(value) | {"reads": reads} | extra
+        settings: dict[str, Any] = dataclasses.asdict(value) | {"reads": reads} | extra
         # Do not resolve symlinks, since their targets change when a certificate is renewed.
         value = settings | {name: os.path.abspath(settings[name]) for name in CREDENTIAL_FILES if settings[name]}  # noqa: PTH100
     if isinstance(value, Mapping):
