@@ -10,7 +10,7 @@ permits and takes them. Releasing a permit in this process triggers an immediate
 before its last waiter returns, so that this waiter finds the queue empty if it immediately asks for another permit.
 
 Nothing restarts a task that fails, for example for lack of memory, and a waiter may have no deadline. So every task and
-callback that is responsible for waiters passes its errors on to them; see `Waitlist._passing_errors_to`.
+callback that is responsible for waiters passes its errors on to them.
 
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
@@ -43,8 +43,6 @@ from tenure._process.waiting import Notifier
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
     from tenure._api.backend import Backend
     from tenure._api.locks.waiters import Waiter
 
@@ -145,7 +143,7 @@ class Waitlist:
     # --------------------------------------------------------------------------------------------------------- arrival
 
     def _add_waiter(self, waiter: Waiter) -> None:
-        with self._passing_errors_to([waiter]):
+        try:
             self._batch_of[waiter] = self._new_waiters
             self._new_waiters.waiters[waiter] = None
             self._end_direct_attempt(waiter)
@@ -154,13 +152,17 @@ class Waitlist:
             if not self._is_queueing_waiters:
                 background().spawn(self._queue_new_waiters())
                 self._is_queueing_waiters = True
+        except Exception as error:  # noqa: BLE001 - re-raised in the caller
+            self._answer({waiter: error})
 
     async def _queue_new_waiters(self) -> None:
         """Group new waiters into batches and queue them. If the queue is empty, first try to admit them directly."""
         try:
-            while self._new_waiters.waiters:
-                with self._passing_errors_to(self._new_waiters.waiters):  # these become the batch
+            while waiters := self._new_waiters.waiters:  # these become the batch
+                try:
                     await self._queue_batch(await self._gather_new_waiters())
+                except Exception as error:  # noqa: BLE001 - re-raised in the callers
+                    self._answer(dict.fromkeys(waiters, error))
         finally:
             self._is_queueing_waiters = False
 
@@ -217,9 +219,11 @@ class Waitlist:
     # ------------------------------------------------------------------------------------------------------- the queue
 
     async def _queue(self, batch: WaiterBatch) -> None:
-        with self._passing_errors_to(batch.waiters):
+        try:
             while batch.waiters:
                 await self._take_turn(batch)
+        except Exception as error:  # noqa: BLE001 - re-raised in the callers
+            self._answer(dict.fromkeys(batch.waiters, error))
 
     async def _take_turn(self, batch: WaiterBatch) -> None:
         first = batch.first
@@ -303,16 +307,6 @@ class Waitlist:
 
     # --------------------------------------------------------------------------------------------------------- answers
 
-    @contextlib.contextmanager
-    def _passing_errors_to(self, waiters: Collection[Waiter]) -> Iterator[None]:
-        """If the block raises, deliver the error to the waiters that are in `waiters` by then."""
-        try:
-            yield
-        except Exception as error:
-            if not waiters:
-                raise
-            self._answer(dict.fromkeys(waiters, error))
-
     def _answer(self, outcomes: Outcomes) -> None:
         for waiter, outcome in outcomes.items():
             self._remove(waiter)
@@ -364,7 +358,7 @@ class Waitlist:
 
     def _check_deadline(self, waiter: Waiter) -> None:
         """Time out a waiter. If its attempt is still in progress, extend the deadline while the group is responding."""
-        with self._passing_errors_to([waiter]):
+        try:
             if waiter in self._in_queue:
                 background().spawn(time_out(waiter, self._dismiss(waiter)))
             elif (ends_at := max(waiter.deadline, self._answered_at) + acquisitions.GRACE_S) > now_s():
@@ -372,6 +366,8 @@ class Waitlist:
             else:
                 self._dismiss(waiter)
                 waiter.answer(Timeout(f"the group did not answer in time, so {waiter.options} was not acquired"))
+        except Exception as error:  # noqa: BLE001 - re-raised in the caller
+            self._answer({waiter: error})
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
