@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,6 +12,8 @@ from tests.faults.timing import SHORT_PROMISE
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire
+
+from tenure._storage.time_note import read_note
 
 HOUR_S = 3600.0
 LONG_MS = 1_800_000  # longer than any test, but shorter than the clock offset
@@ -58,3 +61,18 @@ def test_s17_ttls_survive_full_restart_with_wrong_wall_clocks(cluster: ProcessCl
     assert isinstance(left_ms, int)
     assert 1000 < LONG_MS - left_ms < 2000 * (time.monotonic() - began)
     wait_until(lambda: ask(cluster, leader, "GET", "short") is None, "the key with a short TTL has ended")
+
+
+def test_s20_follower_saves_a_time_that_was_set_back_before_it_stores_later_entries(cluster: ProcessCluster) -> None:
+    """While the follower was down, its clock has gained an hour on the leader's, as if that had been stopped."""
+    leader = cluster.leader_id()
+    follower = cluster.others(leader)[0]
+    directory = os.fsencode(cluster.directories[follower])
+    saved_ns = wait_until(lambda: read_note(directory, 0, 1 << 62))
+    cluster.kill(follower)
+    cluster.clocks[follower].set_suspended(HOUR_S)
+    ask(cluster, leader, "SET", "lock", "x", "PX", LONG_MS)
+    cluster.start(follower)
+    cluster.catch_up(follower)
+    cluster.kill(follower)
+    assert (saved_ns - read_note(directory, 0, 1 << 62)) / 1e9 == pytest.approx(HOUR_S, abs=HANG_S)

@@ -20,7 +20,7 @@ from tenure._core.compiled cimport applied_publish, clock_monotonic_coarse_ns, c
 from tenure._core.evaluation cimport MAX_APPLY_BATCH, CommittedEntry
 from tenure._host.group.compiled cimport (
     answer_reads, divergence_record, member_fail, member_record_lease_state, process_ready, publish_freshness,
-    publish_gauges,
+    publish_gauges, queue_write_job,
 )
 from tenure._host.machines.compiled cimport (
     DECISION_SKIP, code_note_propose, python_dispatch, python_on_applied, skip_decision, skipping_step,
@@ -31,7 +31,7 @@ from tenure._host.state.compiled cimport (
     Member, PendingProposal, caller_answer, histogram_add, roster_apply_change,
 )
 from tenure._host.state.gauges cimport gauge_add, gauge_set
-from tenure._host.workers.compiled cimport WriteJob, write_job_free, writer_has_capacity, writer_push
+from tenure._host.workers.compiled cimport WriteJob, writer_has_capacity
 from tenure._raft.compiled cimport (
     raft_applied, raft_apply_conf_change, raft_apply_conf_change_early, raft_has_ready, raft_last_index,
 )
@@ -132,22 +132,14 @@ cdef void persist_commit_index(Member* m, uint64_t applied) noexcept nogil:
     Call this after voters are removed. Otherwise, after a restart, this member would still wait for their votes.
     """
     cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob))     # `number` stays 0, as the job belongs to no Ready
-    cdef int64_t now_ns = clock_monotonic_ns()
     if job == NULL:
         return
-    job.group = m.group
     job.has_hard_state = True
     job.hard = m.raft.reported_hard_state  # the entries up to its commit index are queued already
     if m.python.present:
         # see `queue_log_write` in member.pyx
         job.hard.commit = min(job.hard.commit, max(m.python.leader_applied_index, applied))
-    job.queued_ns = now_ns
-    if not writer_push(m.writer, job):
-        write_job_free(job)
-        return
-    m.writes_in_flight += 1
-    if m.oldest_write_ns == 0:
-        m.oldest_write_ns = now_ns
+    queue_write_job(m, job)
 
 
 cdef bint apply_membership_change(Member* m, const Entry* entry, int64_t now_ns, bint is_early=False) noexcept nogil:

@@ -40,6 +40,8 @@ cdef int32_t member_idle_ticks(const Member* m) noexcept nogil
 # Returns the time (CLOCK_MONOTONIC) at which the pending log writes count as stalled; INT64_MAX if none is pending.
 # The loop must tick then, even if `member_idle_ticks` allows a longer sleep.
 cdef int64_t member_due_ns(const Member* m, int64_t stall_limit_ns) noexcept nogil
+# Hands a job to the log writer, and takes ownership of it. Returns False, and drops the job, if the writer's queue is full.
+cdef bint queue_write_job(Member* m, WriteJob* job) noexcept nogil
 cdef void member_on_write_done(Member* m, WriteJob* job, int64_t now_ns) noexcept nogil
 cdef void member_fail(Member* m, int32_t code, int32_t outcome) noexcept nogil
 cdef void member_fail_on_disk(Member* m, int32_t code, const StorageError* error) noexcept nogil

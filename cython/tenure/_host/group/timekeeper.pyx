@@ -4,23 +4,26 @@
 
 The Raft core gets a reading of the wall clock, and reports it to the leader. The state machine gets the offset of the
 group's time from this machine's clock, so that any thread can compute the time. The directory stores that offset for the
-next process, so the time continues without a gap even if all members restart. The snapshot thread writes the offset, since
-the loop must not wait for a disk.
+next process, so the time continues without a gap even if all members restart.
+
+The log writer saves the offset, in order with the entries. If the leader sets the time back, the new offset is therefore saved
+before any later entry. Otherwise a restarted member could have a lock in its log, and a time at which that lock has expired.
 """
 
 from libc.stdint cimport int64_t
 from libc.stdlib cimport calloc
 
 from tenure._core.compiled cimport clock_now_ns, clock_wall_ms
-from tenure._host.workers.compiled cimport JOB_SAVE_TIME, SnapshotJob, snapshotter_push
+from tenure._host.workers.compiled cimport WriteJob, writer_has_capacity
 from tenure._raft.compiled cimport raft_is_time_known, raft_restore_time, raft_set_wall_clock
+from tenure._raft.types cimport OK
 from tenure._storage.compiled cimport time_note_read
 
 cdef enum:
     # The offset of the group's time from the local clock is saved on disk. It is not rewritten while the saved offset
     # is this close to the current one.
     SAVE_TOLERANCE_NS = 5_000_000
-    SAVE_INTERVAL_NS = 1_000_000_000  # the minimum interval between two writes of the offset
+    SAVE_INTERVAL_NS = 1_000_000_000  # an offset that has grown is saved at most this often
 
 
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:
@@ -32,21 +35,23 @@ cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:
         m.time.saved_ns = now_ns
 
 
+cdef inline bint is_saved_time_ahead(const Member* m) noexcept nogil:
+    return m.time.saved_ns != 0 and m.time.saved_ahead_ns - m.raft.time.ahead_ns > SAVE_TOLERANCE_NS
+
+
+cdef inline bint is_saved_time_behind(const Member* m, int64_t now_ns) noexcept nogil:
+    return m.time.saved_ns == 0 or (
+        now_ns - m.time.saved_ns >= SAVE_INTERVAL_NS and m.raft.time.ahead_ns - m.time.saved_ahead_ns > SAVE_TOLERANCE_NS)
+
+
 cdef void save_time_offset(Member* m, int64_t now_ns) noexcept nogil:
-    cdef int64_t ahead_ns = m.raft.time.ahead_ns
-    cdef SnapshotJob* job
-    if m.time.saved_ns != 0 and (
-            now_ns - m.time.saved_ns < SAVE_INTERVAL_NS
-            or -SAVE_TOLERANCE_NS <= ahead_ns - m.time.saved_ahead_ns <= SAVE_TOLERANCE_NS):
-        return
-    job = <SnapshotJob*>calloc(1, sizeof(SnapshotJob))
+    cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob)) if writer_has_capacity(m.writer) else NULL
     if job == NULL:
         return
-    job.kind = JOB_SAVE_TIME
-    job.group = m.group
-    job.ahead_ns = ahead_ns
-    if snapshotter_push(m.snapshots.snapshotter, job):
-        m.time.saved_ahead_ns = ahead_ns
+    job.saves_time = True
+    job.time_ahead_ns = m.raft.time.ahead_ns
+    if queue_write_job(m, job):
+        m.time.saved_ahead_ns = m.raft.time.ahead_ns
         m.time.saved_ns = now_ns
 
 
@@ -61,6 +66,8 @@ cdef void timekeeper_catch_up(Member* m) noexcept nogil:
     # for the next tick, since each update invalidates a cache line in the reading threads.
     if m.raft.time.known and m.raft.time.ahead_ns > m.time.published_ahead_ns:
         set_machine_clock(m)
+    if is_saved_time_ahead(m) and m.raft.failed == OK:
+        save_time_offset(m, clock_now_ns())
 
 
 cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil:
@@ -69,4 +76,5 @@ cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil:
         return
     if m.time.published_ahead_ns != m.raft.time.ahead_ns:
         set_machine_clock(m)
-    save_time_offset(m, now_ns)
+    if is_saved_time_ahead(m) or is_saved_time_behind(m, now_ns):
+        save_time_offset(m, now_ns)

@@ -25,10 +25,7 @@ cdef enum SnapshotJobKind:
     JOB_RESUME = 5
     JOB_REMOVE_PARTIAL = 6      # removes the group's partly received files. The job is not returned to the loop
     JOB_WRITE_IDENTITY = 7      # writes `member_id` and `start_counter` to the directory's identity file
-    # Writes `ahead_ns` to disk (_storage/time_note.pxd). That is the clock that the group's members share for TTLs,
-    # minus this host's lease clock (`clock_now_ns`). The job is not returned to the loop.
-    JOB_SAVE_TIME = 8
-    JOB_MEASURE_DISK = 9        # fills in `disk`
+    JOB_MEASURE_DISK = 8        # fills in `disk`
 
 cdef struct SnapshotJob:
     int32_t kind                # SnapshotJobKind
@@ -56,7 +53,6 @@ cdef struct SnapshotJob:
     uint64_t bytes
     uint64_t member_id
     uint64_t start_counter
-    int64_t ahead_ns
     int64_t duration_ns
 
 

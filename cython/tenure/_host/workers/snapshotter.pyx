@@ -22,7 +22,7 @@ from libc.string cimport memset
 from libcpp.atomic cimport memory_order_acquire
 
 from tenure._core.compiled cimport (
-    MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, PUSHED, LoopWakeup, clock_monotonic_ns, clock_now_ns,
+    MACHINE_END, MACHINE_MALFORMED, MACHINE_NO_MEMORY, MACHINE_OK, PUSHED, LoopWakeup, clock_monotonic_ns,
     loop_wakeup_notify, queue_pop_batch, queue_push, wakeup_notify, wakeup_wait,
 )
 from tenure._core.vec cimport Vec
@@ -33,7 +33,7 @@ from tenure._storage.compiled cimport (
     snapshot_append, snapshot_append_raw, snapshot_begin_receive, snapshot_create, snapshot_drop_received, snapshot_file_id,
     snapshot_finish, snapshot_list_received, snapshot_open, snapshot_open_received, snapshot_open_unpublished,
     snapshot_publish, snapshot_read, snapshot_read_raw, snapshot_remove_below, snapshot_sink_close, snapshot_sink_suspend,
-    snapshot_source_close, storage_code_from_errno, time_note_write,
+    snapshot_source_close, storage_code_from_errno,
 )
 
 cdef enum:
@@ -395,7 +395,7 @@ cdef int run_snapshot_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJo
 
 
 cdef bint returns_to_loop(const SnapshotJob* job) noexcept nogil:
-    return job.kind != JOB_DISCARD and job.kind != JOB_REMOVE_PARTIAL and job.kind != JOB_SAVE_TIME
+    return job.kind != JOB_DISCARD and job.kind != JOB_REMOVE_PARTIAL
 
 
 # ----------------------------------------------------------------------------------------------------------- the thread
@@ -424,9 +424,6 @@ cdef void* snapshotter_body(void* argument) noexcept nogil:
             continue
         if job.kind == JOB_REMOVE_PARTIAL:
             remove_partial_files(&files, <const Directory*>snapshotter.directory, job.group)
-        elif job.kind == JOB_SAVE_TIME:
-            time_note_write(
-                (<const Directory*>snapshotter.directory).path, job.group, clock_now_ns(), job.ahead_ns)
         snapshot_job_free(job)
 
 
