@@ -78,8 +78,10 @@ cdef enum Guard:
     GUARD_CAUGHT_UP = 74            # H74: a learner is promoted only if it has just shown that it stores the log
     GUARD_COMMIT_IN_REQUEST = 75    # H75: a request for votes reports what is committed
     GUARD_HELD_UP_CHANGE = 76       # H76: a member campaigns despite one change that it cannot apply without a leader
+    GUARD_PRE_VOTE_TERM = 77        # H77: a member that is asked for a pre-vote catches up with the candidate's present term
+    GUARD_REMOVAL_STORED = 78       # H78: a removed leader hands over only once a quorum has stored that this is committed
     GUARD_LEADER_TIME = 60          # S20: a follower takes the leader's time, even if that sets its own back
-    GUARD_VOTER_TIME = 77           # S21: a candidate takes a later time from a voter with the same log
+    GUARD_VOTER_TIME = 79           # S21: a candidate takes a later time from a voter with the same log
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:

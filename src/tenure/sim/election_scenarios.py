@@ -27,6 +27,8 @@ def election_scenarios(founded: Profile) -> dict[str, Scenario]:
         "H72": nonce_without_an_entry(profile),
         "H75": unannounced_promotion(profile),
         "H76": held_up_change(profile),
+        "H77": refusal_of_an_earlier_term(profile),
+        "H78": forgotten_removal(profile),
     }
 
 
@@ -129,4 +131,29 @@ def held_up_change(founded: Profile) -> Scenario:
         Fault(kind="raise", at_ns=4_100 * MS, member=1),
         Fault.membership(4_300 * MS, 1, "add-learner 3"),
         *separate((1,), (2,), 4_400, 7_000),
+    )
+
+
+def refusal_of_an_earlier_term(founded: Profile) -> Scenario:
+    """Member 2 does not know that the removal of 1 is committed. It has the later term, and 1 has the longer log."""
+    return leaderless(
+        "a removed member refuses pre-votes with a term that the candidate has left behind",
+        "a leader steps down before it applies its removal, and misses the campaign that it has asked for",
+        dataclasses.replace(founded, members=2, client_timeout_ns=50 * MS),
+        Fault(kind="apply_stall", at_ns=4 * S, member=1, until_ns=4_500 * MS),
+        Fault.membership(4_010 * MS, 1, "remove 1"),
+        block(1, 2, 4_020 * MS, 4_100 * MS),
+        Fault(kind="step_down", at_ns=4_100 * MS + 1, member=1),
+        block(2, 1, 4_100 * MS, 5 * S),
+    )
+
+
+def forgotten_removal(founded: Profile) -> Scenario:
+    """Member 2 stores the removal of 1, but crashes before it has stored that the removal is committed."""
+    return leaderless(
+        "a removed leader leaves while the others know of the commit only in memory",
+        "in a group of two, the leader is stopped once it has handed over, and the other member crashes",
+        dataclasses.replace(founded, members=2, stops_removed=True),
+        Fault.membership(4 * S, 1, "remove 1"),
+        *crash_before_sync(2, 4_002 * MS, 4_300 * MS),
     )

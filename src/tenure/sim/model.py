@@ -325,6 +325,8 @@ NOT_EXPRESSED: dict[str, str] = {
         "This concerns liveness, which only the model of founding checks. There, a promotion takes effect as soon as "
         "it is stored. The scenario H75 covers it."
     ),
+    "H77": "Neither model has pre-votes. The scenario H77 covers it.",
+    "H78": "This concerns liveness, and the model of founding removes no member. The scenario H78 covers it.",
 }
 
 

@@ -186,6 +186,7 @@ class Profile:
     # The share of pauses that are soon followed by a partition, so that the paused member wakes up to stale messages.
     pause_isolates_percent: int = 0
     freeze_isolates: bool = False  # a member is also isolated while its clock is stopped
+    stops_removed: bool = False  # a member is stopped permanently once it neither leads nor finds itself in its group
     transfer_cut_percent: int = 0  # share of leadership transfers during which the target becomes unreachable
     # A clock jump must fit within the lease's safety margin after allowing for drift. The remaining margin is
     # D (1 - (1-r)(1+x) / ((1+r)(1-x))), where x is the actual rate error.

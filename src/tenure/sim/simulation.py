@@ -69,6 +69,8 @@ GUARDS: dict[str, int] = {
     "H74": 74,
     "H75": 75,
     "H76": 76,
+    "H77": 77,
+    "H78": 78,
     # guards for read grants
     "H36": 36,
     "H37": 37,
@@ -91,7 +93,7 @@ GUARDS: dict[str, int] = {
     "S14": 54,
     "S19": 59,
     "S20": 60,
-    "S21": 77,
+    "S21": 79,
 }
 
 # Deliberate bugs that can be enabled in the simulated host, to verify that the checks catch them. Some only stall the

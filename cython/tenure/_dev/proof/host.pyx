@@ -310,6 +310,9 @@ cdef void note_progress(World* w, Member* m) noexcept nogil:
 cdef void tick(World* w, Member* m) noexcept nogil:
     cdef int64_t now = host_read_clock(w, m)
     cdef uint64_t step_downs = m.raft.backlog_step_downs
+    if w.profile.stops_removed and m.raft.role != LEADER and progress_of(m.raft, m.id) == NULL:
+        host_crash(w, m, 0)
+        return
     m.ticked_ns += w.profile.tick_ns
     world_record_input(w, INPUT_TICK, m, 0, 0)
     raft_tick(m.raft, now)

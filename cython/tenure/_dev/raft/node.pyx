@@ -29,8 +29,8 @@ from tenure._raft.compiled cimport (
     raft_forget_leader, raft_free, raft_has_lost_entries, raft_has_ready, raft_idle_ticks, raft_is_blank, raft_is_founding,
     raft_last_index, raft_median_wall_ns, raft_missing_founders, raft_new, raft_propose, raft_propose_conf_change,
     raft_read_index, raft_ready, raft_record_frame_progress, raft_record_own_ack, raft_record_snapshot, raft_refusal,
-    raft_report_snapshot, raft_report_unreachable, raft_resign, raft_restore_time, raft_set_wall_clock, raft_step,
-    raft_step_down, raft_tick, raft_time_ns, raft_transfer, raft_want_grants,
+    raft_repeat_vote_request, raft_report_snapshot, raft_report_unreachable, raft_resign, raft_restore_time,
+    raft_set_wall_clock, raft_step, raft_step_down, raft_tick, raft_time_ns, raft_transfer, raft_want_grants,
 )
 from tenure._raft.state cimport (
     REMOVAL_HAND_OVER, REMOVAL_STAY, REMOVAL_STEP_DOWN, Progress as CProgress, Raft, RaftConfig, Vote, applied_configuration,
@@ -539,6 +539,9 @@ cdef class RawNode:
 
     def report_unreachable(self, uint64_t id) -> None:
         raft_report_unreachable(self.raft, id)
+
+    def repeat_vote_request(self, uint64_t id) -> None:
+        raft_repeat_vote_request(self.raft, id)
 
     def report_snapshot(self, uint64_t id, bint delivered, int64_t now_ns) -> None:
         raise_on_error(self.raft, raft_report_snapshot(self.raft, id, delivered, now_ns))
