@@ -27,7 +27,7 @@ class FakeCore:
             raise self.then
         return {
             "index": 1, "last_index": 5, "auto_leave": False, "voters": (1, 2, 3), "outgoing": (), "learners": (),
-            "learners_next": (), "progress": {}, "roster": [],
+            "learners_next": (), "progress": {}, "caught_up": {}, "roster": [],
         }  # fmt: skip
 
     member_id = 1

@@ -6,8 +6,8 @@ acknowledged by number after their sync. Its committed entries queue for the sta
 
 A crash destroys everything in memory and the unsynced writes, of which a prefix may survive. A restart loads the newest durable
 snapshot and replays the durable log. During a pause, inputs queue up. After the pause they are handled in order of arrival,
-each with a fresh clock reading. A leader whose disk does not answer for `stall_limit_ns` steps down (H26). A failed or full disk
-stops the member.
+each with a fresh clock reading. A leader whose disk does not answer for `stall_limit_ns` steps down (H26). A failed or full
+disk stops the member.
 
 Guards of the host that the proof build can switch off: H08 (fresh readings), H26 (step down on a stalled disk).
 """
@@ -34,8 +34,8 @@ from tenure._dev.proof.raft.types cimport (
 from tenure._dev.proof.wall_clocks cimport restore_group_time, save_group_time
 from tenure._dev.proof.world cimport (
     COUNT_CRASHES, COUNT_DISK_FAILURES, COUNT_DISK_STEP_DOWNS, COUNT_FORGETS, COUNT_FULL_DISKS, COUNT_PAUSES,
-    COUNT_PROGRESS, COUNT_RESTARTS, COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_PASS_END,
-    EV_REQUEST, EV_RESTART, EV_SNAPSHOT_RECEIVED, EV_SNAPSHOT_TIMEOUT, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK,
+    COUNT_PROGRESS, COUNT_RESTARTS, COUNT_RESTARTS_IN_PROMISE, COUNT_STEP_DOWNS, EV_APPLY, EV_DELIVER, EV_NEW_TERM,
+    EV_PASS_END, EV_REQUEST, EV_RESTART, EV_SNAPSHOT_RECEIVED, EV_SNAPSHOT_TIMEOUT, EV_SNAPSHOT_WRITTEN, EV_SYNCED, EV_TICK,
     INPUT_APPENDED, INPUT_APPLIED, INPUT_FORGET_LEADER, INPUT_PROGRESS, INPUT_READY, INPUT_START, INPUT_STEP,
     INPUT_STEP_DOWN, INPUT_STOP, INPUT_TICK, INPUT_TRANSFER, PLANTED_BACKLOG_STAYS, PLANTED_LEASE_BY_PROGRESS,
     PLANTED_LOST_WAKEUP, PLANTED_SLOW_LEADER_STAYS, STATUS_FAIL, TRACE_APPLIED, TRACE_CRASH, TRACE_PAUSE,
@@ -364,8 +364,8 @@ cdef bint process_ready(World* w, Member* m) noexcept nogil:
             snapshots_on_sent(w, m, &ready.messages.data[i])
         network_send(w, m, &ready.messages.data[i])
     ready.messages.clear()
-    if ready.hard_changed and ready.hard.term != m.hard.term:
-        maybe_crash_before_sync(w, m)
+    if w.profile.crash_before_sync_percent and ready.hard_changed and ready.hard.term != m.hard.term:
+        world_schedule(w, w.now_ns, EV_NEW_TERM, m.at)
     for i in range(ready.reads.size):
         answer_read_state(w, m, &ready.reads.data[i])
     if ready.snapshot != NULL:
@@ -419,6 +419,11 @@ cdef void finish_write(World* w, Member* m, DiskWrite* write) noexcept nogil:
 
 cdef void on_disk_synced(World* w, Member* m, uint64_t number) noexcept nogil:
     cdef size_t i, done
+    if w.profile.crash_before_sync_percent and w.now_ns < m.disk_stalled_until_ns:
+        # An aimed stall begins just after the sync that it is meant to hold up.
+        m.syncing = False
+        disk_schedule_sync(w, m)
+        return
     if m.next_sync_fails:
         fail_disk(w, m, random_next(&m.rng))
         return
