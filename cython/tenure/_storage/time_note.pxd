@@ -11,4 +11,5 @@ from libc.stdint cimport int64_t, uint32_t
 
 # Returns False if there is no valid note for this group.
 cdef bint time_note_read(const char* directory, uint32_t group, int64_t now_ns, int64_t* ahead_ns) noexcept nogil
-cdef void time_note_write(const char* directory, uint32_t group, int64_t now_ns, int64_t ahead_ns) noexcept nogil
+# Returns False if the note could not be written. The file is then removed, because an outdated note is worse than none.
+cdef bint time_note_write(const char* directory, uint32_t group, int64_t now_ns, int64_t ahead_ns) noexcept nogil

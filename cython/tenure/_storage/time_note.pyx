@@ -72,26 +72,31 @@ cdef bint time_note_read(const char* directory, uint32_t group, int64_t now_ns, 
     return True
 
 
-cdef void time_note_write(const char* directory, uint32_t group, int64_t now_ns, int64_t ahead_ns) noexcept nogil:
-    cdef char path[PATH_BYTES]
+cdef bint write_note_file(const char* path, uint32_t group, const TimeNote* note) noexcept nogil:
     cdef TimeNoteHeader now
-    cdef TimeNote note
+    cdef bint is_written = True
     cdef int fd = -1
-    path_join(path, directory, b"time")
     if not build_time_note_header(&now):
-        return
+        return False
     if file_open(path, OPEN_EXISTING, &fd) != 0 or not matches_current_boot(fd, &now):
         if fd >= 0:
             file_close(fd)
         if file_open(path, OPEN_CREATE, &fd) != 0:
-            return
-        if file_write(fd, &now, sizeof(now), 0) != 0:
-            file_close(fd)
-            return
-    note.ahead_ns = ahead_ns
-    note.written_at_ns = now_ns
-    file_write(fd, &note, sizeof(note), time_note_offset(group))
+            return False
+        is_written = file_write(fd, &now, sizeof(now), 0) == 0
+    is_written = is_written and file_write(fd, note, sizeof(TimeNote), time_note_offset(group)) == 0
     file_close(fd)
+    return is_written
+
+
+cdef bint time_note_write(const char* directory, uint32_t group, int64_t now_ns, int64_t ahead_ns) noexcept nogil:
+    cdef char path[PATH_BYTES]
+    cdef TimeNote note = TimeNote(ahead_ns=ahead_ns, written_at_ns=now_ns)
+    path_join(path, directory, b"time")
+    if write_note_file(path, group, &note):
+        return True
+    file_unlink(path)       # needs neither a descriptor nor space
+    return False
 
 
 def read_note(bytes directory not None, uint32_t group, int64_t now_ns) -> int | None:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -52,4 +54,18 @@ def test_malformed_time_file_is_ignored_and_replaced(tmp_path: Path, content: by
 def test_failure_to_write_the_time_file_is_ignored(tmp_path: Path) -> None:
     folder = os.fsencode(tmp_path / "gone")
     write_note(folder, 0, TAKEN, AHEAD)
+    assert read_note(folder, 0, TAKEN) is None
+
+
+@pytest.mark.uninstrumented  # a sanitizer needs descriptors at exit
+def test_outdated_note_is_removed_if_it_cannot_be_rewritten(tmp_path: Path) -> None:
+    folder = os.fsencode(tmp_path)
+    write_note(folder, 0, TAKEN, AHEAD)
+    program = f"""
+import resource
+from tenure._storage.time_note import write_note
+resource.setrlimit(resource.RLIMIT_NOFILE, (0, 0))
+write_note({folder!r}, 0, {TAKEN}, 5)
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
     assert read_note(folder, 0, TAKEN) is None

@@ -23,7 +23,7 @@ cdef enum:
     # The offset of the group's time from the local clock is saved on disk. It is not rewritten while the saved offset
     # is this close to the current one.
     SAVE_TOLERANCE_NS = 5_000_000
-    SAVE_INTERVAL_NS = 1_000_000_000  # an offset that has grown is saved at most this often
+    SAVE_INTERVAL_NS = 1_000_000_000  # the minimum interval between two writes, unless the time is set back
 
 
 cdef void timekeeper_open(Member* m, const Directory* directory) noexcept nogil:
@@ -39,18 +39,20 @@ cdef inline bint is_saved_time_ahead(const Member* m) noexcept nogil:
     return m.time.saved_ns != 0 and m.time.saved_ahead_ns - m.raft.time.ahead_ns > SAVE_TOLERANCE_NS
 
 
-cdef inline bint is_saved_time_behind(const Member* m, int64_t now_ns) noexcept nogil:
-    return m.time.saved_ns == 0 or (
-        now_ns - m.time.saved_ns >= SAVE_INTERVAL_NS and m.raft.time.ahead_ns - m.time.saved_ahead_ns > SAVE_TOLERANCE_NS)
+cdef inline bint is_routine_save_due(const Member* m, int64_t now_ns) noexcept nogil:
+    cdef bint is_outdated = m.time.is_unsaved or m.raft.time.ahead_ns - m.time.saved_ahead_ns > SAVE_TOLERANCE_NS
+    cdef bint is_due = m.time.saved_ns == 0 or (is_outdated and now_ns - m.time.saved_ns >= SAVE_INTERVAL_NS)
+    return is_due and writer_has_capacity(m.writer)
 
 
 cdef void save_time_offset(Member* m, int64_t now_ns) noexcept nogil:
-    cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob)) if writer_has_capacity(m.writer) else NULL
+    cdef WriteJob* job = <WriteJob*>calloc(1, sizeof(WriteJob))
     if job == NULL:
         return
     job.saves_time = True
     job.time_ahead_ns = m.raft.time.ahead_ns
     if queue_write_job(m, job):
+        m.time.is_unsaved = False
         m.time.saved_ahead_ns = m.raft.time.ahead_ns
         m.time.saved_ns = now_ns
 
@@ -76,5 +78,5 @@ cdef void timekeeper_tick(Member* m, int64_t now_ns) noexcept nogil:
         return
     if m.time.published_ahead_ns != m.raft.time.ahead_ns:
         set_machine_clock(m)
-    if is_saved_time_ahead(m) or is_saved_time_behind(m, now_ns):
+    if is_saved_time_ahead(m) or is_routine_save_due(m, now_ns):
         save_time_offset(m, now_ns)
