@@ -33,6 +33,12 @@ def test_version_mismatch_notice_names_the_member_to_upgrade() -> None:
     assert told(Handshake.NEWER).endswith("upgrade member 1")
 
 
+def test_refused_voter_is_not_told_to_stop() -> None:
+    voter = Other(0, 0, Handshake.MEMBER, 0, False, 1, False, False, 0, True, is_voter=True)
+    (notice,) = notices_of(Report(Situation.BELONGS, (), {OTHER: voter}), MEMBER, None)
+    assert notice.message.endswith("list member 2 in the settings of member 1, and restart member 1")
+
+
 def test_resolved_notice_repeats_the_problem_without_the_advice() -> None:
     plain = Other(0, 0, 0, 0, False, 1, False, False, 0, True)
     others = [plain._replace(groups=2), plain._replace(other_group=True)]
