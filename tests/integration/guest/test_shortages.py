@@ -20,9 +20,11 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api.locks import renewals, waitlists
 from tenure._api.locks.permit_acquirer import PermitAcquirer
+from tenure._api.locks.waiters import Waiter
 from tenure._configuration import empty_members
 from tenure._process.background import Background
 from tenure._process.shielding import in_thread
+from tenure._process.waiting import WakeupTimer
 from tenure._shared import attachment, link
 from tenure.engine import State
 from tenure.engine._notices.memory_limit import MemoryMonitor
@@ -266,6 +268,48 @@ def test_semaphore_waiter_gets_the_error_if_timing_it_out_lacks_memory(tmp_path,
         monkeypatch.setattr(waitlists.Waitlist, "_admit_directly", mock.AsyncMock())
         with pytest.raises(MemoryError):
             await semaphore.acquire(timeout=0.05)
+
+    use_semaphore(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    ("owner", "step"),
+    [
+        (waitlists.Waitlist, "_answer"),
+        (waitlists.Waitlist, "_remove"),
+        (Waiter, "answer"),
+        (WakeupTimer, "__call__"),
+    ],
+)
+def test_semaphore_waiter_gets_its_permit_although_handing_it_over_lacks_memory(tmp_path, monkeypatch, owner, step):
+    async def scenario(semaphore):
+        waiter = await queued_waiter(semaphore)
+        leave_queue, failures = waitlists.leave_queue, []
+
+        async def leave_and_fail(turn):
+            await leave_queue(turn)
+            monkeypatch.setattr(waitlists, "leave_queue", leave_queue)
+            failures.append(raise_once(monkeypatch, owner, step))
+
+        monkeypatch.setattr(waitlists, "leave_queue", leave_and_fail)
+        await semaphore.release()
+        await waiter
+        assert failures[0].wait(HANG_S)
+        assert len(await semaphore.owners()) == 1
+
+    use_semaphore(tmp_path, scenario)
+
+
+@pytest.mark.usefixtures("long_grace_for_locks")
+@pytest.mark.parametrize(("owner", "step"), [(Waiter, "answer"), (waitlists.Waitlist, "_remove")])
+def test_semaphore_waiter_returns_although_its_timeout_lacks_memory(tmp_path, monkeypatch, owner, step):
+    async def scenario(semaphore):
+        monkeypatch.setattr(PermitAcquirer, "_may_try_directly", lambda _: False)
+        monkeypatch.setattr(waitlists.Waitlist, "_admit_directly", mock.AsyncMock())
+        has_raised = raise_once(monkeypatch, owner, step)
+        with pytest.raises((MemoryError, tenure.errors.LockHeld)):
+            await semaphore.acquire(timeout=0.05)
+        assert has_raised.is_set()
 
     use_semaphore(tmp_path, scenario)
 

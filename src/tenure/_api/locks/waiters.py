@@ -43,7 +43,7 @@ class Waiter:
         self.block = Block(entry, reenters=False)
         self.notifier = Notifier()
         self.outcome: Acquisition | Exception | None = None
-        self._is_answered = False
+        self._is_answered = self._has_left = False
         self._uncollected = {None: True}
 
     def is_answered(self) -> bool:
@@ -51,14 +51,16 @@ class Waiter:
         return self._is_answered
 
     def answer(self, outcome: Acquisition | Exception | None) -> None:
-        """Deliver the outcome and wake the caller, or release the permit if the caller left. Background thread only."""
+        """Deliver the outcome and wake the caller, or release the permit if the caller left. Background thread only.
+
+        The first outcome counts. A call that has failed halfway can be repeated.
+        """
         if not self._is_answered:
             self.outcome = outcome
-        if self._is_answered:  # check again: a caller that left just now may have missed the outcome
-            if isinstance(outcome, Acquisition):
-                discard(outcome)
-            return
-        self._is_answered = True
+            self._is_answered = True
+        # A caller that left just now may have missed the outcome.
+        if isinstance(outcome, Acquisition) and (self._has_left or outcome is not self.outcome):
+            discard(outcome)
         self.notifier.notify()
 
     def collect(self) -> Acquisition | Exception | None:
@@ -70,7 +72,7 @@ class Waiter:
 
     def leave(self) -> None:
         """Clean up after an interrupted caller. Any permit delivered to the caller, now or later, is released."""
-        self._is_answered = True
+        self._has_left = self._is_answered = True
         if isinstance(outcome := self.outcome, Acquisition):
             discard(outcome)
         # Mark the outcome as collected, or the waitlist would treat this thread as hung and restart all its waiters.

@@ -10,7 +10,8 @@ permits and takes them. Releasing a permit in this process triggers an immediate
 before its last waiter returns, so that this waiter finds the queue empty if it immediately asks for another permit.
 
 Nothing restarts a task that fails, for example for lack of memory, and a waiter may have no deadline. So every task and
-callback that is responsible for waiters passes its errors on to them.
+callback that is responsible for waiters passes its errors on to them. Answering can fail too, so a batch keeps an
+attempt's outcomes until they are delivered, and its task repeats a failed delivery once.
 
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
@@ -43,6 +44,8 @@ from tenure._process.waiting import Notifier
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from tenure._api.backend import Backend
     from tenure._api.locks.waiters import Waiter
 
@@ -59,14 +62,21 @@ MAX_TIMEOUT_DOUBLINGS = 6
 MAX_PERMITS_PER_ATTEMPT = 128  # the most permits per attempt, so that the attempt finishes well before they expire
 CLOSED_ERROR = "the store is closed"
 
-Outcomes: TypeAlias = "dict[Waiter, Acquisition | Exception]"
+Outcomes: TypeAlias = "Mapping[Waiter, Acquisition | Exception]"
 
 
 class WaiterBatch:
-    """Waiters that share a position in the queue, in order of arrival. `task` is set once the batch is queued."""
+    """Waiters that share a position in the queue.
+
+    Attributes:
+        waiters: those that have no outcome yet, in order of arrival.
+        outcomes: the results of the last attempt, until they are delivered.
+        task: set once the batch is queued.
+    """
 
     def __init__(self) -> None:
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
+        self.outcomes: Outcomes = {}
         self.task: asyncio.Task[None] | None = None
 
     @property
@@ -158,11 +168,11 @@ class Waitlist:
     async def _queue_new_waiters(self) -> None:
         """Group new waiters into batches and queue them. If the queue is empty, first try to admit them directly."""
         try:
-            while waiters := self._new_waiters.waiters:  # these become the batch
+            while (batch := self._new_waiters).waiters:
                 try:
                     await self._queue_batch(await self._gather_new_waiters())
                 except Exception as error:  # noqa: BLE001 - re-raised in the callers
-                    self._answer(dict.fromkeys(waiters, error))
+                    self._fail(batch, error)
         finally:
             self._is_queueing_waiters = False
 
@@ -207,9 +217,8 @@ class Waitlist:
         while batch.waiters:
             if chosen := batch.admissible_waiters(held):
                 held += len(chosen)
-                outcomes, _ = await self._attempt(chosen)
-                self._answer(outcomes)
-                if len(outcomes) < len(chosen):
+                await self._attempt(batch, chosen)
+                if self._deliver(batch) < len(chosen):
                     return
             elif batch.first.deadline <= now_s():
                 self._answer({batch.first: batch.first.options.held()})
@@ -223,35 +232,34 @@ class Waitlist:
             while batch.waiters:
                 await self._take_turn(batch)
         except Exception as error:  # noqa: BLE001 - re-raised in the callers
-            self._answer(dict.fromkeys(batch.waiters, error))
+            self._fail(batch, error)
 
     async def _take_turn(self, batch: WaiterBatch) -> None:
         first = batch.first
         ttl_s = min(first.options.ttl_ms / 1000, QUEUE_TTL_S)
         options = LockOptions(first.options.backend, first.options.name, ttl_s, release_on_death=True)
         turn = Acquisition(options, first.block.copy_for(Entry()))
-        last: Outcomes = {}
         try:
             renewals().add(turn)
             await turn.acquire_async(math.inf)
             turn.valid_until = 0.0  # stops `Renewals` from renewing the queue lock or reporting it as lost
-            last = await self._admit_from_queue(batch, turn)
+            await self._admit_from_queue(batch, turn)
         except asyncio.CancelledError:  # the batch's last waiter has left
             await leave_queue(turn)
             raise
         except Exception as error:  # noqa: BLE001 - re-raised in the callers
-            self._answer(dict.fromkeys(batch.waiters, Closed(CLOSED_ERROR) if turn.is_store_closing else error))
+            self._fail(batch, Closed(CLOSED_ERROR) if turn.is_store_closing else error)
         try:
             await leave_queue(turn)
-        finally:  # the waiters in `last` have already left the batch, so nothing else would answer them
+        finally:
             if not batch.waiters:
                 self._queued.discard(batch)
-            self._answer(last)
+            self._deliver(batch)
 
-    async def _admit_from_queue(self, batch: WaiterBatch, turn: Acquisition) -> Outcomes:
+    async def _admit_from_queue(self, batch: WaiterBatch, turn: Acquisition) -> None:
         """Admit waiters until none are left or the turn is lost.
 
-        Returns the final outcomes, which must be delivered after the queue lock is released.
+        The final outcomes stay in the batch, because they must be delivered after the queue lock is released.
         """
         pause_s, listing = FIRST_POLL_S, None
         while batch.waiters and await renew_queue_lock(turn):
@@ -262,11 +270,10 @@ class Waitlist:
             released = {self._released_tokens.popleft() for _ in range(len(self._released_tokens))}
             listing = listing._replace(permits=[permit for permit in listing.permits if permit.token not in released])
             if chosen := batch.admissible_waiters(len(listing.permits)):
-                outcomes, listing = await self._attempt(chosen)
+                listing = await self._attempt(batch, chosen)
                 if not batch.waiters:
-                    return outcomes
-                self._answer(outcomes)
-                if len(outcomes) == len(chosen):
+                    return
+                if self._deliver(batch) == len(chosen):
                     pause_s = FIRST_POLL_S
                     continue
                 self._mark_in_queue([waiter for waiter in chosen if waiter in batch.waiters])
@@ -276,7 +283,6 @@ class Waitlist:
                 lambda: self._released_tokens, min(pause_s, turn.options.renew_interval_s)
             ):
                 pause_s, listing = min(pause_s * POLL_GROWTH, MAX_POLL_S), None
-        return {}
 
     # -------------------------------------------------------------------------------------------------------- requests
 
@@ -291,26 +297,38 @@ class Waitlist:
         self._answered_at = now_s()
         return listing
 
-    async def _attempt(self, chosen: list[Waiter]) -> tuple[Outcomes, Listing | None]:
-        """Try to take permits for `chosen`. Waiters leave their batch if they get a permit or an error."""
+    async def _attempt(self, batch: WaiterBatch, chosen: list[Waiter]) -> Listing | None:
+        """Try to take permits for `chosen`. Waiters that get a permit or an error move to the batch's `outcomes`."""
         self._in_queue.difference_update(chosen)
         attempt, listing = Attempt(chosen, self.notify_release), None
-        outcomes: Outcomes
         try:
             listing = await attempt.run_async(attempt.take())
-            outcomes, self._answered_at = dict(attempt.permits), now_s()
         except Exception as error:  # noqa: BLE001 - re-raised in the callers
-            outcomes = dict.fromkeys(chosen, error)
-        for waiter in outcomes:
+            batch.outcomes = dict.fromkeys(chosen, error)
+        else:
+            batch.outcomes = attempt.permits
+            self._answered_at = now_s()
+        for waiter in batch.outcomes:
             self._remove(waiter)
-        return outcomes, listing
+        return listing
 
     # --------------------------------------------------------------------------------------------------------- answers
 
+    def _deliver(self, batch: WaiterBatch) -> int:
+        """Answer the waiters in the batch's `outcomes`, and return their number."""
+        self._answer(outcomes := batch.outcomes)
+        batch.outcomes = {}
+        return len(outcomes)
+
+    def _fail(self, batch: WaiterBatch, error: Exception) -> None:
+        """Pass `error` to the batch's waiters, except to those that already have an outcome."""
+        self._deliver(batch)
+        self._answer(dict.fromkeys(batch.waiters, error))
+
     def _answer(self, outcomes: Outcomes) -> None:
         for waiter, outcome in outcomes.items():
-            self._remove(waiter)
             waiter.answer(copy_error(outcome) if isinstance(outcome, TenureError) and len(outcomes) > 1 else outcome)
+            self._remove(waiter)
         if admitted := [waiter for waiter, outcome in outcomes.items() if isinstance(outcome, Acquisition)]:
             # Give callers twice as long to collect their permits after each restart. Otherwise tasks on a slow event
             # loop would never be admitted.
@@ -325,8 +343,8 @@ class Waitlist:
                 discard(permit)
                 threads.add(waiter.block.caller.thread)
         for waiter in [other for other in self._batch_of if other.block.caller.thread in threads] if threads else ():
-            self._dismiss(waiter)
             waiter.answer(None)
+            self._dismiss(waiter)
 
     def _remove(self, waiter: Waiter) -> WaiterBatch | None:
         self._in_queue.discard(waiter)
@@ -381,10 +399,12 @@ async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
         error: Exception = options.held()
     except Exception as failure:  # noqa: BLE001 - re-raised in the caller
         error = failure
-    if leaving is not None:
-        with contextlib.suppress(MemoryError):
+    try:
+        if leaving is not None:
             await asyncio.wait([leaving], timeout=max(0.0, ends_at - now_s()))
-    waiter.answer(error)
+        waiter.answer(error)
+    except MemoryError as failure:
+        waiter.answer(failure)
 
 
 async def renew_queue_lock(turn: Acquisition) -> bool:
