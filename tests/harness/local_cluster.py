@@ -131,7 +131,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
             return None
         if status.state is State.FAILED:
             return None
-        is_serving = status.state is State.LEADER and has_lease
+        is_serving = status.state is State.LEADER and has_lease and status.commit_index > 0
         return MemberState(status.term, status.leader, is_serving, status.last_index, before, state_hash)
 
     def leading_engine(self, *, among: Iterable[int] | None = None) -> NativeEngine:

@@ -104,15 +104,19 @@ class Cluster:
             list(pool.map(self.start, self.addresses))
 
     def _found(self) -> None:
-        """Make the first member campaign immediately, and retry until every group has a leader."""
+        """Make the first member campaign immediately, and retry until every group has committed an entry.
+
+        Winning the election is not enough: until its first entry is stored, no other member could replace the leader.
+        """
         first = self.engines[1]
         until = monotonic_s() + first.config.call_timeout_s
         campaign_at, pause_s = 0.0, CAMPAIGN_RETRY_S
-        while waiting := [group for group in first.groups if group.leader is None]:
+        while not all(group.leader is not None and group.status().commit_index for group in first.groups):
+            waiting = [group for group in first.groups if group.leader is None]
             now = monotonic_s()
             if now > until:
-                raise Timeout("no leader was elected in time")
-            if now >= campaign_at:
+                raise Timeout("no leader was elected in time" if waiting else "the first entry was not stored in time")
+            if waiting and now >= campaign_at:
                 if any(group.state is State.CANDIDATE for group in waiting):
                     pause_s *= 2  # back off: a new campaign discards votes that are still being written to disk
                 for group in waiting:

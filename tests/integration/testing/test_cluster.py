@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.timing import NO_ELECTIONS, STABLE
-from tests.harness.waiting import HANG_S
+from tests.harness.frame_tap import FrameTap
+from tests.harness.local_cluster import LocalCluster
+from tests.harness.network import Network
+from tests.harness.timing import FAILOVER, NO_ELECTIONS, STABLE
+from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.errors import InvalidArgument
 from tenure.testing import Cluster
@@ -74,3 +80,25 @@ def test_unused_fixtures_do_not_import_the_engine(tmp_path):
         cwd=tmp_path, capture_output=True, text=True, check=False, timeout=HANG_S,
     )  # fmt: skip
     assert result.returncode == 0, result.stdout
+
+
+@pytest.mark.parametrize("late_group", [0, 1])
+def test_cluster_is_ready_only_once_every_group_can_outlive_its_first_leader(late_group):
+    config = dataclasses.replace(FAILOVER, reads="read_index")  # in the first group, a lease would prove a commit
+    with Network() as network, contextlib.ExitStack() as stack:
+        taps = [FrameTap(network.directions[1, id]) for id in (2, 3)]
+        for tap in taps:  # before the members start, since they found the groups by themselves
+            tap.change = lambda one: [] if (one.name, one.group) == ("MsgApp", late_group) else [one]
+        cluster = stack.enter_context(LocalCluster(groups=2, config=config, network=network, is_elected=False))
+        with ThreadPoolExecutor(1) as pool:
+            founding = pool.submit(Cluster._found, cluster)
+            # The leader repeats its first append after each heartbeat, so the group has had its leader for a while.
+            wait_until(lambda: sum(one.group == late_group for one in taps[0].seen["MsgApp"]) >= 5)
+            was_ready = founding.done()
+            for tap in taps:
+                tap.drop()
+            founding.result()
+        assert not was_ready
+        cluster.kill(1)
+        for number in range(2):
+            wait_until(lambda number=number: cluster.engines[2].groups[number].leader in (2, 3))
