@@ -1,4 +1,0 @@
-"""The Python exports of `first_release.pyx`."""
-
-# ruff: noqa: F401
-from tenure._store.compiled import EarlierMachine
