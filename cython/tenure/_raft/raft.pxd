@@ -31,11 +31,11 @@ cdef void raft_default_config(RaftConfig* config) noexcept nogil
 
 # Creates a member. `snapshot` (may be null) and `entries` are what storage recovered. `applied` is the last index that the
 # state machine contains, and `configuration` is the one at that index. Takes its own reference to `lease` (may be null).
-# Returns null if out of memory, or if the arguments contradict each other. The member neither votes nor campaigns for
-# `hard.promise_bound_ns`, the longest promise that it may have made before the restart (H04).
-cdef Raft* raft_new(
-    const RaftConfig* config, const HardState* hard, const Configuration* configuration, const Snapshot* snapshot,
-    const Vec[Entry]* entries, uint64_t applied, LeaseWord* lease, int64_t now_ns) noexcept nogil
+# Returns OK, ERR_MEMORY, or ERR_INVARIANT if the arguments contradict each other; `into` is null after an error. The member
+# neither votes nor campaigns for `hard.promise_bound_ns`, the longest promise that it may have made before the restart (H04).
+cdef int raft_new(
+    Raft** into, const RaftConfig* config, const HardState* hard, const Configuration* configuration,
+    const Snapshot* snapshot, const Vec[Entry]* entries, uint64_t applied, LeaseWord* lease, int64_t now_ns) noexcept nogil
 cdef void raft_free(Raft* r) noexcept nogil            # invalidates the lease that readers see, and frees the member
 
 # Handles a message from a peer, and takes its own references to the payloads. Returns ERR_UNKNOWN_PEER, and ignores the

@@ -6,7 +6,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport strlen
 
 from tenure._net.compiled cimport emit_error
-from tenure._store.state.compiled cimport store_begin_write, store_is_full, store_undo
+from tenure._store.state.compiled cimport store_admits_growth, store_begin_write, store_undo
 from tenure._store.tree.compiled cimport Savepoint
 
 cdef enum:
@@ -122,7 +122,7 @@ cdef void execute_atomic_write(Call* c, Store* store, int64_t now_ms) noexcept n
     store_begin_write(store, now_ms, &savepoint if many else NULL)
     store.head.rejected_size = 0
     c.now_ms = store.head.now_ms
-    if c.command.flags & FLAG_DENY_OOM and store_is_full(store):
+    if c.command.flags & FLAG_DENY_OOM and not store_admits_growth(store):
         c.store_full = True
     else:
         c.command.run(c)

@@ -21,8 +21,8 @@ cdef struct FileName:
 
 
 # Makes this thread's later file operations wait for a free descriptor, until `stop` is set, instead of failing with
-# EMFILE or ENFILE. Other threads still get the errno.
-cdef void file_enable_descriptor_wait(atomic[uint32_t]* stop) noexcept nogil
+# EMFILE or ENFILE. Other threads still get the errno. `waiting` is 1 during such a wait.
+cdef void file_enable_descriptor_wait(atomic[uint32_t]* stop, atomic[uint32_t]* waiting) noexcept nogil
 cdef int directory_list(const char* path, Vec[FileName]* names) noexcept nogil
 
 

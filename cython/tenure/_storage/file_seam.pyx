@@ -47,7 +47,7 @@ cdef extern from *:
         *locked = lock.l_type != F_UNLCK;
         return 0;
     }
-    static thread_local void* stop_of_thread;
+    static thread_local void *stop_of_thread, *waiting_of_thread;
     static inline int size_of_file(int fd, unsigned long long* size) noexcept {
         struct stat found;
         if (fstat(fd, &found) != 0) return -1;
@@ -113,6 +113,7 @@ cdef extern from *:
     int lock_whole_file(int fd, short how) noexcept nogil
     int holds_lock(int fd, bint* locked) noexcept nogil
     void* stop_of_thread        # see file_enable_descriptor_wait
+    void* waiting_of_thread
     int free_bytes_at(const char* path, uint64_t* bytes) noexcept nogil
     int size_of_file(int fd, unsigned long long* size) noexcept nogil
     bint was_removed(int fd, const char* path, uint64_t* inode) noexcept nogil
@@ -275,14 +276,18 @@ cdef void path_join(char* into, const char* folder, const char* name) noexcept n
     into[at] = 0
 
 
-cdef void file_enable_descriptor_wait(atomic[uint32_t]* stop) noexcept nogil:
-    global stop_of_thread
-    stop_of_thread = stop
+cdef void file_enable_descriptor_wait(atomic[uint32_t]* stop, atomic[uint32_t]* waiting) noexcept nogil:
+    global stop_of_thread, waiting_of_thread
+    stop_of_thread, waiting_of_thread = stop, waiting
 
 
 cdef bint wait_if_out_of_descriptors(int result) noexcept nogil:
     """Sleep if out of descriptors, and return whether to retry. The failed call had no effect, so no sync is repeated."""
-    if (result != EMFILE and result != ENFILE) or stop_of_thread == NULL:
+    cdef bint waits = result == EMFILE or result == ENFILE
+    if stop_of_thread == NULL:
+        return False
+    (<atomic[uint32_t]*>waiting_of_thread).store(waits, memory_order_relaxed)       # relaxed: it publishes no other data
+    if not waits:
         return False
     usleep(10_000)
     return (<atomic[uint32_t]*>stop_of_thread).load(memory_order_relaxed) == 0      # relaxed: only a polled flag

@@ -341,7 +341,7 @@ cdef bint start_member(Member* m, uint8_t shape, uint8_t entries) noexcept nogil
     m.hard = hard
     m.lease = lease_new()
     if m.lease != NULL:
-        m.raft = raft_new(&config, &hard, &configuration, NULL, &log, 0, m.lease, m.now_ns)
+        raft_new(&m.raft, &config, &hard, &configuration, NULL, &log, 0, m.lease, m.now_ns)
     m.grant = lease_new()
     if m.raft != NULL:
         raft_add_grant_word(m.raft, m.grant)

@@ -417,11 +417,13 @@ cdef class RawNode:
             if snapshot is not None:
                 carrier.snapshot = recovered = new_snapshot(snapshot)
             push_entries(&carrier.entries, entries)
-            self.raft = raft_new(&c, &hard, &members, recovered, &carrier.entries, applied_index, word, now_ns)
+            code = raft_new(&self.raft, &c, &hard, &members, recovered, &carrier.entries, applied_index, word, now_ns)
         finally:
             message_release(&carrier)
+        if code == ERR_MEMORY:
+            raise MemoryError
         if self.raft == NULL:
-            raise ValueError("the member cannot start: the recovered state contradicts itself, or no memory")
+            raise ValueError("the member cannot start: the recovered state contradicts itself")
         self.grant = Lease()
         raft_add_grant_word(self.raft, self.grant.word)
 

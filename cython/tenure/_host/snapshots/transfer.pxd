@@ -36,7 +36,7 @@ cdef bint transfer_is_idle(const Member* m) noexcept nogil
 cdef bint transfer_hold_message(Member* m, const Message* message, int64_t monotonic_ns) noexcept nogil
 cdef uint32_t transfer_data_group(const char* bytes) noexcept nogil
 cdef void transfer_on_data(Member* m, uint64_t peer, const char* bytes, uint32_t size, int64_t monotonic_ns) noexcept nogil
-# Makes the state machine adopt the state that was built from the received file of `snapshot`. Returns False if there is no
-# such state, or if the machine fails to adopt it.
-cdef bint transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil
+# Makes the state machine adopt the state that was built from the received file of `snapshot`. Returns OK, ERR_MEMORY, or
+# ERR_INVARIANT if there is no such state or the machine rejects it.
+cdef int transfer_adopt(Member* m, const Snapshot* snapshot) noexcept nogil
 cdef void transfer_release(Member* m) noexcept nogil

@@ -14,7 +14,8 @@ cdef enum RosterCode:
     ROSTER_UNCHANGED = 0
     ROSTER_CHANGED = 1
     ROSTER_MALFORMED = 2
-    ROSTER_FULL = 3             # too many members, or no memory
+    ROSTER_FULL = 3             # too many members
+    ROSTER_NO_MEMORY = 4
 
 cdef struct RosterEntry:
     uint64_t id

@@ -406,7 +406,7 @@ cdef void* snapshotter_body(void* argument) noexcept nogil:
     cdef OpenFiles files
     cdef int64_t began
     memset(&files, 0, sizeof(files))
-    file_enable_descriptor_wait(&snapshotter.stopping)
+    file_enable_descriptor_wait(&snapshotter.stopping, &snapshotter.awaits_descriptor)
     while True:
         if is_stopping(snapshotter):
             open_files_release(&files)

@@ -18,6 +18,7 @@ struct Worker {
     pthread_t thread;
     size_t in_flight;
     std::atomic<uint32_t> stopping;
+    std::atomic<uint32_t> awaits_descriptor;
 };
 
 }  // namespace tenure

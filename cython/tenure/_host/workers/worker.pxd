@@ -15,6 +15,7 @@ cdef extern from "tenure/_host/workers/worker.hpp" namespace "tenure" nogil:
         pthread_t thread
         size_t in_flight        # jobs that the loop has pushed and still expects back in `done`; loop thread only
         atomic[uint32_t] stopping
+        atomic[uint32_t] awaits_descriptor  # the worker cannot go on until a file descriptor is free
 
 ctypedef void* (*WorkerBody)(void* worker) noexcept nogil
 ctypedef void (*FreeJob)(void* job) noexcept nogil

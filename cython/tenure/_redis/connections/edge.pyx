@@ -162,7 +162,6 @@ cdef class RedisFrontEnd(FrontEnd):
         for i in range(<uint32_t>FRONT_COUNTS):
             found[front_count_name(i).decode()] = front_count(&counts, i)
         del found["passes"], found["busy_ns"]                 # only I/O threads report these
-        found["marks"] = counts.ended_keys                   # the name of this counter in the first release
         return found
 
     def threads(self) -> list:

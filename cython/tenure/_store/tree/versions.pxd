@@ -113,6 +113,7 @@ cdef struct Versions:
     uint64_t oldest_pinned          # no reader had pinned a version below this one when the writer last scanned their slots
     uint64_t changes_at_commit      # the value of `block_change_count` at the last commit
     bint failed                     # an allocation that must not fail has failed: the member must stop
+    bint was_refused                # a memory limit refused a change of the current write; see `store_lacked_memory`
     # Null unless other processes read the space. Called after each commit and before anything is freed. Returns the oldest
     # version that those processes have pinned, and begins or ends the holds that those processes have asked for.
     uint64_t (*scan_external_pins)(void* exporter) noexcept nogil

@@ -343,7 +343,10 @@ cdef void versions_register_copy(Versions* v, Item* copy) noexcept nogil:
 
 
 cdef bint versions_reserve(Versions* v, uint64_t bytes, uint32_t steps) noexcept nogil:
-    if v.failed or not space_can_allocate(v.space, bytes + <uint64_t>steps * MAX_BYTES_PER_STEP + sizeof(Root)):
+    if v.failed:
+        return False
+    if not space_can_allocate(v.space, bytes + <uint64_t>steps * MAX_BYTES_PER_STEP + sizeof(Root)):
+        v.was_refused = True
         return False
     return v.retired_blocks.reserve(<uint64_t>steps * MAX_RETIRED_PER_STEP + KEYSPACE_COUNT * 2 + 1)
 
