@@ -50,14 +50,11 @@ def test_sections_referenced_in_messages_exist() -> None:
         assert heading.lower().replace(" ", "-") in anchors(ROOT / page), f"{page} has no section {heading}"
 
 
-@pytest.mark.parametrize(
-    ("names", "heading"),
-    [(["CHANGELOG.md"], "## "), (["docs/upgrades.md", "docs/upgrades/older-releases.md"], "## From ")],
-)
-def test_releases_are_listed_by_number_and_commit_with_the_newest_first(names: list[str], heading: str) -> None:
-    text = "".join((ROOT / name).read_text(encoding="utf-8") for name in names)
-    assert re.findall(rf"^{heading}\d\S+ \((\w+)\)$", text, re.MULTILINE) == releases()[::-1]
-    assert re.findall(rf"(?<![(g-])(?:{'|'.join(releases())})", text) == [], "a commit lacks its number"
+def test_releases_are_listed_by_number_and_commit_with_the_newest_first() -> None:
+    changelog, upgrades = ((ROOT / name).read_text(encoding="utf-8") for name in ("CHANGELOG.md", "docs/upgrades.md"))
+    assert re.findall(r"^## \d\S+ \((\w+)\)$", changelog, re.MULTILINE) == releases()[::-1]
+    assert re.search(r"the last release, \S+ \((\w+)\)", upgrades)[1] == releases()[-1]
+    assert re.findall(rf"(?<![(g-])(?:{'|'.join(releases())})", changelog + upgrades) == [], "a commit lacks its number"
 
 
 def test_only_upgrade_pages_mention_release_commits() -> None:
