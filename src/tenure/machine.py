@@ -185,8 +185,8 @@ class CheckedMachine:
 class SinglePiece(bytes):
     """A snapshot of at most one piece that works both as bytes and as an iterator of pieces.
 
-    Machines that were written for the simulator of the first release return bytes from `snapshot` and expect them in
-    `restore`; later ones expect pieces. The two kinds cannot be told apart.
+    `SnapshotMachine.restore` promises both uses, and a machine that relies on that could not open its snapshots without
+    this class.
     """
 
     _pieces: Iterator[bytes]

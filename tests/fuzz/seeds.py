@@ -99,7 +99,7 @@ def handshakes() -> dict[str, bytes]:
         "twice": b"\0" + mine + mine + refused(2),
         "later": b"\0" + mine + hello(start_counter=7) + refused(5, start_counter=7, word=(4, 90)),
         "copied": b"\0" + mine + hello(nonce=1) + refused(6, start_counter=6, alive=True),
-        "newer": b"\0" + mine + hello(from_=2, to=1, version_min=2, version_max=3),
+        "newer": b"\0" + mine + hello(from_=2, to=1, version_min=3, version_max=4),
         "cut": b"\3" + mine,
     }
 

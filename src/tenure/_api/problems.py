@@ -12,23 +12,40 @@ from __future__ import annotations
 import asyncio
 import collections
 import contextlib
+import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
 
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, Held, held_from, holders_command, notice_request, own_note
 from tenure._process import exit_hooks
-from tenure._process.background import SHORTAGE_ERRORS, background
+from tenure._process.background import background
+from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
+from tenure._process.restarts import Supervisor
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    import logging
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from tenure._api.backend import Backend
 
-__all__ = ["KINDS", "PREFIX", "Kind", "Problem", "list_problems", "log", "parse_problem", "report", "resolve"]
+__all__ = [
+    "KINDS",
+    "PREFIX",
+    "Kind",
+    "Problem",
+    "list_problems",
+    "log",
+    "log_restart",
+    "parse_problem",
+    "report",
+    "report_restart",
+    "resolve",
+    "supervise",
+]
+
+logger = get_logger("tenure.background")
 
 Kind: TypeAlias = Literal[
     "setting_invalid",
@@ -39,6 +56,7 @@ Kind: TypeAlias = Literal[
     "lock_lost",
     "lock_waits_for_itself",
     "limits_uncounted",
+    "task_failed",
 ]
 Name: TypeAlias = "tuple[Backend, Kind, bytes]"
 
@@ -57,7 +75,8 @@ class Problem(NamedTuple):
 
     Attributes:
         kind: what is wrong.
-        subject: the key of a setting, the prefix of a settings object, or the name of a schedule or a lock.
+        subject: the key of a setting, the prefix of a settings object, the name of a schedule or a lock, or the
+            purpose of a task.
         message: the cause and the remedy. It never quotes a value from the store.
         host: the host name of the process that last reported the problem.
         pid: the id of that process.
@@ -117,6 +136,22 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
         notice_publisher().log_in_background(record)
 
 
+async def supervise(backend: Backend, purpose: str, work: Callable[[], Awaitable[object]]) -> None:
+    """Await `work()` on the background thread, and restart it after any exception until the store is closed."""
+    show = partial(report_restart, backend, purpose)
+    await Supervisor(purpose, is_over=backend.is_closed, report=show, log=log_restart).run_async(work)
+
+
+def report_restart(backend: Backend, purpose: str, message: str) -> None:
+    """Publish a `Supervisor`'s notice."""
+    report(backend, "task_failed", purpose.encode(), message, lasting=False)
+
+
+def log_restart(message: str, error: Exception) -> None:
+    """Log a `Supervisor`'s message from the background thread."""
+    log(logger, logging.ERROR, "%s", message, exc_info=error)
+
+
 class NoticePublisher:
     """Publishes and renews the notices of one process, and queues the background thread's log records.
 
@@ -138,16 +173,17 @@ class NoticePublisher:
                 return
         elif len(self._notices) >= MAX_NOTICES:
             return
-        self._replace(name, message, self._publish_notice(name, message, lasting=lasting))
+        self._replace(name, message, partial(self._publish_notice, name, message, lasting=lasting))
 
     def remove(self, name: Name) -> None:
         if name in self._notices:
-            self._replace(name, REMOVED_PLACEHOLDER, self._send(name, locks.RELEASE))
+            self._replace(name, REMOVED_PLACEHOLDER, partial(self._send, name, locks.RELEASE))
 
-    def _replace(self, name: Name, message: str, work: Any) -> None:
+    def _replace(self, name: Name, message: str, work: Callable[[], Awaitable[None]]) -> None:
         if name in self._notices:
             self._notices[name][1].cancel()
-        entry = self._notices[name] = (message, background().spawn(work))
+        supervisor = Supervisor("reporting a problem", is_over=name[0].is_closed, log=log_restart)
+        entry = self._notices[name] = (message, background().spawn(supervisor.run_async(work)))
         entry[1].add_done_callback(lambda _: self._notices.get(name) is entry and self._notices.pop(name))
 
     async def _publish_notice(self, name: Name, message: str, *, lasting: bool) -> None:
@@ -161,7 +197,7 @@ class NoticePublisher:
 
     async def _send(self, name: Name, kind: int, ttl_s: float = 0, note: bytes = b"") -> None:
         lock = b"%b%b:%b" % (PREFIX, name[1].encode(), name[2])
-        with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):  # best effort: the problem is also logged
+        with contextlib.suppress(TenureError):  # best effort: the problem is also logged
             await name[0].send_async(notice_request(kind, lock, ttl_s, note), None)
 
     def log_in_background(self, record: Callable[[], None]) -> None:

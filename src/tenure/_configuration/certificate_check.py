@@ -7,10 +7,9 @@ import ssl
 from typing import TYPE_CHECKING
 
 from tenure._configuration.setting_warnings import report
-from tenure.admin.address import split_address
 from tenure.admin.tls import client_tls, load_certificate
 from tenure.engine._directory.conversion import is_fresh
-from tenure.engine._network.addresses import is_unspecified
+from tenure.engine._network.addresses import is_unspecified, split
 from tenure.errors import CredentialsError
 
 if TYPE_CHECKING:
@@ -41,8 +40,8 @@ def warn_about_certificate(settings: Settings) -> None:
     if config.authority_file is None:  # the clients' authority is unknown, so check only the names and dates
         client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default since Python 3.13
-    hosts = [split_address(address)[0] for address in (own.redis, own.dynamodb, own.admin) if address is not None]
-    for host in dict.fromkeys(split_address(own.peer)[0] if is_unspecified(host) else host for host in hosts):
+    hosts = [split("address", address)[0] for address in (own.redis, own.dynamodb, own.admin) if address is not None]
+    for host in dict.fromkeys(split("address", own.peer)[0] if is_unspecified(host) else host for host in hosts):
         if (reason := rejection_reason(certificate.context(), client, host)) is not None:
             report(
                 f"member {settings.member_id}: clients of {host} may reject {config.certificate_file}: "

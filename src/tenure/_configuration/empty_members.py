@@ -20,7 +20,8 @@ from tenure._configuration import setting_warnings
 from tenure._configuration.locations import Directory, SettingsFile, has_member_data, location_of
 from tenure._installation import require_compiled_core
 from tenure._process.clock import monotonic_s
-from tenure._process.threads import CheckedThread
+from tenure._process.restarts import Supervisor
+from tenure._process.threads import daemon_thread
 from tenure.config import refuse
 from tenure.engine._arguments import MemberArguments, known_fields
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -128,13 +129,17 @@ class EmptyMemberGuard:
             store = start()
             stack.callback(store.close, graceful=False)  # the member must not run without its guard
             Path(member.directory, TENTATIVE_FILE).touch(0o664)
-            CheckedThread(target=self._watch, args=(member, store, probe), name="tenure-guard", daemon=True).start()
+            daemon_thread("tenure-guard", self._watch, member, store, probe).start()
             stack.pop_all()
         return store
 
     def _watch(self, member: EmptyMember, store: Store, probe: Probe) -> None:
+        with probe:
+            Supervisor("guarding an empty member").run(lambda: self._guard(member, store, probe))
+
+    def _guard(self, member: EmptyMember, store: Store, probe: Probe) -> None:
         mark = Path(member.directory, TENTATIVE_FILE)
-        with probe, contextlib.suppress(Closed):
+        with contextlib.suppress(Closed):
             while mark.exists():
                 # Probe before reading the status, or a founding member could seem to be at term 0 in an existing group.
                 sees_group = probe.sees_group()

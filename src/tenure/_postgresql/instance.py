@@ -32,9 +32,11 @@ from tenure._postgresql.sleep import InterruptibleSleep
 from tenure._postgresql.switchover import Switchover, check_continuation
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
+from tenure._process.backoff import Backoff
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
+from tenure._process.restarts import Supervisor
 from tenure.engine._machines.validation import load_request_languages
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
 
@@ -110,7 +112,7 @@ class Instance:
         self._has_reached_end = False  # whether this connection has read to the end of the log
         self._end: Callable[[], TenureError] | None = None  # set on stop; creates the error for later calls
         self._recent_error: tuple[float, str] = (-math.inf, "")
-        self._failures = 0  # consecutive failures
+        self._backoff = Backoff(FIRST_RETRY_S, FIRST_RETRY_S + LAST_RETRY_S)
         self._retry_at = self._append_at = self._housekeeping_at = 0.0
         self._task: asyncio.Task[None] | None = None
         self._sleep = InterruptibleSleep()
@@ -187,6 +189,12 @@ class Instance:
             self._sleep.end()
 
     async def _serve(self) -> None:
+        try:  # no notice is reported, because this task would have to write it
+            await Supervisor("talking to PostgreSQL", log=problems.log_restart).run_async(self._serve_calls)
+        finally:
+            self._task = None
+
+    async def _serve_calls(self) -> None:
         try:
             while self._end is None:
                 due_at = await self._try_step()
@@ -198,7 +206,6 @@ class Instance:
                     pause_s = 0
                 await self._sleep.take(pause_s)
         finally:
-            self._task = None
             self._sleep.close()
             self._switchover.cancel()
             self.tables.session.disconnect()
@@ -232,10 +239,8 @@ class Instance:
         elif error.state == READ_ONLY:  # for example, after a switchover
             self.tables.session.reconnect_soon()
             self.author.arrived_ms = 0
-        self._retry_at = now_s() + min(
-            FIRST_RETRY_S * (2 ** min(self._failures, 10) - 1), LAST_RETRY_S
-        ) * system_random.uniform(0.5, 1)
-        self._failures += 1
+        pause_s = self._backoff.next_s() - FIRST_RETRY_S  # the first retry follows at once
+        self._retry_at = now_s() + pause_s * system_random.uniform(0.5, 1)
 
     async def _step(self) -> float:
         """Do the work that is due: connect, send a statement, or run maintenance. Returns when to run next."""
@@ -496,9 +501,10 @@ class Instance:
         if has_epoch:
             copy.confirm(sent)
         self.confirmed_at = sent.lease_ns / 1e9
-        if self.last_error is not None and self._failures > 1:
+        if self.last_error is not None and self._backoff.failures > 1:
             problems.log(logger, logging.INFO, "%s is reachable again", self.terms.address)
-        self.last_error, self._failures = None, 0
+        self.last_error = None
+        self._backoff.reset()
         for call in fenced:
             call.is_fenced = True
             if call in self.calls.reads:

@@ -10,8 +10,10 @@ import asyncio
 import math
 from typing import TYPE_CHECKING
 
+from tenure._api import problems
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.restarts import Supervisor
 from tenure.errors import Closed, TenureError
 
 if TYPE_CHECKING:
@@ -87,26 +89,29 @@ class Refresher:
         self._period_s, self._bits = min(self._periods, default=math.inf), sum(1 << index for index in self._prefixes)
 
     async def _run(self) -> None:
-        asked_at, has_failed = -math.inf, False
         try:
-            while not self._is_stopped:
-                self._collect_demand()
-                if self._period_s == math.inf:
-                    return
-                # Refreshes by other callers count as polls, but only if they obtained the leases that we need.
-                since_s = now_s() - asked_at
-                if self._has_leases():
-                    has_failed &= self._cell.age_s > since_s
-                    since_s = min(since_s, self._cell.age_s * MIN_CLOCK_RATE)
-                period_s = min(self._period_s, RETRY_S) if has_failed else self._period_s
-                if since_s >= period_s:
-                    asked_at = now_s()
-                    has_failed = not await self._poll()
-                else:
-                    self._wakeup = asyncio.get_running_loop().create_future()
-                    await asyncio.wait([self._wakeup], timeout=period_s - since_s)
+            await Supervisor("refreshing the local copy", log=problems.log_restart).run_async(self._poll_on_demand)
         finally:
             self._task, self._period_s, self._bits = None, math.inf, 0
+
+    async def _poll_on_demand(self) -> None:
+        asked_at, has_failed = -math.inf, False
+        while not self._is_stopped:
+            self._collect_demand()
+            if self._period_s == math.inf:
+                return
+            # Refreshes by other callers count as polls, but only if they obtained the leases that we need.
+            since_s = now_s() - asked_at
+            if self._has_leases():
+                has_failed &= self._cell.age_s > since_s
+                since_s = min(since_s, self._cell.age_s * MIN_CLOCK_RATE)
+            period_s = min(self._period_s, RETRY_S) if has_failed else self._period_s
+            if since_s >= period_s:
+                asked_at = now_s()
+                has_failed = not await self._poll()
+            else:
+                self._wakeup = asyncio.get_running_loop().create_future()
+                await asyncio.wait([self._wakeup], timeout=period_s - since_s)
 
     def _has_leases(self) -> bool:
         return all(map(self._cell.has_lease, self._prefixes))

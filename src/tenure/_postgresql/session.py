@@ -21,6 +21,7 @@ from tenure._api import problems
 from tenure._postgresql.connection import Connection
 from tenure._postgresql.errors import ServerError, Silence, statement_error
 from tenure._process.background import background
+from tenure._process.backoff import Backoff
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 
@@ -89,7 +90,7 @@ class Session:
         self._connect_task: asyncio.Task[ServerError | None] | None = None
         self._brief: asyncio.Task[ServerError | None] | None = None  # a concurrent attempt with a short timeout
         self._is_busy = False
-        self._failed_reconnects = 0
+        self._reconnects = Backoff(RECONNECT_DELAY_S, RENEWAL_S)
         self._used_at = self._reconnect_at = self._attempted_at = 0.0
         self._statement_timeout, self._connect_timeout = (
             GrowingTimeout(TIMEOUT_RESET_AFTER_S),
@@ -124,7 +125,7 @@ class Session:
 
     def reconnect_soon(self) -> None:
         """Replace the connection early, since the address may now point to a new primary."""
-        if self._connection is not None and not self._failed_reconnects:
+        if self._connection is not None and not self._reconnects.failures:
             self._reconnect_at = min(self._reconnect_at, self._connection.connected_at + RECONNECT_DELAY_S)
 
     @property
@@ -178,11 +179,10 @@ class Session:
                 return error
             if isinstance(error, Silence):
                 self._connect_timeout.grow()
-            if self.usable_for_s() and not self._failed_reconnects:
+            if self.usable_for_s() and not self._reconnects.failures:
                 text = "%s: keeping the current connection, because a new one could not be opened: %s"
                 problems.log(logger, logging.WARNING, text, self._address, error)
-            self._reconnect_at = now_s() + min(RECONNECT_DELAY_S * 2 ** min(self._failed_reconnects, 10), RENEWAL_S)
-            self._failed_reconnects += 1
+            self._reconnect_at = now_s() + self._reconnects.next_s()
             return error
         if self._brief_attempt is not None or (self.connections != before and self.usable_for_s()):
             connection.close()  # another attempt was faster
@@ -208,7 +208,7 @@ class Session:
             self._connection.close()
         self._connection, self._brief_attempt = self._brief_attempt, None
         self._used_at, self._reconnect_at = now_s(), now_s() + RENEWAL_S
-        self._failed_reconnects = 0
+        self._reconnects.reset()
         self.connections += 1
 
     async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:

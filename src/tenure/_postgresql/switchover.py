@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from tenure._postgresql.errors import ServerError
 from tenure._process.background import background
+from tenure._process.backoff import Backoff
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
@@ -34,13 +35,14 @@ class Switchover:
     def __init__(self, search: Callable[[], Awaitable[None]]) -> None:
         self._search = search
         self._task: asyncio.Task[None] | None = None
-        self._pause_s = self._due_at = 0.0
+        self._backoff, self._due_at = Backoff(FIRST_PAUSE_S, LAST_PAUSE_S), 0.0
         self._is_slow = False  # if the last search was slow, calls do not wait for the next one
 
     async def follow(self, *, is_read_only: bool) -> None:
         """Look for a writable host if a search is due. Call this whenever the local copy has caught up with the log."""
         if not is_read_only:
-            self._pause_s = self._due_at = 0.0
+            self._backoff.reset()
+            self._due_at = 0.0
         elif now_s() >= self._due_at and (self._task is None or self._task.done()):
             is_first = now_s() > self._due_at + LAST_PAUSE_S and not self._is_slow  # also true after an idle period
             self._task = background().spawn(self._search_once())
@@ -56,8 +58,7 @@ class Switchover:
         began, self._is_slow = now_s(), True
         await self._search()
         self._is_slow = now_s() > began + FIRST_SEARCH_WAIT_S
-        self._pause_s = min(2 * self._pause_s or FIRST_PAUSE_S, LAST_PAUSE_S)
-        self._due_at = now_s() + self._pause_s
+        self._due_at = now_s() + self._backoff.next_s()
 
 
 async def check_continuation(tables: Tables, present: Server, own: Ledger | None) -> None:

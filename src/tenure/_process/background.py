@@ -32,6 +32,7 @@ from tenure._process.clock import monotonic_s, now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess, this_process
 from tenure._process.greenlets import unpatched
+from tenure._process.restarts import Supervisor
 from tenure._process.server_detection import block_uwsgi_signals, may_keep_threads, unblock_signals
 from tenure._process.signals import is_from_signal_handler
 from tenure._process.stacks import stack_of
@@ -52,13 +53,12 @@ T = TypeVar("T")
 IDLE_S = 3.0  # a thread exits after this long without work
 EXCLUSIVE_CALL_TIMEOUT_S = 0.01  # how long a helper waits for the background thread to go to sleep
 LOOP_RETRY_DELAY_S = 0.02  # the delay between attempts to create the event loop
-# Any call to a store may lack memory or a file descriptor. A task must outlast that, since nothing may start it again.
+# Any call to a store may lack memory or a file descriptor. A cleanup that is only best effort ignores that too.
 SHORTAGE_ERRORS = (MemoryError, OSError)
 BACKGROUND_WAIT_ERROR = (
     "a finaliser cannot wait for a store operation while it is running on tenure's background thread"
 )
 
-start_new_thread = unpatched("_thread", "start_new_thread")
 sleep = unpatched("time", "sleep")
 
 
@@ -284,9 +284,8 @@ class Background:
         """
         if self._starting:
             return True
-        return any(
-            stack_of(top)[-1].f_code is Background._run_thread.__code__ for top in sys._current_frames().values()
-        )
+        frames = (frame for top in sys._current_frames().values() for frame in stack_of(top))
+        return any(frame.f_code is Background._run_thread.__code__ for frame in frames)
 
     def _wake(self) -> None:
         try:
@@ -298,7 +297,7 @@ class Background:
             entry = object()
             try:
                 self._starting.add(entry)
-                start_new_thread(self._run_thread, (entry,))  # a redundant thread exits immediately
+                start_native_thread(partial(self._run_thread, entry))  # a redundant thread exits immediately
             except BaseException:
                 self._starting.discard(entry)
                 raise
@@ -306,7 +305,7 @@ class Background:
     # ---------------------------------------------------------------------------------- called on the background thread
 
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Create a fire-and-forget task, logging any exception that it raises."""
+        """Create a fire-and-forget task, logging any exception that it raises. Lasting work needs a `Supervisor`."""
         task = self.create_task(coroutine)
         task.add_done_callback(log_failure)
         return task
@@ -362,7 +361,7 @@ class Background:
         while self._running_lock.acquire(False):
             try:
                 self._thread = thread_id()
-                self._serve()
+                Supervisor("tenure's background thread", is_over=sys.is_finalizing).run(self._serve, sleep)
             except BaseException:
                 logger.exception("tenure's background thread has failed; the next call starts it again")
                 return

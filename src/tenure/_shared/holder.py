@@ -15,14 +15,14 @@ import errno
 import os
 import socket
 import threading
-import time
 from typing import TYPE_CHECKING, Any
 
 from tenure._core.reserve import must_refuse
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks, get_logger
 from tenure._process.forks import this_process
-from tenure._process.threads import CheckedThread, log_and_pause
+from tenure._process.restarts import Supervisor
+from tenure._process.threads import daemon_thread
 from tenure._shared.descriptors import hang_up, private_descriptors, private_pair
 from tenure._shared.directory import have_all_reattached, new_generation
 from tenure._shared.listener import HolderListener
@@ -47,7 +47,6 @@ logger = get_logger("tenure.sharing")
 
 WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # these can pile up during an outage
 
-RETRY_S = 0.02
 CHECK_INTERVAL_MS = 1000  # how often to check the socket file, and whether a hand-over is due
 
 
@@ -115,35 +114,39 @@ class Holder:
                 self._directory, self._channel_listener, self.tenant.exporter, encode_frame(self._introduction())
             )
             stack.callback(self._listener.close)
-            self._acceptor = CheckedThread(target=self._accept, name="tenure-holder", daemon=True)
+            self._acceptor = daemon_thread("tenure-holder", self._accept)
             self._acceptor.start()
             self._resources = stack.pop_all()
 
     # ------------------------------------------------------------------------------------------------------ connections
 
     def _accept(self) -> None:
+        supervisor = Supervisor(
+            "serving the processes of a shared store", is_over=self._is_over, report=self.tenant.report_restart
+        )
+        supervisor.run(self._accept_and_check)
+
+    def _is_over(self) -> bool:
+        return self.closing or not self._here[0]  # under gevent, this "thread" also runs in forked children
+
+    def _accept_and_check(self) -> None:
         checked = monotonic_s()
         while True:
-            try:
-                has_arrival = self._listener.wait(CHECK_INTERVAL_MS)
-                if self.closing or not self._here[0]:  # under gevent, this "thread" also runs in forked children
-                    return
-                if has_arrival:
-                    self.serve(self._listener.accept())
-                if not has_arrival or monotonic_s() - checked > CHECK_INTERVAL_MS / 1000:
-                    checked = monotonic_s()
-                    self._reconsider()
-                    self._reopen_if_due()
-                    self._listener.restore_socket()
-            except OSError:  # out of descriptors, or the directory was deleted
-                time.sleep(RETRY_S)
-            except Exception:  # noqa: BLE001 - such as `MemoryError`; only this thread has a failed member reopened
-                log_and_pause(logger, "the holder of a shared store could not serve its processes, and will try again")
+            has_arrival = self._listener.wait(CHECK_INTERVAL_MS)
+            if self._is_over():
+                return
+            if has_arrival:
+                self.serve(self._listener.accept())
+            if not has_arrival or monotonic_s() - checked > CHECK_INTERVAL_MS / 1000:
+                checked = monotonic_s()
+                self._reconsider()
+                self._reopen_if_due()
+                self._listener.restore_socket()
 
     def serve(self, connection: socket.socket) -> None:
         """Serve a connection in a new thread."""
         connection.setblocking(True)
-        thread = CheckedThread(target=self._serve, args=(connection,), name="tenure-attached", daemon=True)
+        thread = daemon_thread("tenure-attached", self._serve, connection)
         self._connections[connection] = thread
         try:
             thread.start()
@@ -301,7 +304,7 @@ class Holder:
         """
         with self._changed:
             if not self.closing:
-                CheckedThread(target=self._close_in_background, name="tenure-hand-over", daemon=True).start()
+                daemon_thread("tenure-hand-over", self._close_in_background).start()
                 self.closing, self._reason = True, reason
                 self._changed.notify_all()
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
-from tenure._process.threads import CheckedThread
+from tenure._process.threads import daemon_thread
 from tenure._shared.descriptors import call_with_forks_blocked, private_pair
 from tenure._shared.keeper import SIGNALS
 from tenure._shared.messages import send
@@ -52,7 +52,7 @@ def start_keeper(directory: SharedDirectory, holder_lock: Descriptor, plan: Plan
         process = call_with_forks_blocked(spawn, python, directory.path, private_end)
         if not is_uwsgi_master():  # uWSGI's master reaps its children itself
             with contextlib.suppress(RuntimeError):  # we are exiting, so another process will reap the keeper
-                CheckedThread(target=reap, args=(process, directory.path), name="tenure-keeper", daemon=True).start()
+                daemon_thread("tenure-keeper", reap, process, directory.path).start()
         server = open_parent_pidfd() if outlives else None
         send(
             ours, plan.plain(), [descriptor.fileno() for descriptor in (holder_lock, server) if descriptor is not None]

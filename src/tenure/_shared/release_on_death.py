@@ -13,7 +13,7 @@ import os
 import select
 from typing import TYPE_CHECKING
 
-from tenure._process.threads import CheckedThread
+from tenure._process.threads import daemon_thread
 from tenure._shared.descriptors import Descriptor, private
 from tenure.errors import TenureError
 
@@ -108,4 +108,4 @@ class DeathWatch:
 
         if not is_over():
             with contextlib.suppress(RuntimeError):  # no thread can be started
-                CheckedThread(target=wait, name="tenure-death", daemon=True).start()
+                daemon_thread("tenure-death", wait).start()

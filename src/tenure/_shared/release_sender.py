@@ -9,6 +9,7 @@ import socket
 from typing import TYPE_CHECKING
 
 from tenure._process.background import background
+from tenure._process.restarts import Supervisor
 from tenure._shared.messages import send
 from tenure._shared.release_on_death import try_open_pidfd
 
@@ -40,15 +41,16 @@ class ReleaseSender:
         """Register release requests with the holder, or withdraw them."""
         self._unsent.update(dict.fromkeys(requests, is_wanted))
         if not self._send_unsent() and not self._is_retrying:
-            background().start(self._retry)
+            background().start(lambda: Supervisor("telling the holder about locks").run_async(self._retry))
 
     async def _retry(self) -> None:
         if not self._is_retrying:
             while self._unsent:
                 self._is_retrying = True
-                await asyncio.sleep(RETRY_S)
-                # Clear the flag before sending, so that a caller whose send fails later starts a new task.
-                self._is_retrying = False
+                try:
+                    await asyncio.sleep(RETRY_S)
+                finally:  # clear the flag before sending, so that a caller whose send fails later starts a new task
+                    self._is_retrying = False
                 self._send_unsent()
 
     def _send_unsent(self) -> bool:

@@ -92,6 +92,9 @@ class Tenant(Protocol):
     def failure(self) -> str | None:
         """Return the cause if the tenant has failed and should be reopened now, otherwise None."""
 
+    def report_restart(self, message: str) -> None:
+        """Show operators that a thread of the holder has failed, and is being restarted."""
+
     def has_failed_permanently(self) -> bool:
         """Whether the tenant has failed in a way that rules out reopening it automatically."""
 
@@ -205,6 +208,10 @@ class MemberTenant:
         """See `Tenant`."""
         cause = transient_failure(self.engine)
         return cause if cause is not None and self._reopening.is_due(self.engine, cause) else None
+
+    def report_restart(self, message: str) -> None:
+        """See `Tenant`."""
+        self.engine._lifecycle.report_restart(message)
 
     def has_failed_permanently(self) -> bool:
         """See `Tenant`."""

@@ -12,7 +12,7 @@ import threading
 from typing import TYPE_CHECKING, Any, cast
 
 from tenure._process.clock import monotonic_s
-from tenure._process.threads import CheckedThread
+from tenure._process.threads import daemon_thread
 from tenure.admin.client import ask_status
 from tenure.admin.messages import format_headline, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.report import status_for
@@ -52,7 +52,7 @@ class RemoteReport:
         """Request a new report in the background, unless the last request is pending or recent. Not thread-safe."""
         if self._idle.is_set() and monotonic_s() - self._requested_s >= REPORT_CACHE_TTL_S:
             idle = threading.Event()
-            CheckedThread(target=self._ask, args=(idle,), name="tenure-admin-peer", daemon=True).start()
+            daemon_thread("tenure-admin-peer", self._ask, idle).start()
             self._requested_s, self._idle = monotonic_s(), idle
 
     def _ask(self, idle: threading.Event) -> None:

@@ -93,7 +93,6 @@ REDIS_HELP = {
     "lease_misses": "Redis reads that found no valid lease or grant",
     "read_index_reads": "Redis reads answered after a quorum confirmed them",
     "ended_keys": "Redis reads that found an expired key and had it removed",
-    "marks": "an older name for tenure_redis_ended_keys_total",
     "keys_found": "keys that Redis reads found",
     "keys_absent": "keys that Redis reads did not find",
     "expired_fields": "expired hash fields that this member removed as the leader",

@@ -48,6 +48,7 @@ PROBLEM_MESSAGES = {
     "lock_lost": "a lock was lost",
     "lock_waits_for_itself": "a thread is waiting for a lock that it already holds",
     "limits_uncounted": "rate limit counts cannot be sent to the store",
+    "task_failed": "a background task has failed, and was restarted",
 }
 LATE_RUN_HINT = (
     "no process has started its next run. Start a process that runs it, or retire the job by deleting the key"

@@ -17,7 +17,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from tenure import errors
-from tenure.admin.address import split_address
+from tenure.engine._network.addresses import split
 from tenure.engine.protocol import Change, MemberChange
 from tenure.errors import InvalidArgument, Refused, TenureError, TooLarge
 
@@ -194,11 +194,8 @@ def parse_transfer_target(request: Mapping[str, object]) -> int | None:
 def parse_address_field(request: Mapping[str, object], field: str) -> str:
     """Return a field of the request, after checking that it is a valid "host:port" to connect to."""
     value = request.get(field)
-    try:
-        if not isinstance(value, str) or len(value) > 300 or split_address(value)[1] == 0:
-            raise ValueError(f"{value!r} is not host:port")
-    except ValueError as error:
-        raise InvalidArgument(f"{field}: {error}", field=field) from None
+    if not isinstance(value, str) or len(value) > 300 or split(field, value)[1] == 0:
+        raise InvalidArgument(f"{field}: {value!r} is not host:port", field=field)
     return value
 
 

@@ -11,7 +11,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._core.clock import now_ns
-from tenure._process.threads import CheckedThread
+from tenure._process.threads import daemon_thread
 from tenure.admin.latency import Latencies, measure_timer_cost_ns
 from tenure.engine.protocol import State
 from tenure.errors import TenureError
@@ -50,7 +50,7 @@ class Exerciser:
         self._highest_seen = 0
         self._leadership = {"term": 0, "first_write_ns": 0, "first_lease_read_ns": 0}
         self._counts = {"hits": 0, "misses": 0, "quorum_reads": 0, "writes": 0, "unknown": 0, "failed": 0, "stale": 0}
-        self._thread = CheckedThread(target=self._run, name="tenure-exercise", daemon=True)
+        self._thread = daemon_thread("tenure-exercise", self._run)
         self._thread.start()
 
     def close(self) -> None:

@@ -100,17 +100,17 @@ def recover(directory: str, member_id: int | None, address: str | None, confirme
     If DIRECTORY is damaged, the command uses the newest intact snapshot and the intact log entries that follow it, and
     reports what is lost.
     """
-    from tenure.admin.address import split_address
     from tenure.engine._directory import recovery
     from tenure.engine._directory.machine_file import has_python_machine
+    from tenure.engine._network.addresses import split
     from tenure.errors import TenureError
 
     logging.basicConfig(level=logging.WARNING, stream=sys.stderr, format="%(levelname)s %(message)s")
     try:
-        if address is not None and split_address(address)[1] == 0:
+        if address is not None and split("address", address)[1] == 0:
             raise ValueError(f"{address!r} has no port")
     except ValueError as error:
-        raise click.BadParameter(str(error), param_hint="--address") from None
+        raise click.BadParameter(str(error).removeprefix("address: "), param_hint="--address") from None
     try:
         if member_id is None:
             member_id = recovery.survivor(directory)

@@ -13,7 +13,7 @@ import threading
 import time
 from typing import IO, TYPE_CHECKING
 
-from tenure._process.threads import CheckedThread
+from tenure._process.threads import daemon_thread
 from tenure._wire.resp import encode_command
 from tenure.migration.connection import REPLY_TIMEOUT_S, TRANSIENT_ERROR_PREFIXES, Connection, Interrupted
 from tenure.migration.report import MigrationError
@@ -187,7 +187,7 @@ class Replica:
         """Start receiving the source's writes."""
         self._spool = Spool(self._resources.enter_context(tempfile.TemporaryFile(buffering=0)))  # noqa: SIM115
         self._parser = CommandParser(self.offset)
-        thread = CheckedThread(target=self._receive_writes, name="tenure-replica", daemon=True)
+        thread = daemon_thread("tenure-replica", self._receive_writes)
         thread.start()
         self._resources.callback(thread.join)
 

@@ -7,7 +7,7 @@ from tenure.machine import Command, StateMachine
 from tenure.sim.history import HistoryError, HistoryWriter, Operation, read_history, write_history
 from tenure.sim.hunting import Failure, hunt
 from tenure.sim.linearizability import Report, Verdict, Violation, check
-from tenure.sim.machines import Machine, MachineViolation, Read, Workload, Write
+from tenure.sim.machines import MachineViolation, Read, Workload, Write
 from tenure.sim.profile import PROFILES, Profile
 from tenure.sim.scenarios import SCENARIOS, Scenario
 from tenure.sim.schedule import Fault, Schedule
@@ -25,7 +25,6 @@ __all__ = [
     "HistoryError",
     "HistoryWriter",
     "InvariantViolation",
-    "Machine",
     "MachineViolation",
     "Operation",
     "Profile",

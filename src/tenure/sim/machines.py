@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from tenure.machine import Answer
     from tenure.sim.profile import Profile
 
-__all__ = ["Bridge", "Machine", "MachineViolation", "Read", "Workload", "Write", "canonical_state"]
+__all__ = ["Bridge", "MachineViolation", "Read", "Workload", "Write", "canonical_state"]
 
 ANSWERS_DIFFER = "two members answer one command differently"
 STATES_DIFFER = "two members hold different states"
@@ -60,7 +60,6 @@ class Read:
 
 
 Request: TypeAlias = Write | Read
-Machine: TypeAlias = StateMachine  # the former name, kept for compatibility
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,7 +67,6 @@ SAID_BY_HEADING = re.compile(r"^(with several groups|test load of --exercise): "
 REFUSAL = re.compile(r"Is refused[:,] (.*)\.")
 # Server commands that work as in Redis, or that the page explains. The others are listed with their summaries.
 ONLY_NAMED = re.compile(r"acl|command|config|dbsize|flush|info|lolwut|memory\|usage|monitor|sentinel|swapdb|time")
-NEVER_RAISED = "Never raised"
 SIZES = {1 << 30: "GiB", 1 << 20: "MiB", 1 << 10: "KiB"}
 
 
@@ -116,16 +115,13 @@ def error_tables() -> str:
     """Tabulate `tenure.errors`, grouped by base class."""
     kinds = [kind for _, kind in inspect.getmembers(errors, inspect.isclass) if issubclass(kind, errors.TenureError)]
     kinds.sort(key=lambda kind: inspect.getsourcelines(kind)[1])
-    unused = [kind for kind in kinds if NEVER_RAISED in (kind.__doc__ or "")]
-    kinds = [kind for kind in kinds if kind not in unused]
     text = ""
     for root in (errors.Refused, errors.OutcomeUnknown, errors.StorageError, errors.ProtocolError):
         rows = [error_row(kind) for kind in kinds if issubclass(kind, root)]
         kinds = [kind for kind in kinds if not issubclass(kind, root)]
         text += f"\n## {root.__name__}\n\n" + table(("error (code)", "retry", "what happened", "what to do"), rows)
     assert kinds == [errors.TenureError]
-    names = ", ".join(f"`{kind.__name__}` (`{kind.code}`)" for kind in unused)
-    return f"{text}\n## Never raised\n\nThese classes exist only for compatibility: {names}.\n"
+    return text
 
 
 def error_row(kind: type[errors.TenureError]) -> tuple[str, ...]:

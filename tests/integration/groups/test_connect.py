@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import json
-import logging
 import subprocess
 import sys
 import threading
@@ -245,12 +244,13 @@ def test_selecting_a_group_returns_self_for_a_single_group_store(tmp_path):
         assert all(one.of("{flags}") is one for one in (member, memory, client))
 
 
-def test_g11_in_process_groups_do_not_enable_cluster_mode(tmp_path, caplog):
+def test_g11_in_process_groups_do_not_enable_cluster_mode(tmp_path):
     with LocalCluster(1, groups=4, directory=tmp_path / "locks") as cluster:
         spread = ShardedCoordinator.over(cluster.engines[1]).kv
-        with caplog.at_level(logging.WARNING), spread.lock("a"), spread.of("{b}").lock("a", timeout=0):
-            spread.of("{b}").lock("a")
-    assert sum("may belong to another group" in message for message in caplog.messages) == 1
+        with spread.lock("a"), pytest.raises(SpansGroups, match="may belong to another group"):
+            spread.of("{b}").lock("a", timeout=0)
+        with spread.of("{b}").lock("{b}a", timeout=0):
+            assert spread.lock("{b}a").owner() is not None
     arguments = {"cluster_id": "four", "member_id": 1, "members": {1: f"127.0.0.1:{free_port()}"}, "groups": 4}
     with NativeEngine(KeyValueMachine(), directory=tmp_path / "keys", redis="127.0.0.1:0", **arguments) as engine:
         engine.wait_for_leader(timeout=HANG_S)

@@ -130,14 +130,17 @@ countdown = ctypes.c_int.in_dll(ctypes.CDLL(None), "loop_allocations_until_failu
 peers, clients, client, request = sys.argv[2:]
 errors = set()
 for failing in itertools.count(1):
-    local = tenure.open(f"{directory}{failing}", cluster="test", member_id=1, members={1: peers}, redis=clients)
+    sharing = {"shared": True, "keeper": False} if client == "worker" else {}
+    local = worker = tenure.open(
+        f"{directory}{failing}", cluster="test", member_id=1, members={1: peers}, redis=clients, **sharing
+    )
     with local, tenure.connect(clients) as remote:
         remote.set("key", b"old", timeout=60)
         countdown.value = failing
         try:
             globals()[request](globals()[client])
         except TenureError as error:
-            errors.add(type(error).__name__)
+            errors.add(f"{type(error).__name__}:{error.details.get('limit')}")
         has_failed, countdown.value = countdown.value == 0, 0
     if not has_failed:
         break
@@ -145,12 +148,14 @@ print(failing, *errors)
 """
 
 
-@pytest.mark.parametrize("call", ["local write", "local transact", "remote write", "remote transact"])
-def test_request_that_lacks_memory_does_not_claim_that_the_store_is_full(tmp_path, call):
+@pytest.mark.parametrize("call", ["write", "transact"])
+@pytest.mark.parametrize("client", ["local", "remote", "worker"])
+def test_request_that_lacks_memory_says_so_and_does_not_claim_that_the_store_is_full(tmp_path, client, call):
     addresses = free_addresses([1, 2]).values()
-    allocations, *errors = run(FAIL_EACH_ALLOCATION_OF_A_REQUEST, tmp_path, *addresses, *call.split()).split()
+    allocations, *errors = run(FAIL_EACH_ALLOCATION_OF_A_REQUEST, tmp_path, *addresses, client, call).split()
     assert int(allocations) > 1
-    assert "StoreFull" not in errors
+    assert "Overloaded:memory" in errors
+    assert not {"StoreFull:None", "InvalidArgument:None"} & set(errors)
 
 
 FAIL_AN_ALLOCATION_WHILE_SETTINGS_RECOVER = """

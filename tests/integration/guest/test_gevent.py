@@ -215,9 +215,9 @@ def test_closed_store_is_freed_although_the_thread_that_opened_it_has_ended(tmp_
 def test_thread_can_be_joined_if_gevent_patches_after_the_import(tmp_path):
     """A worker of `gunicorn --preload -k gevent` has this order, and joins a shared store's thread at its exit."""
     program = f"""
-        from tenure._process.threads import CheckedThread
+        from tenure._process.threads import daemon_thread
         {PATCH}
-        (thread := CheckedThread(target=print, args=("ran",))).start()
+        (thread := daemon_thread("new", print, "ran")).start()
         thread.join({HANG_S})
         print(thread.is_alive())
     """

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import os
 import subprocess
 import sys
@@ -22,6 +23,7 @@ from tenure._api.locks import renewals, waitlists
 from tenure._api.locks.permit_acquirer import PermitAcquirer
 from tenure._api.locks.waiters import Waiter
 from tenure._configuration import empty_members
+from tenure._process import threads
 from tenure._process.background import Background
 from tenure._process.shielding import in_thread
 from tenure._process.waiting import WakeupTimer
@@ -65,13 +67,14 @@ def run(program, directory):
     return ran.stdout.split()
 
 
-def raise_once(monkeypatch, owner, name):
-    """Make the next call of a method raise `MemoryError`. Returns an event that is set by that call."""
-    method, has_raised = getattr(owner, name), threading.Event()
+def raise_once(monkeypatch, owner, name, times=1):
+    """Make the next calls of a method raise `MemoryError`. Returns an event that is set by the last of them."""
+    method, has_raised, calls = getattr(owner, name), threading.Event(), itertools.count(1)
 
     def fail(*_, **__):
-        monkeypatch.setattr(owner, name, method)
-        has_raised.set()
+        if next(calls) >= times:
+            monkeypatch.setattr(owner, name, method)
+            has_raised.set()
         raise MemoryError
 
     monkeypatch.setattr(owner, name, fail)
@@ -82,12 +85,10 @@ def raise_once(monkeypatch, owner, name):
 
 
 @needs_own_heap
-@pytest.mark.parametrize(
-    "start", ["CheckedThread(target=ran.set, daemon=True).start()", "start_native_thread(ran.set)"]
-)
+@pytest.mark.parametrize("start", ["daemon_thread('new', ran.set).start()", "start_native_thread(ran.set)"])
 def test_start_raises_if_the_new_thread_dies_for_lack_of_memory(tmp_path, start):
     program = f"""
-        from tenure._process.threads import CheckedThread, start_native_thread
+        from tenure._process.threads import daemon_thread, start_native_thread
         ran, has_raised = threading.Event(), False
         keep_a_stack()
         with little_memory():
@@ -101,6 +102,27 @@ def test_start_raises_if_the_new_thread_dies_for_lack_of_memory(tmp_path, start)
         print(ran.wait(HANG_S))
     """
     assert run(program, tmp_path) == ["True", "False", "True"]
+
+
+def test_start_raises_if_threading_waits_forever_and_a_late_thread_does_nothing(monkeypatch):
+    start, may_start, has_started, ran = threading.Thread.start, threading.Event(), threading.Event(), []
+
+    def hang(thread):
+        if thread.name == "late":
+            may_start.wait(HANG_S)
+        start(thread)
+        if thread.name == "late":
+            has_started.set()
+
+    with monkeypatch.context() as patched:
+        patched.setattr(threading.Thread, "start", hang)
+        patched.setattr(threads, "MAX_START_POLLS", 2)
+        with pytest.raises(RuntimeError, match="can't start new thread"):
+            (late := threads.daemon_thread("late", ran.append, 1)).start()
+    may_start.set()
+    assert has_started.wait(HANG_S)
+    late.join(HANG_S)
+    assert (late.is_alive(), ran) == (False, [])
 
 
 @needs_own_heap
@@ -260,6 +282,16 @@ def test_semaphore_waiter_gets_the_error_if_queueing_it_lacks_memory(tmp_path, m
     use_semaphore(tmp_path, scenario)
 
 
+def test_semaphore_waiter_gets_the_error_although_passing_it_on_lacks_memory_too(tmp_path, monkeypatch):
+    async def scenario(semaphore):
+        raise_once(monkeypatch, waitlists.Waitlist, "_queue_batch")
+        raise_once(monkeypatch, waitlists.Waitlist, "_answer", times=3)
+        with pytest.raises(MemoryError):
+            await semaphore.acquire()
+
+    use_semaphore(tmp_path, scenario)
+
+
 @pytest.mark.usefixtures("long_grace_for_locks")
 def test_semaphore_waiter_gets_the_error_if_timing_it_out_lacks_memory(tmp_path, monkeypatch):
     async def scenario(semaphore):
@@ -281,7 +313,8 @@ def test_semaphore_waiter_gets_the_error_if_timing_it_out_lacks_memory(tmp_path,
         (WakeupTimer, "__call__"),
     ],
 )
-def test_semaphore_waiter_gets_its_permit_although_handing_it_over_lacks_memory(tmp_path, monkeypatch, owner, step):
+@pytest.mark.parametrize("times", [1, 3])
+def test_semaphore_waiter_gets_its_permit_although_the_delivery_lacks_memory(tmp_path, monkeypatch, owner, step, times):
     async def scenario(semaphore):
         waiter = await queued_waiter(semaphore)
         leave_queue, failures = waitlists.leave_queue, []
@@ -289,7 +322,7 @@ def test_semaphore_waiter_gets_its_permit_although_handing_it_over_lacks_memory(
         async def leave_and_fail(turn):
             await leave_queue(turn)
             monkeypatch.setattr(waitlists, "leave_queue", leave_queue)
-            failures.append(raise_once(monkeypatch, owner, step))
+            failures.append(raise_once(monkeypatch, owner, step, times))
 
         monkeypatch.setattr(waitlists, "leave_queue", leave_and_fail)
         await semaphore.release()

@@ -6,22 +6,22 @@ import contextlib
 import http.client
 import json
 import socket
-import threading
 from contextlib import suppress
 
 import pytest
 from tests.harness.ports import free_port
 from tests.harness.waiting import HANG_S, wait_until
 
+from tenure._process.threads import daemon_thread
 from tenure._store.machine import KeyValueMachine
 from tenure.admin import AdminServer, Latencies, ask_status
 from tenure.admin import server as server_module
-from tenure.admin.client import split_address
 from tenure.admin.latency import MAX_SAMPLES, LatencyRing
 from tenure.admin.messages import unreachable_lines
 from tenure.admin.report import MemberReport, metrics_text
 from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine
+from tenure.engine._network.addresses import split
 from tenure.errors import AddressUnavailable, ProtocolError, Timeout
 
 REPORT = {
@@ -204,13 +204,14 @@ def test_idle_connections_do_not_block_close(endless_requests):
 
 
 def test_timer_start_failure_frees_the_request_slot(monkeypatch):
-    class NoThread(threading.Timer):
-        def start(self):
+    def no_watchdog(name, *arguments):
+        if name == "tenure-admin-watchdog":
             raise RuntimeError("can't start new thread")
+        return daemon_thread(name, *arguments)
 
     with AdminServer(FixedReport(), "127.0.0.1", 0) as running:
         with monkeypatch.context() as limited:
-            limited.setattr(server_module, "Watchdog", NoThread)
+            limited.setattr(server_module, "daemon_thread", no_watchdog)
             for _ in range(server_module.MAX_CONCURRENT + 1):
                 with (
                     socket.create_connection((running.host, running.port), timeout=HANG_S) as client,
@@ -251,7 +252,7 @@ def test_status_client_raises_protocol_error_on_unexpected_json(monkeypatch):
     [("10.0.0.1:80", ("10.0.0.1", 80)), ("[::1]:7001", ("::1", 7001)), ("localhost:0", ("localhost", 0))],
 )
 def test_split_address_returns_host_and_port(text, found):
-    assert split_address(text) == found
+    assert split("address", text) == found
 
 
 @pytest.mark.parametrize(
@@ -259,7 +260,12 @@ def test_split_address_returns_host_and_port(text, found):
 )
 def test_split_address_rejects_malformed_input(text):
     with pytest.raises(ValueError, match="host:port"):
-        split_address(text)
+        split("address", text)
+
+
+def test_admin_addresses_need_brackets_around_ipv6_like_all_others():
+    with pytest.raises(ValueError, match="must be in brackets"):
+        ask_status("::1:7001")
 
 
 def test_ring_buffer_keeps_the_latest_samples():

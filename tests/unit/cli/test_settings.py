@@ -144,7 +144,7 @@ def test_flags_work_without_a_settings_file():
         ({"fsync": "always"}, r"fsync \(it belongs in \[config\]\)"),
         ({"peer": "127.0.0.1:1"}, r"peer \(it belongs in a member's table\)"),
         ({"config": {"io_threads": 2}}, r"io_threads \(it belongs at the top of the file\)"),
-        ({"members": {"1": {"peer": "http://127.0.0.1:1", "directory": "d"}}}, "members.1.peer.* is not host:port"),
+        ({"members": {"1": {"peer": "http://127.0.0.1:1", "directory": "d"}}}, "members.1.peer: .* not a URL"),
         ({"cluster": ""}, "cluster"),
         ({"cluster": 7}, "cluster"),
         ({"members": {"one": {"peer": "127.0.0.1:1"}}}, "members.one"),

@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from tenure._api import problems
 from tenure._api.activity import activity_of, count
 from tenure._api.databases import Database
-from tenure._process.background import SHORTAGE_ERRORS, background
+from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
@@ -116,7 +117,8 @@ class CircuitBreaker:
 
     def _start_probe(self, data: Database) -> None:
         if self._probe is None or self._probe.done():
-            self._probe = background().spawn(self._probe_until_answered(data))
+            probe = partial(self._probe_until_answered, data)
+            self._probe = background().spawn(problems.supervise(data.backend, "probing the store for caches", probe))
 
     async def _probe_until_answered(self, data: Database) -> None:
         while (error := await self._probe_once(data)) is not None:
@@ -148,7 +150,7 @@ class CircuitBreaker:
             await data.write_async(b"SET", PROBE_KEY, b"", b"PX", b"1")
         except (StoreFull, InvalidArgument):
             return None
-        except (TenureError, *SHORTAGE_ERRORS) as error:
+        except TenureError as error:
             return error
         return None
 

@@ -15,12 +15,13 @@ import contextlib
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._api import problems
 from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.holders import notice_request
 from tenure._api.limits.windows import window_ms
 from tenure._api.locks.acquisitions import MAX_NAME_BYTES
-from tenure._process.background import SHORTAGE_ERRORS, background
+from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.server_detection import may_keep_threads
 from tenure.errors import TenureError
@@ -56,12 +57,13 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
         posted, _ = activity.reported_limits = (set(), now + NOTICE_PERIOD_S)
     if len(posted) < MAX_NOTICES_PER_PERIOD and name not in posted and may_keep_threads():
         posted.add(name)
-        background().start(partial(post, backend, name, limit))
+        work = partial(post, backend, name, limit)
+        background().start(partial(problems.supervise, backend, "reporting a rate limit's refusals", work))
 
 
 async def post(backend: Backend, name: Name, limit: int) -> None:
     notice = b"%b%d:%d:%b" % (PREFIX, window_ms(name[1]), limit, name[0])
-    with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):  # retried in the next period
+    with contextlib.suppress(TenureError):  # retried in the next period
         await backend.send_async(notice_request(locks.ACQUIRE, notice[:MAX_NAME_BYTES], NOTICE_TTL_S), None)
 
 

@@ -28,6 +28,7 @@ from itertools import islice, takewhile
 from typing import TYPE_CHECKING, TypeAlias
 from weakref import WeakValueDictionary
 
+from tenure._api import problems
 from tenure._api.codec import locks
 from tenure._api.holders import holders_command
 from tenure._api.locks import acquisitions
@@ -40,6 +41,7 @@ from tenure._api.locks.waiters import discard
 from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
+from tenure._process.restarts import Supervisor
 from tenure._process.waiting import Notifier
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 
@@ -51,6 +53,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Waitlist", "get_waitlist"]
 
+PURPOSE = "admitting waiters to a semaphore"
 QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5
 # Each batch's turn in the queue costs several round trips, so fewer and larger batches are cheaper. To make batches
@@ -71,12 +74,14 @@ class WaiterBatch:
     Attributes:
         waiters: those that have no outcome yet, in order of arrival.
         outcomes: the results of the last attempt, until they are delivered.
+        error: the outcome for all other waiters, until it is delivered.
         task: set once the batch is queued.
     """
 
     def __init__(self) -> None:
         self.waiters: OrderedDict[Waiter, None] = OrderedDict()
         self.outcomes: Outcomes = {}
+        self.error: Exception | None = None
         self.task: asyncio.Task[None] | None = None
 
     @property
@@ -116,6 +121,7 @@ class Waitlist:
         self._in_queue: set[Waiter] = set()  # the waiters for which no listing or attempt is pending
         self._timers: dict[Waiter, asyncio.TimerHandle] = {}
         self._is_queueing_waiters = False
+        self._failed_batch: WaiterBatch | None = None  # failed before it was queued, and is not yet answered
         self._gathers_until = self._answered_at = 0.0
 
     # ------------------------------------------------------------------------------------------ called from any thread
@@ -168,13 +174,21 @@ class Waitlist:
     async def _queue_new_waiters(self) -> None:
         """Group new waiters into batches and queue them. If the queue is empty, first try to admit them directly."""
         try:
-            while (batch := self._new_waiters).waiters:
-                try:
-                    await self._queue_batch(await self._gather_new_waiters())
-                except Exception as error:  # noqa: BLE001 - re-raised in the callers
-                    self._fail(batch, error)
+            await Supervisor(PURPOSE, log=problems.log_restart).run_async(self._queue_batches)
         finally:
             self._is_queueing_waiters = False
+
+    async def _queue_batches(self) -> None:
+        while True:
+            if self._failed_batch is not None:
+                self._settle(self._failed_batch)
+                self._failed_batch = None
+            if not (batch := self._new_waiters).waiters:
+                return
+            try:
+                await self._queue_batch(await self._gather_new_waiters())
+            except Exception as error:  # noqa: BLE001 - re-raised in the callers
+                self._failed_batch, batch.error = batch, error
 
     async def _queue_batch(self, batch: WaiterBatch) -> None:
         if not self._queued:
@@ -229,10 +243,19 @@ class Waitlist:
 
     async def _queue(self, batch: WaiterBatch) -> None:
         try:
-            while batch.waiters:
+            await Supervisor(PURPOSE, log=problems.log_restart).run_async(partial(self._take_turns, batch))
+        except MemoryError as error:  # the supervisor could not be created
+            batch.error = error
+            self._settle(batch)
+
+    async def _take_turns(self, batch: WaiterBatch) -> None:
+        self._settle(batch)
+        while batch.waiters:
+            try:
                 await self._take_turn(batch)
-        except Exception as error:  # noqa: BLE001 - re-raised in the callers
-            self._fail(batch, error)
+            except Exception as error:  # noqa: BLE001 - re-raised in the callers
+                batch.error = error
+            self._settle(batch)
 
     async def _take_turn(self, batch: WaiterBatch) -> None:
         first = batch.first
@@ -248,7 +271,8 @@ class Waitlist:
             await leave_queue(turn)
             raise
         except Exception as error:  # noqa: BLE001 - re-raised in the callers
-            self._fail(batch, Closed(CLOSED_ERROR) if turn.is_store_closing else error)
+            batch.error = Closed(CLOSED_ERROR) if turn.is_store_closing else error
+            self._settle(batch)
         try:
             await leave_queue(turn)
         finally:
@@ -320,10 +344,12 @@ class Waitlist:
         batch.outcomes = {}
         return len(outcomes)
 
-    def _fail(self, batch: WaiterBatch, error: Exception) -> None:
-        """Pass `error` to the batch's waiters, except to those that already have an outcome."""
+    def _settle(self, batch: WaiterBatch) -> None:
+        """Deliver the batch's outcomes, and pass its error, if any, to the other waiters. Can be repeated."""
         self._deliver(batch)
-        self._answer(dict.fromkeys(batch.waiters, error))
+        if batch.error is not None:
+            self._answer(dict.fromkeys(batch.waiters, batch.error))
+            batch.error = None
 
     def _answer(self, outcomes: Outcomes) -> None:
         for waiter, outcome in outcomes.items():

@@ -13,11 +13,11 @@ import asyncio
 import json
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._api import problems
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, held_from, holders_command, notice_request
 from tenure._api.locks.acquisitions import MAX_NAME_BYTES
 from tenure._api.snapshots import span
-from tenure._process.background import SHORTAGE_ERRORS
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError
 
@@ -106,17 +106,19 @@ async def maintain_notices(backend: Backend, prefix: bytes, fields: Mapping[str,
         return
     known |= own
     try:
-        while True:
-            try:
-                await refresh_notices(backend, prefix, notes)
-            except TenureError as error:  # for example, members on release `3757888` do not support lock notes
-                await asyncio.sleep(RETRY_S if error.retryable else max(REVIEW_S, backend.traits.poll_interval_s))
-            except SHORTAGE_ERRORS:
-                await asyncio.sleep(RETRY_S)
-            else:
-                await asyncio.sleep(max(REVIEW_S, backend.traits.poll_interval_s))
+        await problems.supervise(backend, "listing settings", lambda: keep_refreshing(backend, prefix, notes))
     finally:
         known -= own
+
+
+async def keep_refreshing(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:
+    while True:
+        pause_s = max(REVIEW_S, backend.traits.poll_interval_s)
+        try:
+            await refresh_notices(backend, prefix, notes)
+        except TenureError as error:
+            pause_s = RETRY_S if error.retryable else pause_s
+        await asyncio.sleep(pause_s)
 
 
 async def refresh_notices(backend: Backend, prefix: bytes, notes: Mapping[bytes, bytes]) -> None:

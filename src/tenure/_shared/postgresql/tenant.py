@@ -6,11 +6,13 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from tenure._api import problems
 from tenure._postgresql import report
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, MAX_VALUE_BYTES
 from tenure._postgresql.instance import Instance
 from tenure._postgresql.instance_calls import CLOSE_TIMEOUT_S, await_first_copy, close_instance, submit_and_wait
 from tenure._process.background import Overdue, background
+from tenure._process.restarts import Supervisor
 from tenure._shared.postgresql.channel_server import ChannelServer
 from tenure._shared.postgresql.rendezvous import SECRET_ARGUMENT_NAMES, CopyArguments
 from tenure._shared.tenants import END_SESSION_TIMEOUT_S, create_exporter
@@ -54,14 +56,17 @@ class CopyTenant:
 
     async def _serve(self, server: ChannelServer) -> None:
         try:
-            while True:
-                await asyncio.sleep(EXIT_CHECK_INTERVAL_S)
-                self._update_exporter()
+            await Supervisor("sharing the copy of the store", log=problems.log_restart).run_async(self._tend_exporter)
         finally:
             server.close()
             self._instance.on_change = None
             if self.exporter is not None:
                 self.exporter.end()
+
+    async def _tend_exporter(self) -> None:
+        while True:
+            await asyncio.sleep(EXIT_CHECK_INTERVAL_S)
+            self._update_exporter()
 
     async def _end(self) -> None:
         if self._serving is not None:
@@ -98,6 +103,9 @@ class CopyTenant:
 
     def failure(self) -> None:
         """Return None, since an instance recovers on its own."""
+
+    def report_restart(self, message: str) -> None:
+        """Do nothing, since an instance has no status of its own. The failure is in the log."""
 
     def has_failed_permanently(self) -> bool:
         """Return False, since an instance recovers on its own."""

@@ -14,8 +14,8 @@ import time
 from typing import TYPE_CHECKING
 
 from tenure._wire.resp import encode_command
-from tenure.admin.client import split_address
 from tenure.admin.latency import Latencies
+from tenure.engine._network.addresses import split
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -36,7 +36,7 @@ class RedisConnection:
     """A minimal blocking Redis client."""
 
     def __init__(self, address: str, answer_s: float = REPLY_TIMEOUT_S) -> None:
-        self._socket = socket.create_connection(split_address(address), answer_s)
+        self._socket = socket.create_connection(split("address", address), answer_s)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._replies = self._socket.makefile("rb")
 

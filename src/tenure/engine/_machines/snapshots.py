@@ -6,11 +6,12 @@ thread while commands continue to be applied. The host does not request another 
 
 from __future__ import annotations
 
-import contextlib
 import time
 from typing import TYPE_CHECKING, NamedTuple
 
+from tenure._process.backoff import Backoff
 from tenure._process.fork_gate import get_logger
+from tenure._process.restarts import Supervisor
 from tenure.config import UsualValue
 from tenure.engine._machines.object_machine import ObjectMachine
 from tenure.engine._machines.rollbacks import summarize_error
@@ -30,7 +31,6 @@ logger = get_logger("tenure.engine")
 
 SNAPSHOT_PAUSE_FACTOR = 5  # the minimum delay between snapshots, as a multiple of the CPU time that the last one took
 FIRST_RETRY_S, MAX_RETRY_S = 2.0, 3600.0
-MEMORY_RETRY_S = 0.1
 SERIALIZE_TIME_FRACTION = 0.75  # the fraction of the remaining shutdown time for serialising; the rest is for writing
 
 
@@ -62,7 +62,7 @@ class SnapshotTaker:
         self._config = config
         self._member = member
         self._dump_s = 0.0
-        self._retry_s = FIRST_RETRY_S
+        self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
         self.failure: SnapshotFailure | None = None
         self.cost_s = 0.0
 
@@ -100,17 +100,14 @@ class SnapshotTaker:
         except BaseException as error:  # noqa: BLE001 - the host must get an answer
             self._record_failure(index, "loaded", error)
             return
-        self.failure, self._retry_s = None, FIRST_RETRY_S
+        self.failure = None
+        self._backoff.reset()
         is_spaced = isinstance(self._config.snapshot_every, UsualValue)
         self._report_check(index, True, round(SNAPSHOT_PAUSE_FACTOR * self.cost_s * 1e9) if is_spaced else 0)
 
     def _report_check(self, index: int, is_sound: bool, rest_ns: int) -> None:
         """Keep trying if memory is short, because the host takes no further snapshot until it has this answer."""
-        while True:
-            with contextlib.suppress(MemoryError):
-                self._edge.checked(index, is_sound, rest_ns)
-                return
-            time.sleep(MEMORY_RETRY_S)
+        Supervisor("reporting the check of a snapshot").run(lambda: self._edge.checked(index, is_sound, rest_ns))
 
     def _record_failure(self, index: int, step: str, error: BaseException) -> None:
         machine, name = self._machine.machine, self._machine.name
@@ -118,8 +115,8 @@ class SnapshotTaker:
         if is_object := isinstance(machine, ObjectMachine):
             name = type(machine.owner).__name__
             remedy = "use a command to remove the value that pickle cannot handle, or define __reduce__ on its class"
-            self._report_check(index, False, round(max(self._retry_s, SNAPSHOT_PAUSE_FACTOR * self.cost_s) * 1e9))
-            self._retry_s = min(2 * self._retry_s, MAX_RETRY_S)
+            rest_s = max(self._backoff.next_s(), SNAPSHOT_PAUSE_FACTOR * self.cost_s)
+            self._report_check(index, False, round(rest_s * 1e9))
         message = (
             f"member {self._member}: could not take a snapshot of {name}, because its state cannot be {step} "
             f"({summarize_error(error)}). No command is lost, but the log will keep growing: {remedy}"

@@ -6,17 +6,15 @@ reference to the engine. Exceptions from callbacks are logged and dropped.
 
 from __future__ import annotations
 
-import errno
 import itertools
 import logging
-import os
 from typing import TYPE_CHECKING
 
 from tenure._process import exit_hooks
 from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
-from tenure._process.threads import log_and_pause
+from tenure._process.restarts import Supervisor
 from tenure.engine._notices.memory_limit import MemoryMonitor
 from tenure.engine._runtime.leadership_watch import LeadershipWatch
 from tenure.engine._runtime.outcome import (
@@ -54,7 +52,11 @@ logger = get_logger("tenure.engine")
 
 # The event kinds match `_host/state/member_state.pxd`, and the roles match `_raft/types.pxd`.
 EVENT_ROLE, EVENT_LEADER_LOST, EVENT_FAILED, EVENT_STALLED, EVENT_MEMBERS, EVENT_MEMBERSHIP_STATUS = 1, 2, 3, 4, 5, 6
-EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER, EVENT_BACKLOG = 7, 8, 9, 10
+EVENT_SLOW_DISK, EVENT_HUNG_APPLY, EVENT_SILENT_PEER, EVENT_BACKLOG, EVENT_NO_DESCRIPTOR = 7, 8, 9, 10, 11
+STALL_CAUSES = {
+    EVENT_STALLED: "the disk is not responding (or this process was paused)",
+    EVENT_NO_DESCRIPTOR: "the log is stalled because too many files are open (raise the limit with ulimit -n)",
+}
 ROLES = (State.FOLLOWER, State.PRE_CANDIDATE, State.CANDIDATE, State.LEADER)
 
 IDLE_POLL_NS = 500_000_000  # how often an idle thread checks whether to exit
@@ -138,12 +140,12 @@ class Leadership:
         elif kind == EVENT_FAILED:
             self._on_failed(code)
             self.lose()
-        elif kind == EVENT_STALLED:
+        elif kind in STALL_CAUSES:
             logger.error(
                 "member %d%s: %s%s",
                 member,
                 self._group_suffix,
-                cause_of_stall(),
+                STALL_CAUSES[kind],
                 ", so this member stepped down as leader" if code else "",
                 extra={"event": "stalled", "member": member, "term": term, "group": self._group},
             )
@@ -279,15 +281,19 @@ class EventPump(Leadership):
 
     def run(self) -> None:
         """Dispatch events until the host stops."""
+        lifecycle = self._lifecycle
+        supervisor = Supervisor(
+            "handling the member's events", is_over=lambda: lifecycle.stopped, report=lifecycle.report_restart
+        )
+        supervisor.run(self._run_rounds)
+        for handler in self._groups:  # a forced stop sends no event for the loss of leadership
+            handler.lose()
+
+    def _run_rounds(self) -> None:
         is_last_round = False
         while not is_last_round:
             is_last_round = self._lifecycle.stopped  # read before draining, so that no queued event is missed
-            try:
-                self._run_round(is_last_round=is_last_round)
-            except Exception:  # noqa: BLE001 - such as `MemoryError`; nothing would start this thread again
-                log_and_pause(logger, "the member's periodic checks have failed, and will be repeated")
-        for handler in self._groups:  # a forced stop sends no event for the loss of leadership
-            handler.lose()
+            self._run_round(is_last_round=is_last_round)
 
     def _run_round(self, *, is_last_round: bool) -> None:
         while (event := self._host.next_event(0 if is_last_round else slice_end_ns(self._lifecycle))) is not None:
@@ -301,13 +307,3 @@ class EventPump(Leadership):
         exit_hooks.watch_sigterm()
         if not self._lifecycle.closing.is_set():
             self._explain(self._seen[2] != 0)
-
-
-def cause_of_stall() -> str:
-    """Describe why the log is stalled: no file descriptor is free, or the disk is not responding."""
-    try:
-        os.close(os.open(os.devnull, os.O_RDONLY))
-    except OSError as error:
-        if error.errno in (errno.EMFILE, errno.ENFILE):
-            return "the log is stalled because too many files are open (raise the limit with ulimit -n)"
-    return "the disk is not responding (or this process was paused)"

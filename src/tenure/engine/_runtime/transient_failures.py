@@ -9,6 +9,7 @@ import math
 import os
 from typing import TYPE_CHECKING
 
+from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_s
 from tenure.engine._runtime.outcome import TRANSIENT_FAILURES
 from tenure.engine.protocol import State
@@ -53,7 +54,7 @@ class Reopening:
     """Backs off between attempts to reopen a directory, since each attempt loads the whole store. Not thread-safe."""
 
     def __init__(self) -> None:
-        self._pause_s = FIRST_PAUSE_S
+        self._backoff = Backoff(FIRST_PAUSE_S, MAX_PAUSE_S)
         self._last_attempt_s = -math.inf
         self._due_s: float | None = None
 
@@ -62,10 +63,9 @@ class Reopening:
         now = monotonic_s()
         if self._due_s is None:
             if now - self._last_attempt_s > BACKOFF_RESET_S:
-                self._pause_s = FIRST_PAUSE_S
-            self._due_s = now + self._pause_s
+                self._backoff.reset()
+            self._due_s = now + self._backoff.next_s()
         if now < self._due_s or not has_files(engine) or (cause == DiskFull.code and not has_disk_space(engine)):
             return False
         self._last_attempt_s, self._due_s = now, None
-        self._pause_s = min(2 * self._pause_s, MAX_PAUSE_S)
         return True

@@ -1,4 +1,4 @@
-"""Programs written for earlier releases still work, or the upgrade guide gives a one-line fix."""
+"""Less common ways to use state machines, engines and the simulator."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import hashlib
 import re
 import threading
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
@@ -20,21 +19,6 @@ from tenure.coordinator import Coordinator, KeyValueMachine
 from tenure.engine import NativeEngine, State
 from tenure.errors import InvalidArgument, MemberFailed, NotLeader, OutcomeUnknown
 
-# The one-line fixes from the upgrade guide that the tests below use.
-RESTORING = (
-    "Coordinator(engine, forward=False)",
-    "restore = None",
-    "max_batch = 1000",
-    'threading.Thread(target=engine.add_voter, args=(2, address), kwargs={"timeout": 600}).start()',
-    "data = bytes(data)",
-)
-
-
-def test_upgrade_guide_lists_every_tested_fix():
-    page = Path(__file__).parents[3] / "docs" / "upgrades" / "older-releases.md"
-    text = page.read_text()
-    assert [line for line in RESTORING if f"`{line}`" not in text] == []
-
 
 def address() -> str:
     return f"127.0.0.1:{free_port()}"
@@ -42,10 +26,7 @@ def address() -> str:
 
 @pytest.fixture
 def member(tmp_path):
-    """A function that opens a member in its own directory, and closes it after the test.
-
-    It deliberately calls the constructor the way programs for earlier releases do.
-    """
+    """A function that opens a member in its own directory, and closes it after the test."""
     with contextlib.ExitStack() as stack:
 
         def start(machine, *, id=1, members=None, config=None, **more):
@@ -73,7 +54,7 @@ def leading(engine):
 
 
 class Journal:
-    """A state machine whose snapshots are plain bytes, as in the first release's simulator."""
+    """A state machine whose snapshots are plain bytes."""
 
     def __init__(self):
         self.lines = []
@@ -322,19 +303,7 @@ def test_wildcard_member_address_requires_insecure(member):
 # ------------------------------------------------------------------------------------------------ names and simulations
 
 
-def test_old_import_paths_still_work():
-    import tenure.engine
-    import tenure.engine.protocol
-    import tenure.sim
-    import tenure.sim.machines
-
-    for module in (tenure.engine, tenure.engine.protocol, tenure.sim, tenure.sim.machines):
-        assert module.Command is tenure.engine.Command
-    assert tenure.engine.protocol.StateMachine is tenure.engine.StateMachine
-    assert tenure.sim.Machine is tenure.sim.machines.Machine is tenure.engine.StateMachine
-
-
-def test_check_listen_address_keeps_its_old_signature():
+def test_check_listen_address_needs_only_a_host_and_insecure():
     check_listen_address("127.0.0.1", insecure=False)
     check_listen_address("10.0.0.1", insecure=True)
     with pytest.raises(InvalidArgument, match="not loopback"):

@@ -1,0 +1,130 @@
+"""The supervisor restarts lasting work after any exception, and tells the operator."""
+
+import asyncio
+import itertools
+import threading
+
+import pytest
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S, wait_until
+
+import tenure
+from tenure._api import problems
+from tenure._api.locks import renewals
+from tenure._process import restarts
+from tenure._process.backoff import Backoff
+from tenure._process.restarts import Supervisor
+from tenure._shared.holder import Holder
+from tenure.engine._notices.memory_limit import MemoryMonitor
+
+
+class Flaky:
+    """Work that raises each of `errors` in turn, and then returns."""
+
+    def __init__(self, *errors):
+        self.errors, self.calls = list(errors), 0
+
+    def __call__(self):
+        self.calls += 1
+        if self.errors:
+            raise self.errors.pop(0)
+
+    async def awaited(self):
+        self()
+
+
+def fail(monkeypatch, owner, name, times):
+    """Make the next calls of a method raise an error that nobody expects. Returns an event for the last of them."""
+    method, calls, is_over = getattr(owner, name), itertools.count(1), threading.Event()
+
+    def fail_or_call(*arguments):
+        if (call := next(calls)) > times:
+            return method(*arguments)
+        if call == times:
+            is_over.set()
+        raise LookupError("sesame")
+
+    monkeypatch.setattr(owner, name, fail_or_call)
+    return is_over
+
+
+def test_backoff_doubles_up_to_its_limit_until_it_is_reset():
+    backoff = Backoff(1, 5)
+    assert [backoff.next_s() for _ in range(5)] == [1, 2, 4, 5, 5]
+    assert max(backoff.next_s() for _ in range(5000)) == 5
+    backoff.reset()
+    assert (backoff.failures, backoff.next_s(), backoff.failures) == (0, 1, 1)
+
+
+def test_work_is_repeated_with_growing_pauses_and_each_type_of_error_is_logged_once():
+    work, pauses, logged, notices = Flaky(MemoryError(), MemoryError(), OSError(), MemoryError()), [], [], []
+    Supervisor("testing", report=notices.append, log=lambda _, error: logged.append(type(error))).run(
+        work, pauses.append
+    )
+    assert (work.calls, logged, len(notices)) == (5, [MemoryError, OSError], 4)
+    assert pauses == [0.02, 0.04, 0.08, 0.16]
+
+
+def test_failure_after_a_recovery_is_logged_again(monkeypatch):
+    times, pauses, logged = iter([0, 1, 2 + restarts.RECENT_S]), [], []
+    with monkeypatch.context() as patched:
+        patched.setattr(restarts, "monotonic_s", lambda: next(times))
+        supervisor = Supervisor("testing", log=lambda _, error: logged.append(error.args))
+        supervisor.run(Flaky(OSError(1), OSError(2), OSError(3)), pauses.append)
+    assert (logged, pauses) == ([(1,), (3,)], [0.02, 0.04, 0.02])
+
+
+def test_work_that_is_no_longer_needed_ends_quietly(caplog):
+    work = Flaky(OSError(), OSError())
+    asyncio.run(Supervisor("testing", is_over=lambda: True).run_async(work.awaited))
+    assert work.calls == 1
+    assert "testing" not in caplog.text
+
+
+def test_work_is_repeated_although_reporting_its_failure_fails_too():
+    def lack_memory(*_):
+        raise MemoryError
+
+    work = Flaky(MemoryError())
+    Supervisor("testing", report=lack_memory, log=lack_memory).run(work, lack_memory)
+    assert work.calls == 2
+
+
+def test_cancelled_work_is_not_repeated():
+    work = Flaky(asyncio.CancelledError())
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(Supervisor("testing").run_async(work.awaited))
+    assert work.calls == 1
+
+
+def test_failing_task_is_reported_as_a_problem_and_its_lock_stays_held(tmp_path, monkeypatch, caplog):
+    with tenure.open(tmp_path, config=STABLE) as store, store.lock("nightly", ttl=10 * HANG_S):
+        (acquisition,) = (one for one in renewals.renewals().acquisitions.copy() if one.options.name == b"nightly")
+        valid_until, has_failed = acquisition.valid_until, fail(monkeypatch, renewals.Renewals, "_scan", 3)
+        assert has_failed.wait(HANG_S)
+        acquisition.renew_at = 0.0
+        wait_until(lambda: acquisition.valid_until > valid_until)
+        (problem,) = wait_until(lambda: problems.list_problems(store._backend))
+        assert (problem.kind, problem.subject) == ("task_failed", b"renewing locks")
+        assert "LookupError" in problem.message
+        assert "sesame" not in problem.message
+        wait_until(lambda: "renewing locks failed" in caplog.text)
+    assert sum("renewing locks failed" in message for message in caplog.messages) == 1
+
+
+@pytest.mark.parametrize(("owner", "step"), [(MemoryMonitor, "check"), (Holder, "_reconsider")])
+def test_failing_thread_is_reported_as_a_notice_and_goes_on(tmp_path, monkeypatch, owner, step):
+    with tenure.open(tmp_path, shared=True, keeper=False, config=STABLE) as store:
+        engine = store._backend.link()._holder.tenant.engine
+        method, is_running_again = getattr(owner, step), threading.Event()
+
+        def fail_once(instance):
+            if not any(notice.code == "task_failed" for notice in engine.status().notices):
+                raise LookupError
+            is_running_again.set()
+            return method(instance)
+
+        with monkeypatch.context() as patched:
+            patched.setattr(owner, step, fail_once)
+            assert is_running_again.wait(HANG_S)
+        assert store.increment("count") == 1
