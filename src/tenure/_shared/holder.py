@@ -32,7 +32,7 @@ from tenure._shared.succession import Guest, Plan, choose_keeper_starters, next_
 from tenure._shared.tenants import MemberTenant
 from tenure._version import __version__
 from tenure.engine._arguments import differences, known_fields
-from tenure.errors import Closed, InvalidArgument, TenureError, Timeout
+from tenure.errors import Closed, InvalidArgument, Refused, TenureError, Timeout
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -47,6 +47,7 @@ logger = get_logger("tenure.sharing")
 
 WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # these can pile up during an outage
 
+OLD_PROCESS_ERROR = "this process runs a release of tenure that is too old to share the store: upgrade it"
 CHECK_INTERVAL_MS = 1000  # how often to check the socket file, and whether a hand-over is due
 
 
@@ -160,6 +161,8 @@ class Holder:
                     (name, arguments, named), _ = receive(connection)
                     if must_refuse(connection.fileno(), vital=name not in WAITING_QUERIES):
                         raise self._too_many_files_error()
+                    if name == "attach" and "build" not in named:
+                        raise Refused(OLD_PROCESS_ERROR)
                     if name == "attach":
                         self._serve_process(connection, Guest(**known_fields(Guest, named)))
                     else:
@@ -253,8 +256,7 @@ class Holder:
         with self._changed:
             self._connections.pop(connection, None)
             if (guest := self._guests.pop(connection, None)) is not None:
-                if guest.last_word is not None:
-                    self._closing_requests.append(guest.last_word)
+                self._closing_requests.append(guest.last_word)
                 self._reconsider()
                 if self._reason and not self._has_ended:
                     self._leaving.append(connection)
@@ -265,7 +267,7 @@ class Holder:
 
     def _reconsider(self) -> None:
         with self._changed:
-            requests = [request for guest in self._guests.values() for request in guest.requests or ()]
+            requests = [request for guest in self._guests.values() for request in guest.requests]
             self.tenant.note_arguments([given for _, given in sorted(requests, key=lambda request: -request[0])])
             if not self.closing and (reason := self._reason_to_leave()):
                 with contextlib.suppress(RuntimeError):  # out of threads; retry at the next check
@@ -339,14 +341,13 @@ class Holder:
         with self._changed:
             plan, first = self._next_plan(), choose_keeper_starters(self._candidates(), self._builds)
             for connection, guest in self._guests.items():
-                if guest.requests is not None:
-                    farewell = {
-                        "plan": plan and plan.plain(),
-                        "reason": self._reason,
-                        "yields": bool(first) and not any(guest is starter for starter in first),
-                    }
-                    with contextlib.suppress(OSError):
-                        send(connection, farewell, flags=socket.MSG_DONTWAIT)
+                farewell = {
+                    "plan": plan and plan.plain(),
+                    "reason": self._reason,
+                    "yields": bool(first) and not any(guest is starter for starter in first),
+                }
+                with contextlib.suppress(OSError):
+                    send(connection, farewell, flags=socket.MSG_DONTWAIT)
 
     def _hang_up(self) -> None:
         with self._changed:

@@ -35,7 +35,7 @@ Request: TypeAlias = "tuple[int, dict[str, Any]]"  # when a store was opened, in
 Build: TypeAlias = "tuple[str, str, int]"  # (tenure version, path of this file, user id)
 
 THIS_FILE = os.path.realpath(__file__)  # resolved at import, since a deployment may repoint a symlink later
-PLAN_ARGUMENT = "plan"  # the extra argument that carries the `Plan`; older versions ignore it
+PLAN_ARGUMENT = "plan"  # the extra argument that carries the `Plan`
 
 
 def this_build() -> Build:
@@ -52,23 +52,23 @@ def this_service() -> str:
 
 @dataclasses.dataclass
 class Guest:
-    """The holder's record of an attached process. The old version `3757888` reports only `takes_records`.
+    """The holder's record of an attached process.
 
     Attributes:
         takes_records: whether the process has a thread that receives the keeper's logs and detects the holder's exit.
         last_word: the request that closes the process's deduplication session after it detaches.
     """
 
-    takes_records: bool = True
-    build: Build | None = None
-    service: str | None = None
-    requests: Sequence[Request] | None = None
-    last_word: bytes | None = None
+    takes_records: bool
+    build: Build
+    service: str
+    requests: Sequence[Request]
+    last_word: bytes
 
     @property
     def opened_ns(self) -> int:
         """When the process last opened a store, in Unix nanoseconds."""
-        return max((opened_ns for opened_ns, _ in self.requests or ()), default=0)
+        return max((opened_ns for opened_ns, _ in self.requests), default=0)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -113,9 +113,7 @@ def merge_arguments(running: Mapping[str, Any], requests: Iterable[Request]) -> 
 
 def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
     """Plan a change of the member's arguments. Returns None if they are unchanged or a process needs the old ones."""
-    if any(guest.requests is None for guest in guests):
-        return None
-    requests = [request for guest in guests for request in guest.requests or ()]
+    requests = [request for guest in guests for request in guest.requests]
     wanted = merge_arguments(running.arguments, requests)
     if not (changing := differences(wanted, running.arguments).keys()):
         return None
@@ -135,10 +133,10 @@ def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
 def choose_keeper_starters(candidates: Sequence[Guest], builds: set[Build]) -> list[Guest]:
     """Choose the processes that may start the next keeper.
 
-    If any candidate's build is unknown or in `builds`, all candidates qualify. Otherwise, find the candidate that
+    If any candidate's build is in `builds`, all candidates qualify. Otherwise, find the candidate that
     opened a store most recently, and choose all that share its build.
     """
-    if not candidates or any(guest.build is None or guest.build in builds for guest in candidates):
+    if not candidates or any(guest.build in builds for guest in candidates):
         return list(candidates)
     newest = max(candidates, key=lambda guest: guest.opened_ns)
     return [guest for guest in candidates if guest.build == newest.build]

@@ -18,7 +18,6 @@ from __future__ import annotations
 import collections
 import dataclasses
 import hashlib
-import inspect
 import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -84,8 +83,7 @@ class Workload:
     Attributes:
         machine: a factory that returns an empty `StateMachine`. To support `Read` requests, the machine must have a
             method `query(data: bytes) -> bytes | None`. If it has no `snapshot` and `restore` methods, members keep
-            their whole log. To compare states, the simulator uses the machine's `state_hash` method, falling back to a
-            simulator-only `digest` method and then to the machine's attributes.
+            their whole log. The simulator compares states by `state_hash`, or else by the machine's attributes.
         requests: a function that takes a random generator and a request number (1, 2, ...) and returns that request.
             The generator's state depends only on the seed and the request number.
         model: a sequential model that computes the expected results. It may raise `Refused`. If None, the history is
@@ -153,15 +151,6 @@ def canonical_state(value: object, depth: int = 0, other: Callable[[object], obj
     return [type(value).__name__, canonical_state(fields, depth + 1, other)]
 
 
-def takes_no_arguments(method: Any) -> bool:
-    """Whether `method` can be called without arguments. A method that needs arguments is not treated as a hook."""
-    try:
-        inspect.signature(method).bind()
-    except (TypeError, ValueError):
-        return False
-    return True
-
-
 class Broken(Exception):
     """Stops the run, and carries the details of a `MachineViolation`."""
 
@@ -189,7 +178,6 @@ class Bridge:
         sample = CheckedMachine(workload.machine())
         self.dumps = sample.dumps
         self.reads = hasattr(sample.machine, "query")
-        self.has_digest_hook = takes_no_arguments(getattr(sample.machine, "digest", None))
 
     def request(self, number: int) -> Request:
         """Return the request with this number."""
@@ -205,9 +193,6 @@ class Bridge:
         machine = self.machines[member]
         if machine.hashes:
             return machine.state_hash()
-        if self.has_digest_hook:
-            digest = machine.machine.digest()
-            return digest if isinstance(digest, bytes) else repr(digest).encode()
         return hashlib.sha256(repr(canonical_state(machine.machine)).encode()).digest()
 
     # ---- called by the compiled simulator

@@ -321,11 +321,11 @@ class Digested(Counter):
         super().apply(batch)
         return [b"%d" % self.count] * len(batch)
 
-    def digest(self):
+    def state_hash(self):
         return hashlib.sha256(b"%d" % self.count).digest()
 
 
-def test_simulator_compares_states_by_digest():
+def test_simulator_compares_states_by_their_hash():
     from tenure.sim import PROFILES, Simulation, Workload, Write
 
     def play(machine):
@@ -334,11 +334,5 @@ def test_simulator_compares_states_by_digest():
 
     report = play(Digested)
     assert report.ok, report.explain()
-    wrong = type("Wrong", (Digested,), {"digest": lambda self: b"%d" % id(self)})
+    wrong = type("Wrong", (Digested,), {"state_hash": lambda self: b"%016d" % id(self)})
     assert "different states" in play(wrong).explain()
-
-    class Own(Counter):
-        def digest(self, data):
-            raise AssertionError("it is the machine's own")
-
-    assert play(Own).ok

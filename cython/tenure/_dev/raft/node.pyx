@@ -706,8 +706,6 @@ cdef class RawNode:
     @property
     def own_term_index(self) -> int: return self.raft.own_term_index
     @property
-    def told_commit(self) -> int: return self.raft.max_sent_commit
-    @property
     def rate_alarms(self) -> int: return self.raft.rate_alarms
 
     @property

@@ -11,11 +11,10 @@ cdef enum:
 
 cdef enum SnapshotDataKind:
     # Requests `size` bytes from `offset`; size 0 is a keep-alive. A SnapshotFileId (a file's size and checksum) follows,
-    # which identifies the partly received file. Older builds send no SnapshotFileId, and are answered with DATA_CHUNK.
+    # which identifies the partly received file.
     DATA_CHUNK_REQUEST = 1
-    DATA_CHUNK = 2              # a reply with the file's bytes from `offset` on; `size` is the size of the whole file
     DATA_SNAPSHOT_GONE = 3      # a reply: the leader cannot read the requested file, or lacks the log that follows it
-    DATA_IDENTIFIED_CHUNK = 4   # like DATA_CHUNK, but a SnapshotFileId precedes the bytes and identifies the file
+    DATA_CHUNK = 4              # a reply: a SnapshotFileId, then that file's bytes from `offset` on; `size` is the file's size
 
 cdef struct SnapshotData:
     uint32_t kind               # SnapshotDataKind

@@ -41,8 +41,6 @@ cdef struct SnapshotJob:
     uint64_t peer
     uint64_t offset
     SnapshotFileId file_id
-    # JOB_SERVE: the peer's request carried a file's size and checksum (`file_id`), so the reply carries them too
-    bint has_file_id
     size_t wanted_bytes
     Vec[char] chunk
     # Owned by the job. After the JOB_STORE of the last chunk: a complete, verified state whose snapshot file is

@@ -188,7 +188,7 @@ cdef int run_serve_job(Snapshotter* snapshotter, OpenFiles* files, SnapshotJob* 
     if code != STORAGE_OK:
         return code
     found.last_used_ns = clock_monotonic_ns()
-    if job.has_file_id and not is_same_file(&job.file_id, &found.file_id):
+    if not is_same_file(&job.file_id, &found.file_id):
         job.offset = 0
     job.file_id = found.file_id
     return snapshot_read_raw(found.source, job.offset, job.wanted_bytes, &job.chunk)
