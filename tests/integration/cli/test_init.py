@@ -264,7 +264,7 @@ RENEWAL_MISTAKES = {
     "would be lost": lambda: CERTIFICATE.write_text(CERTIFICATE.read_text() + (MEMBERS / "member.key").read_text()),
     "does not contain a certificate": lambda: CERTIFICATE.write_bytes(b"\xff"),
     "does not set key_file": lambda: edit("key_file", "# key_file"),
-    "members.1.peer: expected a host name": lambda: edit("alpha:7111", "al pha:7111"),
+    "members.1.peer: expected a host name": lambda: edit("alpha:7111", "al!pha:7111"),
     "members.1.admin: '7131' is not": lambda: edit('"alpha:7131"', "7131"),
     "is not a valid settings file": lambda: edit("[config]", "[config"),
 }

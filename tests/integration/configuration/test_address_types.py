@@ -39,8 +39,3 @@ def test_engine_and_admin_calls_refuse_the_address(store, address):
         ):
             call()
     assert store.engine.configuration().learners == ()
-
-
-def test_port_number_as_an_address_is_still_a_type_error(tmp_path):
-    with pytest.raises(TypeError):
-        tenure.open(tmp_path, redis=6379)

@@ -54,10 +54,8 @@ def test_keys_are_spread_across_groups_and_read_as_one_store(sharded: ShardedCoo
     assert "key/000" not in store
 
 
-def test_store_is_truthy_if_any_group_has_a_key(sharded: ShardedCoordinator) -> None:
-    assert not sharded.kv
-    sharded.kv["a"] = b""
-    assert sharded.kv
+def test_store_is_truthy_even_if_it_is_empty(sharded: ShardedCoordinator) -> None:
+    assert (bool(sharded.kv), len(sharded.kv)) == (True, 0)
 
 
 def test_cross_group_write_is_rejected_without_side_effects(sharded: ShardedCoordinator) -> None:
@@ -141,16 +139,18 @@ def test_single_group_store_rejects_keys_of_other_groups(sharded, foreign, call)
     asyncio.run(call(home.aio, "{home}/2"))
 
 
-def test_misplaced_keys_and_rate_limits_bypass_the_group_check(sharded, foreign) -> None:
+def test_misplaced_keys_and_the_counters_of_limits_bypass_the_group_check(sharded, foreign) -> None:
     home = sharded.kv.of("home")
     with pytest.raises(SpansGroups):
         home.snapshot().get(foreign)
     sharded.group_of("home").kv[foreign] = b"misplaced"
     assert home[foreign] == home.snapshot()[foreign] == home.run(lambda txn: txn[foreign]) == b"misplaced"
-    for number in range(10):
-        assert home.limit(f"k{number}", 1, per=100, exact=True)
-        assert home[f"tenure:limit:100000:k{number}"] == b"1"
-        assert home.delete(f"tenure:limit:100000:k{number}")
+    with pytest.raises(SpansGroups):
+        home.limit(foreign, 1, per=100, exact=True)
+    for name in filter(lambda name: sharded.kv.of(name) is home, (f"k{number}" for number in range(40))):
+        assert home.limit(name, 1, per=100, exact=True)
+        assert home[f"tenure:limit:100000:{name}"] == b"1"
+        assert home.delete(f"tenure:limit:100000:{name}")
 
 
 def test_transaction_is_routed_by_its_first_key(sharded, foreign) -> None:

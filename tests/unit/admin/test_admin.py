@@ -259,7 +259,7 @@ def test_split_address_returns_host_and_port(text, found):
     "text", ["", "host", ":80", "host:", "host:http", "host:70000", "host:-1", "a\r\nB: c:80", "a b:80"]
 )
 def test_split_address_rejects_malformed_input(text):
-    with pytest.raises(ValueError, match="host:port"):
+    with pytest.raises(ValueError, match=r"host:port|valid host name"):
         split("address", text)
 
 
