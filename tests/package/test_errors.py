@@ -36,6 +36,7 @@ STABLE = {
     "other_group": False,
     "learner_behind": True,
     "timeout": True,
+    "lock_lost": False,
     "outcome_unknown": False,
     "conflict": True,
     "compacted": False,

@@ -25,7 +25,7 @@ from tenure._process import clock
 from tenure._remote.connection import Connection
 from tenure._store.locks import ACQUIRE, RELEASE, WAIT_FOREVER_MS, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
-from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
+from tenure.errors import Closed, InvalidArgument, LockLost, OutcomeUnknown, Timeout
 
 from .situations import RENEWED_TTL_S
 
@@ -70,7 +70,7 @@ def ahead(monkeypatch):
 
 
 def test_holder_treats_a_lock_as_lost_before_its_ttl_to_allow_for_clock_drift(store, ahead):
-    with store.lock("nightly", ttl=TTL_S) as lock:
+    with pytest.raises(LockLost), store.lock("nightly", ttl=TTL_S) as lock:  # noqa: PT012
         ahead[0] = TTL_S * 0.76
         assert not lock.lost.is_set()
         ahead[0] = TTL_S * 0.78
@@ -80,7 +80,7 @@ def test_holder_treats_a_lock_as_lost_before_its_ttl_to_allow_for_clock_drift(st
 
 
 def test_lock_loss_is_signalled_promptly_after_a_suspend(store, ahead):
-    with ThreadPoolExecutor(1) as pool, store.lock("nightly", ttl=TTL_S) as lock:
+    with pytest.raises(LockLost), ThreadPoolExecutor(1) as pool, store.lock("nightly", ttl=TTL_S) as lock:  # noqa: PT012
         assert not lock.lost.wait(0.1)
         told = pool.submit(lock.lost.wait, TTL_S / 2)
         ahead[0] = TTL_S
@@ -95,7 +95,8 @@ def test_lock_loss_is_signalled_promptly_after_a_suspend(store, ahead):
             async with asyncio.timeout(HANG_S):
                 await told
 
-    asyncio.run(use())
+    with pytest.raises(LockLost):
+        asyncio.run(use())
 
 
 def test_renewal_keeps_a_lock_beyond_its_ttl(store):

@@ -14,7 +14,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure.errors import Closed, Compacted, Timeout
+from tenure.errors import Closed, Compacted, LockLost, Timeout
 
 from .situations import RENEWED_TTL_S, counting
 
@@ -183,7 +183,7 @@ def test_lock_is_renewed_across_a_leader_change(cluster):
 
 def test_lock_moves_to_next_client_when_holders_member_stops(cluster):
     follower = cluster.followers[0]
-    with follower.lock("nightly", ttl=0.6) as lock:
+    with pytest.raises(LockLost), follower.lock("nightly", ttl=0.6) as lock:  # noqa: PT012
         follower.close(graceful=False)
         assert lock.lost.wait(HANG_S)
         with cluster.leader.lock("nightly", timeout=HANG_S) as other:

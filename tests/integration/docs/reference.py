@@ -116,7 +116,7 @@ def error_tables() -> str:
     kinds = [kind for _, kind in inspect.getmembers(errors, inspect.isclass) if issubclass(kind, errors.TenureError)]
     kinds.sort(key=lambda kind: inspect.getsourcelines(kind)[1])
     text = ""
-    for root in (errors.Refused, errors.OutcomeUnknown, errors.StorageError, errors.ProtocolError):
+    for root in (errors.Refused, errors.OutcomeUnknown, errors.LockLost, errors.StorageError, errors.ProtocolError):
         rows = [error_row(kind) for kind in kinds if issubclass(kind, root)]
         kinds = [kind for kind in kinds if not issubclass(kind, root)]
         text += f"\n## {root.__name__}\n\n" + table(("error (code)", "retry", "what happened", "what to do"), rows)

@@ -20,7 +20,7 @@ import tenure
 from tenure._api.activity import activity_of
 from tenure._api.caching import circuit_breaker
 from tenure._process.forks import PerProcess
-from tenure.errors import InvalidArgument, LockHeld, OutcomeUnknown, Timeout
+from tenure.errors import InvalidArgument, LockHeld, LockLost, OutcomeUnknown, Timeout
 from tenure.testing import Sandbox
 
 pytest.importorskip("django")
@@ -277,6 +277,23 @@ def test_cache_lock_supports_the_redis_py_lock_api(store, timeout):
     assert not other.locked()
     assert other.acquire()
     other.release()
+
+
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_block_of_a_lost_cache_lock_raises_unless_it_has_its_own_exception(timeout):
+    box = Sandbox()
+    lock = cache_over(box.store).lock("job", timeout=timeout)
+
+    def lose():
+        with box.unavailable():
+            box.advance(700)
+        box.advance(1)
+
+    with pytest.raises(LockLost), lock:
+        lose()
+    with pytest.raises(KeyError), lock:  # noqa: PT012
+        lose()
+        raise KeyError
 
 
 def test_lock_with_a_timeout_is_not_renewed_automatically():

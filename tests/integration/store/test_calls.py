@@ -366,7 +366,8 @@ def test_semaphore_limits_concurrent_holders(store, plain):
 def test_revoked_holder_loses_the_lock_at_its_next_renewal(store, plain, take):
     arguments = ("stuck", 1) if take == "semaphore" else ("stuck",)
     operator = getattr(store, take)(*arguments)
-    with getattr(plain, take)(*arguments, ttl=10 * HANG_S) as held:
+    ending = contextlib.nullcontext() if take == "elected" else pytest.raises(tenure.errors.LockLost, match="revoked")
+    with ending, getattr(plain, take)(*arguments, ttl=10 * HANG_S) as held:
         assert [operator.revoke(held.token + step) for step in (1, 0, 0)] == [False, True, True]
         with pytest.raises(tenure.errors.LockHeld), getattr(store, take)(*arguments, timeout=0):
             pass

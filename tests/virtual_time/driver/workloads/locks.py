@@ -1,5 +1,6 @@
 """Workloads that check mutual exclusion."""
 
+import contextlib
 import itertools
 from dataclasses import dataclass
 
@@ -102,12 +103,13 @@ class LockBlocks(Locks):
     async def step(self, client) -> None:
         with client.new_call("block", 400):
             lock = client.api.lock(self.name, ttl=self.ttl_s)
-            if client.is_async:
-                async with lock:
-                    await self.hold(client, lock)
-            else:
-                with lock:
-                    await self.hold(client, lock)
+            with contextlib.suppress(errors.LockLost):
+                if client.is_async:
+                    async with lock:
+                        await self.hold(client, lock)
+                else:
+                    with lock:
+                        await self.hold(client, lock)
 
 
 class Semaphores(Locks):
