@@ -129,3 +129,28 @@ def test_non_numeric_duration_error_names_the_argument(store):
         with pytest.raises(InvalidArgument, match=f"^{name}: "):
             call("5")
     assert "k" not in store
+
+
+@pytest.mark.parametrize(
+    "value", [{42: 3}, {1: "a", "1": "b"}, [({"a": {None: 1}},)], {True: 1}, {False: 1}, {-1.5e300: 1}]
+)
+def test_json_refuses_keys_that_would_come_back_as_strings(connect, value):
+    store = connect()
+    writes = [
+        lambda: store.json.set("k", value),
+        lambda: store.json.set_many({"other": 1, "k": value}),
+        lambda: store.json.set_if_absent("k", value),
+        lambda: store.json.compare_and_set("k", None, value),
+        lambda: store.run(lambda transaction: transaction.json.set("k", value)),
+        lambda: asyncio.run(store.aio.json.set("k", value)),
+    ]
+    for write in writes:
+        with pytest.raises(InvalidArgument, match="key is not a string"):
+            write()
+    assert list(store.keys()) == []
+
+
+def test_json_accepts_tuples_and_keys_that_only_look_converted(connect):
+    store = connect()
+    store.json["k"] = {"42": (1, 2), "null": '"7":'}
+    assert store.json["k"] == {"42": [1, 2], "null": '"7":'}
