@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.skipif(not PLUGINS.is_dir(), reason="needs terraform-provider-aws, in TERRAFORM_PLUGINS"),
 ]
 
-# The provider also asks KMS about a table's key. No request may leave this machine.
+# No request may leave this machine.
 PROVIDER = """
 provider "aws" {
   region = "us-east-1"
@@ -51,11 +51,7 @@ resource "aws_dynamodb_table" "visits" {
     max_read_request_units = var.later ? 40 : 30
     max_write_request_units = 20
   }
-  point_in_time_recovery { enabled = var.later }
-  server_side_encryption {
-    enabled = true
-    kms_key_arn = "arn:aws:kms:us-east-1:000000000000:key/0a1b2c3d-0000-4000-8000-000000000000"
-  }
+  point_in_time_recovery { enabled = false }
   ttl {
     attribute_name = "ends"
     enabled = true

@@ -206,20 +206,27 @@ def test_on_demand_throughput_settings_are_stored(db):
     )
 
 
-def test_encryption_and_warm_throughput_settings_are_stored(db):
-    encryption = {"Enabled": True, "SSEType": "KMS", "KMSMasterKeyId": "arn:aws:kms:us-east-1:0:key/one"}
-    db.table(SSESpecification=encryption, WarmThroughput={"ReadUnitsPerSecond": 13_000})
+def test_warm_throughput_is_stored(db):
+    db.table(WarmThroughput={"ReadUnitsPerSecond": 13_000})
     told = described(db)
-    assert told["SSEDescription"]["KMSMasterKeyArn"] == encryption["KMSMasterKeyId"]
     assert told["WarmThroughput"] == {
         "ReadUnitsPerSecond": 13_000,
         "WriteUnitsPerSecond": 4_000,
         "Status": "ACTIVE",
     }
+
+
+@pytest.mark.parametrize("encryption", [{"Enabled": True}, {"SSEType": "KMS", "KMSMasterKeyId": "alias/one"}])
+def test_encryption_can_only_be_turned_off(db, encryption):
+    with invalid("encrypted volume"):
+        db.table(SSESpecification=encryption)
+    db.table(SSESpecification={"Enabled": False})
+    with invalid("encrypted volume"):
+        described(db, "UpdateTable", SSESpecification=encryption)
     assert "SSEDescription" not in described(db, "UpdateTable", SSESpecification={"Enabled": False})
 
 
-def test_continuous_backup_settings_are_stored(table):
+def test_point_in_time_recovery_can_only_be_turned_off(table):
     def told(operation="DescribeContinuousBackups", **members):
         return described(table, operation, **members)["PointInTimeRecoveryDescription"]
 
@@ -227,15 +234,15 @@ def test_continuous_backup_settings_are_stored(table):
         return {"PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True, **members}}
 
     assert told() == {"PointInTimeRecoveryStatus": "DISABLED"}
-    on = {"PointInTimeRecoveryStatus": "ENABLED", "RecoveryPeriodInDays": 35}
-    assert told("UpdateContinuousBackups", **wanted()) == on == told()
-    assert told("UpdateContinuousBackups", **wanted(RecoveryPeriodInDays=7))["RecoveryPeriodInDays"] == 7
+    with invalid("tenure backup"):
+        told("UpdateContinuousBackups", **wanted())
     assert told("UpdateContinuousBackups", **wanted(PointInTimeRecoveryEnabled=False)) == {
         "PointInTimeRecoveryStatus": "DISABLED"
     }
     with invalid("less than or equal to 35"):
         told("UpdateContinuousBackups", **wanted(RecoveryPeriodInDays=36))
-    for operation, members in (("DescribeContinuousBackups", {}), ("UpdateContinuousBackups", wanted())):
+    off = wanted(PointInTimeRecoveryEnabled=False)
+    for operation, members in (("DescribeContinuousBackups", {}), ("UpdateContinuousBackups", off)):
         with refused("TableNotFoundException", "Table not found: nowhere"):
             table(operation, TableName="nowhere", **members)
 
@@ -245,19 +252,27 @@ Former = msgspec.defstruct(
     "Former",
     [
         *((name, Any) for name in ("name", "id", "created", "number", "key", "kinds", "indexes", "expiry", "stream")),
-        *((name, Any) for name in ("units", "on_demand_since", "protected", "table_class", "encrypted", "tags")),
+        *((name, Any) for name in ("units", "on_demand_since", "protected", "table_class", "tags")),
+        ("encrypted", bool, False),
     ],
 )
 
 
 def test_table_record_survives_a_rewrite_by_an_earlier_version(table):
     before = described(table)
-    described(table, "UpdateContinuousBackups", PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True})
     record = table.run(table.space.read(lambda reader: reader.get(TABLE_PREFIX + b"things")))
     rewritten = msgspec.json.encode(msgspec.json.decode(record, type=Former))
     table.run(table.space.write(lambda writer: writer.put(TABLE_PREFIX + b"things", rewritten)))
     assert described(table) == before
     assert table("DescribeContinuousBackups", TableName="things")
+
+
+def test_protection_in_a_stored_table_record_is_not_reported(table):
+    before = described(table), described(table, "DescribeContinuousBackups")
+    record = msgspec.json.decode(table.run(table.space.read(lambda reader: reader.get(TABLE_PREFIX + b"things"))))
+    record |= {"encrypted": True, "encryption_key": "alias/one", "recovery_days": 35}
+    table.run(table.space.write(lambda writer: writer.put(TABLE_PREFIX + b"things", msgspec.json.encode(record))))
+    assert (described(table), described(table, "DescribeContinuousBackups")) == before
 
 
 def defined_keys(*names):

@@ -62,10 +62,6 @@ def table_description(reader: Reader, table: Table, context: RequestContext) -> 
     fields |= describe_billing(table) | describe_on_demand_limits(table, table.most_requests)
     if table.table_class is not None:
         fields["TableClassSummary"] = {"TableClass": table.table_class}
-    if table.encrypted:
-        fields["SSEDescription"] = {"Status": "ENABLED", "SSEType": "KMS"}
-        if table.encryption_key is not None:
-            fields["SSEDescription"]["KMSMasterKeyArn"] = table.encryption_key
     for kind, everywhere in (("LocalSecondaryIndexes", False), ("GlobalSecondaryIndexes", True)):
         indexes = [
             index_description(table, index, items, size, context)

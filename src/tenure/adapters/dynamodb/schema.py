@@ -130,12 +130,9 @@ class Table(Struct, frozen=True):
     on_demand_since: float | None = None
     protected: bool = False
     table_class: str | None = None
-    encrypted: bool = False
     tags: dict[str, str] = {}
     most_requests: tuple[int, int] | None = None
     warm_units: tuple[int, int] | None = None
-    encryption_key: str | None = None
-    recovery_days: int = 0  # the requested backup retention; no backups are made
 
     def index(self, name: str) -> Index:
         """Return the named index.
