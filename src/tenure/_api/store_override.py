@@ -1,9 +1,16 @@
-"""Lets tests replace the store that `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`."""
+"""Lets tests replace the store that `tenure.open` and `tenure.connect` return. See `tenure.testing.sandbox`.
+
+A child process that does not inherit this module's state, such as a spawned pool worker, learns of the sandbox through
+an environment variable.
+"""
 
 from __future__ import annotations
 
+import os
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.environment import full_name, variable
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -11,6 +18,7 @@ if TYPE_CHECKING:
 
 __all__ = ["install", "is_installed", "store"]
 
+VARIABLE, INHERITED = "sandbox", "child-of-a-test"  # a value that no deployment sets by accident
 INSTALLED_TOO_LATE_ERROR = (
     "a real store was opened before the sandbox started, so tests would change its data: set "
     "`tenure_sandbox = true` in pytest's settings to start the sandbox before the application is imported"
@@ -29,11 +37,12 @@ def install(make_store: Callable[[], Any]) -> None:
     if has_real_store:
         raise InvalidArgument(INSTALLED_TOO_LATE_ERROR)
     make = make_store
+    os.environ[full_name(VARIABLE)] = INHERITED
 
 
 def is_installed() -> bool:
-    """Whether `install` was called, in which case this process never opens a real store."""
-    return make is not None
+    """Whether `install` was called here or in a parent process, in which case this process opens no real store."""
+    return make is not None or variable(VARIABLE) == INHERITED
 
 
 def store() -> Any:
@@ -41,5 +50,7 @@ def store() -> Any:
     global has_real_store
     if make is not None:
         return make()
+    if is_installed():
+        return import_module("tenure.testing").sandbox().store
     has_real_store = True
     return None

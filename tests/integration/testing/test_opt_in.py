@@ -38,6 +38,32 @@ def test_with_the_fixtures(number, tenure_sandbox, tenure_store):
     tenure_sandbox.advance(120)
     assert tenure_store["runs"] == b"2"
 """
+CHILDREN = """
+import multiprocessing, os, subprocess, sys
+import pytest
+from app import store
+
+def visit():
+    assert (store.pop("real", None), store.increment("visits")) == (None, 1)
+
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+def test_multiprocessing(method):
+    store.increment("visits")
+    (child := multiprocessing.get_context(method).Process(target=visit)).start()
+    child.join()
+    assert child.exitcode == 0
+
+def test_program():
+    subprocess.run([sys.executable, "-c", "import test_children; test_children.visit()"], check=True)
+
+def test_member_that_the_test_asks_for_is_real():
+    environment = {name: value for name, value in os.environ.items() if name != "TENURE_SANDBOX"}
+    member = "import tenure; s = tenure.open('own', redis='127.0.0.1:0'); s['k'] = b'1'; "
+    member += "print(s.engine.redis_address); input()"
+    with subprocess.Popen([sys.executable, "-uc", member], env=environment, stdin=-1, stdout=-1, text=True) as process:
+        command = [sys.executable, "-m", "tenure", "get", "k", "--redis", process.stdout.readline().strip()]
+        assert subprocess.check_output(command, env=os.environ | {"TENURE_URL": ""}).strip() == b"1"
+"""
 
 
 @pytest.fixture
@@ -73,6 +99,11 @@ def test_ini_setting_takes_effect_before_conftest_imports_the_application(run):
 def test_each_xdist_worker_has_its_own_sandbox(run):
     pytest.importorskip("xdist")
     assert "6 passed" in run("--numprocesses=2", conftest="from tenure.testing import sandbox; sandbox(); import app")
+
+
+def test_child_processes_get_empty_sandboxes(run, tmp_path):
+    (tmp_path / "test_children.py").write_text(CHILDREN)
+    assert "5 passed" in run("test_children.py", settings="tenure_sandbox = true")
 
 
 def test_missing_or_late_opt_in_gives_a_helpful_error(run):
