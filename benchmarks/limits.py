@@ -1,9 +1,9 @@
-"""Measures the per-request overhead of a rate limit plus a feature flag. The target is 5 us.
+"""Measures the per-request overhead of a rate limit plus a feature flag. The target for `exact=False` is 5 us.
 
 Covers an in-process follower, a follower shared with another process, and a remote connection. Each result is the
-median of five half-second averages, so it includes the background thread's work. The last case is the worst case:
-every request uses a new key and thus a new counter. It uses a short window so that, like a long-running worker,
-the process has held its share of the limit for more than one window.
+median of five half-second averages, so it includes the background thread's work. The worst case for `exact=False` is
+that every request uses a new key and thus a new counter. By default, every allowed request waits for a write, which
+concurrent tasks share.
 
 Also compares reading a settings field with reading a dataclass field. The target ratio is 2.
 """
@@ -41,6 +41,21 @@ async def mean_us(request, keys, seconds):
     return elapsed / count * 1e6
 
 
+async def counted_us(store, tasks, seconds):
+    """Return the time per request under the default, with which each request waits until the group has counted it."""
+
+    async def requests():
+        count = 0
+        while time.perf_counter() - began < seconds:
+            await store.aio.limit("counted", LIMIT, per=60, timeout=60)
+            count += 1
+        return count
+
+    began = time.perf_counter()
+    count = sum(await asyncio.gather(*(requests() for _ in range(tasks)))) or 1
+    return (time.perf_counter() - began) / count * 1e6
+
+
 async def measure(name, store, seconds):
     flags = await store.aio.settings("flags/", Flags)
 
@@ -48,13 +63,13 @@ async def measure(name, store, seconds):
         return True
 
     async def blocking(key):
-        return store.limit(key, LIMIT, per=60) and flags.beta
+        return store.limit(key, LIMIT, per=60, exact=False) and flags.beta
 
     async def awaiting(key):
-        return await store.aio.limit(key, LIMIT, per=60) and flags.beta
+        return await store.aio.limit(key, LIMIT, per=60, exact=False) and flags.beta
 
     async def first(key):
-        return store.limit(key, LIMIT, per=4 * seconds) and flags.beta
+        return store.limit(key, LIMIT, per=4 * seconds, exact=False) and flags.beta
 
     thousand = itertools.cycle([f"user:{number}" for number in range(1000)])
     for case, request, keys in [
@@ -66,6 +81,9 @@ async def measure(name, store, seconds):
         without = await mean_us(bare, keys, 0.4 * seconds)
         added = statistics.median([await mean_us(request, keys, seconds) for _ in range(5)]) - without
         print(f"{name:9} {case:20} +{added:5.2f} us  {'within' if added <= GOAL_US else 'above'} the goal")
+    for tasks in (1, 32):
+        took = statistics.median([await counted_us(store, tasks, seconds) for _ in range(5)])
+        print(f"{name:9} {f'counted, {tasks} at once':20} +{took:5.0f} us")
 
 
 def compare_fields(count):

@@ -80,7 +80,7 @@ class Instances:
         def request() -> None:
             for store, flags in zip(self.stores, all_flags, strict=True):
                 with contextlib.suppress(tenure.TenureError):
-                    store.limit("requests", 10_000_000 + flags.is_new, per=60)
+                    store.limit("requests", 10_000_000 + flags.is_new, per=60, exact=False)
 
         all_flags = [store.settings("flags/", Flags) for store in self.stores]
         for store in self.stores:
@@ -325,7 +325,7 @@ def crowd(server: Server, url: str) -> None:
 
     with processes(Instances, named(server.url), *[CROWD // 3] * 3) as three:
         together(three, "serve")
-        time.sleep(12 * LOAD_S)  # wait for polling to back off and for rate limits to reserve credit
+        time.sleep(12 * LOAD_S)  # wait for polling to back off
         before = totals()
         time.sleep(6 * LOAD_S)
         seconds, statements, server_s, instances_s = (now - then for now, then in zip(totals(), before, strict=True))

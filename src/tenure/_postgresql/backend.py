@@ -90,6 +90,11 @@ class InstanceBackend(Backend):
         return ("postgresql", self._terms.address.name)
 
     @property
+    def default_timeout_s(self) -> float:
+        """See `Backend`."""
+        return self._timeout_s
+
+    @property
     def given_address(self) -> str:
         """See `Backend`."""
         return str(self._terms.address)

@@ -17,8 +17,6 @@ from tests.integration.cli import processes
 
 import tenure
 from tenure._api import problems
-from tenure._api.codec import locks
-from tenure._api.limits.credit import RESERVATION_PREFIX
 from tenure.cli import keys
 from tenure.cli.app import app
 
@@ -132,7 +130,6 @@ def test_keys_command_matches_prefix_literally_and_escapes_output(cluster, run):
 
 
 def test_locks_command_lists_locks_and_roles_but_hides_internal_locks(cluster, run):
-    cluster.leader._backend.send(locks.encode(locks.ACQUIRE, RESERVATION_PREFIX + b"of a rate limit", 1, 100_000), None)
     begun, store = datetime.now(UTC) - timedelta(seconds=2), cluster.leader
     with store.lock("nightly", ttl=100) as lock, store.elected("chief", ttl=100) as role, store.lock(b"\0own"):
         rows = [json.loads(line) for line in run("locks", "--json").output.splitlines()]

@@ -1,4 +1,4 @@
-"""Rate limits are exact in one process, and within the documented error in several. Connections simulate processes."""
+"""Rate limits are exact by default, and within the documented error otherwise. Connections simulate processes."""
 
 import asyncio
 import itertools
@@ -9,13 +9,15 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from functools import partial
+from unittest import mock
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses
 from tests.harness.product_timeouts import ENDLESS_S, OUTAGE
 from tests.harness.shortages import no_threads
 from tests.harness.speed import took_less
-from tests.harness.waiting import HANG_S, wait_until, wait_until_async
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import codec, codec_python, commands, problems
@@ -23,13 +25,10 @@ from tenure._api.activity import activity_of
 from tenure._api.backend import Traits
 from tenure._api.limits import calls as limit_calls
 from tenure._api.limits import counters as limit_counters
-from tenure._api.limits import credit as limit_credit
 from tenure._api.limits import limiter as limits
 from tenure._api.limits import sender as limit_sender
 from tenure._api.limits import windows as limit_windows
-from tenure._api.limits.credit import MAX_UNITS_PER_PROCESS, RESERVATION_PREFIX, TOTAL_UNITS, Grant
 from tenure._api.limits.limiter import Limiter
-from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import Closed, InvalidArgument, Timeout
 
@@ -39,19 +38,6 @@ HOUR = 3600
 COUNTER = "tenure:limit:3600000:k"
 
 every_mode = pytest.mark.parametrize("exact", [None, False, True])
-
-
-def units_of(store):
-    return store._limiter._credit.grants[-1].units
-
-
-def with_credit(store):
-    wait_until(lambda: store.limit("warm", 10**9, per=HOUR) and units_of(store), "the process gets credit")
-    return store
-
-
-def reservations_in(store):
-    return [name for name, *_ in store._backend.query([b"TENURE.LOCKS"], None) if name.startswith(RESERVATION_PREFIX)]
 
 
 def writes_of(store, counter=COUNTER):
@@ -96,14 +82,14 @@ def test_request_is_allowed_once_retry_after_has_elapsed(connect, exact, sliding
 
 
 @pytest.mark.parametrize(
-    ("exact", "limit", "error"), [(None, 10, 0), (None, 100, 25), (False, 100, 4 * 10), (True, 100, 0)]
+    ("exact", "limit", "error"), [(None, 10, 0), (None, 100, 0), (False, 100, 4 * 10), (True, 100, 0)]
 )
 def test_several_processes_stay_within_the_documented_error(connect, exact, limit, error):
     def passed(store):
         return sum(store.limit("k", limit, per=HOUR, exact=exact).allowed for _ in range(50))
 
     with ThreadPoolExecutor(8) as pool:
-        assert limit <= sum(pool.map(passed, [with_credit(connect()) for _ in range(4)] * 2)) <= limit + error
+        assert limit <= sum(pool.map(passed, [connect() for _ in range(4)] * 2)) <= limit + error
 
 
 def test_inexact_limit_allows_the_first_request_of_each_process(connect):
@@ -122,67 +108,20 @@ def test_repeated_rejections_cause_no_writes(store, limit):
     assert writes == []
 
 
-# -------------------------------------------------------------------------------------------------------------- credit
-
-
-def test_credit_is_shared_equally_and_released(connect, monkeypatch):
-    monkeypatch.setattr(limit_credit, "REVIEW_S", 0.05)
-    monkeypatch.setattr(limit_credit, "LOCKS_LISTED_PER_S", 1000)
-    stores = [with_credit(connect()) for _ in range(5)]
-
-    async def all_units():  # runs on the background thread, for a consistent view
-        return [units_of(store) for store in stores]
-
-    def is_equal():
-        units = background().run(all_units)
-        assert sum(units) <= TOTAL_UNITS
-        return all(TOTAL_UNITS // 5 * 3 // 4 <= one <= TOTAL_UNITS // 5 for one in units)
-
-    wait_until(is_equal, "each has a fifth")
-    for store in stores[1:]:
-        store.close()
-    wait_until(
-        lambda: units_of(stores[0]) >= MAX_UNITS_PER_PROCESS * 3 // 4, "the last one has about a tenth of a limit"
-    )
-    monkeypatch.setattr(limit_credit, "IDLE_TIMEOUT_S", 0.1)
-    wait_until(lambda: not reservations_in(stores[0]), "the idle process releases its credit")
-    assert units_of(stores[0]) == 0
-
-
-def test_credit_is_renewed_and_lost_credit_is_not_spent(connect, monkeypatch):
-    for name, value in {"REVIEW_S": 0.02, "RENEW_S": 0.05}.items():
-        monkeypatch.setattr(limit_credit, name, value)
-    credit = with_credit(store := connect())._limiter._credit
-    until = (grant := credit.grants[-1]).until
-    wait_until(lambda: grant.until > until, "it is renewed")
-    reservation = credit._reservations[-1]
-    store._backend.send(codec.locks.encode(codec.locks.RELEASE, reservation.name, reservation.holder), None)
-    wait_until(lambda: grant.units == 0 and units_of(store), "it is replaced by new credit")
-
-
-def test_credit_works_with_members_that_lack_the_holders_command(connect, monkeypatch):
-    monkeypatch.setattr(limit_credit, "holders_command", lambda first, end: [b"TENURE.UNKNOWN"])
-    with connect().lock("another lock"):
-        assert units_of(with_credit(connect())) == MAX_UNITS_PER_PROCESS
-
-
-def test_new_credit_is_not_spent_on_a_full_window(store):
+def test_first_request_of_a_process_is_refused_in_a_full_window(store):
     store.increment(COUNTER, 1000, ex=HOUR)
-    assert not with_credit(store).limit("k", 1000, per=HOUR)
-
-
-def test_first_request_with_credit_needs_no_synchronous_write(store):
-    with_credit(store)._limiter._sender.queue = lambda window, is_pressing: None
+    assert not store.limit("k", 1000, per=HOUR)
     writes = writes_of(store)
-    assert store.limit("k", 1000, per=HOUR) == (True, 999, 0)
+    assert not any(store.limit("k", 1000, per=HOUR) for _ in range(100))
     assert writes == []
 
 
-def test_credit_older_than_one_window_skips_the_counter_read(connect):
-    store = with_credit(connect())
-    time.sleep(0.1)  # let the credit become older than the window
+@pytest.mark.parametrize("options", [{}, {"cost": 50}, {"sliding": True}], ids=str)
+def test_lone_caller_does_not_wait_for_the_background_thread(store, options):
+    assert store.limit("k", 1000, per=HOUR, **options)
     store._limiter._sender.ask = None
-    assert store.limit("k", 1000, per=0.1)
+    assert store.limit("k", 1000, per=HOUR, **options)
+    assert asyncio.run(store.aio.limit("k", 1000, per=HOUR, **options))
 
 
 # ----------------------------------------------------------------------------------------------- cost, peek and reset
@@ -207,7 +146,7 @@ def test_rejected_request_does_not_consume_its_cost(connect, exact, unit):
 def test_peek_consumes_nothing_and_includes_local_requests(store):
     assert store.peek_limit("k", 1000, per=HOUR) == (True, 1000, 0)
     assert COUNTER not in store
-    assert all(with_credit(store).limit("k", 1000, per=HOUR, cost=7) for _ in range(3))
+    assert all(store.limit("k", 1000, per=HOUR, cost=7, exact=False) for _ in range(3))
     assert store.peek_limit("k", 1000, per=HOUR) == (True, 979, 0)
     refusal = store.peek_limit("k", 1000, per=HOUR, cost=980)
     assert refusal[:2] == (False, 979)
@@ -264,8 +203,8 @@ def test_pause_before_reading_the_clock_does_not_shorten_a_sliding_window(monkey
 
 
 def test_counts_are_batched_and_flushed_on_close(cluster, connect):
-    store, before = with_credit(connect()), cluster.leader.snapshot().version
-    assert all(store.limit("k", 10**6, per=HOUR) for _ in range(10_000))
+    store, before = connect(), cluster.leader.snapshot().version
+    assert all(store.limit("k", 10**6, per=HOUR, exact=False) for _ in range(10_000))
     store.close()
     wait_until(lambda: cluster.leader.get(COUNTER) == b"10000", "all are counted")
     assert cluster.leader.snapshot().version - before < 500
@@ -274,19 +213,19 @@ def test_counts_are_batched_and_flushed_on_close(cluster, connect):
 
 
 def test_counts_far_below_the_limit_are_flushed_less_often(cluster, connect):
-    store, before = with_credit(connect()), cluster.leader.snapshot().version
+    store, before = connect(), cluster.leader.snapshot().version
     began, requests = time.monotonic(), 0
     for _ in range(120):
-        requests += store.limit("k", 10**6, per=HOUR).allowed
+        requests += store.limit("k", 10**6, per=HOUR, exact=False).allowed
         time.sleep(0.005)
     wait_until(lambda: cluster.leader.get(COUNTER) == b"%d" % requests, "all are counted")
     changes = cluster.leader.watch(COUNTER, after=before)
     writes = next(number for number, one in enumerate(changes, 1) if one.json == requests)
     assert writes <= 3 + (time.monotonic() - began) / 0.5
-    assert sum(store.limit("k", 2000, per=HOUR).allowed for _ in range(2000)) == 2000 - requests
+    assert sum(store.limit("k", 2000, per=HOUR, exact=False).allowed for _ in range(2000)) == 2000 - requests
 
 
-@pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", None), ("größe", None), ("k", False)])
+@pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", False), ("größe", False), ("k", False)])
 def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
     monkeypatch.setattr("tenure._api.limits.refusals.MAX_NOTICES_PER_PERIOD", 0)
 
@@ -300,7 +239,6 @@ def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
         limiter._sender.hurry = lambda window: calls.append("hurry")
         window = limiter._window((commands.key_bytes(key), 60, False), now := now_s())
         window.others, window.end, window.is_end_known, window.seen_at = others, now + left_s, True, now - age_s
-        window.grant = Grant(MAX_UNITS_PER_PROCESS, 0, now + 100 - age_s, 0)
         window.passed.add(unconfirmed, 100)
         window.has_refused = True
         decision = getattr(limiter, call)(key, limit, 60, cost, False, exact)
@@ -340,6 +278,33 @@ def test_a_cancelled_task_does_not_disturb_the_others(store):
     assert asyncio.run(passed()) == 20
 
 
+def test_cancelled_writer_hands_over_to_the_waiting_tasks(connect):
+    async def passed():
+        first, *others = [asyncio.create_task(store.aio.limit("k", 1000, per=HOUR)) for _ in range(20)]
+        await asyncio.sleep(0)
+        first.cancel()
+        return sum(map(bool, await asyncio.gather(*others)))
+
+    store = connect()
+    assert asyncio.run(passed()) == 19
+
+
+def test_threads_with_large_costs_do_not_race_each_other(connect):
+    def held_back(request, timeout_s):
+        is_writing.set()
+        assert may_write.wait(HANG_S)
+        return send(request, timeout_s)
+
+    store, is_writing, may_write = connect(), threading.Event(), threading.Event()
+    send, store._backend.send = store._backend.send, held_back
+    with mock.patch("tenure._api.limits.direct.MAX_BUSY_S", HANG_S), ThreadPoolExecutor(9) as pool:
+        first = pool.submit(store.limit, "k", 10, per=HOUR, cost=2)
+        assert is_writing.wait(HANG_S)
+        others = sum(pool.map(lambda _: store.limit("k", 10, per=HOUR, cost=2).allowed, range(8)))
+        may_write.set()
+        assert (others, first.result().allowed) == (5, False)
+
+
 def test_waiting_requests_share_writes(connect):
     async def passed():
         decisions = await asyncio.gather(*(store.aio.limit(f"k{one % 100}", 5, per=HOUR) for one in range(1000)))
@@ -350,13 +315,14 @@ def test_waiting_requests_share_writes(connect):
     assert len(writes) < 100
 
 
-def test_awaited_limit_times_out_even_if_no_thread_can_start():
+@pytest.mark.parametrize("exact", [None, False])
+def test_awaited_limit_times_out_even_if_no_thread_can_start(exact):
     with LocalCluster(2) as cluster, cluster.stores[1].watch("k"):  # the watch keeps the background thread running
         store = cluster.stores[1]
         assert store.limit("small", 5, per=HOUR)
         cluster.kill(2)
         with asyncio.Runner() as runner, no_threads(), pytest.raises(Timeout, match="did not answer in time"):
-            runner.run(store.aio.limit("small", 5, per=HOUR, timeout=0.05))
+            runner.run(store.aio.limit("small", 5, per=HOUR, cost=2, exact=exact, timeout=0.05))
 
 
 def test_awaited_limit_passes_on_a_signal_handlers_runtime_error(monkeypatch):
@@ -370,46 +336,41 @@ def test_awaited_limit_passes_on_a_signal_handlers_runtime_error(monkeypatch):
             assert cluster.stores[1].limit("small", 5, per=HOUR)
             cluster.kill(2)
             with pytest.raises(RuntimeError, match="from the handler"):
-                asyncio.run(cluster.stores[1].aio.limit("small", 5, per=HOUR, timeout=0.05))
+                asyncio.run(cluster.stores[1].aio.limit("small", 5, per=HOUR, cost=2, exact=False, timeout=0.05))
     finally:
         signal.signal(signal.SIGUSR1, usual)
 
 
 @pytest.mark.speed
-def test_only_local_credit_is_spent_without_a_quorum(long_timeouts):
+def test_nothing_is_allowed_without_a_quorum_unless_the_limit_is_inexact(monkeypatch):
+    async def together():
+        return await asyncio.gather(*(store.aio.limit("k", 50, per=HOUR) for _ in range(5)), return_exceptions=True)
+
     with LocalCluster(2, redis=True, config=OUTAGE) as cluster:
-        store = with_credit(cluster.stores[1])
+        store = cluster.stores[1]
         assert [bool(store.limit("full", 1, per=HOUR)) for _ in range(2)] == [True, False]
-        long_timeouts.undo()
         cluster.kill(2)
         with tenure.connect(cluster.engines[1].redis_address, timeout=ENDLESS_S) as newcomer:
-            for one in (store, newcomer):
-                assert all(one.limit("k", 50, per=HOUR, timeout=0.05) for _ in range(5))
-                for key, limit in (("k", 50), ("small", 5)):
-                    began = time.monotonic()
-                    with pytest.raises(Timeout):
-                        one.limit(key, limit, per=HOUR, timeout=0.05)
-                    took_less(time.monotonic() - began, 0.25)
-            with pytest.raises(Timeout):
-                asyncio.run(store.aio.limit("k", 50, per=HOUR, timeout=0.05))
-            assert not store.limit("full", 1, per=HOUR), "a refusal stays"
+            with monkeypatch.context() as patch:
+                patch.setattr(limits, "OUTAGE_S", 0.1)
+                for one in (store, newcomer):
+                    assert all(one.limit("inexact", 50, per=HOUR, exact=False) for _ in range(5))
+                    for key, options in (("k", {}), ("k", {"timeout": 0.05}), ("inexact", {"exact": False})):
+                        began = time.monotonic()
+                        with pytest.raises(Timeout):
+                            one.limit(key, 50, per=HOUR, **options)
+                        took_less(time.monotonic() - began, 0.3)
+                assert [type(error) for error in asyncio.run(together())] == [Timeout] * 5
+                assert not store.limit("full", 1, per=HOUR), "a refusal stays"
             cluster.start(2)
             cluster.elect()
-            assert store.limit("k", 50, per=HOUR, timeout=HANG_S).remaining <= 44
+            assert store.limit("k", 50, per=HOUR, timeout=HANG_S)
 
 
-def test_request_allowed_on_timeout_is_counted_once_when_the_reply_arrives(cluster, connect):
-    async def late(request, timeout_s):
-        answer = await send(request, timeout_s)
-        await wait_until_async(has_passed.is_set)
-        return answer
-
-    store, has_passed = connect(), threading.Event()
-    send, store._backend.send_async = store._backend.send_async, late
-    assert store.limit("k", 100, per=HOUR, timeout=0.05)
-    has_passed.set()
-    assert store.peek_limit("k", 100, per=HOUR).remaining == 99
-    assert cluster.leader[COUNTER] == b"1"
+def test_short_timeout_of_the_store_applies_to_limits(monkeypatch):
+    monkeypatch.setattr(limits, "OUTAGE_S", ENDLESS_S)
+    with tenure.connect(free_addresses([1])[1], timeout=0.1) as store, pytest.raises(Timeout):
+        store.limit("k", 5, per=HOUR)
 
 
 @every_mode
@@ -450,7 +411,16 @@ def test_expired_windows_are_dropped_from_memory(connect):
         store.limit(f"new:{number}", 5, per=HOUR, exact=False)
     counters = [f"tenure:limit:3600000:new:{number}" for number in range(600)]  # a scan would conflict with writes
     wait_until(lambda: all(store.get_many(counters)), "more than one batch is counted")
-    wait_until(lambda: store.limit("k", 10**9, per=HOUR) and len(store._limiter._windows) == 601, "they are dropped")
+    windows = store._limiter._windows
+    wait_until(lambda: store.limit("k", 10**9, per=HOUR, exact=False) and len(windows) == 601, "they are dropped")
+
+
+def test_full_windows_are_dropped_from_memory(connect, monkeypatch):
+    monkeypatch.setattr(limit_sender, "MAX_BATCH_WINDOWS", 4)
+    store, numbers = connect(), itertools.count()
+    assert store.limit("first", 1, per=0.01)
+    windows = store._limiter._windows
+    wait_until(lambda: store.limit(str(next(numbers)), 1, per=0.01) and (b"first", 0.01, False) not in windows)
 
 
 def test_every_call_goes_to_the_store_if_background_threads_are_not_allowed(connect, monkeypatch):
@@ -484,9 +454,9 @@ def test_limit_rejects_invalid_arguments(connect, exact):
 def test_a_forked_child_counts_only_its_own_requests(cluster, addresses):
     program = """
         for _ in range(7):
-            store.limit("k", 1000, per=3600)
+            store.limit("k", 1000, per=3600, exact=False)
         child = os.fork()
-        store.limit("k", 1000, per=3600)
+        store.limit("k", 1000, per=3600, exact=False)
         while int(store.get("tenure:limit:3600000:k", 0)) < 9:
             time.sleep(0.01)
         if child:
@@ -498,7 +468,8 @@ def test_a_forked_child_counts_only_its_own_requests(cluster, addresses):
 
 @pytest.mark.parametrize("exact", [None, False])
 def test_rejection_flushes_pending_counts(store, exact):
-    with_credit(store)._limiter._sender.queue = store._limiter._sender.hurry = lambda *window, **pressing: None
+    assert store.limit("warm", 5, per=HOUR)
+    store._limiter._sender.queue = store._limiter._sender.hurry = lambda *window, **pressing: None
     while store.limit("k", 95, per=HOUR, exact=exact):
         pass
     assert store[COUNTER] == b"95"
@@ -512,7 +483,7 @@ def test_rejection_flushes_pending_counts(store, exact):
 def test_counter_contention_times_out_instead_of_being_treated_as_an_outage(connect, monkeypatch, is_async):
     """Replies arrive promptly, but the process keeps losing the race for the counter until its timeout."""
 
-    def lose_every_race(window, questions, grant):
+    def lose_every_race(window, questions):
         while any(question.is_open for question in questions):
             yield commands.persist("other")
 

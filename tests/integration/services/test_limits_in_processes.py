@@ -6,8 +6,6 @@ import pytest
 from tests.harness.speed import fast_enough
 from tests.harness.waiting import HANG_S
 
-from tenure._api.limits.credit import RESERVATION_PREFIX
-
 from .programs import run_program
 
 WORKERS = """
@@ -32,10 +30,6 @@ WORKERS = """
             for place in places:
                 place.join()
             return found
-
-        def get_credit():
-            while not (store.limit("warm", 10**9, per=60) and store._limiter._credit.grants[-1].units):
-                time.sleep(0.01)
 """
 
 
@@ -54,29 +48,25 @@ def test_small_limit_is_exact_across_eight_workers(addresses):
     assert printed_by(addresses, body) == 5
 
 
-@pytest.mark.parametrize("has_credit", [False, True])
-def test_burst_from_twelve_workers_exceeds_the_limit_by_at_most_a_quarter(addresses, has_credit):
-    body = f"""
+def test_burst_from_twelve_workers_gets_exactly_the_limit(addresses):
+    body = """
         def work(barrier):
-            if {has_credit}:
-                get_credit()
             barrier.wait()
             return sum(store.limit("k", 1000, per=3600).allowed for _ in range(400))
 
         print(sum(in_workers(12, work)))
     """
-    assert 1000 <= printed_by(addresses, body) <= 1250
+    assert printed_by(addresses, body) == 1000
 
 
 def test_recycled_workers_get_no_extra_allowance_in_a_full_window(addresses):
     body = """
         def work(barrier):
-            get_credit()
             return sum(store.limit("k", 1000, per=3600).allowed for _ in range(100))
 
         print(sum(in_workers(12, work, rounds=4)))
     """
-    assert 1000 <= printed_by(addresses, body) <= 1250
+    assert printed_by(addresses, body) == 1000
 
 
 @pytest.mark.speed
@@ -85,7 +75,6 @@ def test_steady_traffic_gets_at_least_90_percent_of_its_allowance(addresses, sli
     """Twelve workers send up to 360 requests per second against each of two limits, 100 and 500."""
     body = f"""
         def work(barrier):
-            get_credit()
             barrier.wait()
             began, over, under = time.monotonic(), 0, 0
             for _ in range(120):
@@ -98,27 +87,21 @@ def test_steady_traffic_gets_at_least_90_percent_of_its_allowance(addresses, sli
     """
     began, ended, over, under = printed_by(addresses, body)
     assert sum(under) >= 0.9 * 12 * 120
-    assert sum(over) <= (int(max(ended) - min(began)) + 2) * 125  # the first and the last window may be partial
+    assert sum(over) <= (int(max(ended) - min(began)) + 2) * 100  # the first and the last window may be partial
     fast_enough(sum(over) >= 4 * 90, f"only {sum(over)} requests passed in four seconds")
 
 
-def test_exit_flushes_counts_and_releases_credit(cluster, addresses):
+def test_exit_flushes_counts(cluster, addresses):
     body = """
-        get_credit()
-        print(sum(store.limit("k", 10**6, per=3600).allowed for _ in range(77)))
+        print(sum(store.limit("k", 10**6, per=3600, exact=False).allowed for _ in range(77)))
     """
     assert printed_by(addresses, body) == 77
     assert cluster.leader["tenure:limit:3600000:k"] == b"77"
-    assert [
-        name
-        for name, *_ in cluster.leader._backend.query([b"TENURE.LOCKS"], None)
-        if name.startswith(RESERVATION_PREFIX)
-    ] == []
 
 
-@pytest.mark.parametrize(("limit", "cost"), [(10_000, 900), (3, 1)])
+@pytest.mark.parametrize(("limit", "cost", "exact"), [(10_000, 900, False), (3, 1, None)])
 @pytest.mark.parametrize("handler", ["raise KeyboardInterrupt", "passed.append(call().allowed)"])
-def test_limit_holds_when_a_signal_handler_interrupts_at_any_point(addresses, handler, limit, cost):
+def test_limit_holds_when_a_signal_handler_interrupts_at_any_point(addresses, handler, limit, cost, exact):
     """Covers a key's first call, a later call, and a rejected call."""
     body = f"""
         import itertools, sys, threading
@@ -139,9 +122,9 @@ def test_limit_holds_when_a_signal_handler_interrupts_at_any_point(addresses, ha
                 sys.setprofile(None)
             return next(places) > place
 
-        get_credit()
+        store.limit('warm', 5, per=60)
         def call(cost={cost}):
-            return store.limit(f"{{stage}} {{place}}", {limit}, per=3600, cost=cost, timeout={HANG_S})
+            return store.limit(f"{{stage}} {{place}}", {limit}, per=3600, cost=cost, exact={exact}, timeout={HANG_S})
 
         for stage, before in enumerate((0, 1, {limit})):
             for place in itertools.count():

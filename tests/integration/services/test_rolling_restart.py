@@ -183,7 +183,7 @@ def check_limits(service):
     counts = []
     for workers in service.windows("fast"):
         counts.append(passed := sum(one["passed"] for one in workers))
-        assert passed <= LIMIT + len(workers) * LIMIT // 10
+        assert passed <= LIMIT
         assert passed >= LIMIT or not any(one["refused"] for one in workers)
     fast_enough(statistics.median(counts) >= LIMIT, "the load has not reached the limit")
     for asked in service.windows("exact"):

@@ -5,8 +5,7 @@ process's share of the limit, or rejected like an earlier one. Everything else f
 handles the common case in installations without compiled modules. Thread-safe and lock-free.
 
 A *window* is one period of a limit, for which the Raft group keeps a counter. A process's *share* is how many requests it
-may allow before the group has counted them. A *credit* is a share that the process has reserved in the group, measured
-in *units* of 1/16384 of a limit.
+may allow before the group has counted them. Only calls with `exact=False` have one.
 """
 
 cimport cython
@@ -17,8 +16,7 @@ from tenure._core.compiled cimport clock_now_ns
 
 from datetime import timedelta
 
-# Rate limits of at least this size take the Python path. Below it, `limit * grant.units` fits into 64 bits, since `units`
-# is at most 2 ** 14.
+# Rate limits of at least this size take the Python path. Below it, sums of counts fit into 64 bits.
 cdef object MAX_FAST_LIMIT = 2 ** 48
 cdef object MIN_FAST_LIMIT = -MAX_FAST_LIMIT
 cdef object duration = timedelta
@@ -63,7 +61,7 @@ cdef class LimitShortcut:
     cdef set unsent
     cdef Tally refusals
     cdef object decision, report, otherwise
-    cdef int64_t exact_up_to, shares, unit_bits
+    cdef int64_t shares
     cdef double fresh_s
 
     def __init__(
@@ -73,7 +71,7 @@ cdef class LimitShortcut:
         self.unsent = unsent
         self.refusals = refusals
         self.decision = decision
-        self.exact_up_to, self.shares, self.unit_bits, self.fresh_s = constants
+        self.shares, self.fresh_s = constants
         self.report = report
         self.otherwise = otherwise
 
@@ -103,13 +101,7 @@ cdef class LimitShortcut:
         cdef bint is_running_out
         if not 0 < now < end:
             return None
-        if limit <= self.exact_up_to:
-            share = 0
-        elif exact is None:
-            grant = window.grant
-            share = (limit * <int64_t>grant.units) >> self.unit_bits if now < <double>grant.until else 0
-        else:
-            share = limit // self.shares
+        share = 0 if exact is None else limit // self.shares
         confirmed = window.confirmed
         others = window.others
         if not MIN_FAST_LIMIT < others < MAX_FAST_LIMIT:
@@ -128,5 +120,5 @@ cdef class LimitShortcut:
             return None
         is_running_out = total - confirmed - cost < share // 2 <= total - confirmed
         if is_running_out or window not in self.unsent:
-            self.report(window, limit, exact, is_running_out)
+            self.report(window, limit, is_running_out)
         return new_tuple(self.decision, (True, available - total, 0.0))

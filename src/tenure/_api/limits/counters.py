@@ -1,8 +1,7 @@
 """Reads and updates rate-limit counters, using only commands that older releases also support.
 
 A *window* is one period of a limit, and has a counter in the Raft group. A `Window` is this process's view of it. A
-`PendingDecision` is a request that waits for the group's decision. *Credit* (a `Grant`) is the fraction of a limit
-that the process may allow before the group has counted those requests.
+`PendingDecision` is a request that waits for the group's decision.
 
 Each *procedure* is a generator that yields its reads and writes, so the blocking and asyncio APIs can share it. Only
 one procedure works on a window at a time.
@@ -15,12 +14,12 @@ decremented, because the decrement could land in the next window.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from tenure._api import commands, tracing
 from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
-from tenure._api.limits.credit import NO_GRANT
 from tenure._api.limits.windows import MAX_TOTAL, Decision, PendingDecision, Window, counter_key_and_ttl
 from tenure._api.reads import READ_TTL_MS, READ_VALUES, read, read_async
 from tenure._process.clock import now_s
@@ -30,21 +29,23 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from tenure._api.backend import Backend
-    from tenure._api.limits.credit import Grant
     from tenure._api.limits.windows import Name
     from tenure._api.reads import Read
 
 __all__ = [
     "Batch",
     "Steps",
+    "confirm_count",
     "count_batch",
     "count_by_compare_and_set",
     "count_on_leader",
+    "is_wasteful",
     "needs_compare_and_set",
     "parse_count",
     "peek",
     "questions_within_limit",
     "refresh_windows",
+    "refuse_uncounted",
     "reset",
     "run_steps",
     "run_steps_async",
@@ -60,8 +61,9 @@ SMALL_COST_DIVISOR = 64  # a refused request may still be counted if it costs at
 MAX_CONFLICTS = 12
 
 
-def run_steps(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
-    """Send the requests of a procedure, and return its result."""
+def run_steps(backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
+    """Send the requests of a procedure, and return its result. With `is_traced`, each write gets a span."""
+    send = partial(tracing.send, backend) if is_traced else backend.send
     reply = None
     while True:
         try:
@@ -70,13 +72,12 @@ def run_steps(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
             result: T = end.value
             return result
         left_s = seconds_until(deadline)
-        reply = (
-            outcome(tracing.send(backend, step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
-        )
+        reply = outcome(send(step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
 
 
-async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | None) -> T:
+async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
     """The asyncio version of `run_steps`."""
+    send = partial(tracing.send_async, backend) if is_traced else backend.send_async
     reply = None
     while True:
         try:
@@ -85,7 +86,7 @@ async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | N
             result: T = end.value
             return result
         if isinstance(step, bytes):
-            reply = outcome(await tracing.send_async(backend, step, seconds_until(deadline)))
+            reply = outcome(await send(step, seconds_until(deadline)))
         else:
             reply = await read_async(backend, *step, seconds_until(deadline))
 
@@ -101,7 +102,7 @@ def count_on_leader(name: Name, limit: int, cost: int) -> Steps[Decision]:
         return Decision(count <= limit, max(0, limit - count), 0.0 if count < limit else (left_ms + 1) / 1000)
     window = Window(name, now_s())
     question = PendingDecision(window, limit, cost)
-    yield from count_by_compare_and_set(window, [question], NO_GRANT)
+    yield from count_by_compare_and_set(window, [question])
     if isinstance(question.outcome, Exception):
         raise question.outcome
     return window.refusal(limit, cost, now_s()) if question.outcome is None else question.outcome
@@ -110,7 +111,7 @@ def count_on_leader(name: Name, limit: int, cost: int) -> Steps[Decision]:
 def peek(name: Name, limit: int, cost: int) -> Steps[Decision]:
     """Read a limit's count, and return the decision that a request would get. Nothing is counted."""
     window = Window(name, now_s())
-    yield from refresh_count_and_end(window, NO_GRANT)
+    yield from refresh_count_and_end(window)
     remaining = limit - window.used(now := now_s())
     return Decision(True, remaining, 0.0) if cost <= remaining else window.refusal(limit, cost, now)
 
@@ -123,18 +124,23 @@ def reset(names: list[Name]) -> Steps[None]:
 # ----------------------------------------------------------------------------------- procedures for a process's windows
 
 
+def is_wasteful(limit: int, cost: int) -> bool:
+    """Whether counting a refused request of this cost in a fixed window could take capacity from smaller requests."""
+    return cost > 1 and cost * SMALL_COST_DIVISOR > limit
+
+
 def needs_compare_and_set(question: PendingDecision, now: float) -> bool:
     """Whether a request must be counted by `count_by_compare_and_set` instead of a plain increment.
 
     An increment also counts a refused request, which can waste capacity that later requests could use.
     """
     window = question.window
-    is_large = question.cost * SMALL_COST_DIVISOR > question.limit
     # A sliding window frees capacity continuously, so counting a refused request takes capacity from a later one.
     if window.slides:
+        is_large = question.cost * SMALL_COST_DIVISOR > question.limit
         is_stale = not window.seen_at or now - window.seen_at > window.name[1] / 20
         return question.cost > 0 and (is_large or is_stale or window.used(now) * 4 > question.limit * 3)
-    return is_large and question.cost > 1
+    return is_wasteful(question.limit, question.cost)
 
 
 def questions_within_limit(window: Window, questions: list[PendingDecision], now: float) -> list[PendingDecision]:
@@ -147,7 +153,7 @@ def questions_within_limit(window: Window, questions: list[PendingDecision], now
     return chosen
 
 
-def count_batch(batch: Batch, grant: Grant) -> Steps[None]:
+def count_batch(batch: Batch) -> Steps[None]:
     """Add to the counters of many windows in one write, and answer the questions that were counted.
 
     Each counter is increased by the cost of the locally allowed requests that have not been reported yet, plus the cost
@@ -173,19 +179,19 @@ def count_batch(batch: Batch, grant: Grant) -> Steps[None]:
                 question.answer(error)
         else:
             window.set_end_from_ttl(left_ms, asked_at, now)
-            confirm_count(window, count, sent, counted, grant, now)
+            confirm_count(window, count, sent, counted, now)
 
 
-def count_by_compare_and_set(window: Window, questions: list[PendingDecision], grant: Grant) -> Steps[None]:
+def count_by_compare_and_set(window: Window, questions: list[PendingDecision]) -> Steps[None]:
     """Read a window's counter, then use compare-and-set to count only the questions that fit within the limit.
 
     Falls back to `count_batch` if the count is well below the limit, or after `MAX_CONFLICTS` conflicts. Reading
     an existing counter also reveals when the window ends.
     """
     if window.unconfirmed():
-        yield from count_batch({window: []}, grant)
+        yield from count_batch({window: []})
     for _ in range(MAX_CONFLICTS):
-        stored = yield from refresh_count_and_end(window, grant)
+        stored = yield from refresh_count_and_end(window)
         if not (counted := questions_within_limit(window, questions, asked_at := now_s())):
             return
         # Far from the limit: avoid conflicts.
@@ -196,27 +202,27 @@ def count_by_compare_and_set(window: Window, questions: list[PendingDecision], g
         if (yield encode((b"SET", window.counters[0], b"%d" % count, *condition))):
             if stored is None:
                 window.set_end_from_ttl(window.ttl_ms, asked_at, now_s())
-            confirm_count(window, count, 0, counted, grant, now_s())
+            confirm_count(window, count, 0, counted, now_s())
             return
-    yield from count_batch({window: questions}, grant)
+    yield from count_batch({window: questions})
 
 
-def refresh_windows(batch: Batch, grant: Grant) -> Steps[None]:
+def refresh_windows(batch: Batch) -> Steps[None]:
     """Read the counters of many windows in one request, and update the windows."""
     values = iter((yield READ_VALUES, [counter for window in batch for counter in window.counters]))
     for window, questions in batch.items():
         stored = [next(values) for _ in window.counters]
         try:
-            update_window(window, stored, grant)
+            update_window(window, stored)
         except TenureError as error:
             for question in questions:
                 question.answer(error)
 
 
-def refresh_count_and_end(window: Window, grant: Grant) -> Steps[bytes | None]:
+def refresh_count_and_end(window: Window) -> Steps[bytes | None]:
     """Refresh a window's count, and fetch its end time if that is unknown. Returns the counter's stored value."""
     stored: list[bytes | None] = yield READ_VALUES, list(window.counters)
-    update_window(window, stored, grant)
+    update_window(window, stored)
     if stored[0] is not None and not window.is_end_known:
         asked_at = now_s()
         left_ms = (yield READ_TTL_MS, [window.counters[0]]) or 0
@@ -224,19 +230,17 @@ def refresh_count_and_end(window: Window, grant: Grant) -> Steps[bytes | None]:
     return stored[0]
 
 
-def update_window(window: Window, stored: list[bytes | None], grant: Grant) -> None:
+def update_window(window: Window, stored: list[bytes | None]) -> None:
     """Update a window from `stored`, the stored values of its counters."""
     count, now = parse_count(stored[0]), now_s()
     if window.slides:
         window.previous = parse_count(stored[1])
     elif count < window.others + window.confirmed:  # the counter was reset, or has expired
         window.is_end_known = False
-    confirm_count(window, count, 0, [], grant, now)
+    confirm_count(window, count, 0, [], now)
 
 
-def confirm_count(
-    window: Window, count: int, sent: int, counted: list[PendingDecision], grant: Grant, now: float
-) -> None:
+def confirm_count(window: Window, count: int, sent: int, counted: list[PendingDecision], now: float) -> None:
     """Update a window from the group's `count`, and answer the questions in `counted`.
 
     `count` already includes the cost of those questions. It also includes `sent`, the cost of the locally allowed
@@ -244,18 +248,25 @@ def confirm_count(
     """
     confirmed = window.confirmed + sent
     window.others = count - confirmed - (total_cost(counted) if counted else 0)
-    window.confirmed, window.grant, window.seen_at = confirmed, grant, now
+    window.confirmed, window.seen_at = confirmed, now
     for question in counted:
-        # The caller stopped waiting and allowed this request locally. Avoid counting it a second time.
-        if question.was_allowed_locally and window.unconfirmed() >= question.cost:
-            window.confirmed += question.cost
-            continue
         if (decision := window.take(question.limit, question.cost, MAX_TOTAL, now)) is not None:
             window.confirmed += question.cost
         else:
             window.others += question.cost
             decision = window.refusal(question.limit, question.cost, now)
         question.answer(decision)
+
+
+def refuse_uncounted(batch: Batch) -> None:
+    """Refuse the unanswered questions for which a procedure has found no capacity."""
+    now = now_s()
+    for window, questions in batch.items():
+        for question in questions:
+            if not question.cost:
+                question.answer(None)
+            elif question.is_open and window.is_end_known and window.used(now) + question.cost > question.limit:
+                question.answer(window.refusal(question.limit, question.cost, now))
 
 
 def total_cost(questions: list[PendingDecision]) -> int:

@@ -29,9 +29,9 @@ from tenure.errors import TenureError
 if TYPE_CHECKING:
     from tenure._api.backend import Backend
     from tenure._api.holders import Held
-    from tenure._api.limits.windows import Name
+    from tenure._api.limits.windows import Decision, Name
 
-__all__ = ["PREFIX", "RefusingLimit", "note_refusal", "parse_refusal_notice"]
+__all__ = ["PREFIX", "RefusingLimit", "note_refusal", "parse_refusal_notice", "record_if_refused"]
 
 PREFIX = b"\0refusing:"  # lock name prefix, followed by the window length in milliseconds, the limit and the key
 NOTICE_TTL_S = 60.0
@@ -59,6 +59,13 @@ def note_refusal(backend: Backend, name: Name, limit: int) -> None:
         posted.add(name)
         work = partial(post, backend, name, limit)
         background().start(partial(problems.supervise, backend, "reporting a rate limit's refusals", work))
+
+
+def record_if_refused(decision: Decision, backend: Backend, name: Name, limit: int) -> Decision:
+    """Pass a decision on, and note it if it is a refusal."""
+    if not decision.allowed:
+        note_refusal(backend, name, limit)
+    return decision
 
 
 async def post(backend: Backend, name: Name, limit: int) -> None:

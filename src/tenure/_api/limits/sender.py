@@ -1,8 +1,7 @@
 """`Sender`: the task that sends a process's rate-limit counts to the group, and answers waiting callers.
 
-The Raft group has a counter for each *window* (period) of a limit, and a `Window` is this process's view of it. A
-process may allow some requests, its *share* of the limit, before the group has counted them. To get a share, it
-reserves *credit*, a fraction of every limit, by holding a lock in the group.
+The Raft group has a counter for each *window* (period) of a limit, and a `Window` is this process's view of it. With
+`exact=False`, a process may allow some requests, its *share* of the limit, before the group has counted them.
 
 A `PendingDecision` is a request that waits for the group's decision. A *procedure* is a generator of reads and writes,
 such as `count_batch`.
@@ -23,7 +22,6 @@ from typing import TYPE_CHECKING
 
 from tenure._api import problems
 from tenure._api.limits import counters
-from tenure._api.limits.credit import Credit
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
@@ -34,7 +32,7 @@ if TYPE_CHECKING:
     from tenure._api.limits.counters import Batch, Steps
     from tenure._api.limits.windows import Name, PendingDecision, Window
 
-__all__ = ["NO_ANSWER_ERROR", "Sender"]
+__all__ = ["MAX_BATCH_WINDOWS", "NO_ANSWER_ERROR", "Sender"]
 
 logger = get_logger("tenure.limits")
 
@@ -45,9 +43,12 @@ BUSY_WRITES_PER_S, MAX_STRETCH = 25, 4
 MAX_BATCH_WINDOWS = 500  # the maximum number of windows per round
 # The maximum number of windows per round that use `count_by_compare_and_set`, which needs requests for each window.
 MAX_COMPARE_AND_SETS = 32
-ROUND_TRIP_SAMPLES = 8  # how many durations `round_trips_s` keeps
 BAD_COUNTER_REASONS = ("not_an_integer", "wrong_type")  # error reasons that affect only a single counter
 NO_ANSWER_ERROR = "limit: the group did not answer in time to count this request"
+
+
+def is_about_one_counter(error: Exception) -> bool:
+    return isinstance(error, InvalidArgument) and error.details.get("reason") in BAD_COUNTER_REASONS
 
 
 class Sender:
@@ -58,28 +59,25 @@ class Sender:
         unsent: the windows with counts that have not been sent yet.
         silent_since: when the sender began waiting for an answer; -inf after a failure, inf if it is not waiting.
         last_reply_at: when the group last answered a request. One round can involve many requests.
-        round_trips_s: how long the last few writes took.
     """
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self.credit = Credit(backend, self._send_everything)
         self.windows: dict[Name, Window] = {}
         self.unsent: set[Window] = set()
         self.silent_since = math.inf
         self.last_reply_at = -math.inf
-        self.round_trips_s: tuple[float, ...] = ()
         self.is_closed = False
         self._urgent_windows: set[Window] = set()  # windows to send in the next round
         self._questions: collections.deque[PendingDecision] = collections.deque()
         self._new_windows: collections.deque[Window] = collections.deque()
         self._is_idle = True
+        self._has_warned = False
         # Only the background thread uses these:
         self._expiry_heap: list[tuple[float, int, Window]] = []  # a heap of windows, ordered by end time
-        self._flushes: list[asyncio.Future[bool]] = []
+        self._flushes: list[asyncio.Future[None]] = []
         self._wakeup: asyncio.Event | None = None
         self._task: asyncio.Task[None] | None = None
-        self._has_warned = False
         self._seen = (-math.inf, 0)  # the last (time, store version) sample, for estimating the write rate
 
     # ------------------------------------------------------------------------------------------ called from any thread
@@ -121,15 +119,37 @@ class Sender:
         self._questions.append(question)
         background().post(self._wake)
 
+    def adopt(self, window: Window) -> None:
+        """Make a window that a caller has found to be full the current one, so that refusals need no write."""
+        self.begin(window, self.windows.get(window.name))
+        if len(self._new_windows) >= MAX_BATCH_WINDOWS and self._is_idle:  # only the task drops expired windows
+            background().post(self._start)
+
+    def report_failure(self, error: Exception) -> Exception:
+        """Report that counting has failed with `error`, and return the error for the callers."""
+        if not self.is_closed and not isinstance(error, Closed) and not is_about_one_counter(error):
+            message = f"cannot update the rate-limit counters: {error}"
+            problems.report(self._backend, "limits_uncounted", b"", message, lasting=False)
+            if not self._has_warned:
+                self._has_warned = True
+                problems.log(logger, logging.WARNING, "%s", message)
+        return Timeout(f"{NO_ANSWER_ERROR}: {error}") if isinstance(error, Timeout | OutcomeUnknown) else error
+
+    def report_success(self) -> None:
+        """Log that counting works again, if a failure was logged."""
+        if self._has_warned:
+            self._has_warned = False
+            problems.log(logger, logging.INFO, "rate-limit counts are reaching the group again")
+
     # ------------------------------------------------------------------------------------------- the background thread
 
     async def close(self) -> None:
-        """Send the last counts, and release the lock that reserves this process's share of the limits.
+        """Send the last counts.
 
         Cancelling this coroutine discards any counts that are still unsent.
         """
         try:
-            await self.credit.close()
+            await self._send_everything()
         finally:
             self._abandon_pending()
             if self._task is not None:
@@ -146,11 +166,11 @@ class Sender:
         if self._wakeup is not None:
             self._wakeup.set()
 
-    async def _send_everything(self) -> bool:
-        flushed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+    async def _send_everything(self) -> None:
+        flushed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._flushes.append(flushed)
         self._wake()
-        return await flushed
+        await flushed
 
     def _has_work(self) -> bool:
         return bool(self.unsent or self._urgent_windows or self._questions or self._flushes)
@@ -204,7 +224,7 @@ class Sender:
             is_sent = await self._round({window: [] for window in chunk})
         for flushed in flushes:
             if not flushed.done():
-                flushed.set_result(is_sent)
+                flushed.set_result(None)
 
     def _next_batch(self) -> Batch:
         batch: Batch = {}
@@ -238,14 +258,13 @@ class Sender:
                 [question for questions in batch.values() for question in reversed(questions) if question.is_open]
             )
         self.silent_since = math.inf if is_answered else -math.inf
-        if is_answered and self._has_warned:
-            self._has_warned = False
-            problems.log(logger, logging.INFO, "rate-limit counts are reaching the group again")
+        if is_answered:
+            self.report_success()
         return is_answered
 
     def _plan(self, batch: Batch) -> list[tuple[Batch, Steps[None]]]:
         """Choose the cheapest procedure for each window. Returns a list of (windows, procedure) pairs."""
-        now, grant = now_s(), self.credit.grants[-1]
+        now = now_s()
         together: Batch = {}
         looks: Batch = {}
         jobs = []
@@ -260,19 +279,17 @@ class Sender:
                 if window.unconfirmed():
                     together[window] = questions
             elif any(counters.needs_compare_and_set(question, now) for question in questions):
-                jobs.append(({window: questions}, counters.count_by_compare_and_set(window, questions, grant)))
-            elif not window.unconfirmed() and all(question.is_read_enough for question in questions):
-                looks[window] = questions
+                jobs.append(({window: questions}, counters.count_by_compare_and_set(window, questions)))
             elif window.unconfirmed() or counters.questions_within_limit(window, questions, now):
                 together[window] = questions
             elif window.is_end_known:
                 looks[window] = questions
             else:
-                jobs.append(({window: questions}, counters.count_by_compare_and_set(window, questions, grant)))
+                jobs.append(({window: questions}, counters.count_by_compare_and_set(window, questions)))
         if together:
-            jobs.append((together, counters.count_batch(together, grant)))
+            jobs.append((together, counters.count_batch(together)))
         if looks:
-            jobs.append((looks, counters.refresh_windows(looks, grant)))
+            jobs.append((looks, counters.refresh_windows(looks)))
         return jobs
 
     async def _run_steps(self, batch: Batch, steps: Steps[None]) -> bool:
@@ -280,13 +297,7 @@ class Sender:
             await counters.run_steps_async(self._backend, self._track_replies(steps), None)
         except Exception as error:  # noqa: BLE001 - passed on to the callers
             return self._fail(batch, error)
-        now = now_s()
-        for window, questions in batch.items():
-            for question in questions:
-                if not question.cost or question.is_read_enough:
-                    question.answer(None)
-                elif question.is_open and window.is_end_known and window.used(now) + question.cost > question.limit:
-                    question.answer(window.refusal(question.limit, question.cost, now))
+        counters.refuse_uncounted(batch)
         return True
 
     def _track_replies(self, steps: Steps[None]) -> Steps[None]:
@@ -296,11 +307,8 @@ class Sender:
                 step = steps.send(reply)
             except StopIteration:
                 return
-            asked_at = now_s()
             reply = yield step
             self.silent_since = self.last_reply_at = now_s()
-            if isinstance(step, bytes):
-                self.round_trips_s = (self.last_reply_at - asked_at, *self.round_trips_s[: ROUND_TRIP_SAMPLES - 1])
 
     def _fail(self, batch: Batch, error: Exception) -> bool:
         """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.
@@ -309,17 +317,15 @@ class Sender:
         True if the failure was caused by a non-integer counter, which means that the group did respond.
         """
         questions = [question for asked in batch.values() for question in asked]
-        if isinstance(error, InvalidArgument) and error.details.get("reason") in BAD_COUNTER_REASONS:
+        if is_about_one_counter(error):
             for question in questions:
                 question.answer(error)
             return True
-        if not self.is_closed and not isinstance(error, Closed):
-            self._report_problem(f"cannot update the rate-limit counters: {error}")
+        error = self.report_failure(error)
         self.silent_since = -math.inf
         # Report a timeout only to callers that have no deadline. The others keep waiting.
-        if isinstance(error, Timeout | OutcomeUnknown):
+        if isinstance(error, Timeout):
             questions = [waiter for waiter in (*questions, *self._questions.copy()) if not waiter.has_deadline]
-            error = Timeout(f"{NO_ANSWER_ERROR}: {error}")
         for question in questions:
             question.answer(error)
         self.unsent.update([window for window in batch if window.unconfirmed()])
@@ -327,12 +333,6 @@ class Sender:
         if isinstance(error, Closed):
             self._abandon_pending()
         return False
-
-    def _report_problem(self, message: str) -> None:
-        problems.report(self._backend, "limits_uncounted", b"", message, lasting=False)
-        if not self._has_warned:
-            self._has_warned = True
-            problems.log(logger, logging.WARNING, "%s", message)
 
     def _abandon_pending(self) -> None:
         self.unsent.clear()

@@ -16,8 +16,8 @@ class LimitShortcut:
         unsent: set[Any],
         refusals: Tally,
         decision: type,
-        constants: tuple[int, int, int, float],
-        report: Callable[[Any, int, bool | None, bool], None],
+        constants: tuple[int, float],
+        report: Callable[[Any, int, bool], None],
         otherwise: Callable[[Any, int, Any, int, bool, bool | None], Any],
     ) -> None: ...
     def decide_now(
