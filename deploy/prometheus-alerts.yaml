@@ -36,7 +36,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The service rejects the stored value of a setting.
-          description: The field keeps an earlier value or its default. The admin page names it, and can edit it.
+          description: Running processes keep an earlier value, and new ones cannot read the field. The admin page names it, and can edit it.
       - alert: TenureSettingsStale
         expr: tenure_settings_stale == 1
         for: 2m

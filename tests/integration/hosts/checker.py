@@ -144,12 +144,12 @@ class Checker:
         self.schedule_goes_on()
         chief = self.role_is_taken(0)
 
-        # Store an invalid flag. Running processes keep the last valid value, and new ones use the default.
+        # Store an invalid flag. Running processes keep the last valid value, and new ones cannot read it.
         assert self.ask("set_flags", "blue", "many")["flags"] == ["blue", 2]
         with self.under_load() if self.host.exits_in_order else contextlib.nullcontext():  # else a job may be lost
             self.server.recycle(chief["pid"])
             wait_until(lambda: not is_running(chief["pid"]), "the worker ends")
-        workers = self.workers_show("blue", {1, 2})
+        workers = self.workers_show("blue", {None, 2})
         chief = self.role_is_taken(chief["token"])
 
         with self.under_load():

@@ -22,6 +22,7 @@ FOLDER = Path(__file__).parent
 GIVEN = json.loads((FOLDER / "store.json").read_text())
 exec(GIVEN["preparation"])
 AGE_S = 10**9  # a rate limit window that outlasts any test
+WAIT_S = 10  # for settings and limits, whose default of 2 s a loaded machine can exceed
 
 
 @dataclasses.dataclass
@@ -36,13 +37,13 @@ def note(diary, **facts):
 
 
 store = getattr(tenure, GIVEN["call"])(*GIVEN["arguments"], **GIVEN["options"])
-flags = store.settings("flags/", Flags)
+flags = store.settings("flags/", Flags, timeout=WAIT_S)
 ledger = store.lock("ledger", ttl=GIVEN["long_ttl"])
 role = store.elected("chief", ttl=GIVEN["role_ttl"], timeout=0)
 news = store.watch("news/")
 
 note("imports", colour=flags.colour)
-store.limit("large", 100_000, per=AGE_S)
+store.limit("large", 100_000, per=AGE_S, timeout=WAIT_S)
 with ledger:
     store.increment("imports")
 with contextlib.suppress(Timeout), role:
@@ -57,6 +58,13 @@ def tick(run):
     note("runs", due=run.due.timestamp(), attempt=run.attempt)
 
 
+def shown_flags():
+    try:
+        return [flags.colour, flags.size]
+    except tenure.errors.InvalidArgument:
+        return [flags.colour, None]
+
+
 def visit(name):
     store[f"echo/{name}"] = name.encode()
     with ledger as held:
@@ -69,9 +77,9 @@ def visit(name):
         "count": store.increment("visits"),
         "entry": entry,
         "token": token,
-        "small": store.limit("small", 5, per=AGE_S).allowed,
-        "large": store.limit("large", 100_000, per=AGE_S).allowed,
-        "flags": [flags.colour, flags.size],
+        "small": store.limit("small", 5, per=AGE_S, timeout=WAIT_S).allowed,
+        "large": store.limit("large", 100_000, per=AGE_S, timeout=WAIT_S).allowed,
+        "flags": shown_flags(),
     }
 
 
@@ -87,15 +95,15 @@ async def visit_async(name):
         "count": await store.aio.increment("visits"),
         "entry": entry,
         "token": token,
-        "small": (await store.aio.limit("small", 5, per=AGE_S)).allowed,
-        "large": (await store.aio.limit("large", 100_000, per=AGE_S)).allowed,
-        "flags": [flags.colour, flags.size],
+        "small": (await store.aio.limit("small", 5, per=AGE_S, timeout=WAIT_S)).allowed,
+        "large": (await store.aio.limit("large", 100_000, per=AGE_S, timeout=WAIT_S)).allowed,
+        "flags": shown_flags(),
     }
 
 
 def set_flags(colour, size):
     store.json.set_many({"flags/colour": colour, "flags/size": size})
-    return {"flags": [flags.colour, flags.size]}
+    return {"flags": shown_flags()}
 
 
 def publish(number):

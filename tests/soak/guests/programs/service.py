@@ -49,6 +49,7 @@ def note(**facts):
 
 def follow_flags():
     seen = None
+    tenure.feed_of(flags).wait()  # the process may have started during an outage
     while True:
         if (serial := flags.serial) != seen:
             note(event="flag", serial=serial)

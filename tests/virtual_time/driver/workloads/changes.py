@@ -91,7 +91,11 @@ class Settings(Workload):
             call = await client.call("increment", "flags/counter")
             if call.ok:
                 self.acknowledged.append((now(), call.value))
-        began, shown = now(), client.machine.flags.counter
+        began = now()
+        try:
+            shown = client.machine.flags.counter
+        except errors.Timeout:  # the node has not reached the group since it started
+            shown = 0
         if shown < client.memory.get("setting", 0):
             violation("a setting went back", f"{shown} after {client.memory['setting']}")
         client.memory["setting"] = shown
