@@ -1,6 +1,7 @@
 """Schedules: each run starts once, unless its process dies."""
 
 import asyncio
+import collections
 import contextlib
 import itertools
 import queue
@@ -93,6 +94,39 @@ def test_rescheduling_to_a_later_hour_does_not_rerun_the_job_that_day(connect, i
     assert schedule.next_run() == (later if is_old else ran) + timedelta(days=1)
     schedule.run_now()  # a run that was wrongly caught up would arrive before this one
     assert runs.get(timeout=HANG_S).due >= now
+
+
+@pytest.mark.parametrize(("old_hours", "new_hours"), [(2, 3), (3, 2)], ids=["later", "earlier"])
+def test_process_with_other_times_runs_only_what_the_latest_declaration_misses(connect, old_hours, new_hours):
+    def declared(hours):
+        store, at = connect(), f"{began + timedelta(hours=hours):%H:%M}"
+        date_ms = store._backend.date_ms_async
+
+        async def shifted():
+            steps[hours] += 1
+            return await date_ms() + shift_ms
+
+        store._backend.date_ms_async = shifted
+        schedule = store.every(at, name="job")(lambda: runs.append(hours))
+        wait_until(lambda: at in store.get(KEY, b"").decode(), "the times are recorded")
+        return schedule
+
+    def look_at(hours, *schedules):
+        """Set the group's clock, and wait until each runner has acted on it."""
+        nonlocal shift_ms
+        shift_ms = round(hours * 3_600_000)
+        for own_hours, schedule in schedules:
+            wanted, runner = steps[own_hours] + 2, schedule._scheduler()._runners["job"]
+            wait_until(lambda: background.background().post(runner.wake) or steps[own_hours] >= wanted)  # noqa: B023
+
+    began, shift_ms, runs, steps = datetime.now(UTC), 0, [], collections.Counter()
+    old, new = (old_hours, declared(old_hours)), (new_hours, declared(new_hours))
+    for hours in (2, 3):
+        look_at(hours, new, old)
+    assert runs == [new_hours]
+    new[1].stop()
+    look_at(24 + 3.1, old)
+    assert runs == [new_hours, old_hours]
 
 
 def test_schedule_change_is_not_retroactive(connect):
