@@ -24,19 +24,21 @@ THREADS = 2  # exercises polling shared between waiters in one process
 PAUSE_S = 0.05
 
 
+def compute(key):
+    """A plain function, since the bound methods of different workers would not share their results."""
+    began_ns = time.monotonic_ns()
+    time.sleep(random.choice((0, 0.01, 0.05, 0.2)))
+    if random.random() < 0.05:
+        raise LookupError(key)
+    return began_ns
+
+
 class Caller:
     """Makes random calls, logging each in a single write so that a kill leaves no partial line."""
 
     def __init__(self, store, folder, name):
         self.path, self.chance = folder / f"cached-{name}.jsonl", random.Random(name)
-        self.function = store.cached(ttl=1, stale=5, name="campaign", claim_ttl=1.5, timeout=1)(self.compute)
-
-    def compute(self, key):
-        began_ns = time.monotonic_ns()
-        time.sleep(self.chance.choice((0, 0.01, 0.05, 0.2)))
-        if self.chance.random() < 0.05:
-            raise LookupError(key)
-        return began_ns
+        self.function = store.cached(ttl=1, stale=5, name="campaign", claim_ttl=1.5, timeout=1)(compute)
 
     def step(self):
         key = self.chance.randrange(KEYS)

@@ -10,7 +10,8 @@ import functools
 import types
 from typing import TYPE_CHECKING, Any
 
-from tenure.engine._machines.fingerprint import counter_of, is_user_module
+from tenure._process.user_code import is_user_module
+from tenure.engine._machines.fingerprint import counter_of
 from tenure.replicated._fields import fields_of
 
 if TYPE_CHECKING:

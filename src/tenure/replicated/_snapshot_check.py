@@ -15,7 +15,7 @@ import types
 from typing import TYPE_CHECKING, Any
 
 from tenure._process.fork_gate import get_logger
-from tenure.engine._machines.fingerprint import is_user_module
+from tenure._process.user_code import is_user_module
 from tenure.replicated._loading import loads
 from tenure.replicated._unpickling import Reader
 

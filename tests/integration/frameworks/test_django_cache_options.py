@@ -10,9 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
+import redis
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.postgresql_server import Server
 from tests.harness.product_timeouts import OUTAGE, long_grace_for_locks  # noqa: F401 - a fixture
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
 
@@ -24,6 +26,8 @@ from tenure.errors import InvalidArgument, LockHeld, LockLost, OutcomeUnknown, T
 from tenure.testing import Sandbox
 
 pytest.importorskip("django")
+
+from django.core.exceptions import ImproperlyConfigured
 
 from tenure.django import _cache_opening
 from tenure.django._cache_patterns import compile_pattern
@@ -294,6 +298,52 @@ def test_block_of_a_lost_cache_lock_raises_unless_it_has_its_own_exception(timeo
     with pytest.raises(KeyError), lock:  # noqa: PT012
         lose()
         raise KeyError
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_cache_leaves_the_keys_of_other_clients_alone(tmp_path, monkeypatch, is_remote):
+    monkeypatch.setattr("tenure.django._cache_database.RECHECK_S", 0)
+    with (
+        tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member,
+        tenure.connect(member.engine.redis_address, timeout=HANG_S) as connection,
+        redis.Redis.from_url(f"redis://{member.engine.redis_address}/1") as broker,
+    ):
+        cache = cache_over(connection if is_remote else member, compute_once=True)
+        broker.rpush("celery", "task")
+        broker.set("earlier-deployment:1:page", "kept")
+        for write in (lambda: cache.set("page", 1), lambda: asyncio.run(cache.aget_or_set("page", lambda: 1))):
+            with pytest.raises(ImproperlyConfigured, match="b'celery'"):
+                write()
+        assert broker.config_get("evictable-databases") == {"evictable-databases": ""}
+        broker.delete("celery")
+        cache.set("page", 1)
+        cache.set("page", 2, version=2)
+        broker.set("celery-task-meta", "kept")
+        cache.clear()
+        assert sorted(broker.keys()) == [b"celery-task-meta", b"earlier-deployment:1:page"]
+
+
+def test_clear_keeps_the_entries_of_other_caches_or_is_refused(monkeypatch):
+    def configure(**aliases):
+        configured = [(alias, TenureCache, {"LOCATION": "store", **params}) for alias, params in aliases.items()]
+        monkeypatch.setattr("tenure.django.cache.configured_caches", lambda: configured)
+        return [TenureCache("store", params) for *_, params in configured]
+
+    opened["store"] = Sandbox().store
+    monkeypatch.setattr("tenure.django.cache.has_sessions", lambda alias: alias == "sessions")
+    caches = configure(default={"KEY_PREFIX": "site"}, sessions={"KEY_PREFIX": "site:sessions"}, other={})
+    for cache in caches:
+        cache.set("key", 1)
+    caches[0].clear()
+    assert [cache.get("key") for cache in caches] == [None, 1, 1]
+    with pytest.raises(ImproperlyConfigured, match="end all sessions"):
+        configure(default={}, sessions={})[0].clear()
+    custom = {"KEY_FUNCTION": lambda key, prefix, version: key}
+    with pytest.raises(ImproperlyConfigured, match="KEY_FUNCTION"):
+        configure(default=custom)[0].clear()
+    [cache] = configure(default=custom | {"OPTIONS": {"database": 3}})
+    cache.set("key", 1)
+    assert (cache.clear(), cache.get("key"), caches[1].get("key")) == (True, None, 1)
 
 
 def test_lock_with_a_timeout_is_not_renewed_automatically():

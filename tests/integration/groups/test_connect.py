@@ -79,14 +79,19 @@ def test_locks_limits_and_caches_are_shared_with_a_store_opened_by_url(shop, sto
             assert [bool(one.limit(name, 2, per=3600)) for one in (store, other.of(name), store)] == [True, True, False]
             assert store.limit(name, 1000, per=600)
             assert store.of(name).peek_limit(name, 1000, per=600).remaining < 1000
-        for one in (store, other):
-            assert list(map(one.cached(ttl=3600, name="square")(square), range(9))) == [n * n for n in range(9)]
-        cached = other.cached(ttl=3600, name="square")(square)
-        assert calls == list(range(9))
+        for one, expected in ((store, list(range(9))), (other, [])):
+            calls.clear()  # the list is a captured value, which must be equal for both functions
+            cached = one.cached(ttl=3600, name="square")(square)
+            assert (list(map(cached, range(9))), calls) == ([n * n for n in range(9)], expected)
+        assert cached(1.0) == cached(1.0)
+        cached.invalidate(1)
+        cached(1.0)
+        assert calls == [1.0, 1.0]
+        calls.clear()
         cached.invalidate_all()
         cached(0), cached.invalidate(0)
         assert list(map(cached, range(9))) == [n * n for n in range(9)]
-    assert calls == [*range(9), 0, *range(9)]
+    assert calls == [0, *range(9)]
     with pytest.raises(Closed):
         other.of("a").get("a")
 

@@ -1,6 +1,7 @@
 """`NameOwnership`: keeps functions that have the same default name from getting each other's results. Thread-safe.
 
-Cache keys include neither a function's code nor its captured values, so two functions with the same name would collide.
+Cache keys include neither a function's code nor its captured values, and a result's digest cannot see inside every
+object, so two functions with the same name could collide.
 Within a process, only the first definition of a name in a file may use the cache. If several closures share a name,
 each must have the same captured values as the one that was called first. The check runs on a function's first call,
 when the captured variables have been assigned and the store is open.
@@ -20,7 +21,7 @@ from tenure._api.caching.closures import Captures, captured_values
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-__all__ = ["NameOwnership", "forget_owners"]
+__all__ = ["NameOwnership", "forget_owners", "scope_of"]
 
 OTHER_CLOSURE_WARNING = (
     "%s is not cached, since it would get the results of an earlier closure that has the same name but different "
@@ -60,6 +61,7 @@ def forget_owners() -> None:
 
 
 def scope_of(store: Any) -> Scope:
+    """Return the `Backend.data_scope` that all groups of a store have in common."""
     scopes = {backend.data_scope for backend in store._groups.backends}
     return scopes.pop() if len(scopes) == 1 else ()
 

@@ -11,9 +11,10 @@ import time
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from tenure._api import eviction_marks
+from tenure._process.shielding import in_thread
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
+    from collections.abc import Callable, Coroutine
 
     from tenure._api.databases import Database, Writes
 
@@ -49,6 +50,9 @@ class AsyncCalls:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
+    async def run(self, blocking: Callable[[], object]) -> None:
+        await in_thread(blocking)
+
 
 class BlockingCalls(AsyncCalls):
     """A version of `AsyncCalls` that blocks the thread instead of suspending."""
@@ -73,6 +77,9 @@ class BlockingCalls(AsyncCalls):
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
+
+    async def run(self, blocking: Callable[[], object]) -> None:
+        blocking()
 
 
 def run_blocking(steps: Coroutine[Any, Any, T]) -> T:

@@ -14,20 +14,23 @@ from tests.virtual_time.driver.world import SECOND, now
 class Caches(Workload):
     """Once `invalidate` has returned, no new call gets an older result."""
 
+    # What the cached functions read. If they captured the workload instead, no two nodes would share results.
+    source_value = 0
+
     def __init__(self, cluster) -> None:
         super().__init__(cluster)
-        self.source_value = 0  # what the cached functions read
+        Caches.source_value = 0
         self.invalidated_below = 0
         self.options = cluster.random.choice([{}, {"stale": 2}])
 
     def prepare(self, machine) -> None:
         def compute() -> int:
-            value = self.source_value
+            value = Caches.source_value
             time.sleep(0.03)
             return value
 
         async def compute_async() -> int:
-            value = self.source_value
+            value = Caches.source_value
             await asyncio.sleep(0.03)
             return value
 
@@ -46,7 +49,7 @@ class Caches(Workload):
             violation("an invalidated result was used", f"node {client.machine.number}: {call.value} < {required}")
 
     async def invalidate(self, client, function) -> None:
-        self.source_value = value = self.source_value + 1
+        Caches.source_value = value = Caches.source_value + 1
         invalidate = client.random.choice([function.invalidate, function.invalidate_all])
         with client.new_call("invalidate", 9.9) as call:  # below 10 s, since even a gentle run's fault may fail it
             await result_of(invalidate())

@@ -1,0 +1,51 @@
+"""Checks that a cache's database has no keys of other clients, before the cache marks it as evictable. Thread-safe.
+
+Eviction applies to a whole database, and the cache's default database is also a common choice for Celery's broker.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from itertools import islice
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+from django.core.exceptions import ImproperlyConfigured
+
+from tenure._api.caching.keys import PREFIX
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    from tenure._api.backend import Backend
+    from tenure._api.databases import Database
+
+__all__ = ["check_default_database", "is_checked"]
+
+CACHE_KEY_PATTERN = re.compile(rb".*:-?\d+:", re.DOTALL)  # prefix and version, whichever cache or deployment wrote it
+MAX_SCANNED_KEYS = 100_000
+RECHECK_S = 5.0
+FOREIGN_KEY_ERROR = (
+    "the cache's default database, {}, has keys of another client, such as {!r}, which would be evicted with the "
+    "cache's entries: set \"database\" in the cache's OPTIONS to a number that nothing else uses"
+)
+
+# For each store: a foreign key or None, and until when that result is used.
+results: WeakKeyDictionary[Backend, tuple[bytes | None, float]] = WeakKeyDictionary()
+
+
+def is_checked(data: Database) -> bool:
+    """Whether `check_default_database` has passed in this process, so that it would return at once."""
+    return results.get(data.backend) == (None, math.inf)
+
+
+def check_default_database(data: Database, own_prefix: bytes) -> None:
+    """Raise `ImproperlyConfigured` if the database has a key that no cache wrote."""
+    foreign, until = results.get(data.backend, (None, 0.0))
+    if until <= now_s():
+        keys = () if data.has_only(own_prefix) else islice(data.scan(b""), MAX_SCANNED_KEYS)
+        others = (key for key in keys if not key.startswith((own_prefix, PREFIX)))
+        foreign = next((key for key in others if not CACHE_KEY_PATTERN.match(key)), None)
+        results[data.backend] = (foreign, math.inf if foreign is None else now_s() + RECHECK_S)
+    if foreign is not None:
+        raise ImproperlyConfigured(FOREIGN_KEY_ERROR.format(data.number, foreign))
