@@ -16,7 +16,7 @@ from tests.faults.test_recorded_samples import CONFIG, Sample
 from tests.harness.ports import free_addresses
 
 import tenure
-from tenure.errors import CorruptLog
+from tenure.errors import CorruptLog, StateDiverged
 from tenure.replicated import Replicated, command, local
 
 ALONE = {"members": {1: "127.0.0.1:0"}, "config": CONFIG}
@@ -90,7 +90,10 @@ def test_unchanged_code_matches_recorded_result_checksums(sample):
 
 
 def test_changed_code_fails_recorded_result_checksums(sample):
-    with Replicated(Doubling, sample.folder / "answers", cluster="shop", **ALONE) as counter:
+    folder = sample.folder / "answers"
+    with Replicated(Doubling, folder, cluster="shop", **ALONE) as counter, pytest.raises(StateDiverged):
+        counter.read(lambda one: one.n)
+    with Replicated(Doubling, folder, cluster="shop", accept_replay_up_to=100, **ALONE) as counter:
         assert counter.read(lambda one: one.n) > sample.contents["answers"]["n"]
         assert codes(counter) == sample.contents["answers"]["with other code"] == ["answers_differ"]
 

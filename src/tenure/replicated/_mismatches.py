@@ -1,8 +1,13 @@
-"""Reports when this member's result for a call differs from what the caller received. A mismatch is not fatal."""
+"""Reports when this member's result for a call differs from what the caller received.
+
+A mismatch stops the member only if changed code has replayed the call, since the previous code can then still rebuild
+the acknowledged state. Otherwise the member cannot know whether its own result or the caller's is right.
+"""
 
 from __future__ import annotations
 
 from tenure._process.fork_gate import get_logger
+from tenure.engine._machines.object_machine import ChangedAnswer
 from tenure.engine.protocol import Notice
 
 __all__ = ["MismatchTracker"]
@@ -16,6 +21,9 @@ class MismatchTracker:
     Attributes:
         member_id: the id shown in messages.
         is_strict: whether a mismatch raises an exception. Set during a log replay that is allowed to fail.
+        replayed: the indexes of the calls that changed code has replayed.
+        accepted_up_to: the index up to which the user accepts other results from changed code.
+        varying: the commands that were seen to use a clock or random values, whose results differ under any code.
         notices: an operator notice about the first mismatch, kept until the member restarts.
     """
 
@@ -23,6 +31,9 @@ class MismatchTracker:
         self._class_name = class_name
         self.member_id = 0
         self.is_strict = False
+        self.replayed = range(0)
+        self.accepted_up_to = 0
+        self.varying: set[str] = set()
         self.notices: tuple[Notice, ...] = ()
 
     def report(self, index: int, name: str | None) -> None:
@@ -30,6 +41,14 @@ class MismatchTracker:
         call = f"the call at index {index}" if name is None else f"{self._class_name}.{name} at index {index}"
         if self.is_strict:
             raise ValueError(f"{call} returned a different result than its caller received")
+        if index in self.replayed and index > self.accepted_up_to and name not in self.varying:
+            raise ChangedAnswer(
+                index,
+                f"the code has changed, and {call} now has another result than the one that its caller received. "
+                "Nothing is lost: start the previous code, take a snapshot on every member, and deploy again. To "
+                f"accept the new results instead, pass accept_replay_up_to={self.replayed[-1]} to Replicated, and take "
+                "a snapshot",
+            )
         if self.notices:
             return
         message = (

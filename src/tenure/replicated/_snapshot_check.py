@@ -1,11 +1,13 @@
 """Test-loads a snapshot before it replaces the log, since pickle can write data that it cannot read back.
 
 To avoid affecting live objects, the test uses a scratch instance (the *stand-in*) in place of the user's object. For
-the same reason, it is skipped if the state contains a singleton or an object with a finalizer.
+the same reason, a class with a finalizer, or whose `__new__` may return a live object, is replaced by an *inert*
+subclass that has neither.
 """
 
 from __future__ import annotations
 
+import abc
 import contextlib
 import copyreg
 import functools
@@ -14,9 +16,7 @@ import sys
 import types
 from typing import TYPE_CHECKING, Any
 
-from tenure._process.fork_gate import get_logger
 from tenure._process.user_code import is_user_module
-from tenure.replicated._loading import loads
 from tenure.replicated._unpickling import Reader
 
 if TYPE_CHECKING:
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
 __all__ = ["SnapshotLoadTester"]
 
-logger = get_logger("tenure.replicated")
+REDUCING_METHODS = ("__reduce_ex__", "__reduce__")
+ARGUMENT_METHODS = ("__getnewargs__", "__getnewargs_ex__")
 
 
 class SnapshotLoadTester:
@@ -39,39 +40,69 @@ class SnapshotLoadTester:
         self._initial_values = initial_values
         self._initial_classes = initial_classes
         self._stand_in: object = None
-        self._has_reported = False
 
     def build_load_check(self, data: bytes, classes: list[type]) -> Callable[[], None]:
         """Return a function that raises if `data` would fail to unpickle. `classes` lists the classes in `data`."""
-        for cls in (*classes, *self._initial_classes):
-            if (why := why_unsafe_to_copy(cls, self._root)) is not None:
-                self._report(cls, why)
-                return functools.partial(check_constructors, classes)
-        return lambda: self.load(data)
+        unsafe = {cls for cls in (*classes, *self._initial_classes) if is_unsafe_to_copy(cls, self._root)}
 
-    def _report(self, cls: type, why: str) -> None:
-        if not self._has_reported:
-            self._has_reported = True
-            logger.warning(
-                "the snapshots of %s are not test-loaded, since the stored class %s %s. A snapshot that pickle "
-                "cannot load could therefore go unnoticed and replace the log. Test restarting from a snapshot, or "
-                "keep that class out of the state",
-                self._root.__name__,
-                cls.__qualname__,
-                why,
-                extra={"event": "snapshot_not_checked"},
-            )
+        def check() -> None:
+            check_replaceable(unsafe.intersection(classes))
+            self.load(data, unsafe)
 
-    def load(self, data: bytes) -> None:
-        """Unpickle a state to check that it loads, then discard it."""
+        return check
+
+    def load(self, data: bytes, unsafe: Iterable[type] = ()) -> None:
+        """Unpickle a state to check that it loads, then discard it. `unsafe` lists the classes to replace."""
         if self._stand_in is None:
             self._stand_in = new_empty_instance(self._root)
+        reader = InertReader(self._stand_in, {cls: inert_subclass(cls) for cls in unsafe})
         try:
             with contextlib.suppress(Exception):  # mimic startup, where `__init__` has already run
-                vars(self._stand_in).update(loads(self._initial_values, self._stand_in))
-            Reader(self._stand_in).loads(data)
+                vars(self._stand_in).update(reader.loads(self._initial_values)[0])
+            reader.loads(data)
         finally:
             vars(self._stand_in).clear()
+
+
+class InertReader(Reader):
+    """A `Reader` that replaces some classes."""
+
+    def __init__(self, owner: object, replacements: dict[type, type]) -> None:
+        super().__init__(owner)
+        self._replacements = replacements
+
+    def find(self, module_name: str, name: str) -> Any:
+        found = super().find(module_name, name)
+        return self._replacements.get(found, found) if isinstance(found, type) else found
+
+
+class Inert:
+    """The first base of an inert subclass. It also hides the subclass from any registry in `__init_subclass__`."""
+
+    __slots__ = ()
+
+    def __init_subclass__(cls) -> None:
+        pass
+
+    def __new__(cls, *arguments: Any, **keywords: Any) -> Any:
+        news = (vars(base).get("__new__") for base in cls.__mro__)
+        new = next(new for new in news if isinstance(new, types.BuiltinFunctionType))
+        with contextlib.suppress(TypeError, ValueError):  # `object` takes no arguments, and `str` might take others
+            return new(cls, *arguments, **keywords)
+        return new(cls)
+
+    def __del__(self) -> None:
+        pass
+
+
+def inert_subclass(cls: type) -> type:
+    """Return a subclass whose objects are always new, and have no finalizer. No code of `cls` runs meanwhile."""
+    namespace: dict[str, object] = {"__slots__": (), "__module__": cls.__module__, "__qualname__": cls.__qualname__}
+    if may_reuse_objects(cls) and overrides_any(cls, ARGUMENT_METHODS):
+        namespace["__hash__"] = object.__hash__  # the real `__new__` would have set what the hash needs
+    metaclass: Any = abc.ABCMeta if isinstance(cls, abc.ABCMeta) else type
+    subclass: type = metaclass.__new__(type(cls), cls.__name__, (Inert, cls), namespace)
+    return subclass
 
 
 def new_empty_instance(cls: type) -> object:
@@ -85,18 +116,17 @@ def new_empty_instance(cls: type) -> object:
 
 
 @functools.lru_cache(maxsize=1024)
-def why_unsafe_to_copy(cls: Any, root: type) -> str | None:
-    """Return why copying an instance of `cls` could affect live objects, or None if it is safe."""
+def is_unsafe_to_copy(cls: Any, root: type) -> bool:
+    """Whether copying an instance of `cls` could affect live objects."""
     if hasattr(cls, "__del__") and is_user_module(module_of(cls, "__del__"), root):
-        return "has its own __del__"
+        return True
     if not may_reuse_objects(cls):
-        return None
+        return False
     if is_user_module(module_of(cls, "__new__"), root):
-        return "has its own __new__"
+        return True
     with contextlib.suppress(Exception):  # `__new__` may require arguments
-        if cls.__new__(cls) is cls.__new__(cls):
-            return "is a singleton"  # unpickling would overwrite the live object's state
-    return None
+        return cls.__new__(cls) is cls.__new__(cls)  # unpickling a singleton would overwrite the live object's state
+    return False
 
 
 def module_of(cls: type, method: str) -> str:
@@ -112,14 +142,20 @@ def may_reuse_objects(cls: type) -> bool:
     return str(new.__module__).partition(".")[0] not in sys.stdlib_module_names
 
 
-def check_constructors(classes: Iterable[type]) -> None:
-    """Raise if a class's custom `__new__` needs arguments that pickle would not pass. Creates no objects."""
+def overrides_any(cls: type, methods: Iterable[str]) -> bool:
+    return any(getattr(cls, name, None) is not getattr(object, name, None) for name in methods)
+
+
+def check_replaceable(classes: Iterable[type]) -> None:
+    """Raise if inert subclasses could not show whether the objects of these classes load. Creates no objects."""
     for cls in classes:
-        pickles_itself = any(
-            getattr(cls, name, None) is not getattr(object, name, None)
-            for name in ("__reduce_ex__", "__reduce__", "__getnewargs__", "__getnewargs_ex__")
-        )
-        if may_reuse_objects(cls) and not pickles_itself and cls not in copyreg.dispatch_table:
+        if overrides_any(cls, REDUCING_METHODS) or cls in copyreg.dispatch_table:
+            if hasattr(cls, "__del__"):  # its function for loading may create objects of the real class
+                raise TypeError(
+                    f"a test would run {cls.__qualname__}.__del__ on a copy: give the class __getstate__ and "
+                    "__setstate__ instead of __reduce__"
+                )
+        elif may_reuse_objects(cls) and not overrides_any(cls, ARGUMENT_METHODS):
             try:
                 inspect.signature(cls.__new__).bind(cls)
             except TypeError as error:

@@ -48,7 +48,7 @@ def pay_in(start, ledger, **how):
         return balance(shop)
 
 
-def test_a_reused_machine_is_reset_to_its_initial_state(start, caplog):
+def test_a_reused_machine_is_reset_to_its_initial_state(start):
     ledger = funded()
     assert [pay_in(start, ledger) for _ in range(3)] == [105, 110, 115]
     with start(ledger) as shop:
@@ -57,7 +57,6 @@ def test_a_reused_machine_is_reset_to_its_initial_state(start, caplog):
         assert balance(shop) == 115, "a rollback returns to the same state"
         shop.engine.take_snapshot()
     assert pay_in(start, ledger) == 120
-    assert REUSED not in caplog.text
 
 
 def test_stored_initial_state_is_restored_only_if_it_differs(start):
@@ -67,29 +66,28 @@ def test_stored_initial_state_is_restored_only_if_it_differs(start):
     assert (pay_in(start, other), other.restored) == (115, 1)
 
 
-def test_missing_initial_state_file_is_tolerated_and_a_reused_machine_logs_a_warning(start, tmp_path, caplog):
+def test_missing_initial_state_file_is_tolerated_but_a_reused_machine_is_refused(start, tmp_path):
     pay_in(start, funded())
     (path := tmp_path / "data" / initial_state_file.FILE_NAME).unlink()
     ledger = funded(200)
     assert pay_in(start, ledger) == 210
-    assert REUSED not in caplog.text
-    pay_in(start, ledger)
-    assert REUSED in caplog.text
+    with pytest.raises(InvalidArgument, match=REUSED):
+        pay_in(start, ledger)
     assert not path.exists()
 
 
-def test_reused_machine_state_is_not_saved_as_initial_state(start, caplog):
+def test_reused_machine_state_is_not_saved_as_initial_state(start):
     pay_in(start, ledger := funded())
-    pay_in(start, ledger, name="other")
-    assert REUSED in caplog.text
-    assert pay_in(start, funded(), name="other") == 110
+    with pytest.raises(InvalidArgument, match=REUSED):
+        pay_in(start, ledger, name="other")
+    assert pay_in(start, funded(), name="other") == 105
 
 
-def test_reusing_a_machine_without_snapshots_is_reported(start, caplog):
+def test_reusing_a_machine_without_snapshots_is_refused(start):
     pay_in(start, ledger := funded(kind=PlainLedger))
-    assert REUSED not in caplog.text
-    pay_in(start, ledger)
-    assert "cannot be reset without snapshot and restore" in caplog.text
+    with pytest.raises(InvalidArgument, match="cannot be reset without snapshot and restore"):
+        pay_in(start, ledger)
+    assert pay_in(start, funded(kind=PlainLedger)) == 110
 
 
 def test_recovery_keeps_the_initial_state(start, tmp_path, address):

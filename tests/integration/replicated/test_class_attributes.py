@@ -172,7 +172,7 @@ def test_container_change_is_detected_even_if_its_length_is_unchanged(load, tmp_
 
 
 @pytest.mark.parametrize("name", ["FREE", "self.FREE"])
-def test_stored_sentinel_is_reported_and_keeps_its_identity_after_restart(load, tmp_path, caplog, name):
+def test_stored_sentinel_keeps_its_identity_after_restart(load, tmp_path, caplog, name):
     definition = ("import itertools", "import itertools; FREE = object()")
     if name != "FREE":
         definition = ("LIMIT = 500", "FREE = object()")
@@ -180,12 +180,20 @@ def test_stored_sentinel_is_reported_and_keeps_its_identity_after_restart(load, 
     cls = load(definition, use).Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:
         member.call(cls.pay, "ann")
-    assert list(tmp_path.glob("closed-*")), "one that is not stored does no harm"
-    for runs in (1, 2):
+    for _ in range(2):
         cls = load(definition, use).Bank
         with Replicated(cls, tmp_path, config=STABLE) as member:
             assert member.call(cls.issue)
-        assert caplog.text.count("no longer be identical to FREE") == runs
+            member.engine.take_snapshot()
+    assert "no longer be identical" not in caplog.text
+
+
+def test_copy_of_a_sentinel_is_reported(load, tmp_path, caplog):
+    definition = ("import itertools", "import itertools; FREE = object()")
+    cls = load(definition, ("Ticket.issued += 1", "self.seats = [FREE, object()]")).Bank
+    with Replicated(cls, tmp_path, config=STABLE) as member:
+        member.call(cls.issue)
+    assert caplog.text.count("no longer be identical to FREE") == 1
 
 
 def advice(caplog, what):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import urllib.request
 
 import pytest
@@ -10,6 +11,7 @@ from tests.harness.ports import free_addresses
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 
+from tenure.errors import StateDiverged
 from tenure.replicated import Replicated
 
 from .stock import Stock, left
@@ -84,29 +86,42 @@ def killed_after_deposits(cls, directory):
     member.close(graceful=False)
 
 
-def balance_and_codes(cls, directory):
-    with Replicated(cls, directory, config=STABLE) as member:
+def balance_and_codes(cls, directory, **options):
+    with Replicated(cls, directory, config=STABLE, **options) as member:
         return member.read(lambda bank: bank.balance), codes(member)
 
 
 def test_undoing_a_bad_deployment_restores_the_state(deploy, tmp_path, caplog):
     killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
     for _ in range(2):
-        caplog.clear()
-        assert balance_and_codes(deploy(PROGRAM, STRICTER).Bank, tmp_path) == (0, ["answers_differ"])
-        assert (
-            "closing without a snapshot (the current code returned different results for earlier calls" in caplog.text
-        )
+        with pytest.raises(
+            StateDiverged, match=r"the code has changed, and Bank\.deposit at index \d+ now has another"
+        ):
+            balance_and_codes(deploy(PROGRAM, STRICTER).Bank, tmp_path)
+    assert "do not agree" not in caplog.text
+    accepting = {"accept_replay_up_to": 100}
+    assert balance_and_codes(deploy(PROGRAM, STRICTER).Bank, tmp_path, **accepting) == (0, ["answers_differ"])
+    assert "closing without a snapshot (the current code returned different results for earlier calls" in caplog.text
     assert balance_and_codes(deploy(PROGRAM).Bank, tmp_path) == (3000, [])
 
 
-def test_explicit_snapshot_accepts_the_state_computed_by_new_code(deploy, tmp_path):
+def test_the_way_that_the_error_names_accepts_the_state_computed_by_new_code(deploy, tmp_path):
     killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
     cls = deploy(PROGRAM, STRICTER).Bank
-    with Replicated(cls, tmp_path, config=STABLE) as member:
+    with pytest.raises(StateDiverged) as caught:
+        balance_and_codes(cls, tmp_path, accept_replay_up_to=1)
+    index = int(re.search(r"accept_replay_up_to=(\d+)", str(caught.value))[1])
+    with Replicated(cls, tmp_path, config=STABLE, accept_replay_up_to=index) as member:
         member.read(lambda bank: bank.balance)
         member.engine.take_snapshot()
     assert balance_and_codes(cls, tmp_path) == (0, [])
+
+
+def test_command_that_draws_ids_does_not_stop_a_member_after_a_deployment(deploy, tmp_path):
+    drawing = ("self.balance += amount", "return __import__('uuid').uuid4().hex")
+    killed_after_deposits(deploy(PROGRAM, drawing).Bank, tmp_path)
+    cls = deploy(PROGRAM, drawing, ("> POLICY.most", "> 6000")).Bank
+    assert balance_and_codes(cls, tmp_path) == (0, ["answers_differ"])
 
 
 def test_close_takes_a_snapshot_if_changed_code_reproduces_the_results(deploy, tmp_path):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 from tenure.engine import NativeEngine, State
-from tenure.errors import CommandFailed, StateDiverged
+from tenure.errors import CommandFailed, CommandUnavailable, InvalidArgument, StateDiverged
 from tenure.replicated import Replicated
 
 PROGRAM = """
@@ -143,3 +146,32 @@ def test_possibly_renamed_field_raises_state_diverged_with_a_hint(start, monkeyp
     with pytest.raises(StateDiverged, match=r"Users\.put raised .* User\.title, and it may be name under another name"):
         member.read(emails)
     member.close()
+
+
+def test_renamed_field_with_a_default_is_not_reset(start):
+    store(start, "snapshot")
+    with pytest.raises(InvalidArgument, match=r"User\.title, and it may be name under another name"):
+        start(("name: str", "title: str = ''"))
+    with start(("# a field", "title: str = ''"))[0] as member:
+        assert member.read(lambda state: [(user.name, user.title) for user in state.users]) == [("ada", "")]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_value_that_an_older_member_would_drop_is_refused(deploy, kind):
+    def upgrade(id):
+        cluster.stop(id)
+        cluster.start(id, state_machine=new.Users())
+        cluster.replicas[id].read(emails)
+
+    with LocalCluster(3, machine=deploy(PROGRAM, ("KIND", KINDS[kind])).Users) as cluster:
+        for member in cluster.replicas.values():
+            member.read(emails)
+        new = deploy(PROGRAM, ("KIND", KINDS[kind]), OPTIONAL)
+        upgrade(1)
+        cluster.replicas[1].call(new.Users.put, new.User(name="ada"))
+        refusal = pytest.raises(CommandUnavailable, match=r"User\.email is missing on members 2 and 3")
+        with refusal if kind in ("frozen slots", "attrs") else contextlib.nullcontext():
+            cluster.replicas[1].call(new.Users.put, [{"nested": new.User(name="bob", email="own")}])
+        upgrade(2)
+        upgrade(3)
+        cluster.replicas[1].call(new.Users.put, new.User(name="bob", email="own"))

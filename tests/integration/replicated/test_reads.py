@@ -10,6 +10,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -158,3 +159,45 @@ def test_read_that_mutates_a_defaultdict_is_reported_once(tmp_path, caplog, is_i
                 wait_until(lambda: message in caplog.text)
             member.call(Stock.add, "hat")
             assert caplog.text.count(message) == 1
+
+
+class Queueing(Defaulting):
+    def __init__(self):
+        super().__init__()
+        self.waiting = ["ann"]
+
+
+CHANGING_READS = pytest.mark.parametrize(
+    "change",
+    [lambda state: state.left["coat"], lambda state: state.waiting.pop(), lambda state: state.left.pop("hat")],
+    ids=["lookup", "list", "removal"],
+)
+
+
+def contents(state):
+    return dict(state.left), list(state.waiting)
+
+
+@CHANGING_READS
+def test_change_by_a_read_is_undone_before_the_next_command(change):
+    with LocalCluster(3, machine=Queueing) as cluster:
+        reader = cluster.replicas[cluster.wait_for_leader()]
+        for count in (1, 2, 3):
+            assert reader.call(Stock.add, "hat") == count
+            for member in cluster.replicas.values():
+                assert member.read(contents) == ({"hat": count}, ["ann"])
+            for id in (reader.engine.member_id, reader.engine.member_id % 3 + 1):
+                cluster.replicas[id].read(change)
+
+
+@CHANGING_READS
+@pytest.mark.parametrize("takes_snapshot", [False, True])
+def test_change_by_a_read_reaches_no_snapshot(tmp_path, change, takes_snapshot):
+    with Replicated(Queueing, tmp_path, config=STABLE) as member:
+        member.call(Stock.add, "hat")
+        member.read(change)
+        if takes_snapshot:
+            with contextlib.suppress(InvalidArgument):
+                member.engine.take_snapshot()
+    with Replicated(Queueing, tmp_path, config=STABLE) as member:
+        assert member.read(contents) == ({"hat": 1}, ["ann"])

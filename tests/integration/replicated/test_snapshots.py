@@ -232,7 +232,7 @@ def test_bound_methods_of_abstract_or_generic_classes_can_be_snapshotted(tmp_pat
 
 
 @pytest.mark.parametrize("cls", ["Single", "library.Single"])
-def test_verification_is_skipped_for_singletons_with_a_warning(tmp_path, monkeypatch, caplog, cls):
+def test_verification_leaves_singletons_alone(tmp_path, monkeypatch, cls):
     monkeypatch.setitem(sys.modules, "library", library := types.ModuleType("library"))
     monkeypatch.setitem(globals(), "library", library)
     library.__file__ = "site-packages/library.py"
@@ -244,7 +244,62 @@ def test_verification_is_skipped_for_singletons_with_a_warning(tmp_path, monkeyp
         check()
         assert member.read(lambda state: state.made.n) == 2
         member.engine.take_snapshot()
-    assert caplog.text.count("not test-loaded, since the stored class Single") == 1
+
+
+class Registered(abc.ABC):  # noqa: B024
+    """Has a finalizer, and a registry of subclasses."""
+
+    __slots__ = ("name",)
+    subclasses: typing.ClassVar = []
+
+    def __init_subclass__(cls):
+        cls.subclasses.append(cls)
+
+    def __del__(self):
+        ended.append(type(self).__name__)
+
+
+class Symbol(str):
+    """Interns its objects, and is part of a cycle through a set that only its `__new__` makes loadable."""
+
+    __slots__ = ("key", "peers")
+    table: typing.ClassVar = {}
+
+    def __new__(cls, key):
+        if key not in cls.table:
+            cls.table[key] = symbol = super().__new__(cls, key)
+            symbol.key = key
+            symbol.peers = {symbol}
+        return cls.table[key]
+
+    def __hash__(self):
+        return hash(self.key)
+
+
+class Reduced(Finalized):
+    def __reduce__(self):
+        return Reduced, ()
+
+
+@pytest.mark.parametrize("unsafe", ["Finalized()", "Registered()", "Single()", "Symbol('hat')"])
+def test_snapshot_is_verified_without_touching_objects_that_are_unsafe_to_copy(tmp_path, unsafe):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, f"[{unsafe}]")
+        gc.collect()
+        ended.clear()
+        member.engine.take_snapshot()
+        gc.collect()
+        assert ended == Registered.subclasses == []
+        member.call(Maker.make, f"[{unsafe}, Node()]")
+        with pytest.raises(InvalidArgument, match="cannot be loaded"):
+            member.engine.take_snapshot()
+
+
+def test_snapshot_that_cannot_be_verified_does_not_replace_the_log(tmp_path):
+    with Replicated(Maker, tmp_path, config=STABLE) as member:
+        member.call(Maker.make, "Reduced()")
+        with pytest.raises(InvalidArgument, match=r"would run Reduced\.__del__"):
+            member.engine.take_snapshot()
 
 
 def test_snapshot_of_a_class_with_a_finalizer_is_still_verified(tmp_path):

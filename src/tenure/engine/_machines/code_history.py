@@ -83,7 +83,7 @@ class CodeHistory:
         self.other_code_term = note[0] if note[1] != self.fingerprint and not self.has_replayed_other_code else 0
 
     def check_replay(self, command: Command, machine: ObjectMachine) -> None:
-        """Warn once if an old call is replayed with changed code.
+        """Warn once if an old call is replayed with changed code, and have the machine check the results.
 
         New calls cause no warning, since members normally run different code during an upgrade.
         """
@@ -91,6 +91,7 @@ class CodeHistory:
             self.other_code_term = 0
         elif (name := machine.name_of(command)) is not None:
             self.has_replayed_other_code, self.other_code_term = True, 0
+            machine.replaying_other_code(range(command.index, self._edge.last_index + 1))
             logger.warning(
                 "member %d: the code has changed since %s was called at index %d, so that call and all later ones "
                 "are being replayed with the new code. If the new code gives them a different effect, kill this "

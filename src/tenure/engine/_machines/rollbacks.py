@@ -15,6 +15,7 @@ from tenure.machine import text_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from tenure.engine._machines.object_machine import ChangedAnswer
     from tenure.machine import CheckedMachine, Command
 
 __all__ = ["Rollbacks", "is_from_environment", "summarize_error"]
@@ -80,6 +81,12 @@ class Rollbacks:
             exc_info=error,
             extra={"event": "command_failed", "member": member, "index": command.index},
         )
+
+    def changed_answer(self, error: ChangedAnswer) -> None:
+        """Log why the member is about to stop, and keep the reason for its callers."""
+        self._note_exception(error.index, str(error))
+        extra = {"event": "answers_differ", "member": self._member, "index": error.index}
+        logger.error("member %d: %s", self._member, error, extra=extra)
 
     def restored(self) -> None:
         """Start timing the replay that follows a rollback."""
