@@ -24,7 +24,7 @@ from tenure.engine._network.ports import reserved_ports
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping
     from pathlib import Path
 
 __all__ = ["MEMBERS", "DemoCluster", "DemoFailure", "Member", "Watch"]
@@ -86,6 +86,11 @@ class Member:
         if not self.report or now_ns() - self.heard_ns > SILENT_AFTER_NS:
             return "silent"
         return str(self.report["state"])
+
+    @property
+    def was_killed(self) -> bool:
+        """Whether the process was ended by SIGKILL, or shut down cleanly as on SIGTERM. False after a crash."""
+        return self.process is not None and self.process.poll() in (0, -signal.SIGKILL)
 
     @property
     def leads(self) -> bool:
@@ -162,6 +167,7 @@ class DemoCluster:
                 text=True,
                 start_new_session=True,  # only the demo should get Ctrl-C, so that it can stop the members cleanly
             )
+        close_pipes(member)
         member.process, member.paused, member.report = process, False, {}
         ready = threading.Event()
         assert process.stdout is not None
@@ -205,10 +211,10 @@ class DemoCluster:
         for member in self.members.values():
             self._signal(member, signal.SIGUSR1)
 
-    def exited_member(self) -> Member | None:
-        """Return a member whose process has exited, or None."""
+    def exited_member(self, ignoring: Collection[int] = ()) -> Member | None:
+        """Return a member whose process has exited and whose id is not in `ignoring`, or None."""
         for member in self.members.values():
-            if member.process is not None and member.process.poll() is not None:
+            if member.id not in ignoring and member.process is not None and member.process.poll() is not None:
                 return member
         return None
 

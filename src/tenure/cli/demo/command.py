@@ -153,6 +153,7 @@ class Demo:
         self.only_events = only_events
         self.failover: Failover | None = None
         self._killed_reports: list[ObservedMember] = []  # final reports of the processes that the demo killed
+        self._killed_by_user: list[int] = []  # without a time limit, the user may experiment with the members
         self._latencies: dict[str, dict[str, int]] = {}
         self._latencies_member_id = 0
         self._began = time.monotonic()
@@ -198,9 +199,12 @@ class Demo:
     def _check_cluster(self) -> None:
         from tenure.cli.demo.cluster import DemoFailure
 
-        ended = self.cluster.exited_member()
-        if ended is not None and not (self.failover and self.failover.how == "kill" and self.failover.old == ended.id):
-            raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self.cluster.log_tail(ended)}")
+        killed_leader = [self.failover.old] if self.failover and self.failover.how == "kill" else []
+        if (ended := self.cluster.exited_member([*killed_leader, *self._killed_by_user])) is not None:
+            if self.seconds is not None or not ended.was_killed:
+                raise DemoFailure(f"member {ended.id} exited unexpectedly:\n{self.cluster.log_tail(ended)}")
+            self._killed_by_user.append(ended.id)
+            self._echo_if_plain(f"member {ended.id} was stopped from outside; the others go on without it")
         leader = self._leader()
         if leader is not None and self._clients is None:
             from tenure.cli.demo.redis import RedisClients
@@ -290,6 +294,9 @@ class Demo:
         for member in self.cluster.members.values():
             if member.paused:
                 self.cluster.resume(member)
+        down = [id for id in self._killed_by_user if self.cluster.members[id].was_killed]
+        self._killed_reports += [self.cluster.members[id].report for id in down]
+        self.cluster.start(down)
 
     def _await_convergence(self, draw: Callable[[Scene], None]) -> bool:
         """Wait until all members have the same applied index and state. Returns False on timeout."""
@@ -331,8 +338,9 @@ class Demo:
     def _connect(self) -> list[tuple[str, str]]:
         first = self.cluster.members[1]
         ports = [member.redis.rpartition(":")[2] for member in self.cluster.members.values()]
+        others = [member.admin.rpartition(":")[2] for member in self.cluster.members.values() if member is not first]
         return [  # a terminal with few rows shows only the first entries
-            ("in a browser", f"http://{first.admin}/"),
+            ("in a browser", f"http://{first.admin}/  (or port {', '.join(others)})"),
             ("Redis", f"redis-cli -p {ports[0]} incr visits  (or -p {', '.join(ports[1:])})"),
             ("status", f"tenure status {first.admin}"),
             ("metrics", f"curl http://{first.admin}/metrics"),
