@@ -13,6 +13,7 @@ from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASE_COUNT
 from tenure._api.locks.renewals import renewals
 from tenure._api.schedules.scheduler import Schedule
+from tenure._api.settings.secrets import MARK_PREFIX
 from tenure._api.views import ReadView
 from tenure._docstrings import complete_docstrings
 from tenure._installation import has_compiled_core
@@ -79,8 +80,9 @@ class Sandbox:
         for acquisition in self._held_acquisitions():
             acquisition.lose(None)
             renewals().forget(acquisition)
-        if held := backend.query([b"TENURE.LOCKS"], None):  # expire the locks without changing `now`
-            backend.group().advance(max(left_ms for _, _, left_ms in held) + 1)
+        held = backend.query([b"TENURE.LOCKS"], None)
+        if ttls_ms := [left_ms for name, _, left_ms in held if not name.startswith(MARK_PREFIX)]:
+            backend.group().advance(max(ttls_ms) + 1)  # expire the locks without changing `now`
         for database in range(1, DATABASE_COUNT):
             if commands.outcome(backend.send(encode([b"DBSIZE"], database), None)):
                 backend.send(encode([b"FLUSHDB"], database), None)

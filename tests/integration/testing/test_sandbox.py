@@ -12,10 +12,11 @@ from datetime import timedelta
 
 import pytest
 from tests.harness.speed import took_less
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import plain_sandbox
 
 import tenure
+from tenure._api.settings.secrets import mark_name
 from tenure.errors import InvalidArgument, LockHeld, Timeout, TooLarge
 from tenure.testing import Sandbox
 
@@ -84,6 +85,18 @@ def test_reset_releases_other_threads_locks_and_keeps_watches_open(sandbox, stor
             ends.set()
         assert [changes.next(HANG_S).value for _ in range(2)] == [b"1", None]
     thread.join()
+
+
+def test_reset_does_not_age_the_store_until_the_mark_of_a_secret_expires(sandbox, store):
+    pydantic = pytest.importorskip("pydantic")
+    store.settings("mail/", pydantic.create_model("Mail", password=(pydantic.SecretStr, "unset")), timeout=HANG_S)
+
+    def is_marked():
+        return mark_name(b"mail/password") in [name for name, _, _ in store._backend.query([b"TENURE.LOCKS"], None)]
+
+    wait_until(is_marked)
+    sandbox.reset()
+    assert is_marked()
 
 
 def test_override_accepts_typed_values_and_rejects_invalid_ones(sandbox, store):
