@@ -52,7 +52,7 @@ class LockOwner:
 
 
 class Held(NamedTuple):
-    """A held lock, as listed by `TENURE.HOLDERS`. `remark` is the holder's note without the first line."""
+    """A held lock, as listed by `TENURE.HOLDERS`. The holder's note consists of `first_line` and `remark`."""
 
     name: bytes
     token: int
@@ -61,6 +61,7 @@ class Held(NamedTuple):
     host: str | None
     pid: int | None
     remark: str
+    first_line: bytes = b""
 
     @property
     def is_revoked(self) -> bool:
@@ -88,7 +89,7 @@ def held_from(element: list[Any]) -> Held:
     line, _, remark = note.partition(b"\n")
     pid, _, host = line.partition(b"@")
     machine, process = (host.decode(errors="replace"), int(pid)) if pid.isdigit() else (None, None)
-    return Held(name, token, left_ms / 1000, age_ms / 1000, machine, process, remark.decode(errors="replace"))
+    return Held(name, token, left_ms / 1000, age_ms / 1000, machine, process, remark.decode(errors="replace"), line)
 
 
 def decode_owner(reply: list[Any]) -> LockOwner | None:

@@ -21,6 +21,7 @@ class ProblemStatus(TypedDict):
     age_s: float
     subject: NotRequired[str]  # the affected key or name; like `message`, only for clients that may see keys
     message: NotRequired[str]
+    is_over: NotRequired[bool]  # only if this records an outage that has ended
 
 
 class ScheduleStatus(TypedDict):
@@ -220,6 +221,7 @@ class MemberDetails(ServiceSummary, total=False):
     counters: dict[str, int]
     histograms: dict[str, Histogram]
     lease_reads: dict[str, dict[str, int]]  # "hits" and "misses", for "python" and "dynamodb"
+    recent_reads: dict[str, int]  # "hits" and "misses" of Python, Redis and DynamoDB clients in the last minute
     memory: Memory
     store: StoreMemory
     disk: Disk

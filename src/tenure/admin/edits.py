@@ -1,4 +1,4 @@
-"""The admin page's write actions: toggling a flag, editing a setting, requesting a run and revoking a lock.
+"""The admin page's write actions: toggling a flag, requesting a run and revoking a lock.
 
 An action never overwrites data that has changed since the page listed it. Actions are logged with the client's address,
 but without values that could be secret. All functions are thread-safe.
@@ -8,16 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tenure._api import reads
-from tenure._api.codec import encode, transaction
+from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
 from tenure._api.locks.acquisitions import is_listed
 from tenure._api.locks.revocation import MAX_TOKEN, revoke
 from tenure._api.schedules.records import RECORD_PREFIX
 from tenure._api.schedules.run_now import request_run
-from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import INTERNAL_DATABASE, inspect
-from tenure._observation.service import digest_of, is_secret, is_setting
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.admin import wire
@@ -65,35 +62,6 @@ def toggle_flag(groups: Groups, request: Mapping[str, object], client: str) -> d
             "the flag has changed since it was listed, so it was not switched.", http_code="conflict"
         )
     return flag_json(key, value)
-
-
-def edit_setting(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:
-    """Store `value` if the current value still matches `digest`. Keeps the key's TTL. A null value deletes the key."""
-    wire.check_known_fields(request, "id", "digest", "value")
-    key, deadline = hex_field(request, "id"), now_s() + INSPECT_TIMEOUT_S
-    value = None if request.get("value", 0) is None else text_field({"value": None, **request}, "value")
-    groups.check_key(key)
-    first, *others = groups.backends
-    backend = next((group for group in groups.backends if others and is_setting(inspect(group, deadline), key)), first)
-    buffer = WriteBuffer(reads.newest_state(backend, INSPECT_TIMEOUT_S))
-    if not is_setting(inspection := inspect(backend, deadline), key):
-        raise wire.HttpRefusal("no running process uses this setting.", http_code="not_found")
-    action = "delete" if value is None else "change"
-    logger.info("%s asked to %s the setting %r", client, action, key, extra={"event": "setting_asked", "who": client})
-    stored = buffer.get(key)
-    if digest_of(stored, is_secret=is_secret(inspection, key)) != request.get("digest"):
-        is_done = False
-    elif value is None:
-        buffer.delete(key)
-        is_done = transaction.decode(backend.send(buffer.request(), seconds_until(deadline)))[0] == transaction.DONE
-    else:
-        condition = (b"NX",) if stored is None else (b"IFEQ", stored, b"KEEPTTL")
-        is_done = outcome(backend.send(encode([b"SET", key, value, *condition]), seconds_until(deadline))) is not None
-    if not is_done:
-        raise wire.HttpRefusal(
-            "the setting has changed since it was listed, so it was not updated.", http_code="conflict"
-        )
-    return {}
 
 
 def request_extra_run(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:

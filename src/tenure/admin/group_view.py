@@ -102,6 +102,7 @@ class GroupView:
         remotes = self._refresh({member["admin"] for member in others if member["admin"]})
         silent = []
         for member in others:
+            member["page"] = member["admin"] and f"{'https' if self._https else 'http'}://{member['admin']}/"
             answer = remotes[member["admin"]].latest() if member["admin"] else None
             if answer is None:
                 member["missing"] = NO_ADDRESS_HINT
@@ -128,7 +129,7 @@ class GroupView:
             "headline": format_headline(own),
             "problems": [
                 *job_lines([own]),
-                *problem_lines([own]),
+                *problem_lines([own], only_current=True),
                 *stopped,
                 *notices,
                 *unreachable_lines(reports),

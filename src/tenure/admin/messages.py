@@ -99,7 +99,7 @@ def applied_index(report: ServiceSummary) -> int:
     return int(report.get("applied_index", 0))
 
 
-def problem_lines(reports: Iterable[ServiceSummary]) -> list[str]:
+def problem_lines(reports: Iterable[ServiceSummary], *, only_current: bool = False) -> list[str]:
     """Return a line for each problem posted by a running process, from the newest report that lists problems."""
     candidates = [report for report in reports if "problems" in report]
     with_names = [report for report in candidates if any("message" in problem for problem in report["problems"])]
@@ -110,11 +110,12 @@ def problem_lines(reports: Iterable[ServiceSummary]) -> list[str]:
             PROBLEM_MESSAGES.get(kind, kind),
             [problem for problem in newest["problems"] if problem["kind"] == kind],
         )
-        for problem in listed:
+        shown = [problem for problem in listed if not (only_current and problem.get("is_over"))]
+        for problem in shown:
             process = "a process" if problem["pid"] is None else f"process {problem['pid']} on {problem['host']}"
             message = problem.get("message") or f"{summary}; see its log, or pass the admin token for details"
             lines.append(f"{process}: {message}")
-        if listed and count > len(listed):
+        if shown and count > len(listed):
             lines.append(f"and {count - len(listed)} more times: {summary}")
     return lines
 

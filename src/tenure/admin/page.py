@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from tenure._observation.store_report import StoreReport
-from tenure.admin import contents, edits
+from tenure.admin import contents, edits, values
 from tenure.admin.group_view import GroupView
+from tenure.admin.setting_edits import SettingEditor
 from tenure.admin.store_view import store_view
 from tenure.admin.wire import HttpRefusal
 
@@ -38,13 +39,6 @@ SECURITY_HEADERS = {
     ),
 }
 PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP", "Via")
-LISTING_ROUTES = {"/page/keys": contents.list_keys, "/page/service": contents.list_service_state}
-EDIT_ROUTES = {
-    "/page/flag": edits.toggle_flag,
-    "/page/setting": edits.edit_setting,
-    "/page/run": edits.request_extra_run,
-    "/page/revoke": edits.revoke_lock,
-}
 
 
 class Page:
@@ -74,6 +68,19 @@ class Page:
         self._on_loopback = is_loopback(host)
         self._name = name
         self._has_token = has_token
+        editor = SettingEditor()
+        self._listing_routes: dict[str, Callable[[Groups, Mapping[str, object]], dict[str, object]]] = {
+            "/page/keys": contents.list_keys,
+            "/page/value": values.read_value,
+            "/page/service": partial(contents.list_service_state, can_restore=editor.can_restore),
+        }
+        self._edit_routes: dict[str, Callable[[Groups, Mapping[str, object], str], dict[str, object]]] = {
+            "/page/flag": edits.toggle_flag,
+            "/page/setting": editor.edit,
+            "/page/restore": editor.restore,
+            "/page/run": edits.request_extra_run,
+            "/page/revoke": edits.revoke_lock,
+        }
         self.files = {
             f"/page/{file.name}": (f"{media_type}; charset=utf-8", file.read_text("utf-8"))
             for file in (resources.files("tenure.admin") / "static").iterdir()
@@ -111,16 +118,16 @@ class Page:
 
     def answer(self, path: str, request: Mapping[str, object], client: str) -> dict[str, object]:
         """Handle a request for stored data. The caller must already have checked access."""
-        if path in LISTING_ROUTES:
-            return LISTING_ROUTES[path](self._stores(), request)
-        if path not in EDIT_ROUTES:
+        if path in self._listing_routes:
+            return self._listing_routes[path](self._stores(), request)
+        if path not in self._edit_routes:
             raise HttpRefusal(f"there is no {path}", http_code="not_found")
         if not self._has_token:
             raise HttpRefusal(
                 "Making changes requires an admin token, but none is configured for this endpoint.",
                 http_code="forbidden",
             )
-        return EDIT_ROUTES[path](self._stores(), request, client)
+        return self._edit_routes[path](self._stores(), request, client)
 
     def _stores(self) -> Groups:
         if not isinstance(self._report, StoreReport):

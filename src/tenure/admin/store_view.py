@@ -20,7 +20,7 @@ def store_view(report: StoreReport, *, shows_names: bool) -> dict[str, object]:
     return {
         "store": overview._asdict() | {"error": status["error"], "pid": status["pid"]},
         "headline": format_headline(status),
-        "problems": [*job_lines([status]), *problem_lines([status])],
+        "problems": [*job_lines([status]), *problem_lines([status], only_current=True)],
     }
 
 

@@ -1,17 +1,37 @@
-"""Real members with admin endpoints."""
+"""Real members with admin endpoints, and the system's Chromium."""
 
 from __future__ import annotations
 
 import contextlib
+import shutil
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
+from tests.harness.product_timeouts import lengthen, long_grace_for_locks  # noqa: F401 - a fixture
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+from tests.integration.cli.processes import plain
 
 import tenure.admin
 
 from .endpoints import TOKEN
+
+
+@pytest.fixture
+def member(tmp_path, monkeypatch):
+    """An empty store with one member. Its settings and schedules start without the usual delay."""
+    monkeypatch.setattr("tenure._api.schedules.runner.SETTLING_S", 0)
+    monkeypatch.setattr("tenure._api.settings.catalog.SETTLING_S", 0)
+    lengthen(monkeypatch)
+    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store:
+        yield store
+
+
+@pytest.fixture
+def member_page(member):
+    with tenure.admin.serve(member, token=TOKEN) as endpoint:
+        yield endpoint
 
 
 @pytest.fixture
@@ -47,3 +67,27 @@ def without_token(store):
 def with_token(store):
     with tenure.admin.serve(store, token=TOKEN) as endpoint:
         yield endpoint
+
+
+@pytest.fixture(scope="module")
+def browser():
+    playwright = pytest.importorskip("playwright.sync_api")
+    if (chromium := shutil.which("chromium")) is None:
+        pytest.skip("needs chromium")
+    playwright.expect.set_options(timeout=1000 * HANG_S)
+    only_loopback = "--host-resolver-rules=MAP rebound.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+    with playwright.sync_playwright() as driver:
+        yield driver.chromium.launch(executable_path=chromium, args=[only_loopback, "--no-proxy-server"], env=plain())
+
+
+@pytest.fixture
+def page(browser):
+    """A browser tab that fails the test on any script error or content security policy violation."""
+    errors = []
+    with browser.new_context(viewport={"width": 1180, "height": 800}, ignore_https_errors=True) as context:
+        context.set_default_timeout(1000 * HANG_S)
+        tab = context.new_page()
+        tab.on("pageerror", lambda error: errors.append(error))  # noqa: PLW0108 - Playwright takes no built-in method
+        tab.on("console", lambda message: "Content Security" in message.text and errors.append(message.text))
+        yield tab
+    assert errors == []

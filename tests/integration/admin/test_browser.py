@@ -1,4 +1,4 @@
-"""The admin page in the system's Chromium. TENURE_PICTURES=FOLDER saves screenshots there."""
+"""The admin page in a browser: its views, its access control, and its use by keyboard and on a phone."""
 
 from __future__ import annotations
 
@@ -6,14 +6,12 @@ import contextlib
 import dataclasses
 import os
 import re
-import shutil
 import time
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
-from tests.integration.cli.processes import plain
 from tests.integration.services.runs import run_here
 
 import tenure.admin
@@ -22,56 +20,10 @@ from tenure._api.schedules import runner as schedule_runner
 from tenure._api.settings import catalog as settings_catalog
 from tenure.coordinator import ShardedCoordinator
 
+from .browsing import MARKUP, enter, expect, picture, tab_to, unlock
 from .endpoints import TOKEN
 
-playwright = pytest.importorskip("playwright.sync_api")
-expect = playwright.expect
-CHROMIUM = shutil.which("chromium")
-MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"
-
-pytestmark = [
-    pytest.mark.skipif(CHROMIUM is None, reason="needs chromium"),
-    pytest.mark.uninstrumented,
-]
-
-
-@pytest.fixture(scope="module")
-def browser():
-    expect.set_options(timeout=1000 * HANG_S)
-    only_loopback = "--host-resolver-rules=MAP rebound.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
-    with playwright.sync_playwright() as driver:
-        yield driver.chromium.launch(executable_path=CHROMIUM, args=[only_loopback, "--no-proxy-server"], env=plain())
-
-
-@pytest.fixture
-def page(browser):
-    """A browser tab that fails the test on any script error or content security policy violation."""
-    errors = []
-    with browser.new_context(viewport={"width": 1180, "height": 800}) as context:
-        tab = context.new_page()
-        tab.on("pageerror", lambda error: errors.append(error))  # noqa: PLW0108 - Playwright takes no built-in method
-        tab.on("console", lambda message: "Content Security" in message.text and errors.append(message.text))
-        yield tab
-    assert errors == []
-
-
-def picture(page, name, selector):
-    if folder := os.environ.get("TENURE_PICTURES"):
-        page.locator(selector).screenshot(path=f"{folder}/admin-{name}.png", caret="initial")
-
-
-def enter(page, text):
-    page.keyboard.insert_text(text)
-    page.keyboard.press("Enter")
-
-
-def tab_to(page, control):
-    expect(control).to_be_visible()
-    for _ in range(20):
-        page.keyboard.press("Tab")
-        if control.evaluate("node => node === document.activeElement"):
-            return
-    pytest.fail(f"the keyboard does not reach {control}")
+pytestmark = pytest.mark.uninstrumented
 
 
 def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoints):
@@ -89,6 +41,11 @@ def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoint
     expect(page.locator("#lapses")).to_contain_text("handed leadership over")
     expect(page.locator("#latencies article", has_text="99% within")).to_have_count(4)
     expect(page.locator("body")).not_to_contain_text(re.compile("undefined|NaN|null"))
+    hits = page.locator("#members article dt:text('Lease hits') + dd")
+    expect(hits.nth(2)).to_contain_text(re.compile(r"^0% of \d+ reads"))
+    for _ in range(5000):
+        cluster.stores[old % 3 + 1].get("visits")
+    expect(hits.nth(old % 3)).to_contain_text(re.compile(r"^(100|9\d\.\d)% of 5,0\d\d reads in the last minute"))
     picture(page, "group", "#group")
 
     for id in set(endpoints) - {old}:
@@ -98,7 +55,7 @@ def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoint
     expect(page.locator("#summary")).to_contain_text(f"member {old} cannot reach member")
     expect(page.locator("#lease-now")).to_contain_text("No lease")
     endpoints[old].close()
-    expect(page.locator("#summary")).to_contain_text("This endpoint does not answer")
+    expect(page.locator("#summary")).to_contain_text(f"Member {old} does not answer")
 
 
 @pytest.mark.parametrize(
@@ -114,7 +71,7 @@ def test_heading_shows_only_a_non_default_cluster_name(page, tmp_path, cluster, 
 
 def test_page_can_be_operated_with_the_keyboard_alone(page, store, with_token):
     store.set_many({"shop:new-checkout": b"false", "shop:limits": b'{"cart": 50}', "other": b"1"})
-    store.set("shop:session:4f2a", b'{"user": 42}', ex=1800)
+    store.set("shop:session:4f2a", b'{"user": 42, "cart": [%b]}' % b", ".join([b"1017"] * 60), ex=1800)
     page.emulate_media(color_scheme="dark")
     page.goto(f"http://127.0.0.1:{with_token.port}/")
     tab_to(page, page.get_by_label("Admin token"))
@@ -213,13 +170,6 @@ def shop(tmp_path, monkeypatch):
         store.set_many({"shop/new_checkout": b"ture", "shop/page_size": b"50"})
         assert not all(store.limit("login:ada", 5, per=3600) for _ in range(6))
         yield store, store.settings("shop/", Shop)
-
-
-def unlock(page, endpoint):
-    page.goto(f"http://127.0.0.1:{endpoint.port}/")
-    expect(page.get_by_label("Admin token")).to_be_visible()  # `focus` does not wait for visibility
-    page.get_by_label("Admin token").focus()
-    enter(page, TOKEN)
 
 
 @pytest.mark.parametrize("width", [1180, 360])

@@ -175,7 +175,7 @@ def test_admin_page_manages_locks_jobs_and_settings_in_every_group(sharded):
         assert flags.size == 1
         (setting,) = wait_until(lambda: ask(endpoint, "/page/service", {}, BEARER)[1]["settings"])
         service = ask(endpoint, "/page/service", {}, BEARER)[1]
-        assert [lock["name"] for lock in service["locks"]["locks"]] == list("abcd")
+        assert [lock["name"] for lock in service["locks"]] == list("abcd")
         assert ask(endpoint, "/page/run", {"id": service["schedules"][0]["id"]}, BEARER)[0] == 200
         assert ask(endpoint, "/page/setting", {"id": setting["id"], "digest": None, "value": "5"}, BEARER)[0] == 200
         wait_until(lambda: flags.size == 5)

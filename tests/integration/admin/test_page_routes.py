@@ -21,7 +21,7 @@ from tenure.admin.wire import HttpRefusal
 
 from .endpoints import BEARER, ask
 
-ROUTES = ("/page/keys", "/page/service", "/page/flag", "/page/setting", "/page/run", "/page/revoke")
+ROUTES = [f"/page/{name}" for name in ("keys", "service", "value", "flag", "setting", "restore", "run", "revoke")]
 
 
 @pytest.mark.parametrize("path", ROUTES)
@@ -153,7 +153,7 @@ def test_flag_toggle_requires_the_token_keeps_the_ttl_and_detects_conflicts(stor
 def test_held_locks_are_listed_and_counted(store, without_token):
     with store.lock("nightly", ttl=600) as lock, store.elected("scheduler", ttl=600) as role, store.lock(b"\0own"):
         time.sleep(0.05)  # the lock's age must grow even without writes
-        locks = ask(without_token, "/page/service", {})[1]["locks"]["locks"]
+        locks = ask(without_token, "/page/service", {})[1]["locks"]
         assert [(one["name"], one["kind"], one["token"]) for one in locks] == [
             ("scheduler", "elected role", role.token),
             ("nightly", "lock", lock.token),
@@ -167,7 +167,7 @@ def test_held_locks_are_listed_and_counted(store, without_token):
 
 def test_locks_and_permits_can_be_revoked_by_token(store, with_token, without_token):
     def listed():
-        return ask(with_token, "/page/service", {}, BEARER)[1]["locks"]["locks"]
+        return ask(with_token, "/page/service", {}, BEARER)[1]["locks"]
 
     with store.lock("stuck", ttl=600) as lock, store.semaphore("pool", 2, ttl=600):
         for row in listed():

@@ -15,6 +15,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure.admin
 from tenure._api import problems
 from tenure._process.background import background
+from tenure._store import locks
 from tenure.admin.messages import PROBLEM_MESSAGES
 from tenure.cli.app import app
 
@@ -105,3 +106,18 @@ def test_long_problem_list_is_truncated_and_escaped(store, without_token):
         *[f"{PROCESS}: [red]:smile:\\n\\x1b[2J"] * 10,
         "and 3 more times: a job is overdue",
     ]
+
+
+def test_problem_with_rate_limit_counts_goes_when_they_arrive(member, member_page, monkeypatch):
+    async def send_only_notices(request, timeout_s):
+        if not locks.kind_of(request):
+            raise MemoryError
+        return await send(request, timeout_s)
+
+    for name in ("TRANSIENT_TTL_S", "RENEW_INTERVAL_S"):
+        monkeypatch.setattr(problems, name, 3600)
+    send, member._backend.send_async = member._backend.send_async, send_only_notices
+    assert member.limit("search", 5, per=3600, exact=False)
+    wait_until(lambda: [problem["kind"] for problem in listed(member_page)] == ["limits_uncounted"])
+    del member._backend.send_async
+    wait_until(lambda: not listed(member_page))

@@ -15,7 +15,6 @@ from typing import Literal
 
 import pytest
 from click.testing import CliRunner
-from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER
 from tests.integration.cli.processes import tenure as tenure_command
@@ -25,7 +24,6 @@ import tenure
 import tenure.admin
 from tenure._api.limits import refusals as limit_refusals
 from tenure._api.monitor import Metric, Overview
-from tenure._api.schedules import runner as schedule_runner
 from tenure._api.schedules import scheduler as schedules
 from tenure._api.schedules.records import Record
 from tenure._api.settings import catalog as settings_catalog
@@ -55,15 +53,7 @@ class Shop:
 
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch):
-    monkeypatch.setattr(schedule_runner, "SETTLING_S", 0)
     monkeypatch.setattr(schedules, "REQUEST_POLL_S", 0.05)
-    monkeypatch.setattr(settings_catalog, "SETTLING_S", 0)
-
-
-@pytest.fixture
-def member(tmp_path):
-    with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store:
-        yield store
 
 
 @pytest.fixture
@@ -281,25 +271,23 @@ def test_a_pydantic_model_is_described_without_its_secrets():
         long=(str, "é" * 5000),
     )
     fields = describe_fields(model)
-    assert fields["key"] == ("SecretStr", '"**********"', (), True)
-    assert fields["page-size"] == ("int | None", None, (), False)
-    assert fields["mode"] == ("choice", '"a"', ('"a"', "1"), False)
-    assert json.loads(fields["long"].encode())["default"].startswith('"éé')
+    assert fields["key"] == ("SecretStr", '"**********"', (), True, ())
+    assert fields["page-size"][:4] == ("int | None", None, (), False)
+    assert fields["mode"][:4] == ("choice", '"a"', ('"a"', "1"), False)
+    assert json.loads(fields["long"].encode().partition(b"\n")[2])["default"].startswith('"éé')
 
 
 def test_exceeded_rate_limits_and_lock_holders_are_listed(service, endpoint):
     assert [bool(service.limit("login:ada", 1, per=60)) for _ in range(3)] == [True, False, False]
     assert [bool(service.limit("export", 1, per=3600, exact=True)) for _ in range(2)] == [True, False]
     assert service.limit("search", 1, per=60)
-    limits = wait_until(
-        lambda: (found := listed(endpoint, "limits"))["total"] == 2 and found["limits"], "both", ignoring=NO_ANSWER
-    )
+    limits = wait_until(lambda: len(found := listed(endpoint, "limits")) == 2 and found, "both", ignoring=NO_ANSWER)
     assert {(one["key"], one["limit"], one["per_s"]) for one in limits} == {("login:ada", 1, 60), ("export", 1, 3600)}
     with service.elected("boss"):
         assert metrics(endpoint)["tenure_lock_oldest_seconds"] == 0
         with service.lock("nightly") as lock:
             time.sleep(0.05)
-            one, found = listed(endpoint, "locks")["locks"][1], metrics(endpoint)
+            one, found = listed(endpoint, "locks")[1], metrics(endpoint)
     assert (one["name"], one["host"], one["pid"], one["token"]) == (
         "nightly",
         socket.gethostname(),
@@ -314,11 +302,11 @@ def test_number_of_reported_rate_limited_keys_is_capped(member):
     with tenure.admin.serve(member, token=TOKEN) as endpoint:
         assert not any(member.limit(f"client:{number}", 0, per=60) for number in range(1000))
         wait_until(
-            lambda: listed(endpoint, "limits")["total"] >= limit_refusals.MAX_NOTICES_PER_PERIOD,
+            lambda: listed(endpoint, "pages")["limits"]["total"] >= limit_refusals.MAX_NOTICES_PER_PERIOD,
             "the notices",
             ignoring=NO_ANSWER,
         )
-        assert listed(endpoint, "limits")["total"] == limit_refusals.MAX_NOTICES_PER_PERIOD
+        assert listed(endpoint, "pages")["limits"]["total"] == limit_refusals.MAX_NOTICES_PER_PERIOD
 
 
 def test_remote_store_endpoint_reports_backend_status_metrics_and_outages(member, service, monkeypatch):

@@ -139,6 +139,7 @@ class Sender:
         """Log that counting works again, if a failure was logged."""
         if self._has_warned:
             self._has_warned = False
+            problems.resolve(self._backend, "limits_uncounted", b"")
             problems.log(logger, logging.INFO, "rate-limit counts are reaching the group again")
 
     # ------------------------------------------------------------------------------------------- the background thread

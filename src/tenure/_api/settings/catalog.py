@@ -50,24 +50,29 @@ class Field(NamedTuple):
         default: the default value as JSON, or None if there is none.
         choices: the allowed values as JSON, if there are only a few.
         is_secret: whether the page hides the field's value.
+        shapes: alternative descriptions of the type, most exact first (see `shapes.py`). A note holds only one.
     """
 
     type: str
     default: str | None = None
     choices: tuple[str, ...] = ()
     is_secret: bool = False
+    shapes: tuple[str, ...] = ()
 
     def encode(self) -> bytes:
         """Encode the field as a lock's note, shortened if necessary to fit in `MAX_NOTE_BYTES` bytes.
 
-        The note's first line is left empty, because it is reserved for identifying the lock's holder.
+        The shape goes in the note's first line. Processes on release `c1dcb18f` ignore that line, but would keep
+        overwriting the note if the rest differed from their own.
         """
         short = self._replace(type=cut(self.type), default=self.default and cut(self.default), choices=())
         notes = (
             b"\n" + json.dumps(variant._as_json(), ensure_ascii=False).encode(errors="replace")
             for variant in (self, short, Field("", is_secret=self.is_secret))
         )
-        return next(note for note in notes if len(note) <= MAX_NOTE_BYTES)
+        rest = next(note for note in notes if len(note) <= MAX_NOTE_BYTES)
+        fitting = (shape.encode() for shape in self.shapes if len(shape) + len(rest) <= MAX_NOTE_BYTES)
+        return next(fitting, b"") + rest
 
     def _as_json(self) -> dict[str, object]:
         """Return the attributes as a JSON-compatible dict. `is_secret` is omitted when false.
@@ -75,7 +80,7 @@ class Field(NamedTuple):
         The omission keeps the note identical to the one that the older release `01a181e4` writes. Otherwise processes
         on that release would keep overwriting the note.
         """
-        return {name: value for name, value in self._asdict().items() if value is not False}
+        return {name: value for name, value in self._asdict().items() if value is not False and name != "shapes"}
 
 
 def cut(text: str) -> str:
@@ -88,7 +93,8 @@ def parse_field_notice(held: Held) -> Field | None:
         fields = json.loads(held.remark)
         default = None if fields["default"] is None else str(fields["default"])
         is_secret = "is_secret" in fields or any(name in str(fields["type"]) for name in ("SecretStr", "SecretBytes"))
-        return Field(str(fields["type"]), default, tuple(map(str, fields["choices"])), is_secret)
+        shapes = (held.first_line.decode(),) if held.first_line else ()
+        return Field(str(fields["type"]), default, tuple(map(str, fields["choices"])), is_secret, shapes)
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
 
@@ -131,7 +137,7 @@ async def refresh_notices(backend: Backend, prefix: bytes, notes: Mapping[bytes,
     for name, note in notes.items():
         held = notices.get(name)
         # Renewing a lock does not update its note, so release the lock and take it again.
-        if held is not None and held.remark.encode() != note[1:]:
+        if held is not None and held.first_line + b"\n" + held.remark.encode() != note:
             await backend.send_async(notice_request(locks.RELEASE, name), None)
             held = None
         if held is None or held.left_s < ttl_s / 2:

@@ -14,7 +14,31 @@ export function element(selector, ...children) {
 // Replaces only what has changed, so that selected text stays selected and screen readers do not repeat themselves.
 // For content without event handlers.
 export function show(id, ...children) {
-  update(byId(id), element("div", ...children));
+  keepingFocus(byId(id), () => update(byId(id), element("div", ...children)));
+}
+
+// Runs `redraw`. If the focus was in a table row within `container`, it stays with that row, wherever the row moves.
+export function keepingFocus(container, redraw) {
+  const focused = document.activeElement;
+  const row = container.contains(focused) && focused.closest("tr");
+  const { top, bottom } = row ? row.getBoundingClientRect() : {};
+  redraw();
+  // Scroll along with the row only if the operator has not scrolled away from it.
+  if (row && !focused.isConnected) focusRow(container, row.dataset.id, focused.dataset.action, bottom < 0 || top > innerHeight);
+}
+
+// Focuses a row's button for `action`. Falls back to the row, or to the container if the row is gone.
+export function focusRow(container, id, action, preventScroll = false) {
+  const row = [...container.querySelectorAll("tr")].find((one) => one.dataset.id === id);
+  const target = [...(row?.querySelectorAll("button") ?? [])].find((one) => one.dataset.action === action) ?? row ?? container;
+  target.focus({ preventScroll: preventScroll || !row });
+}
+
+export function button(action, name) {
+  const node = element("button", action);
+  node.dataset.action = action;
+  node.setAttribute("aria-label", `${action}: ${name}`);
+  return node;
 }
 
 function update(target, wanted) {
@@ -37,16 +61,22 @@ export const percent = (share) => `${(100 * Math.min(1, share)).toFixed(1)}%`;
 export const meter = (share) => element("div.meter", styled(element("div"), { width: percent(share) }));
 export const bars = (shares) => element("div.bars", shares.map((share) => styled(element("div"), { height: percent(share) })));
 
-export function table(headings, rows) {
+// One row for each of `items`. `cells(item)` returns the row's contents, and `item.id` identifies the row.
+export function table(headings, items, cells) {
   const cell = (content, column) => {
     const node = element("td", element("div", content));
     node.dataset.heading = headings[column];
     return node;
   };
+  const row = (item) => {
+    const node = Object.assign(element("tr", cells(item).map(cell)), { tabIndex: -1 });
+    node.dataset.id = item.id ?? "";
+    return node;
+  };
   return element(
     "table",
     element("thead", element("tr", headings.map((heading) => element("th", heading)))),
-    element("tbody", rows.map((row) => element("tr", row.map(cell)))),
+    element("tbody", items.map(row)),
   );
 }
 

@@ -6,10 +6,12 @@ import { clearService, loadService } from "./service.js";
 import { forgetToken, keepToken, session, token } from "./session.js";
 
 let refused = false;
+let neededToken = null;
 
 function lock(reason = "Enter the admin token to see schedules, settings, limits, locks and keys, and to change them.", askForToken = true) {
   forgetToken();
   refused = true;
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   clearService();
   clearKeys();
   show("gate-reason", reason);
@@ -30,6 +32,8 @@ async function load() {
 }
 
 export async function refreshContents(group) {
+  if (group.needs_token !== neededToken) refused = false; // the endpoint was restarted with or without a token
+  neededToken = group.needs_token;
   if (refused) return;
   if (group.needs_token && !token()) return lock();
   await load();

@@ -3,7 +3,6 @@
 import { bars, bytes, counted, duration, element, meter, show } from "./elements.js";
 
 const LEASE_SAMPLES = 60;
-const LAPSES_SHOWN = 5;
 const CERTIFICATE_WARNING_S = 30 * 86400;
 const ROLES = {
   leader: ["good", "leader"],
@@ -18,8 +17,32 @@ const countLed = (report) => groupsOf(report).filter(({ state }) => state === "l
 // member's lag is measured against this older index.
 let committedBefore = [];
 
+const ownReport = (group) => group.members.find((member) => member.id === group.member_id).report;
+const linkTo = ({ page }, text) => Object.assign(element("a", text), { href: page });
+
+function countVoters(own, members) {
+  const voters = members.filter((member) => member.voter);
+  const reached = voters.filter(({ id }) => id === own.member_id || isConnected(id, own));
+  return { voters: voters.length, reached: reached.length, majority: Math.floor(voters.length / 2) + 1 };
+}
+
+export function isWorking(group) {
+  const own = ownReport(group);
+  const { reached, majority } = countVoters(own, group.members);
+  return own.state in ROLES && groupsOf(own).every(({ leader }) => leader) && reached >= majority;
+}
+
+// `group` is the endpoint's last answer, and `time` is when it came. Both are undefined if it has never answered.
+export function showSilence(group, time) {
+  const others = group?.members?.filter((member) => member.page) ?? [];
+  const age = time ? `The numbers below are from ${time.toLocaleTimeString()}. ` : "";
+  const advice = others.length ? "The other members may still be working:" : "The page of another process may tell you more.";
+  const links = others.map((member) => linkTo(member, `Member ${member.id} at ${member.admin}`));
+  showSummary("bad", `${group?.members ? `Member ${group.member_id}` : "This endpoint"} does not answer`, `${age}This page keeps trying. ${advice}`, links);
+}
+
 export function showGroup(group) {
-  const own = group.members.find((member) => member.id === group.member_id).report;
+  const own = ownReport(group);
   const reports = group.members.flatMap((member) => member.report ?? []);
   const leader = reports.find((report) => report.member_id === own.leader && report.state === "leader" && !report.overdue);
   const name = own.cluster === "tenure" ? "" : own.cluster; // the default name would repeat the product's
@@ -39,9 +62,7 @@ export function showSummary(tone, headline, detail, problems = []) {
 }
 
 function summarize(own, { members, headline, problems }) {
-  const voters = members.filter((member) => member.voter).length;
-  const reached = members.filter(({ id, voter }) => voter && (id === own.member_id || isConnected(id, own))).length;
-  const majority = Math.floor(voters / 2) + 1;
+  const { voters, reached, majority } = countVoters(own, members);
   const now = reached < voters ? `, and only ${reached} can be reached from here` : "";
   const needs = voters > 1 ? ` The group needs ${majority} of its ${voters} voting members${now}.` : "";
   const leaderless = groupsOf(own).filter(({ leader }) => !leader).length;
@@ -62,7 +83,8 @@ function summarize(own, { members, headline, problems }) {
 
 function memberCard(member, own) {
   const [tone, role] = roleOf(member, own);
-  const name = element("h2", `Member ${member.id}`, member.id === own.member_id && element("span.note", " (this one)"));
+  const title = `Member ${member.id}`;
+  const name = element("h2", member.page ? linkTo(member, title) : title, member.id === own.member_id && element("span.note", " (this one)"));
   const facts = [["Address", member.address ?? "unknown"], ...(member.report ? factsOf(member.report) : [])];
   return element(
     "article.card",
@@ -94,6 +116,7 @@ function* factsOf(report) {
   yield ["Running", [`for ${duration(report.uptime_s)}`, element("span.note", `, version ${report.version.split("+")[0]}`)]];
   if (report.groups) yield ["Reads", `from memory in ${report.groups.filter(readsLocally).length} of ${report.groups.length} groups`];
   else if ("grant_remaining_ns" in report) yield ["Reads", readsOf(report)];
+  if (report.lease_reads) yield ["Lease hits", hitsOf(report)];
   if (report.counters?.awaited_holder) yield ["Writes", `are waiting for member ${report.counters.awaited_holder}`, "warn"];
   if (!memory) return;
   yield ["Data", ...dataOf(report)];
@@ -117,6 +140,17 @@ function readsOf({ state, lease_remaining_ns, grant_remaining_ns }) {
   if (lease_remaining_ns) return "from memory, under the lease";
   if (grant_remaining_ns) return ["from memory, under a grant", element("span.note", "; writes wait for this member")];
   return state === "leader" ? "ask a quorum" : "ask the leader";
+}
+
+// Without recent reads, this falls back to the totals. Those of Python include the reads of DynamoDB clients.
+function hitsOf({ recent_reads: recent, lease_reads: { python }, redis = {} }) {
+  const isRecent = recent && recent.hits + recent.misses > 0;
+  const { hits, misses } = isRecent ? recent : { hits: python.hits + (redis.lease_hits ?? 0), misses: python.misses + (redis.lease_misses ?? 0) };
+  if (!hits && !misses) return element("span.note", "no reads counted yet");
+  const share = hits / (hits + misses);
+  const percentage = hits && misses ? Math.min(99.9, Math.max(0.1, 100 * share)).toFixed(1) : 100 * share; // never rounded to all or none
+  const period = isRecent ? " in the last minute" : ` since it started${recent ? ", but none lately" : ""}`;
+  return [element("strong", `${percentage}%`), ` of ${counted(hits + misses, "read")}`, element("span.note.line", period), element("div.good", meter(share))];
 }
 
 function dataOf(report) {
@@ -159,7 +193,7 @@ function showLapses(lapses) {
   show(
     "lapses",
     lapses.length
-      ? element("ol", lapses.slice(0, LAPSES_SHOWN).map(lapseStory))
+      ? element("ol", lapses.map(lapseStory))
       : element("p.note", "None on the members that report here, since they started."),
   );
 }

@@ -2,26 +2,24 @@
 
 import { byId } from "./elements.js";
 import { refreshContents } from "./gate.js";
-import { showGroup, showSummary } from "./group.js";
+import { isWorking, showGroup, showSilence } from "./group.js";
 import { showLatencies } from "./latency.js";
+import { noteHealth, review } from "./messages.js";
 import { authorization } from "./session.js";
 import { showStore } from "./store.js";
 
 const REFRESH_MS = 1000;
 const TIMEOUT_MS = 4000;
-let lastAnswer = null;
+let last = null; // the last answer, and when it came
 
 async function refresh() {
   const group = await fetch("page/group", { headers: authorization(), signal: AbortSignal.timeout(TIMEOUT_MS) })
     .then((response) => (response.ok ? response.json() : null))
     .catch(() => null);
   for (const id of ["service", "group", "store", "keys"]) byId(id).classList.toggle("stale", !group);
-  if (!group) {
-    const age = lastAnswer ? `The numbers below are from ${lastAnswer.toLocaleTimeString()}. ` : "";
-    showSummary("bad", "This endpoint does not answer", `${age}The page keeps trying; the page of another process may tell you more.`);
-    return;
-  }
-  lastAnswer = new Date();
+  noteHealth(group && (group.store ? !group.store.error : isWorking(group)));
+  if (!group) return showSilence(last?.group, last?.time);
+  last = { group, time: new Date() };
   byId("group").hidden = Boolean(group.store);
   if (group.store) {
     showStore(group);
@@ -34,5 +32,6 @@ async function refresh() {
 
 for (;;) {
   if (!document.hidden) await refresh().catch(reportError);
+  review();
   await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
 }

@@ -1,53 +1,67 @@
-// Schedules, settings, limits and locks. Every update may redraw their rows, so all their buttons share one handler.
+// Schedules, settings, limits, locks and problems. Every update may redraw their rows, so all buttons share one handler.
 
 import { edit } from "./editor.js";
-import { byId, duration, element, number, show, table } from "./elements.js";
+import { button, byId, duration, element, focusRow, number, show, table } from "./elements.js";
+import { briefly, review, tell, tellError } from "./messages.js";
+import { pager } from "./paging.js";
 import { ask, token } from "./session.js";
+import { view } from "./viewer.js";
 
-const SECTIONS = ["schedule", "setting", "limit", "lock"];
+const SECTIONS = { schedule: "Jobs", setting: "Settings", limit: "Keys", lock: "Locks", problem: "Subjects" };
+const PROBLEMS_IN_SUMMARY = 10;
 const NEEDS_TOKEN = "here, give this endpoint an admin token.";
 const DATE = { month: "short", day: "numeric", hour: "numeric", minute: "2-digit", timeZoneName: "short" };
+const pagers = Object.fromEntries(Object.entries(SECTIONS).map(([name, noun]) => [`${name}s`, pager(name, noun, loadService)]));
 let shown = null;
-let latestRequest = 0;
+let latestLoad = null;
 
-// Loads and shows the service's state. Returns that state, or null after an error.
-export async function loadService() {
-  const request = ++latestRequest;
-  try {
-    const service = await ask("service", {});
-    if (request !== latestRequest) return shown;
-    shown = service;
-    show("service-error");
-    showSchedules(service);
-    showSettings(service);
-    showLimits(service.limits);
-    showLocks(service.locks);
-    return service;
-  } catch (error) {
-    show("service-error", `The state of the service could not be loaded: ${error.message}`);
-    return null;
-  }
+// Loads and shows the service's state. Resolves to that state, or to null after an error.
+export function loadService() {
+  const queries = Object.fromEntries(Object.entries(pagers).map(([name, { query }]) => [name, query]));
+  const asked = JSON.stringify(queries);
+  const load = ask("service", queries).then(
+    (service) => {
+      if (load !== latestLoad) return latestLoad;
+      if (asked === JSON.stringify(queries)) showService(service);
+      return service;
+    },
+    (error) => {
+      if (load !== latestLoad) return latestLoad;
+      show("service-error", `The state of the service could not be loaded: ${error.message}`);
+      return null;
+    },
+  );
+  return (latestLoad = load);
+}
+
+function showService(service) {
+  // A row names the lock and its fencing token, so that a click cannot revoke the lock's next holder.
+  shown = { ...service, locks: service.locks.map((lock) => ({ ...lock, id: `${lock.id}:${lock.token}`, lock_id: lock.id })) };
+  for (const [name, pages] of Object.entries(pagers)) pages.form.hidden = !pages.show(service.pages[name]);
+  show("service-error");
+  for (const draw of [showSchedules, showSettings, showLimits, showLocks, showProblems]) draw(shown);
+  review();
 }
 
 export function clearService() {
   shown = null;
-  byId("editor").close();
-  for (const name of SECTIONS) show(`${name}-rows`);
-  for (const id of ["schedule-message", "setting-message", "lock-message"]) show(id);
+  for (const name of Object.keys(SECTIONS)) {
+    pagers[`${name}s`].clear();
+    show(`${name}-rows`);
+  }
+  for (const id of ["schedule-message", "setting-message", "lock-message"]) tell(id);
 }
 
-function button(text, action, { id, name }) {
-  const node = element("button", text);
-  Object.assign(node.dataset, { action, id });
-  node.setAttribute("aria-label", `${text}: ${name}`);
-  return node;
+// Without rows, a section shows the sentence `none`, or is hidden if there is no such sentence.
+function showRows(name, headings, items, cells, { none, note } = {}) {
+  const isSearched = !pagers[`${name}s`].form.hidden;
+  byId(`${name}s`).hidden = !items.length && !isSearched && !none;
+  const content = items.length ? table(headings, items, cells) : element("p.note", isSearched ? "Nothing was found." : none);
+  show(`${name}-rows`, content, note && !token() && element("p.note", `${note} ${NEEDS_TOKEN}`));
 }
 
 const span = (seconds) => duration(Math.max(1, Math.round(seconds)));
 const holder = ({ pid, host }) => pid !== null && `process ${pid} on ${host}`;
-// A button names the lock and its fencing token, so that a click cannot revoke the lock's next holder.
-const holding = (lock) => `${lock.id}:${lock.token}`;
-const firstOf = (rows, { total }, what) => total > rows.length && element("p.note", `These are the first ${rows.length} of ${number(total)} ${what}.`);
 const troubleFirst = (rows, isTrouble) => [...rows.filter(isTrouble), ...rows.filter((row) => !isTrouble(row))];
 
 // `now` is the group's time, so relative times are right even if the browser's clock is wrong.
@@ -57,15 +71,15 @@ function instant(at, now) {
 }
 
 function showSchedules({ schedules, now }) {
-  const rows = troubleFirst(schedules, (one) => one.is_failing || one.is_late).map((one) => [
+  const cells = (one) => [
     [element("code", one.name), element("span.note.line", timetable(one))],
     one.last_run === null ? "never" : instant(one.last_run, now),
     outcome(one, now),
     nextRun(one, now),
-    one.is_requested ? element("span.note", "a run is requested") : token() && button("Run now", "run", one),
-  ]);
-  byId("schedules").hidden = !rows.length;
-  show("schedule-rows", table(["Job", "Last run", "Result", "Next run", ""], rows), !token() && element("p.note", `To start a run ${NEEDS_TOKEN}`));
+    one.is_requested ? element("span.note", "a run is requested") : token() && button("Run now", one.name),
+  ];
+  const rows = troubleFirst(schedules, (one) => one.is_failing || one.is_late);
+  showRows("schedule", ["Job", "Last run", "Result", "Next run", ""], rows, cells, { note: "To start a run" });
 }
 
 function nextRun({ next_run, state, is_late }, now) {
@@ -93,68 +107,89 @@ function outcome({ state, is_failing, error, duration_s, last_success, process }
 }
 
 function showSettings({ settings }) {
-  const rows = troubleFirst(settings, (one) => one.error).map((one) => [
+  const cells = (one) => [
     [element("code", one.name), element("span.note.line", one.type)],
     [
       one.value === null ? element("span.note", "not set") : element("code", one.value || '""'),
+      one.is_truncated && [" ", button("Open", one.name)],
       one.error && [" ", element("span.badge.bad", "invalid"), element("span.line.bad", one.error.replace(/^the setting .*? is invalid, and its field/, "The field"))],
+      one.error && one.can_restore && token() && button("Restore the previous value", one.name),
     ].flat(),
     one.default === null ? element("span.note", one.type ? "none" : "unknown") : element("code", one.default),
-    token() && button("Edit", "edit", one),
-  ]);
-  byId("settings").hidden = !rows.length;
-  show("setting-rows", table(["Setting", "Value", "Default", ""], rows), !token() && element("p.note", `To edit settings ${NEEDS_TOKEN}`));
+    token() && button("Edit", one.name),
+  ];
+  showRows("setting", ["Setting", "Value", "Default", ""], troubleFirst(settings, (one) => one.error), cells, { note: "To edit settings" });
 }
 
-function showLimits(listing) {
-  const rows = listing.limits.map((one) => [element("code", one.key), `${number(one.limit)} in ${duration(one.per_s)}`, `${span(one.ago_s)} ago`]);
-  const none = element("p.note", "No rate limit has refused a request in the last minute.");
-  show("limit-rows", rows.length ? table(["Key", "Limit", "Reported"], rows) : none, firstOf(rows, listing, "limits"));
+function showLimits({ limits }) {
+  const cells = (one) => [element("code", one.key), `${number(one.limit)} in ${duration(one.per_s)}`, `${span(one.ago_s)} ago`];
+  showRows("limit", ["Key", "Limit", "Reported"], limits, cells, { none: "No rate limit has refused a request in the last minute." });
 }
 
-function showLocks(listing) {
-  const rows = listing.locks.map((one) => [
+function showLocks({ locks }) {
+  const cells = (one) => [
     [element("code", one.name), one.kind !== "lock" && element("span.note", ` (${one.kind})`)],
     [holder(one), one.holder && element("code.note.line", one.holder)],
     one.age_s === null ? "unknown" : `${span(one.age_s)} ago`,
     String(one.token),
     `in ${duration(one.ttl_ms / 1000)}`,
-    one.is_revoked ? element("span.badge.bad", "revoked") : token() && button("Revoke", "revoke", { id: holding(one), name: one.name }),
-  ]);
-  const headings = ["Lock", "Holder", "Since", "Fencing token", "Expires", ""];
-  show("lock-rows", rows.length ? table(headings, rows) : element("p.note", "No lock is held."), firstOf(rows, listing, "locks"));
+    one.is_revoked ? element("span.badge.bad", "revoked") : token() && button("Revoke", one.name),
+  ];
+  showRows("lock", ["Lock", "Holder", "Since", "Fencing token", "Expires", ""], locks, cells, { none: "No lock is held." });
 }
 
-function tell(id, message, tone) {
-  byId(id).className = `message ${tone}`;
-  show(id, message);
+// The summary at the top has room for only a few problems.
+function showProblems({ problems, pages }) {
+  const rows = pages.problems.total > PROBLEMS_IN_SUMMARY || !pagers.problems.form.hidden ? problems : [];
+  showRows("problem", ["Subject", "Reported by", "Problem"], rows, (one) => [element("code", one.name), holder(one), one.message]);
 }
 
-async function run({ id, name }) {
-  if (!confirm(`Run ${name} now?`)) return;
-  try {
+// Each action gets its row. If it does anything, it returns a function that gives the message for that row's newest
+// state, which is undefined once the row is gone.
+const ACTIONS = {
+  Open: (setting) => view(setting).then(() => null),
+  async "Run now"({ id, name }) {
+    if (!confirm(`Run ${name} now?`)) return null;
     await ask("run", { id });
-    tell("schedule-message", `A run of ${name} was requested.`, "good");
-  } catch (error) {
-    tell("schedule-message", `${name}: ${error.message}`, "bad");
-  }
-}
-
-async function revoke(lock) {
-  if (!lock || !confirm(`Revoke ${lock.name} from the holder with token ${lock.token}? Its code may go on running.`)) return;
-  try {
-    await ask("revoke", { id: lock.id, token: lock.token });
-    tell("lock-message", `${lock.name} was revoked. It passes on when it expires.`, "good");
-  } catch (error) {
-    tell("lock-message", `${lock.name}: ${error.message}`, "bad");
-  }
-}
+    return (now) => now?.is_requested && ["good", `A run of ${name} was requested.`];
+  },
+  async Revoke({ lock_id: id, name, token }) {
+    if (!confirm(`Revoke ${name} from the holder with token ${token}? Its code may go on running.`)) return null;
+    await ask("revoke", { id, token });
+    return (now) => now && ["good", `${name} was revoked. It passes on when it expires.`];
+  },
+  async Edit(setting) {
+    const [outcome, isRecent] = [await edit(setting), briefly()];
+    const sentence = `${setting.name} was ${outcome}`;
+    const rejection = setting.error ? "is still reported as invalid" : "the service rejects the change";
+    return outcome && ((now) => {
+      if (now?.error && now.can_restore) return ["bad", `${sentence}, but ${rejection}. You can restore the previous value in its row.`];
+      return isRecent() && ["good", `${sentence}${outcome === "deleted" ? ", so its default applies" : ""}.`];
+    });
+  },
+  async "Restore the previous value"({ id, name }) {
+    await ask("restore", { id });
+    const isRecent = briefly();
+    return () => isRecent() && ["good", `${name} has its previous value again.`];
+  },
+};
 
 byId("service").onclick = async ({ target }) => {
-  const { action, id } = target.dataset;
-  const row = (rows) => rows.find((one) => one.id === id);
-  if (action === "run") await run(row(shown.schedules));
-  else if (action === "revoke") await revoke(shown.locks.locks.find((one) => holding(one) === id));
-  else if (action === "edit") tell("setting-message", await edit(row(shown.settings)), "good");
-  if (action && token()) await loadService();
+  const { action } = target.dataset;
+  if (!action) return;
+  const [section, { id }] = [target.closest("section").id, target.closest("tr").dataset];
+  const name = section.slice(0, -1);
+  const row = () => shown?.[section].find((one) => one.id === id);
+  const subject = row().name;
+  tell(`${name}-message`);
+  try {
+    const message = await ACTIONS[action](row());
+    // The row may have been redrawn while a dialog was open.
+    if (document.activeElement === document.body || document.activeElement.closest("dialog:not([open])")) focusRow(byId(`${name}-rows`), id, action);
+    if (!message || !token()) return;
+    await loadService();
+    tell(`${name}-message`, () => shown && message(row()));
+  } catch (error) {
+    if (shown) tellError(`${name}-message`, subject, error);
+  }
 };

@@ -12,6 +12,7 @@ export const keepToken = (text) => sessionStorage.setItem(TOKEN, text);
 export const forgetToken = () => sessionStorage.removeItem(TOKEN);
 export const authorization = () => (token() ? { Authorization: `Bearer ${token()}` } : {});
 
+// Rejects with an error whose `isOutage` is true if the endpoint or the store did not answer.
 export async function ask(route, request) {
   const used = token();
   const response = await fetch(`page/${route}`, {
@@ -19,13 +20,15 @@ export async function ask(route, request) {
     headers: { "Content-Type": "application/json", ...authorization() },
     body: JSON.stringify(request),
     signal: AbortSignal.timeout(TIMEOUT_MS),
-  });
-  const answer = await response.json();
+  }).catch(() => null);
+  const answer = await response?.json().catch(() => null); // a proxy's error page is not JSON
   if (used !== token()) throw new Error("the token was changed meanwhile");
+  if (answer && response.ok) return answer;
+  if (!answer?.error?.message) throw failure(`the endpoint did not answer${response ? ` (status ${response.status})` : ""}.`, true);
   if (response.status === 401) refuse("That is not this endpoint’s admin token.", true);
   if (response.status === 403) refuse(answer.error.message, false);
-  if (!response.ok) throw new Error(answer.error.message);
-  return answer;
+  throw failure(answer.error.message, response.status > 501);
 }
 
+const failure = (message, isOutage) => Object.assign(new Error(message), { isOutage });
 const refuse = (reason, askForToken) => session.dispatchEvent(new CustomEvent("refused", { detail: { reason, askForToken } }));

@@ -1,0 +1,39 @@
+// The messages that answer an operator's actions. Each is reviewed after every update, and goes when its cause has.
+
+import { byId, show } from "./elements.js";
+
+const BRIEF_MS = 30000;
+const messages = new Map();
+let workingSince = null; // null during an outage
+
+// `current()` returns the message's [tone, text] as things stand, or nothing once the message no longer applies.
+export function tell(id, current = () => null) {
+  messages.set(id, current);
+  review();
+}
+
+// Returns a function that is true for half a minute. For messages about a single event.
+export function briefly() {
+  const end = performance.now() + BRIEF_MS;
+  return () => performance.now() < end;
+}
+
+// An error that an outage caused stays until that outage ends.
+export function tellError(id, subject, error) {
+  const [toldAt, isRecent] = [performance.now(), briefly()];
+  const applies = () => (error.isOutage ? workingSince === null || (workingSince < toldAt && isRecent()) : isRecent());
+  tell(id, () => applies() && ["bad", `${subject}: ${error.message}`]);
+}
+
+export function noteHealth(isWorking) {
+  workingSince = isWorking ? (workingSince ?? performance.now()) : null;
+}
+
+export function review() {
+  for (const [id, current] of messages) {
+    const [tone = "", text] = current() || [];
+    byId(id).className = `message ${tone}`;
+    show(id, text);
+    if (!text) messages.delete(id);
+  }
+}

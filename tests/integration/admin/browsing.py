@@ -1,0 +1,55 @@
+"""Helpers for operating the admin page in a browser. TENURE_PICTURES=FOLDER saves screenshots there."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from .endpoints import TOKEN
+
+expect = pytest.importorskip("playwright.sync_api").expect
+MARKUP = "<img src=x onerror=alert(1)><b>bold</b>"
+
+
+def picture(page, name, selector):
+    if folder := os.environ.get("TENURE_PICTURES"):
+        page.locator(selector).screenshot(path=f"{folder}/admin-{name}.png", caret="initial")
+
+
+def enter(page, text):
+    page.keyboard.insert_text(text)
+    page.keyboard.press("Enter")
+
+
+def tab_to(page, control):
+    expect(control).to_be_visible()
+    for _ in range(20):
+        page.keyboard.press("Tab")
+        if control.evaluate("node => node === document.activeElement"):
+            return
+    pytest.fail(f"the keyboard does not reach {control}")
+
+
+def unlock(page, endpoint):
+    """Open the page of an endpoint or at a URL, and enter the token."""
+    page.goto(endpoint if isinstance(endpoint, str) else f"http://127.0.0.1:{endpoint.port}/")
+    expect(page.get_by_label("Admin token")).to_be_visible()  # `focus` does not wait for visibility
+    page.get_by_label("Admin token").focus()
+    enter(page, TOKEN)
+
+
+def row_of(page, section, name):
+    return page.locator(f"#{section}-rows tbody tr", has=page.get_by_text(name, exact=True))
+
+
+def press(page, action, name):
+    """Press a row's button with the keyboard."""
+    page.get_by_role("button", name=f"{action}: {name}", exact=True).press("Enter")
+
+
+def save(page, name, text):
+    """Edit a setting with the keyboard."""
+    press(page, "Edit", name)
+    page.locator("#editor-value").fill(text)
+    page.keyboard.press("Enter")

@@ -1,0 +1,96 @@
+"""The admin page's listings in a browser: every row can be reached, read in full, and operated by keyboard."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+
+import pytest
+from tests.harness.waiting import HANG_S
+from tests.integration.services.runs import run_here
+
+from tenure._api import problems
+
+from .browsing import MARKUP, expect, press, row_of, unlock
+
+pytestmark = pytest.mark.uninstrumented
+
+
+def test_last_of_sixty_locks_can_be_found_and_revoked(page, member, member_page):
+    locks = page.locator("#locks")
+    with contextlib.ExitStack() as stack:
+        for number in range(60):
+            stack.enter_context(member.lock(f"import:{number:02}", ttl=600))
+        unlock(page, member_page)
+        expect(locks).to_contain_text("Locks 1 to 50 of 60")
+        locks.get_by_role("button", name="Next").press("Enter")
+        expect(row_of(page, "lock", "import:59")).to_be_visible()
+        expect(locks.get_by_role("button", name="Next")).to_be_focused()
+        locks.get_by_role("searchbox").fill("import:59")
+        expect(locks.locator("tbody tr")).to_have_count(1)
+        page.once("dialog", lambda dialog: dialog.accept())
+        press(page, "Revoke", "import:59")
+        expect(locks.locator(".badge")).to_have_text("revoked")
+        expect(row_of(page, "lock", "import:59")).to_be_focused()
+        expect(page.locator("#lock-message")).to_contain_text("import:59 was revoked")
+    expect(locks).to_contain_text("Nothing was found")
+    expect(page.locator("#lock-message")).to_be_empty()
+
+
+def test_problems_beyond_the_summary_are_listed(page, member, member_page):
+    for number in range(12):
+        problems.report(member._backend, "lock_lost", b"lock %02d" % number, f"lost {number} {MARKUP}", lasting=True)
+    unlock(page, member_page)
+    expect(page.locator("#summary")).to_contain_text("and 2 more times")
+    expect(row_of(page, "problem", "lock 11")).to_contain_text(f"lost 11 {MARKUP}")
+
+
+def test_key_is_found_by_its_escaped_name(page, member, member_page):
+    member.set_many({b"odd\xff\n\xc2\xa0end": b"escaped", rb"odd\xff\n\xa0end": b"literal", "other": b"1"})
+    unlock(page, member_page)
+    rows = page.locator("#key-rows tbody tr")
+    expect(rows).to_have_count(3)
+    page.locator("#keys").get_by_role("searchbox").fill(
+        rows.filter(has_text="escaped").locator("code").first.inner_text()
+    )
+    expect(rows.locator("[data-heading=Value]")).to_have_text(["literal", "escaped"])
+
+
+def test_long_value_can_be_opened_and_copied_whole(page, member, member_page, monkeypatch):
+    monkeypatch.setattr("tenure.admin.values.PART_BYTES", 999)
+    member["report"] = (
+        text := json.dumps([MARKUP, *["größe"] * 180, "the end"], ensure_ascii=False, indent=0)
+    ).encode()
+    page.context.grant_permissions(["clipboard-read", "clipboard-write"])
+    unlock(page, member_page)
+    press(page, "Open", "report")
+    expect(page.locator("#viewer-text")).to_contain_text(MARKUP)
+    page.get_by_role("button", name="Copy").click()
+    expect(page.locator("#viewer-message")).to_have_text("The whole value was copied.")
+    assert page.evaluate("navigator.clipboard.readText()") == page.locator("#viewer-text").text_content() == text
+    expect(page.locator("img, b, #viewer-more:visible")).to_have_count(0)
+    page.keyboard.press("Escape")
+    expect(page.get_by_role("button", name="Open: report")).to_be_focused()
+
+
+def test_focus_stays_with_a_job_while_its_row_changes_and_moves(page, member, member_page):
+    may_fail = threading.Event()
+
+    def work():
+        if "fail" in member:
+            assert may_fail.wait(HANG_S)
+            raise OSError("no paper")
+
+    for name in ("backup", "report"):
+        run_here(member.every(10**9, name=name)(work))
+    member["fail"] = b""
+    row = row_of(page, "schedule", "report")
+    unlock(page, member_page)
+    page.once("dialog", lambda dialog: dialog.accept())
+    press(page, "Run now", "report")
+    expect(row).to_contain_text("running")
+    may_fail.set()
+    expect(page.locator("#schedule-rows tbody tr").first).to_contain_text("no paper")
+    assert row.evaluate("row => row.contains(document.activeElement)")
+    expect(page.locator("#schedule-message")).to_be_empty()

@@ -1,0 +1,116 @@
+"""Editing settings in a browser: secrets, types, quotes, and undoing a value that the service rejects."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+from tests.harness.waiting import HANG_S, wait_until
+
+import tenure
+
+from .browsing import expect, press, row_of, save, unlock
+
+pytestmark = pytest.mark.uninstrumented
+pydantic = pytest.importorskip("pydantic")
+
+
+class Mail(pydantic.BaseModel):
+    password: pydantic.SecretStr = pydantic.SecretStr("unset")
+
+    @pydantic.field_validator("password")
+    @classmethod
+    def is_long(cls, value):
+        if len(value) < 8:
+            raise ValueError("a password needs eight characters")
+        return value
+
+
+@dataclasses.dataclass
+class Shop:
+    banner: str = 'Say "hello"'
+    page_size: int = 20
+    version: str = "1.10"
+
+    def __post_init__(self):
+        if self.page_size > 100:
+            raise ValueError("a page holds at most 100 items")
+
+
+def test_secret_stays_hidden_after_its_program_has_exited(page, member, member_page, monkeypatch):
+    monkeypatch.setattr("tenure._api.settings.catalog.SETTLING_S", 3600)  # the field's own notice never appears
+    member["mail/password"] = b"correct horse" * 50
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as program:
+        program.settings("mail/", Mail)
+    unlock(page, member_page)
+    expect(row_of(page, "key", "mail/password")).to_contain_text("**********")
+    expect(page.locator("#settings")).to_be_hidden()
+    assert "horse" not in page.content()
+
+
+def test_secret_survives_an_empty_save_and_can_be_restored_without_being_sent(page, member, member_page):
+    member["mail/password"] = b"correct horse"
+    member.settings("mail/", Mail)
+    responses = []
+    page.on("requestfinished", lambda request: responses.append(request.response()))
+    unlock(page, member_page)
+    press(page, "Edit", "mail/password")
+    page.get_by_role("button", name="Save").click()
+    expect(page.locator("#setting-message")).to_have_text("mail/password was left unchanged.")
+    assert member["mail/password"] == b"correct horse"
+
+    save(page, "mail/password", "short")
+    expect(row_of(page, "setting", "mail/password")).to_contain_text("a password needs eight characters")
+    press(page, "Restore the previous value", "mail/password")
+    expect(page.locator("#setting-message")).to_have_text("mail/password has its previous value again.")
+    assert member["mail/password"] == b"correct horse"
+    assert not any(b"horse" in response.body() for response in list(responses))
+
+
+def test_value_of_the_wrong_type_is_refused_in_the_dialog(page, member, member_page):
+    member["shop/page_size"] = b"50"
+    member.settings("shop/", Shop)
+    unlock(page, member_page)
+    save(page, "shop/page_size", "5O")
+    expect(page.locator("#editor-error")).to_contain_text("not saved, because the type is int")
+    assert member["shop/page_size"] == b"50"
+    page.locator("#editor-value").fill("60")
+    expect(page.locator("#editor-error")).to_be_empty()
+    page.keyboard.press("Enter")
+    expect(page.locator("#setting-message")).to_have_text("shop/page_size was saved.")
+    assert member["shop/page_size"] == b"60"
+
+
+def test_default_text_is_edited_and_stored_without_quotes(page, member, member_page):
+    shop = member.settings("shop/", Shop)
+    unlock(page, member_page)
+    for name, text in (("shop/banner", Shop.banner), ("shop/version", Shop.version)):
+        press(page, "Edit", name)
+        expect(page.locator("#editor-value")).to_have_value(text)
+        page.keyboard.press("Enter")
+        expect(page.locator("#setting-message")).to_have_text(f"{name} was saved.")
+        assert member[name] == text.encode()
+    assert tenure.feed_of(shop).wait(HANG_S)
+    assert shop == Shop()
+
+
+def test_rejected_value_is_reported_in_view_and_can_be_restored(page, member, member_page):
+    member.settings("a/", dataclasses.make_dataclass("Many", [(f"field{number}", int, 0) for number in range(30)]))
+    shop = member.settings("shop/", Shop)
+    message, row = page.locator("#setting-message"), row_of(page, "setting", "shop/page_size")
+    unlock(page, member_page)
+    save(page, "shop/page_size", "500")
+    expect(message).to_contain_text("was saved, but the service rejects the change")
+    expect(row).to_contain_text("a page holds at most 100 items")
+    expect(message).to_be_in_viewport()
+    expect(page.locator("#setting-rows tbody tr").first).to_contain_text("shop/page_size")  # the row has moved up
+    expect(row.get_by_role("button", name="Edit")).to_be_focused()
+    expect(row.get_by_role("button", name="Restore")).to_be_in_viewport()
+
+    save(page, "shop/page_size", "400")
+    expect(message).to_contain_text("is still reported as invalid")
+    press(page, "Restore the previous value", "shop/page_size")
+    expect(row).not_to_contain_text("invalid")
+    expect(row).to_contain_text("not set")
+    expect(row).to_be_focused()
+    wait_until(lambda: not tenure.feed_of(shop).errors)
