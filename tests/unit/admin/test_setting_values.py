@@ -124,6 +124,28 @@ def test_input_that_a_validator_converts_is_not_refused():
         assert (read(model, b"1,2").value, type_error(published(model), b"1,2")) == ([1, 2], None)
 
 
+def test_nested_value_is_accepted_under_any_key_and_in_any_form_that_its_model_reads():
+    pydantic = pytest.importorskip("pydantic")
+    from pydantic_core.core_schema import no_info_before_validator_function
+
+    def as_fields(value):
+        return {"host_name": value} if isinstance(value, str) else value
+
+    class FromText(pydantic.BaseModel):
+        host_name: str
+
+        @classmethod
+        def __get_pydantic_core_schema__(cls, source, handler):
+            return no_info_before_validator_function(as_fields, handler(source))
+
+    aliased = pydantic.Field(alias="hostName")
+    by_name = pydantic.create_model("Host", host_name=(str, aliased), __config__={"populate_by_name": True})
+    by_alias = make_dataclass("Host", [("host_name", Annotated[str, aliased])])
+    for host, value in ((by_name, b'{"host_name": "a"}'), (by_alias, b'{"hostName": "a"}'), (FromText, b"a")):
+        model = pydantic_model(host)
+        assert (read(model, value).value.host_name, type_error(published(model), value)) == ("a", None)
+
+
 def test_type_too_large_for_a_notice_is_checked_in_outline():
     wide = make_dataclass("Wide", [(f"field_{number}", int, 0) for number in range(200)])
     field = published(make_dataclass("Model", [("value", list[wide])]))
