@@ -81,6 +81,10 @@ def test_saving_the_editors_text_never_changes_the_value(make, hint):
             assert read(model, text.replace("\r\n", "\n").encode()) == before, value
 
 
+def test_half_of_a_surrogate_pair_stays_escaped_in_the_editor():
+    assert editable_text(published(pydantic_model(str)), rb'"cut \ud83d"') == r'"cut \ud83d"'
+
+
 @pytest.mark.parametrize(
     ("hint", "default", "text"),
     [
