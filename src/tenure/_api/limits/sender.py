@@ -177,34 +177,37 @@ class Sender:
         return bool(self.unsent or self._urgent_windows or self._questions or self._flushes)
 
     async def _run(self, wakeup: asyncio.Event) -> None:
-        all_at = now_s() + SLOW_SEND_INTERVAL_S
         try:
-            while True:
-                wakeup.clear()
-                if self._flushes:
-                    await self._flush()
-                if now_s() >= all_at:
-                    self._urgent_windows.update(self.unsent)
-                    all_at = now_s() + SLOW_SEND_INTERVAL_S
-                batch = self._next_batch()
-                has_more_to_forget = self._drop_expired_windows()
-                if batch and not await self._round(batch):
-                    await asyncio.sleep(SEND_INTERVAL_S)
-                elif has_more_to_forget or len(batch) >= MAX_BATCH_WINDOWS or self._questions:
-                    await asyncio.sleep(0)
-                else:
-                    timer = asyncio.get_running_loop().call_later(self._pause_s(), wakeup.set)
-                    await wakeup.wait()
-                    timer.cancel()
-                # Set before checking for work, so that a concurrent caller's work is not missed.
-                self._is_idle = True
-                if not has_more_to_forget and not self._has_work():
-                    return
-                self._is_idle = False
+            await problems.supervise(self._backend, "sending the counts of rate limits", lambda: self._send(wakeup))
         finally:
             self._task, self._is_idle, self.silent_since = None, True, math.inf
             if self.is_closed:
                 self._abandon_pending()
+
+    async def _send(self, wakeup: asyncio.Event) -> None:
+        all_at = now_s() + SLOW_SEND_INTERVAL_S
+        while True:
+            wakeup.clear()
+            if self._flushes:
+                await self._flush()
+            if now_s() >= all_at:
+                self._urgent_windows.update(self.unsent)
+                all_at = now_s() + SLOW_SEND_INTERVAL_S
+            batch = self._next_batch()
+            has_more_to_forget = self._drop_expired_windows()
+            if batch and not await self._round(batch):
+                await asyncio.sleep(SEND_INTERVAL_S)
+            elif has_more_to_forget or len(batch) >= MAX_BATCH_WINDOWS or self._questions:
+                await asyncio.sleep(0)
+            else:
+                timer = asyncio.get_running_loop().call_later(self._pause_s(), wakeup.set)
+                await wakeup.wait()
+                timer.cancel()
+            # Set before checking for work, so that a concurrent caller's work is not missed.
+            self._is_idle = True
+            if not has_more_to_forget and not self._has_work():
+                return
+            self._is_idle = False
 
     def _pause_s(self) -> float:
         """Return the pause before the next round.
@@ -219,13 +222,14 @@ class Sender:
         return min_pause_s * min(max(1, writes_a_second / BUSY_WRITES_PER_S), MAX_STRETCH)
 
     async def _flush(self) -> None:
-        flushes, self._flushes = self._flushes, []
+        flushes = self._flushes.copy()
         is_sent, windows = True, iter(self.unsent.copy())
         while is_sent and (chunk := list(itertools.islice(windows, MAX_BATCH_WINDOWS))):
             is_sent = await self._round({window: [] for window in chunk})
         for flushed in flushes:
             if not flushed.done():
                 flushed.set_result(None)
+        del self._flushes[: len(flushes)]
 
     def _next_batch(self) -> Batch:
         batch: Batch = {}
