@@ -50,8 +50,8 @@ class TransactionCalls:
                 to each step separately.
 
         Raises:
-            InvalidArgument: `function` is a coroutine function, and the call is blocking or uses `tenure.connect`.
-                Nothing was written.
+            InvalidArgument: `function` is a generator function, or it is a coroutine function and the call is blocking
+                or uses `tenure.connect`. Nothing was written.
             Timeout: no attempt was committed in time, because of conflicts or an outage. Nothing was written.
             OutcomeUnknown: the commit got no answer, so the transaction may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
