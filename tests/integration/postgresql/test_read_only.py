@@ -13,6 +13,7 @@ from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_lease, await_timeout, statements
 
+from tenure._api.watching import watchers
 from tenure.errors import DiskFull, Refused, Unauthorized
 
 
@@ -76,6 +77,29 @@ def test_reads_status_and_backup_work_without_write_access(site, tmp_path, obsta
     backup = command("backup", str(tmp_path / "file"), "--url", site.url(url), timeout=2 * HANG_S)
     assert backup.returncode == 0, backup.stderr
     assert site.count("log") == rows
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_read_only_watch_raises_for_an_expiry_that_nobody_logs_and_then_continues(site, monkeypatch, shared):
+    def leaves_its_heartbeat():
+        """Return the version after the write, or 0 if a stall let the writer record the expiry."""
+        with site.open() as writer, writer.transaction() as transaction:
+            driver = writer._backend.instance.copy.driver
+            transaction.set("alive/billing", b"yes", ex=0.5)
+        return driver.has_ttl_below(b"alive/") and transaction.made
+
+    monkeypatch.setattr(watchers, "CONFIRM_S", 0.1)
+    monkeypatch.setattr(watchers, "EXPIRY_GRACE_S", 0.1)
+    version = wait_until(leaves_its_heartbeat)
+    reader = site.open(reading_role(site)[0], shared=shared)
+    with reader.watch("alive/", after=version) as alive, reader.watch("other/", after=version) as other:
+        for _ in range(2):
+            with pytest.raises(Unauthorized):
+                alive.next(HANG_S)
+        site.open()["other/key"] = b""
+        assert other.next(HANG_S).key == b"other/key"
+        change = wait_until(lambda: alive.next(HANG_S), ignoring=Unauthorized)
+        assert change[:2] == (b"alive/billing", None)
 
 
 def test_no_lease_is_used_after_a_restart_until_the_database_is_writable(stack):

@@ -46,10 +46,11 @@ from tenure._host.state.compiled cimport Member
 from tenure._raft.compiled cimport lease_add_dependent, raft_add_grant_word
 from tenure._store.compiled cimport KeyValueMachine
 from tenure._store.state.compiled cimport (
-    ReadLog, Store, read_log_add, read_log_drain, read_log_set_databases, store_release, store_retain,
+    ReadLog, Store, WatchProbe, read_log_add, read_log_drain, read_log_set_databases, remove_watch_probe, store_release,
+    store_retain,
 )
 from tenure._store.tree.compiled cimport (
-    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Root, Slots, Space, Versions, full_memory_fence, hold_end,
+    NO_VERSION, READERS, REVOKED, SLAB_BYTES, Hold, Key, Root, Slots, Space, Versions, full_memory_fence, hold_end,
     slots_oldest_version, space_allocate, space_allocated_bytes, space_at, space_can_allocate, space_disown, space_offset,
     versions_hold,
 )
@@ -58,7 +59,7 @@ from tenure._store.views.mapping cimport (
     HOLD_CELLS, MemberWords, SlotPage, alive_guard, alive_unguard, clock_offset_ns, is_alive, mark_member_dead,
     member_words_init, round_wake, seal_size, slot_file_new, slot_page_map, slots_init,
 )
-from tenure._store.views.prefix_filter cimport filter_wake
+from tenure._store.views.prefix_filter cimport filter_matches, filter_wake
 from tenure._store.views.compiled import LAYOUT
 
 from tenure.errors import Closed
@@ -259,6 +260,13 @@ cdef void gather_max_age_readers(void* self) noexcept nogil:
         a = a.next
 
 
+cdef bint is_watched_by_attachment(void* self, Key key) noexcept nogil:
+    cdef Attachment* a = attachments(<Export*>self)
+    while a != NULL and not filter_matches(&a.page.prefix_filter, key.bytes, key.size):
+        a = a.next
+    return a != NULL
+
+
 cdef uint64_t scan_pins_after_close(void* self) noexcept nogil:
     return 0
 
@@ -390,6 +398,7 @@ cdef void export_close(void* self) noexcept nogil:
     """End the export. The store frees nothing more, because attached processes may still be reading (hazard A8)."""
     cdef Export* x = <Export*>self
     announce_shutdown(x)
+    remove_watch_probe(&x.store.head, x)
     if x.is_open:
         x.store.versions.scan_external_pins = scan_pins_after_close
         x.store.versions.gather_max_age_readers = NULL
@@ -546,6 +555,8 @@ cdef class Exporter(FrontEnd):
         self.x.shared_offset = space_offset(self.view.base, self.view.shared)
         self.x.words_offset = space_offset(self.view.base, words)
         self.x.journal_offset = space_offset(self.view.base, self.view.journal)
+        if not machine.store.head.watch_probes.push(WatchProbe(self.x, is_watched_by_attachment)):
+            raise MemoryError("cannot allocate memory to share the store")
 
     def __dealloc__(self):
         if self.x != NULL and is_from_this_process(self.view):

@@ -41,7 +41,7 @@ cdef bint load_items(Head* h, uint32_t database, Item** items, uint32_t count) n
             if not are_in_key_tree:
                 discard_items(h, items + i, count - i)
             return False
-        insert_item(h, database, items[i], True, append_to_expiries_only if are_in_key_tree else tree_append)
+        insert_item(h, database, items[i], NULL, True, append_to_expiries_only if are_in_key_tree else tree_append)
     return True
 
 

@@ -22,11 +22,13 @@ cdef bint put_string(Head* h, uint32_t database, Key key, int64_t expiry_ms, Key
 
 
 cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
-    if find_in_head(h, database, key) == NULL:
+    cdef const Item* item = find_in_head(h, database, key)
+    if item == NULL:
         return True
     if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, key.size, 2):
         return False
     log_key_effect(h, EFFECT_DROP, database, key)
+    note_removal(h, database, item)
     remove_item(h, database, key, True)
     return True
 
@@ -40,7 +42,9 @@ cdef bint set_expiry(Head* h, uint32_t database, Key key, int64_t expiry_ms) noe
     log_key_effect(h, EFFECT_EXPIRY, database, key)
     if h.log_entry != NULL:
         put_varint(h.log_entry, <uint64_t>expiry_ms)
-    put_item(h, database, clone_item(h.versions, item, expiry_ms, key), False)
+    cdef Contents contents = Contents(digest_of_contents(h.versions.base, item), True)
+    note_result(h, database, key, item, contents.digest)
+    put_known_item(h, database, clone_item(h.versions, item, expiry_ms, key), &contents, False)
     return True
 
 
@@ -84,5 +88,7 @@ cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64
         memcpy(into + at + bytes.size, before.bytes + at + gone, kept)
     if blob != NULL:
         blob.digest = digest_bytes(into, size, 0)
-    put_item(h, database, fresh, True)
+    cdef Contents contents = Contents(digest_of_contents(v.base, fresh), False)
+    note_result(h, database, key, fresh, contents.digest)
+    put_known_item(h, database, fresh, &contents, True)
     return True

@@ -33,7 +33,7 @@ cdef enum:
 
 # A reader must have the member's memory layout (A10 in design 0012). The handshake compares the versions of tenure, and
 # this checksum tells apart builds of one version for different ABIs.
-LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(MemberWords)} {sizeof(Shared)} {sizeof(Journal)} {sizeof(Root)}".encode())
+LAYOUT = zlib.crc32(f"{sizeof(SlotPage)} {sizeof(MemberWords)} {sizeof(Shared)} {journal_bytes()} {sizeof(Root)}".encode())
 
 
 class Incompatible(Exception):

@@ -7,8 +7,10 @@
 #include <atomic>
 #include <cstdint>
 #include <cstdlib>
+#include <cstring>
 #include <new>
 
+#include "tenure/_store/state/value_log.hpp"
 #include "tenure/_store/views/prefix_filter.hpp"
 
 namespace tenure {
@@ -39,12 +41,15 @@ struct Journal {
     // Returns the filter of the key prefixes that the member's own process watches. The filter lies after the ring, where
     // it takes no memory until it is used.
     PrefixFilter* prefix_filter() const noexcept { return reinterpret_cast<PrefixFilter*>(words() + mask + 1); }
+
+    ValueLog* value_log() const noexcept { return reinterpret_cast<ValueLog*>(prefix_filter() + 1); }
 };
 
 inline Journal* journal_allocate(uint64_t words) noexcept {
     Journal* j = new (std::nothrow) Journal();
     if (j == nullptr) return nullptr;
-    void* ring = std::calloc(1, 8 * words + sizeof(PrefixFilter));  // pages are only allocated when they are written
+    // pages are only allocated when they are written
+    void* ring = std::calloc(1, 8 * words + sizeof(PrefixFilter) + sizeof(ValueLog));
     if (ring == nullptr) {
         delete j;
         return nullptr;
@@ -59,6 +64,7 @@ inline Journal* journal_init_at(void* memory, uint64_t words) noexcept {
     j->ring_offset = sizeof(Journal);
     j->mask = words - 1;
     new (j->prefix_filter()) PrefixFilter();
+    value_log_init(j->value_log());
     return j;
 }
 
@@ -74,6 +80,17 @@ inline uint64_t journal_word(const Journal* j, uint64_t at) noexcept {
 }
 inline void journal_set_word(Journal* j, uint64_t at, uint64_t word) noexcept {
     j->words()[at & j->mask].store(word, std::memory_order_relaxed);
+}
+
+// Stores `count` words from `bytes`, which need not be aligned.
+inline void journal_set_words(Journal* j, uint64_t at, const char* bytes, uint64_t count) noexcept {
+    std::atomic<uint64_t>* const words = j->words();
+    const uint64_t mask = j->mask;
+    for (const uint64_t end = at + count; at != end; ++at, bytes += 8) {
+        uint64_t word;
+        std::memcpy(&word, bytes, 8);
+        words[at & mask].store(word, std::memory_order_relaxed);    // relaxed: as in `journal_word`
+    }
 }
 
 // Returns a pointer into the ring. Only for the writer, and for bytes that do not wrap around.

@@ -11,12 +11,15 @@
 # number of omitted writes. That summary is added before the next record, so each record still begins at the version at which
 # the previous record ends.
 #
+# The journal's memory also holds the value log (state/value_log.pxd), which has the values that the entries leave out.
+#
 # A *position* counts words since the journal was created.
 
 from libc.stdint cimport uint32_t, uint64_t
 from libcpp.atomic cimport atomic
 
 from tenure._core.vec cimport Vec
+from tenure._store.state.compiled cimport ValueLog
 from tenure._store.views.prefix_filter cimport PrefixFilter
 
 cdef enum:
@@ -35,6 +38,7 @@ cdef extern from "tenure/_store/views/journal.hpp" namespace "tenure" nogil:
         uint64_t examined
         atomic[uint64_t]* landmarks
         PrefixFilter* prefix_filter() noexcept
+        ValueLog* value_log() noexcept
 
 cdef struct JournalRecord:
     uint64_t version_before
@@ -50,7 +54,7 @@ cdef enum JournalCode:
     JOURNAL_NO_MEMORY = 3
 
 cdef inline uint64_t journal_bytes() noexcept nogil:
-    return sizeof(Journal) + 8 * JOURNAL_WORDS + sizeof(PrefixFilter)
+    return sizeof(Journal) + 8 * JOURNAL_WORDS + sizeof(PrefixFilter) + sizeof(ValueLog)
 
 # Returns an empty journal that starts after `version`, with one reference; null if out of memory. `memory` is null, or a
 # block of `journal_bytes()` that the caller owns and that outlives every reference.

@@ -3,6 +3,7 @@
 from libc.stdint cimport uint32_t, uint64_t
 
 from tenure._core.vec cimport Vec
+from tenure._store.state.compiled cimport ValueNote
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
@@ -11,10 +12,16 @@ cdef enum:
 cdef struct KeyChange:
     uint64_t version
     uint64_t number
-    # EFFECT_DROP: the key was deleted. EFFECT_STRING: `value` is the new value. Other kinds: read the value from the state.
-    uint32_t kind
+    uint32_t kind               # the kind of the effect; EFFECT_DROP for the source of a move
+    uint32_t ordinal            # identifies the change's note in the value log
     Key key
-    Key value
+    Key value                   # the new value, if `kind` is EFFECT_STRING
+
+cdef enum ChangeResult:
+    RESULT_NONE = 0             # no string has changed, so there is nothing to report
+    RESULT_DELETED = 1
+    RESULT_VALUE = 2            # the new value is `KeyChange.value`
+    RESULT_NOTED = 3            # the new value must be found through its note
 
 cdef struct Watch:
     # The creator sets the fields from `journal` to `number`, and zeroes the others.
@@ -30,4 +37,6 @@ cdef struct Watch:
 
 # Reads the next record. After JOURNAL_OK, `changes` has the record's unseen changes in the watched range, perhaps none.
 cdef JournalCode watch_next(Watch* w) noexcept nogil
+# Returns what to report for a change. Fills in `note` if the result is RESULT_NOTED.
+cdef ChangeResult change_result(const Journal* j, const KeyChange* one, ValueNote* note) noexcept nogil
 cdef void watch_release(Watch* w) noexcept nogil

@@ -2,12 +2,12 @@
 
 A cursor is (version, number): an atomic write and one of its changes. A watcher that resumes after a cursor, on any
 member, misses nothing and sees nothing twice. Most changes are in the journal with their value. For the others (an
-append, a rename, a new TTL), the value comes from the newest state. If the key has changed again since, that later change
-is reported instead.
+append, a rename, a new TTL), the value comes from the value log, or else from the newest state. If neither has it, the
+watcher fails as if the change had left the journal.
 """
 
 cimport cython
-from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
@@ -15,10 +15,15 @@ from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
 from tenure._core.compiled cimport clock_monotonic_ns
 from tenure._store.state.compiled cimport (
     ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_EXPIRY, EFFECT_FLUSH, EFFECT_MOVE, EFFECT_SPLICE,
-    EFFECT_STRING, EFFECT_SWAP, Change, decode_change,
+    EFFECT_STRING, EFFECT_SWAP, NOTE_ABSENT, NOTE_COLLECTION, Change, ValueNote, decode_change, note_is_start_of,
+    value_log_find, value_log_read,
 )
 from tenure._store.tree.compiled cimport Key, Reader, key_compare
 from tenure._store.views.prefix_filter cimport filter_matches, filter_update, filter_wake
+
+cdef enum:
+    # `Watcher.take` stops once it has found this many bytes through notes, since a small append can stand for a large value.
+    MAX_NOTED_BYTES = 4 << 20
 
 
 cdef bint has_seen_up_to(const Watch* w, uint64_t before) noexcept nogil:
@@ -57,13 +62,15 @@ cdef inline bint is_unseen_change(const Watch* w, const KeyChange* one) noexcept
 
 cdef bint collect_change(Watch* w, KeyChange* one, uint32_t kind, uint32_t database, Key key) noexcept nogil:
     """Add a change to `found` if it is unseen and in the watched range. Returns False if out of memory."""
-    if not is_unseen_change(w, one) or database != 0 or key_compare(key, w.first) < 0:
+    cdef bint fits = True
+    if database != 0:
         return True
-    if w.end.bytes != NULL and key_compare(key, w.end) >= 0:
-        return True
-    one.kind = kind
-    one.key = key
-    return w.changes.push(one[0])
+    if is_unseen_change(w, one) and key_compare(key, w.first) >= 0 and (w.end.bytes == NULL or key_compare(key, w.end) < 0):
+        one.kind = kind
+        one.key = key
+        fits = w.changes.push(one[0])
+    one.ordinal += kind != EFFECT_STRING
+    return fits
 
 
 cdef inline bint is_database_replaced(const Change* c) noexcept nogil:
@@ -91,7 +98,7 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
     memset(&c, 0, sizeof(c))
     c.kind = EFFECT_ATOMIC_WRITE
     one.version = w.record.version_before
-    one.number = 0
+    one.number = one.ordinal = 0
     while r.at < r.end and fits:
         decode_change(&r, &c)
         one.number += 1
@@ -100,7 +107,7 @@ cdef JournalCode take_record(Watch* w) noexcept nogil:
             return JOURNAL_UNAVAILABLE
         if c.kind == EFFECT_ATOMIC_WRITE:
             one.version += 1
-            one.number = 0
+            one.number = one.ordinal = 0
         elif c.kind == EFFECT_MOVE:
             fits = collect_change(w, &one, EFFECT_DROP, c.database, c.key)
             one.number += 1
@@ -148,6 +155,17 @@ cdef JournalCode watch_next(Watch* w) noexcept nogil:
     if not has_seen_up_to(w, w.record.version_before):
         return JOURNAL_UNAVAILABLE
     return skip_summary(w) if <unsigned char>w.record.entry.data[0] == RECORD_SUMMARY else take_record(w)
+
+
+cdef ChangeResult change_result(const Journal* j, const KeyChange* one, ValueNote* note) noexcept nogil:
+    if one.kind == EFFECT_STRING:
+        return RESULT_VALUE
+    note[0] = value_log_find(j.value_log(), one.version, one.ordinal)
+    if one.kind == EFFECT_DROP:         # even without its note, it is true that the key is gone
+        return RESULT_NONE if note.size == NOTE_COLLECTION else RESULT_DELETED
+    if note.size == NOTE_ABSENT:
+        return RESULT_NONE
+    return RESULT_DELETED if note.size == NOTE_COLLECTION else RESULT_NOTED
 
 
 cdef void watch_release(Watch* w) noexcept nogil:
@@ -250,19 +268,39 @@ cdef class Watcher:
     def __dealloc__(self):
         watch_release(&self.watch)
 
-    cdef int report(self, list found, const KeyChange* one) except -1:
+    cdef bytes noted_value(self, Key key, const ValueNote* note):
+        """Return the value that a note describes, or None if it is no longer available."""
+        cdef bytes value
+        cdef Key later
+        if note.has_copy:
+            value = PyBytes_FromStringAndSize(NULL, note.size)
+            if value_log_read(self.watch.journal.value_log(), note, PyBytes_AS_STRING(value)):
+                return value
+        value = view_get_stored(self.view, 0, key)
+        if value is None:
+            return None
+        key_from_bytes(value, &later)
+        return value[:note.size] if note_is_start_of(note, later) else None
+
+    cdef bint report(self, list found, const KeyChange* one, uint64_t* noted_bytes) except -1:
+        """Append a change to `found` if it concerns this watcher. Returns False if `take` must stop before this change."""
+        cdef ValueNote note
         if self.filtered and not filter_matches(self.view.prefix_filter, one.key.bytes, one.key.size):
-            return 0
-        if one.kind == EFFECT_DROP:
-            value = None
-        elif one.kind == EFFECT_STRING:
+            return True
+        cdef ChangeResult result = change_result(self.watch.journal, one, &note)
+        value = None
+        if result == RESULT_NONE:
+            return True
+        if result == RESULT_VALUE:
             value = PyBytes_FromStringAndSize(one.value.bytes, one.value.size)
-        else:
-            value = view_get_unchanged(self.view, 0, one.key, one.version)
+        elif result == RESULT_NOTED:
+            if noted_bytes[0] < MAX_NOTED_BYTES:
+                value = self.noted_value(one.key, &note)
             if value is None:
-                return 0
+                return False
+            noted_bytes[0] += note.size
         found.append((one.version, one.number, PyBytes_FromStringAndSize(one.key.bytes, one.key.size), value))
-        return 0
+        return True
 
     @property
     def position(self) -> tuple:
@@ -272,13 +310,15 @@ cdef class Watcher:
     def take(self, uint32_t most=1000) -> list:
         """Return the next changes as [(version, number, key, value), ...]; the value of a deleted key is None.
 
-        A journal record is never split between calls, so the result may have more than `most` changes.
+        The result may have more than `most` changes, to complete a journal record, or fewer if the values are large.
 
         Raises Forgotten if the journal has lost a change after `position` that may concern this watcher.
         """
         cdef JournalCode code
         cdef size_t i
         cdef list found = []
+        cdef const KeyChange* one
+        cdef uint64_t noted_bytes = 0
         if self.view is None:
             return found
         view_check(self.view, 0)
@@ -291,7 +331,13 @@ cdef class Watcher:
             if code == JOURNAL_UNAVAILABLE:
                 raise Forgotten
             for i in range(self.watch.changes.size):
-                self.report(found, &self.watch.changes.data[i])
+                one = &self.watch.changes.data[i]
+                if not self.report(found, one, &noted_bytes):
+                    self.watch.version, self.watch.changes_seen = one.version, one.number - 1
+                    self.watch.has_position = False
+                    if not found:
+                        raise Forgotten
+                    return found
         return found
 
 

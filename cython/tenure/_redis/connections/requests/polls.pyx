@@ -11,6 +11,7 @@ from tenure._redis.commands.compiled cimport PAGE_BYTES, reply_change
 from tenure._redis.compiled cimport Call, insert_array_header, reply_error, reply_integer
 from tenure._redis.connections.state.compiled cimport OP_REPLY_READY, Front, Op, OpChain, chain_add, count_abandoned
 from tenure._store.compiled cimport find_journal
+from tenure._store.state.compiled cimport WatchProbe, remove_watch_probe
 from tenure._store.tree.compiled cimport Key, key_compare
 from tenure._store.views.compiled cimport (
     ALL_CHANGES, JOURNAL_END, JOURNAL_NO_MEMORY, JOURNAL_OK, JOURNAL_UNAVAILABLE, JOURNAL_WORDS, JournalCode, KeyChange,
@@ -116,10 +117,10 @@ cdef void drop_expired_prefixes(PollTable* p, int64_t now_ns) noexcept nogil:
     p.prefixes.size = kept
 
 
-cdef void touch_key(PollTable* p, Key key, uint64_t version) noexcept nogil:
-    """Mark every prefix of `key` in the table as touched.
+cdef PolledPrefix* longest_prefix_of(const PollTable* p, Key key) noexcept nogil:
+    """Return the longest prefix of `key` in the table, or null.
 
-    Each step finds one prefix of the key, or shortens the key to what it shares with its predecessor in the table.
+    Each step shortens the key to what it shares with its predecessor in the table.
     """
     cdef size_t at = prefix_upper_bound(p, key)
     cdef PolledPrefix* prefix
@@ -130,13 +131,23 @@ cdef void touch_key(PollTable* p, Key key, uint64_t version) noexcept nogil:
         while shared < min(prefix.key.size, key.size) and prefix.key.bytes[shared] == key.bytes[shared]:
             shared += 1
         if shared == prefix.key.size:
-            prefix.touched_version = version
-            p.has_touched_prefix = True
-            if shared == 0:
-                return
-            shared -= 1
+            return prefix
         key.size = shared
         at = prefix_upper_bound(p, key)
+    return NULL
+
+
+cdef bint is_polled(void* table, Key key) noexcept nogil:
+    return longest_prefix_of(<const PollTable*>table, key) != NULL
+
+
+cdef void touch_key(PollTable* p, Key key, uint64_t version) noexcept nogil:
+    """Mark every prefix of `key` in the table as touched."""
+    cdef PolledPrefix* prefix = longest_prefix_of(p, key)
+    while prefix != NULL:
+        prefix.touched_version = version
+        p.has_touched_prefix = True
+        prefix = longest_prefix_of(p, Key(key.bytes, prefix.key.size - 1)) if prefix.key.size else NULL
 
 
 # ---- records that do not name their keys: summaries of large writes, flushes, and those that were overwritten
@@ -276,6 +287,7 @@ cdef JournalCode collect_changes(Front* f, Op* op) noexcept nogil:
     cdef JournalCode code = JOURNAL_OK
     cdef const KeyChange* one
     cdef size_t i
+    cdef int added
     cdef Watch w
     cdef Call c
     if skip_if_untouched(<const PollTable*>f.polls, op):
@@ -292,7 +304,11 @@ cdef JournalCode collect_changes(Front* f, Op* op) noexcept nogil:
         op.version, op.change_number = w.version, w.changes_seen
         for i in range(w.changes.size):
             one = &w.changes.data[i]
-            op.match_count += has_polled_prefix(op, one.key) and reply_change(&c, one)
+            added = reply_change(&c, w.journal, one) if has_polled_prefix(op, one.key) else 0
+            if added < 0:
+                op.version, op.change_number, code = one.version, one.number - 1, JOURNAL_UNAVAILABLE
+                break
+            op.match_count += added
             if op.reply.size > PAGE_BYTES:
                 op.version, op.change_number = one.version, one.number
                 break
@@ -311,6 +327,8 @@ cdef bint poll_park(Front* f, Op* op) noexcept nogil:
     cdef PollTable* p
     if f.polls == NULL:
         f.polls = calloc(1, sizeof(PollTable))
+        if f.polls != NULL and not f.store.head.watch_probes.push(WatchProbe(f.polls, is_polled)):
+            polls_release(f)
     p = <PollTable*>f.polls
     if p == NULL:
         return False
@@ -422,6 +440,7 @@ cdef void polls_release(Front* f) noexcept nogil:
     cdef PollTable* p = <PollTable*>f.polls
     if p == NULL:
         return
+    remove_watch_probe(&f.store.head, p)
     drop_expired_prefixes(p, INT64_MAX)
     p.prefixes.release()
     p.parked.release()

@@ -1,0 +1,123 @@
+"""A watch reports every change from its creation, or raises."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from unittest import mock
+
+import pytest
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.store.ways import WAYS
+
+from tenure._api import watch_starts
+from tenure._api.watching import watch
+from tenure.errors import Compacted, Timeout
+
+LARGE = bytes(100_000)
+
+
+@pytest.fixture(scope="module", params=["member", "attached", "attached without mapping", "connection", "postgresql"])
+def store(request, tmp_path_factory):
+    with WAYS[request.param].open(tmp_path_factory.mktemp("store") / "data") as opened:
+        yield opened
+
+
+@contextlib.contextmanager
+def delayed_start():
+    """Make new asyncio watches need a round trip, which begins only once the returned event is set."""
+    may_ask, find_version = threading.Event(), watch.find_version
+
+    async def find_late(backend):
+        while not may_ask.is_set():  # noqa: ASYNC110 - another thread sets the event
+            await asyncio.sleep(0.001)
+        return await find_version(backend)
+
+    with mock.patch.multiple(watch, find_version=find_late, version_without_waiting=lambda backend: None):
+        try:
+            yield may_ask
+        finally:
+            may_ask.set()
+
+
+def test_asyncio_watch_starts_when_it_is_created(store):
+    async def main():
+        await store.aio.set("created/before", b"")
+        watches = [store.aio.watch("created/") for _ in range(50)]
+        store["created/blocking"] = b""
+        await store.aio.set("created/awaited", b"")
+        for changes in watches:
+            async with changes:
+                assert [(await changes.next(HANG_S)).key for _ in range(2)] == [b"created/blocking", b"created/awaited"]
+
+    asyncio.run(main())
+
+
+def test_calls_wait_for_the_start_of_a_watch_but_keep_their_timeouts(store):
+    async def main():
+        with delayed_start() as may_ask, contextlib.closing(store.aio.watch("waiting/")) as changes:
+            with pytest.raises(Timeout, match="was not sent"):
+                store.set("waiting/blocking", b"", timeout=0.01)
+            with pytest.raises(Timeout, match="was not sent"):
+                await store.aio.set("waiting/awaited", b"", timeout=0.01)
+            with pytest.raises(Timeout, match="still open"):
+                await changes.next(0.01)
+            write = asyncio.create_task(store.aio.set("waiting/last", b""))
+            await asyncio.sleep(0)
+            may_ask.set()
+            await write
+            assert (await changes.next(HANG_S)).key == b"waiting/last"
+
+    asyncio.run(main())
+    wait_until(lambda: not watch_starts.pending_starts)
+
+
+@pytest.mark.parametrize("first_use", ["__aenter__", "next"])
+def test_watch_that_could_not_start_does_not_start_later(store, first_use):
+    async def main():
+        outage = mock.AsyncMock(side_effect=Timeout("no leader"))
+        with mock.patch.multiple(watch, find_version=outage, version_without_waiting=lambda backend: None):
+            changes = store.aio.watch("failed/")
+        await store.aio.set("failed/missed", b"")
+        with pytest.raises(Timeout, match="no leader"):
+            await getattr(changes, first_use)()
+        with pytest.raises(Compacted, match="could not start"):
+            await changes.next(HANG_S)
+
+    asyncio.run(main())
+
+
+# Without a mapping, a process asks for changes now and then, so the member does not know what it watches.
+@pytest.mark.parametrize("store", ["member", "attached", "connection", "postgresql"], indirect=True)
+def test_large_value_is_kept_for_a_running_watch(store):
+    with store.watch("large/") as changes:
+        for _ in range(2):  # the second change arrives through the reader that the member knows about
+            wait_until(lambda: changes._subscription.watchers, "the watch is live")
+            store["large/log"] = LARGE
+            version = changes.next(HANG_S).version
+        store.append("large/log", b"a")
+        store.expire("large/log", ex=1000)
+        store.delete("large/log")
+        with store.watch("large/", after=version) as late:
+            for one in (changes, late):
+                assert [one.next(HANG_S).value for _ in range(3)] == [LARGE + b"a", LARGE + b"a", None]
+
+
+def test_watch_raises_for_a_large_value_that_was_overwritten_while_nobody_watched(store):
+    with store.transaction() as transaction:
+        transaction["unwatched/log"] = LARGE
+    store.append("unwatched/log", b"a")
+    store.append("unwatched/log", b"b")
+    store["unwatched/log"] = b"replaced"
+    with store.watch("unwatched/", after=transaction.made) as changes, pytest.raises(Compacted):
+        changes.next(HANG_S)
+
+
+def test_watch_reports_each_append_to_a_value_that_is_too_large_to_keep(store):
+    with store.transaction() as transaction:
+        transaction["growing/log"] = bytes(3 << 20)
+    for _ in range(5):
+        store.append("growing/log", b"x")
+    with store.watch("growing/", after=transaction.made) as changes:
+        assert [changes.next(HANG_S).value[3 << 20 :] for _ in range(5)] == [b"x" * count for count in range(1, 6)]
