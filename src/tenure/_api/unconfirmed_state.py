@@ -23,7 +23,7 @@ class UnconfirmedState:
     """Wraps one committed state of database 0, and raises `refusal` for a key whose expiry is not confirmed."""
 
     def __init__(self, state: PinnedState, view: View, refusal: TenureError) -> None:
-        self._state, self._view, self.refusal = state, view, refusal
+        self._state, self._view, self._refusal = state, view, refusal
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._state, name)
@@ -65,4 +65,4 @@ class UnconfirmedState:
 
     def _check(self, key: bytes) -> None:
         if self._view.ttl_ms(key, False) is UNDECIDED:
-            raise copy.copy(self.refusal)
+            raise copy.copy(self._refusal)

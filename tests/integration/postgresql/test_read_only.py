@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import json
 
@@ -100,6 +101,21 @@ def test_read_only_watch_raises_for_an_expiry_that_nobody_logs_and_then_continue
         assert other.next(HANG_S).key == b"other/key"
         change = wait_until(lambda: alive.next(HANG_S), ignoring=Unauthorized)
         assert change[:2] == (b"alive/billing", None)
+
+
+def test_read_only_watch_raises_for_expired_keys_that_a_brief_writer_left_behind(site, monkeypatch):
+    monkeypatch.setattr(watchers, "CONFIRM_S", 0.1)
+    monkeypatch.setattr(watchers, "EXPIRY_GRACE_S", 0.1)
+    with site.open() as writer, writer.transaction() as transaction:
+        for number in range(20_000):  # far more than one write removes
+            transaction.set(f"alive/{number:05}", b"", px=1)
+    with site.open() as writer:
+        wait_until(lambda: writer.get("alive/19999") is None)
+    reader = site.open(reading_role(site)[0])
+    assert reader.get("alive/19999") is None
+    # The watch must not stay silent. It gets the deletion instead of the error if a slow writer has removed all keys.
+    with reader.watch("alive/19999", after=transaction.made) as alive, contextlib.suppress(Unauthorized):
+        assert alive.next(HANG_S).value is None
 
 
 def test_no_lease_is_used_after_a_restart_until_the_database_is_writable(stack):

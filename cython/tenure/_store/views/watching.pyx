@@ -7,7 +7,7 @@ watcher fails as if the change had left the journal.
 """
 
 cimport cython
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memset
 from libcpp.atomic cimport memory_order_acquire, memory_order_seq_cst
@@ -274,7 +274,7 @@ cdef class Watcher:
         cdef Key later
         if note.has_copy:
             value = PyBytes_FromStringAndSize(NULL, note.size)
-            if value_log_read(self.watch.journal.value_log(), note, PyBytes_AS_STRING(value)):
+            if value_log_read(self.watch.journal.value_log(), note, <char*>value):
                 return value
         value = view_get_stored(self.view, 0, key)
         if value is None:
