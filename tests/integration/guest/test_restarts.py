@@ -10,7 +10,9 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import problems
+from tenure._api.limits.sender import Sender
 from tenure._api.locks import renewals
+from tenure._api.watching import watchers
 from tenure._process import restarts
 from tenure._process.backoff import Backoff
 from tenure._process.restarts import Supervisor
@@ -128,3 +130,29 @@ def test_failing_thread_is_reported_as_a_notice_and_goes_on(tmp_path, monkeypatc
             patched.setattr(owner, step, fail_once)
             assert is_running_again.wait(HANG_S)
         assert store.increment("count") == 1
+
+
+@pytest.mark.parametrize("step", ["estimate_bytes", "ChangeReader"])
+def test_watch_gets_each_change_once_although_its_reader_fails(tmp_path, monkeypatch, step):
+    with tenure.open(tmp_path, config=STABLE) as store:
+        method, calls = getattr(watchers, step), itertools.count()
+
+        def fail_twice(*arguments, **named):
+            if next(calls) < 2:
+                raise MemoryError
+            return method(*arguments, **named)
+
+        monkeypatch.setattr(watchers, step, fail_twice)
+        with store.watch("") as watch:
+            for number in range(4):
+                store["key"] = b"%d" % number
+                assert watch.next(HANG_S).value == b"%d" % number
+        assert next(calls) > 2
+
+
+def test_counts_of_an_inexact_limit_are_sent_although_their_task_fails(tmp_path, monkeypatch):
+    with tenure.open(tmp_path, config=STABLE) as store:
+        has_failed = fail(monkeypatch, Sender, "_next_batch", 2)
+        assert store.limit("api", 1000, per=86_400, exact=False)
+        assert has_failed.wait(HANG_S)
+        wait_until(lambda: list(store.keys("tenure:limit:")))
