@@ -13,16 +13,19 @@ import asyncio
 import collections
 import contextlib
 import logging
+import math
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
+from weakref import WeakKeyDictionary
 
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, Held, held_from, holders_command, notice_request, own_note
 from tenure._process import exit_hooks
 from tenure._process.background import background
+from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
-from tenure._process.restarts import Supervisor
+from tenure._process.restarts import RECENT_S, Supervisor
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
@@ -68,6 +71,8 @@ RENEW_INTERVAL_S = 10.0
 MAX_NOTICES = 100  # per process
 MAX_SUBJECT_BYTES = 900
 REMOVED_PLACEHOLDER = ""  # the placeholder message of a notice that is being removed
+
+restarts_logged_at: WeakKeyDictionary[Backend, dict[str, float]] = WeakKeyDictionary()
 
 
 class Problem(NamedTuple):
@@ -139,7 +144,16 @@ def log(logger: logging.Logger, level: int, message: str, *arguments: object, **
 async def supervise(backend: Backend, purpose: str, work: Callable[[], Awaitable[object]]) -> None:
     """Await `work()` on the background thread, and restart it after any exception until the store is closed."""
     show = partial(report_restart, backend, purpose)
-    await Supervisor(purpose, is_over=backend.is_closed, report=show, log=log_restart).run_async(work)
+    log_once = partial(log_restart_once, backend)
+    await Supervisor(purpose, is_over=backend.is_closed, report=show, log=log_once).run_async(work)
+
+
+def log_restart_once(backend: Backend, message: str, error: Exception) -> None:
+    """Log a message at most once a minute for each store, since a shortage fails one task for each held lock."""
+    logged_at = restarts_logged_at.setdefault(backend, {})
+    if (now := monotonic_s()) > logged_at.get(message, -math.inf) + RECENT_S:
+        log_restart(message, error)
+        logged_at[message] = now
 
 
 def report_restart(backend: Backend, purpose: str, message: str) -> None:

@@ -37,7 +37,7 @@ from tenure._process.server_detection import block_uwsgi_signals, may_keep_threa
 from tenure._process.signals import is_from_signal_handler
 from tenure._process.stacks import stack_of
 from tenure._process.streams import fill_standard_streams
-from tenure._process.threads import start_like_the_host, start_native_thread
+from tenure._process.threads import OUT_OF_MEMORY_ERROR, Startup, start_like_the_host, start_native_thread
 from tenure._process.waiting import Notifier, new_lock, thread_id
 
 if TYPE_CHECKING:
@@ -284,8 +284,9 @@ class Background:
         """
         if self._starting:
             return True
-        frames = (frame for top in sys._current_frames().values() for frame in stack_of(top))
-        return any(frame.f_code is Background._run_thread.__code__ for frame in frames)
+        return any(
+            stack_of(top)[-1].f_code is Background._run_thread.__code__ for top in sys._current_frames().values()
+        )
 
     def _wake(self) -> None:
         try:
@@ -294,12 +295,15 @@ class Background:
             if is_from_signal_handler(error):
                 raise
         if not self._running_lock.locked() and self._is_wanted() and not sys.is_finalizing():
-            entry = object()
+            startup = Startup()
             try:
-                self._starting.add(entry)
-                start_native_thread(partial(self._run_thread, entry))  # a redundant thread exits immediately
+                self._starting.add(startup)
+                # `start_native_thread` would add an outer frame, in which `_has_threads` misses an exiting thread.
+                startup.launch(self._run_thread, startup)  # a redundant thread exits immediately
+                if not startup.wait():
+                    raise RuntimeError(OUT_OF_MEMORY_ERROR)
             except BaseException:
-                self._starting.discard(entry)
+                self._starting.discard(startup)
                 raise
 
     # ---------------------------------------------------------------------------------- called on the background thread
@@ -355,8 +359,9 @@ class Background:
             return partial(self.post, resolve_future, future, future.set_exception, failure)
         return partial(self.post, resolve_future, future, future.set_result, result)
 
-    def _run_thread(self, entry: object) -> None:
-        self._starting.discard(entry)
+    def _run_thread(self, startup: Startup) -> None:
+        self._starting.discard(startup)
+        startup.report()
         self._blocked |= block_uwsgi_signals()
         while self._running_lock.acquire(False):
             try:

@@ -58,7 +58,10 @@ class HolderListener:
     def restore_socket(self) -> None:
         """Recreate the socket if its file was removed. The old socket cannot be bound again."""
         if not self._directory.has_socket():
-            former, self._listening = self._listening, self._listen()
+            try:
+                former, self._listening = self._listening, self._listen()
+            except FileNotFoundError:  # the whole directory was removed, which the member reports
+                return
             former.close()
             logger.warning("the socket in %s was removed, and has been recreated", self._directory.path)
 

@@ -1,8 +1,13 @@
 """The supervisor restarts lasting work after any exception, and tells the operator."""
 
 import asyncio
+import contextlib
 import itertools
+import shutil
+import socket
+import sys
 import threading
+from types import SimpleNamespace
 
 import pytest
 from tests.harness.timing import STABLE
@@ -14,9 +19,15 @@ from tenure._api.limits.sender import Sender
 from tenure._api.locks import renewals
 from tenure._api.watching import watchers
 from tenure._process import restarts
+from tenure._process.background import Background, background
 from tenure._process.backoff import Backoff
 from tenure._process.restarts import Supervisor
+from tenure._process.stacks import stack_of
+from tenure._remote.group_map import GroupMap
+from tenure._remote.observer import Contact
 from tenure._shared.holder import Holder
+from tenure._shared.listener import HolderListener
+from tenure.engine._network import credentials
 from tenure.engine._notices.memory_limit import MemoryMonitor
 
 
@@ -156,3 +167,86 @@ def test_counts_of_an_inexact_limit_are_sent_although_their_task_fails(tmp_path,
         assert store.limit("api", 1000, per=86_400, exact=False)
         assert has_failed.wait(HANG_S)
         wait_until(lambda: list(store.keys("tenure:limit:")))
+
+
+def test_failure_of_many_renewals_is_logged_once(tmp_path, monkeypatch, caplog):
+    with tenure.open(tmp_path, config=STABLE) as store, contextlib.ExitStack() as stack:
+        for number in range(20):
+            stack.enter_context(store.lock(f"export/{number}", ttl=10 * HANG_S))
+        held = {one for one in renewals.renewals().acquisitions.copy() if one.options.name.startswith(b"export/")}
+        send_renewal, failed, restarted = renewals.Renewals._send_renewal, set(), set()
+
+        async def fail_once(self, acquisition):
+            if acquisition not in failed:
+                failed.add(acquisition)
+                raise MemoryError
+            await send_renewal(self, acquisition)
+            restarted.add(acquisition)
+
+        monkeypatch.setattr(renewals.Renewals, "_send_renewal", fail_once)
+        for acquisition in held:
+            acquisition.renew_at = 0.0
+        wait_until(lambda: len(held & restarted) == 20)
+        wait_until(lambda: "renewing locks failed" in caplog.text and not problems.notice_publisher()._log_records)
+    assert sum("renewing locks failed" in message for message in caplog.messages) == 1
+
+
+def test_removed_directory_is_no_failure_of_the_holder(tmp_path, monkeypatch, caplog):
+    restore_socket, checks = HolderListener.restore_socket, []
+
+    def count_and_restore(listener):
+        checks.append(None)
+        restore_socket(listener)
+
+    with tenure.open(tmp_path / "data", shared=True, keeper=False, config=STABLE):
+        shutil.rmtree(tmp_path / "data")
+        monkeypatch.setattr(HolderListener, "restore_socket", count_and_restore)
+        wait_until(lambda: len(checks) >= 2)
+    assert "is being restarted" not in caplog.text
+
+
+def test_new_credentials_reach_the_member_although_a_failure_follows_their_reading(tmp_path, monkeypatch):
+    (secret := tmp_path / "secret").touch(0o600)
+    secret.write_text(credentials.new_secret())
+    monkeypatch.setattr(credentials, "POLL_INTERVAL_S", 0.01)
+    loaded, passed, closing = credentials.Credentials(tenure.Config(secret_file=secret)), [], threading.Event()
+    secret.write_text(f"{credentials.new_secret()}\n{secret.read_text()}")
+
+    def set_credentials(members, _clients):
+        passed.append(members)
+        if len(passed) == 1:
+            raise MemoryError
+        closing.set()
+        return True
+
+    core, notices, before = SimpleNamespace(member_id=1, set_credentials=set_credentials), [], loaded.members
+    watchdog = threading.Timer(HANG_S, closing.set)
+    watchdog.start()
+    try:
+        loaded.follow(core, SimpleNamespace(closing=closing, rest=closing.wait, report_restart=notices.append))
+    finally:
+        watchdog.cancel()
+    assert (len(passed), len(notices)) == (2, 1)
+    assert passed[1] is not before
+
+
+def test_member_of_another_group_is_still_observed_after_a_failure(tmp_path, monkeypatch):
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))  # nothing listens there, so each poll reports a failure
+        has_failed = fail(monkeypatch, GroupMap, "_note", 2)
+        group_map = GroupMap(
+            [{1: unused.getsockname()}], 1, Contact("shop", None, lambda: None, HANG_S, False), tmp_path
+        )
+        with contextlib.closing(group_map):
+            group_map.start()
+            assert has_failed.wait(HANG_S)
+            assert group_map._has_seen_all.wait(HANG_S)
+
+
+def test_background_thread_can_be_found_until_its_last_frame_has_returned():
+    """Under uWSGI, a caller waits until no such frame is left, since the thread cannot get the GIL afterwards."""
+
+    async def outermost_code():
+        return stack_of(sys._getframe())[-1].f_code
+
+    assert background().run(outermost_code) is Background._run_thread.__code__
