@@ -72,7 +72,8 @@ class LogRecorder(logging.Handler):
         note(f"{record.levelname} {record.getMessage()}")
         if record.exc_info:
             error = record.exc_info[1]
-            if record.name == "tenure.background":  # it logs only what a task or a callback has not handled
+            # Apart from restarts, this logger shows only what a task or a callback has not handled.
+            if record.name == "tenure.background" and not record.getMessage().endswith("is being restarted"):
                 task = traceback.extract_tb(error.__traceback__)[0].name
                 violation("a background task has died", "".join(traceback.format_exception(error)), subject=task)
             elif not is_caused_by_simulation(error):
