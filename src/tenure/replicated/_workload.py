@@ -74,7 +74,7 @@ class SimulatedMachine:
     def __init__(self, owner: object, founding: bytes) -> None:
         self._machine = ReplicatedMachine(owner)
         self._machine.apply([Command(0, 0, founding)])
-        self.state_hash = self._machine.state_hash
+        self.state_hash = self._machine.state_hash or self._hash_of_attributes
 
     def apply(self, batch: Sequence[Command]) -> list[bytes]:
         return [self.query(command.data) for command in batch]
@@ -91,7 +91,7 @@ class SimulatedMachine:
                 raise
             return canonical(("refused", type(error).__name__, text_of(error)))
 
-    def digest(self) -> bytes:
+    def _hash_of_attributes(self) -> bytes:
         return hashlib.sha256(canonical(vars(self._machine.owner))).digest()
 
     def snapshot(self) -> list[bytes]:

@@ -76,5 +76,12 @@ def test_other_lookups_of_exit_get_the_plain_method():
     recorder = Recorder()
     recorder.__exit__(None, None, None)
     with contextlib.ExitStack() as stack:
-        stack.enter_context(recorder)
+        stack.push(recorder)
     assert (recorder.exits, recorder.recognized) == ([], 0)
+
+
+def test_exit_stack_gets_an_exit_of_its_own():
+    recorder = Recorder()
+    with contextlib.ExitStack() as stack:
+        assert stack.enter_context(recorder), "this Python's ExitStack looks up `__exit__` elsewhere"
+    assert (len(recorder.exits), recorder.recognized) == (1, 1)

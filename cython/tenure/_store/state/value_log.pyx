@@ -3,7 +3,7 @@
 from libc.stdint cimport UINT64_MAX, uint32_t, uint64_t
 from libcpp.atomic cimport memory_order_acquire, memory_order_relaxed, memory_order_release
 
-from tenure._store.tree.compiled cimport Item, Key, digest_bytes
+from tenure._store.tree.compiled cimport Key, digest_bytes
 
 
 cdef extern from "tenure/_store/state/value_log.hpp" namespace "tenure" nogil:
@@ -13,28 +13,19 @@ cdef extern from "tenure/_store/state/value_log.hpp" namespace "tenure" nogil:
     void value_log_after_read() noexcept
     void value_log_copy(char* into, const char* source, uint64_t size) noexcept
 
-cdef enum:
-    # A value up to this size is copied even if nobody watches its key, because a watch may start from an earlier version.
-    # A HyperLogLog fits.
-    MAX_UNWATCHED_COPY_BYTES = 16 << 10
-    MAX_WATCHED_COPY_BYTES = 2 << 20    # the size of the largest write that the journal records
-
 
 # ---- the thread that changes the store. Its loads are relaxed, because no other thread stores these words.
 
-cdef void discard_undone_notes(Head* h) noexcept nogil:
-    """Remove the notes of rolled-back writes, whose versions the head is about to use again."""
-    cdef ValueLog* log = h.value_log
+cdef void value_log_discard_from(ValueLog* log, uint64_t version) noexcept nogil:
     cdef uint64_t first = log.first_note.load(memory_order_relaxed), end = log.end_note.load(memory_order_relaxed)
-    while end > first and log.notes[(end - 1) % VALUE_LOG_NOTES].version.load(memory_order_relaxed) >= h.versions.head.version:
+    while end > first and log.notes[(end - 1) % VALUE_LOG_NOTES].version.load(memory_order_relaxed) >= version:
         end -= 1
     # relaxed: readers look only for committed versions, which sort before both the old and the new contents of these notes
     log.end_note.store(end, memory_order_relaxed)
-    h.noted_version = 0
 
 
-cdef void add_note(Head* h, uint32_t size, uint64_t position, uint64_t digest) noexcept nogil:
-    cdef ValueLog* log = h.value_log
+cdef inline void value_log_add(
+        ValueLog* log, uint64_t version, uint32_t ordinal, uint32_t size, uint64_t position, uint64_t digest) noexcept nogil:
     cdef uint64_t end = log.end_note.load(memory_order_relaxed)
     cdef StoredNote* note = &log.notes[end % VALUE_LOG_NOTES]
     # relaxed: the fence orders the two announcements, and the release store of `end_note` publishes the note
@@ -42,13 +33,12 @@ cdef void add_note(Head* h, uint32_t size, uint64_t position, uint64_t digest) n
         log.lost_version.store(note.version.load(memory_order_relaxed), memory_order_relaxed)
         log.first_note.store(end + 1 - VALUE_LOG_NOTES, memory_order_release)   # release: publishes `lost_version`
         value_log_before_overwrite()
-    note.version.store(h.versions.head.version, memory_order_relaxed)
-    note.ordinal.store(h.note_ordinal, memory_order_relaxed)
+    note.version.store(version, memory_order_relaxed)
+    note.ordinal.store(ordinal, memory_order_relaxed)
     note.size.store(size, memory_order_relaxed)
     note.position.store(position, memory_order_relaxed)
     note.digest.store(digest, memory_order_relaxed)
     log.end_note.store(end + 1, memory_order_release)   # release: pairs with `value_log_find`
-    h.noted_version = h.versions.head.version
 
 
 cdef inline uint64_t copy_into_log(ValueLog* log, Key value) noexcept nogil:
@@ -64,48 +54,6 @@ cdef inline uint64_t copy_into_log(ValueLog* log, Key value) noexcept nogil:
     return position
 
 
-cdef bint is_key_watched(const Head* h, Key key) noexcept nogil:
-    cdef size_t i
-    for i in range(h.watch_probes.size):
-        if h.watch_probes.data[i].is_watched(h.watch_probes.data[i].self, key):
-            return True
-    return False
-
-
-cdef void remove_watch_probe(Head* h, const void* self) noexcept nogil:
-    cdef size_t i
-    for i in range(h.watch_probes.size):
-        if h.watch_probes.data[i].self == self:
-            h.watch_probes.remove(i)
-            return
-
-
-cdef inline void note_removal(Head* h, uint32_t database, const Item* item) noexcept nogil:
-    """Note that an effect deletes `item`, or moves it away."""
-    if database == 0:
-        if item.type != TYPE_STRING and h.value_log != NULL:
-            add_note(h, NOTE_COLLECTION, UINT64_MAX, 0)
-        h.note_ordinal += 1
-
-
-cdef void note_result(Head* h, uint32_t database, Key key, const Item* result, uint64_t digest) noexcept nogil:
-    """Note that `key` is about to get the value of `result`. Call this before the key's old item is replaced."""
-    cdef const Item* replaced
-    cdef Key value
-    cdef bint is_copied
-    if database != 0 or h.value_log == NULL:
-        return
-    if result.type == TYPE_STRING:
-        value = value_bytes(h.versions.base, result)
-        is_copied = value.size <= MAX_UNWATCHED_COPY_BYTES or (value.size <= MAX_WATCHED_COPY_BYTES and is_key_watched(h, key))
-        add_note(h, value.size, copy_into_log(h.value_log, value) if is_copied else UINT64_MAX, digest)
-    else:
-        replaced = find_in_head(h, 0, key)
-        if replaced != NULL and replaced.type == TYPE_STRING:
-            add_note(h, NOTE_COLLECTION, UINT64_MAX, 0)
-    h.note_ordinal += 1
-
-
 # ---- readers. Their loads from the rings are relaxed, because they check afterwards that nothing was overwritten.
 
 cdef inline bint is_note_before(const StoredNote* note, uint64_t version, uint32_t ordinal) noexcept nogil:
@@ -119,7 +67,7 @@ cdef ValueNote value_log_find(const ValueLog* log, uint64_t version, uint32_t or
     cdef ValueNote note
     while True:
         low = log.first_note.load(memory_order_acquire)     # acquire: `end_note` is then at least as high
-        high = end = lowest_read = log.end_note.load(memory_order_acquire)     # acquire: pairs with `add_note`
+        high = end = lowest_read = log.end_note.load(memory_order_acquire)     # acquire: pairs with `value_log_add`
         while low < high:
             middle = (low + high) // 2
             lowest_read = min(lowest_read, middle)
