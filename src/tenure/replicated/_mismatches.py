@@ -23,7 +23,8 @@ class MismatchTracker:
         is_strict: whether a mismatch raises an exception. Set during a log replay that is allowed to fail.
         replayed: the indexes of the calls that changed code has replayed.
         accepted_up_to: the index up to which the user accepts other results from changed code.
-        varying: the commands that were seen to use a clock or random values, whose results differ under any code.
+        varying: the commands that were seen to use a clock or random values. Any command may then return such a
+            value from the state, so no code could reproduce the results.
         notices: an operator notice about the first mismatch, kept until the member restarts.
     """
 
@@ -41,7 +42,7 @@ class MismatchTracker:
         call = f"the call at index {index}" if name is None else f"{self._class_name}.{name} at index {index}"
         if self.is_strict:
             raise ValueError(f"{call} returned a different result than its caller received")
-        if index in self.replayed and index > self.accepted_up_to and name not in self.varying:
+        if index in self.replayed and index > self.accepted_up_to and not self.varying:
             raise ChangedAnswer(
                 index,
                 f"the code has changed, and {call} now has another result than the one that its caller received. "

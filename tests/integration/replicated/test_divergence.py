@@ -124,6 +124,16 @@ def test_command_that_draws_ids_does_not_stop_a_member_after_a_deployment(deploy
     assert balance_and_codes(cls, tmp_path) == (0, ["answers_differ"])
 
 
+def test_command_that_returns_an_id_drawn_by_another_does_not_stop_a_member(deploy, tmp_path):
+    drawing = "self.id = __import__('uuid').uuid4().hex\n\n    @command\n    def receipt(self):\n        return self.id"
+    member = Replicated(cls := deploy(PROGRAM, ("self.balance += amount", drawing)).Bank, tmp_path, config=STABLE)
+    member.call(cls.deposit, 1)
+    assert member.call(cls.receipt) == member.call(cls.receipt)
+    member.close(graceful=False)
+    cls = deploy(PROGRAM, ("self.balance += amount", drawing), ("> POLICY.most", "> 6000")).Bank
+    assert balance_and_codes(cls, tmp_path) == (0, ["answers_differ"])
+
+
 def test_close_takes_a_snapshot_if_changed_code_reproduces_the_results(deploy, tmp_path):
     killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
     assert balance_and_codes(deploy(PROGRAM, ("> POLICY.most", "> 6000")).Bank, tmp_path) == (3000, [])
