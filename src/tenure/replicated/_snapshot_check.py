@@ -146,11 +146,17 @@ def overrides_any(cls: type, methods: Iterable[str]) -> bool:
     return any(getattr(cls, name, None) is not getattr(object, name, None) for name in methods)
 
 
+def has_own_reducer(cls: type) -> bool:
+    """Whether loading may bypass an inert subclass. The reducers of the standard library name the object's class."""
+    packages = {module_of(cls, method).partition(".")[0] for method in REDUCING_METHODS}
+    return cls in copyreg.dispatch_table or not packages <= sys.stdlib_module_names
+
+
 def check_replaceable(classes: Iterable[type]) -> None:
     """Raise if inert subclasses could not show whether the objects of these classes load. Creates no objects."""
     for cls in classes:
         if overrides_any(cls, REDUCING_METHODS) or cls in copyreg.dispatch_table:
-            if hasattr(cls, "__del__"):  # its function for loading may create objects of the real class
+            if hasattr(cls, "__del__") and has_own_reducer(cls):
                 raise TypeError(
                     f"a test would run {cls.__qualname__}.__del__ on a copy: give the class __getstate__ and "
                     "__setstate__ instead of __reduce__"

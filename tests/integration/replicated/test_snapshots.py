@@ -281,7 +281,11 @@ class Reduced(Finalized):
         return Reduced, ()
 
 
-@pytest.mark.parametrize("unsafe", ["Finalized()", "Registered()", "Single()", "Symbol('hat')"])
+class FinalizedSet(Finalized, set):
+    """Inherits its `__reduce__`, so it could not be asked to do without one."""
+
+
+@pytest.mark.parametrize("unsafe", ["Finalized()", "FinalizedSet([1])", "Registered()", "Single()", "Symbol('hat')"])
 def test_snapshot_is_verified_without_touching_objects_that_are_unsafe_to_copy(tmp_path, unsafe):
     with Replicated(Maker, tmp_path, config=STABLE) as member:
         member.call(Maker.make, f"[{unsafe}]")
