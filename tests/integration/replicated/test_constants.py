@@ -62,6 +62,20 @@ def test_constant_that_the_code_no_longer_has_is_loaded_as_a_copy(deploy, tmp_pa
     assert (admin.name, admin is again) == ("admin", True)
 
 
+def test_new_value_of_a_constant_does_not_change_what_was_stored(deploy, tmp_path):
+    store(deploy(PROGRAM), tmp_path)
+    module = deploy(PROGRAM, ('ADMIN = Role("admin")', 'ADMIN = Role("root")'))
+    admin, guest, *_ = stored_roles(module, tmp_path)
+    assert (admin.name, guest) == ("admin", module.Role.GUEST)
+
+
+def test_constant_keeps_its_identity_if_it_only_gains_an_attribute_or_pickles_differently(deploy, tmp_path):
+    nested = 'ADMIN = Role("admin"); ADMIN.rights = [{0, 8}, {"parent": Role("user")}]'
+    store(deploy(PROGRAM, ('ADMIN = Role("admin")', nested)), tmp_path)
+    module = deploy(PROGRAM, ('ADMIN = Role("admin")', nested.replace("0, 8", "8, 0") + "; ADMIN.level = 1"))
+    assert stored_roles(module, tmp_path)[0] is module.ADMIN
+
+
 def test_change_to_a_stored_constant_is_not_lost(deploy, tmp_path):
     store(deploy(PROGRAM), tmp_path, "rename")
     assert stored_roles(deploy(PROGRAM), tmp_path)[0].name == "admin!"
