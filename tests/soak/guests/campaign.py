@@ -115,9 +115,10 @@ class Guests(Campaign):
         self.start_one_by_one()
 
     def start_one_by_one(self):
-        for machine in self.random.sample(self.machines, len(self.machines)):
+        for position, machine in enumerate(self.random.sample(self.machines, len(self.machines))):
             machine.renew(machine.start)
-            assert isinstance(self.ask(machine, "read")["size"], int)
+            size = self.ask(machine, "read")["size"]
+            assert position or size == "Timeout", "without a quorum, the stored value is unknown"
             time.sleep(self.random.uniform(0, 1))
 
     def faults(self):
@@ -150,6 +151,7 @@ class Guests(Campaign):
 
     def finish(self):
         """Check that every call still works in every worker after the SIGALRM interruptions."""
+        wait_until(lambda: self.ask(self.machines[0], "write", "size", 2)["at"], "a mistyped flag is corrected")
         self.answers.clear()
         with ThreadPoolExecutor(WORKERS) as pool:
             for machine in self.machines:

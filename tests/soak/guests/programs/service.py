@@ -112,7 +112,10 @@ def write(name, value):
 
 
 def read():
-    return {"size": flags.size}
+    try:
+        return {"size": flags.size}
+    except (tenure.errors.Timeout, tenure.errors.InvalidArgument) as error:  # unknown, or mistyped
+        return {"size": type(error).__name__}
 
 
 def wsgi(environ, start_response):
