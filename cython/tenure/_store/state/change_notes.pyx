@@ -14,7 +14,7 @@ cdef enum:
 cdef void discard_undone_notes(Head* h) noexcept nogil:
     """Remove the notes of rolled-back writes, whose versions the head is about to use again."""
     value_log_discard_from(h.value_log, h.versions.head.version)
-    h.noted_version = 0
+    h.noted_version = h.versions.head.version - 1       # the remaining notes may still be rolled back
 
 
 cdef void add_note(Head* h, uint32_t size, uint64_t position, uint64_t digest) noexcept nogil:
