@@ -13,6 +13,7 @@ from tests.integration.store.ways import WAYS
 
 from tenure._api import watch_starts
 from tenure._api.watching import watch
+from tenure._process.background import background
 from tenure.errors import Compacted, Timeout
 
 LARGE = bytes(100_000)
@@ -86,6 +87,30 @@ def test_watch_that_could_not_start_does_not_start_later(store, first_use):
             await changes.next(HANG_S)
 
     asyncio.run(main())
+
+
+def test_call_without_a_timeout_waits_for_a_start_only_as_long_as_the_default(store):
+    default = mock.patch.object(type(store._backend), "default_timeout_s", 0.01)
+    with delayed_start(), contextlib.closing(store.aio.watch("default/")), default:
+        with pytest.raises(Timeout, match="was not sent"):
+            store.set("default/blocking", b"")
+        with pytest.raises(Timeout, match="was not sent"):
+            asyncio.run(store.aio.set("default/awaited", b""))
+
+
+@pytest.mark.parametrize("store", ["connection"], indirect=True)
+@pytest.mark.parametrize("lacking", ["threads", "descriptors"])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_watch_fails_instead_of_other_calls_if_the_background_thread_cannot_run(store, lacking, is_async):
+    stuck = mock.Mock(wraps=background(), lacks_descriptors=lacking == "descriptors", start=mock.Mock())
+    if lacking == "threads":
+        stuck.wait_for.side_effect = stuck.wait_for_async.side_effect = RuntimeError("can't start new thread")
+    with mock.patch.object(watch_starts, "background", return_value=stuck):
+        changes = store.aio.watch("stuck/")
+        asyncio.run(store.aio.set("stuck/missed", b"")) if is_async else store.set("stuck/missed", b"")
+    background().run(*stuck.start.call_args.args)  # the request is sent too late
+    with pytest.raises(Compacted, match="no free thread or file descriptor"):
+        asyncio.run(changes.next(HANG_S))
 
 
 # Without a mapping, a process asks for changes now and then, so the member does not know what it watches.
