@@ -219,7 +219,7 @@ async def check_one_seed(store, clients, seed):
 
 
 def connect(address, database):
-    client = redis.Redis.from_url(f"redis://{address}/{database}")
+    client = redis.Redis.from_url(f"redis://{address}/{database}", socket_timeout=HANG_S)  # a retry would repeat writes
     client.response_callbacks.clear()  # the replies are not examined
     return client
 
