@@ -168,7 +168,7 @@ def test_admin_page_manages_locks_jobs_and_settings_in_every_group(sharded):
     name = next(name for name in "abcdefgh" if sharded.group_of(name) is sharded.groups[2])
     assert sharded.group_of("flags/size") is not sharded.groups[2]
     run_here(store.of(name).every("@daily", name="report", take_part=False)(lambda: None))
-    flags = store.of(name).settings("flags/", dataclasses.make_dataclass("Flags", [("size", int, 1)]))
+    flags = sharded.group_of(name).kv.settings("flags/", dataclasses.make_dataclass("Flags", [("size", int, 1)]))
     with tenure.admin.serve(sharded, token=TOKEN) as endpoint, contextlib.ExitStack() as stack:
         for lock in "abcd":
             stack.enter_context(store.lock(lock))

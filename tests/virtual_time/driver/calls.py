@@ -60,6 +60,7 @@ class Call:
     def __enter__(self):
         self._excused_ns_before = self.machine.excused_ns()
         self._strikes_before = self.machine.node.strikes
+        self._last_shortage = self.machine.lacked_resources_at
         self.began = now()
         self.machine.calls.add(self)
         return self
@@ -85,7 +86,10 @@ class Call:
     def _check_error(self, error: BaseException) -> None:
         note(self._describe())
         lacked_memory = isinstance(error, MemoryError) and self.machine.node.strikes > self._strikes_before
-        if not isinstance(error, EXPECTED_ERRORS) and not lacked_memory:
+        # A call that gets no thread first releases its lock, and the shortage may end meanwhile.
+        has_shortage_ended = self.machine.lacked_resources_at != self._last_shortage
+        lacked_thread = has_shortage_ended and "can't start new thread" in str(error)
+        if not isinstance(error, EXPECTED_ERRORS) and not lacked_memory and not lacked_thread:
             unexpected(error)
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
