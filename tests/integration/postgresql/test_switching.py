@@ -18,7 +18,7 @@ from tenure._postgresql import address, author, session, tables  # noqa: E402
 
 
 def failed_renewals(store):
-    return store._backend.instance.tables.session._failed_reconnects
+    return store._backend.instance.tables.session._reconnects.failures
 
 
 def renew(store):
