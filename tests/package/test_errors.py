@@ -16,8 +16,6 @@ STABLE = {
     "error": False,
     "refused": False,
     "not_leader": True,
-    "lease_unavailable": True,
-    "clock_unavailable": False,
     "overloaded": True,
     "spans_groups": False,
     "store_full": True,
@@ -55,7 +53,6 @@ STABLE = {
     "older_format": False,
     "disk_full": False,
     "protocol": False,
-    "handshake_refused": False,
 }
 
 

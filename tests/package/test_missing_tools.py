@@ -19,7 +19,6 @@ WITHOUT_INCLUDE_FOLDERS = '*) for word; do shift; case $word in -I*) ;; *) set -
 
 def test_missing_compiler_or_python_headers_are_reported_before_cython_runs(tmp_path):
     project = Project(tmp_path)
-    shutil.copytree(ROOT / "src/tenure/_compat", tmp_path / "src/tenure/_compat")  # needed for the wheel's stubs
     for compiler, package in (("no-such-compiler", "g++"), (project.compiler(WITHOUT_INCLUDE_FOLDERS), "python3-dev")):
         for command in (BUILD, PIP):
             printed = project.build(command, CXX=compiler)
