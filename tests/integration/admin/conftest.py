@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.product_timeouts import lengthen, long_grace_for_locks  # noqa: F401 - a fixture
+from tests.harness.skips import installed
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import plain
@@ -72,8 +72,7 @@ def with_token(store):
 @pytest.fixture(scope="module")
 def browser():
     playwright = pytest.importorskip("playwright.sync_api")
-    if (chromium := shutil.which("chromium")) is None:
-        pytest.skip("needs chromium")
+    chromium = installed("chromium")  # a browser is optional for contributors; CI's strict mode fails without it
     playwright.expect.set_options(timeout=1000 * HANG_S)
     only_loopback = "--host-resolver-rules=MAP rebound.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
     with playwright.sync_playwright() as driver:
