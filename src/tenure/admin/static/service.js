@@ -62,7 +62,7 @@ function showRows(name, headings, items, cells, { none, note } = {}) {
 
 const span = (seconds) => duration(Math.max(1, Math.round(seconds)));
 const holder = ({ pid, host }) => pid !== null && `process ${pid} on ${host}`;
-const troubleFirst = (rows, isTrouble) => [...rows.filter(isTrouble), ...rows.filter((row) => !isTrouble(row))];
+const problemsFirst = (rows, hasProblem) => [...rows.filter(hasProblem), ...rows.filter((row) => !hasProblem(row))];
 
 // `now` is the group's time, so relative times are right even if the browser's clock is wrong.
 function instant(at, now) {
@@ -78,7 +78,7 @@ function showSchedules({ schedules, now }) {
     nextRun(one, now),
     one.is_requested ? element("span.note", "a run is requested") : token() && button("Run now", one.name),
   ];
-  const rows = troubleFirst(schedules, (one) => one.is_failing || one.is_late);
+  const rows = problemsFirst(schedules, (one) => one.is_failing || one.is_late);
   showRows("schedule", ["Job", "Last run", "Result", "Next run", ""], rows, cells, { note: "To start a run" });
 }
 
@@ -118,7 +118,7 @@ function showSettings({ settings }) {
     one.default === null ? element("span.note", one.type ? "none" : "unknown") : element("code", one.default),
     token() && button("Edit", one.name),
   ];
-  showRows("setting", ["Setting", "Value", "Default", ""], troubleFirst(settings, (one) => one.error), cells, { note: "To edit settings" });
+  showRows("setting", ["Setting", "Value", "Default", ""], problemsFirst(settings, (one) => one.error), cells, { note: "To edit settings" });
 }
 
 function showLimits({ limits }) {
