@@ -82,6 +82,7 @@ SESSIONS = {
     "eviction": """TENURE.CONFIG maxmemory-policy allkeys-lfu evictable-databases 0,3; TENURE.EVICTABLE 1;
         MSET ... k v; OBJECT FREQ k; TENURE.CONFIG maxmemory-policy allkeys-lru; OBJECT IDLETIME k;
         TENURE.CONFIG maxmemory 21kb; + 9 COLLECT; TENURE.EVICTABLE 3 NO""",
+    "jumps": "SET k v; TENURE.JUMP 0; APPEND k w; TENURE.JUMP 8000000000000000; DEL k",
     "users": "TENURE.USER u on >secret ~k* &c* +@read -get +object|freq; TENURE.USERS.GONE ... u",
     "scripts": f"""SCRIPT LOAD "return 1"; SCRIPT EXISTS {SHA}; EVALSHA {SHA} 0; EVALSHA_RO {SHA} 0; SCRIPT FLUSH;
         EVAL "return redis.call(unpack(ARGV))" 0 RPUSH l ... a""",

@@ -1,4 +1,4 @@
-"""A member that lost synced log batches may start only if its cluster is too small to replace it."""
+"""A member refuses to start if it has lost synced log batches, but not if it has only a torn one."""
 
 import pytest
 from tests.faults import damage
@@ -16,15 +16,24 @@ def stop_and_erase_last_batch(cluster):
     segment.write_bytes(data[: damage.batches(data)[-1][0]].ljust(len(data), b"\0"))
 
 
-def test_lost_log_tail_prevents_startup_with_three_voters():
-    with LocalCluster(3) as cluster:
+@pytest.mark.parametrize("voters", [1, 2, 3])
+def test_lost_log_tail_prevents_startup(voters):
+    with LocalCluster(voters) as cluster:
         stop_and_erase_last_batch(cluster)
-        with pytest.raises(CorruptLog):
+        with pytest.raises(CorruptLog, match=r"had been synced.*`tenure recover`"):
             cluster.start(1)
 
 
-def test_sole_voter_starts_with_the_remaining_entries():
+def test_sole_voter_starts_after_a_torn_write_that_was_never_acknowledged():
     with LocalCluster(1) as cluster:
-        stop_and_erase_last_batch(cluster)
+        cluster.leader["first"] = b"1"
+        cluster.stop_all(graceful=False)
+        mark = cluster.directory / "1" / "reached"
+        before_the_write = mark.read_bytes()
         cluster.start(1)
-        assert cluster.stores[1]["first"] == b"1"
+        cluster.leader["second"] = b"torn-value"
+        cluster.stop_all(graceful=False)
+        damage.zero_from(cluster.directory / "1", b"torn-value")
+        mark.write_bytes(before_the_write)  # the mark moves only after a sync
+        cluster.start(1)
+        assert cluster.stores[1].get_many(["first", "second"]) == [b"1", None]

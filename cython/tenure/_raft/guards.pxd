@@ -82,6 +82,7 @@ cdef enum Guard:
     GUARD_REMOVAL_STORED = 78       # H78: a removed leader hands over only once a quorum has stored that this is committed
     GUARD_LEADER_TIME = 60          # S20: a follower takes the leader's time, even if that sets its own back
     GUARD_VOTER_TIME = 79           # S21: a candidate takes a later time from a voter with the same log
+    GUARD_JUMP = 80                 # S22: the first leader after a restore or a recovery skips all earlier versions
 
 
 cdef extern from "tenure/_raft/guards.hpp" nogil:

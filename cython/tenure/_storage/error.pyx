@@ -12,8 +12,8 @@ from tenure import errors
 REMEDIES = (
     "If the other members have a leader, start this one with an empty directory, and it will catch up from them; "
     "it then needs all members in its settings, or --join. "
-    "Otherwise keep the directory: if there are no other members, or they cannot elect a leader, "
-    "`tenure recover` saves what is intact"
+    "Otherwise keep the directory: if there are no other members, `tenure recover` saves what is intact. "
+    "If the others cannot elect a leader, as in a group of two, run `tenure recover` on the one with the newest log"
 )
 WORK_FOLDERS = frozenset({"recovered", "restoring", "upgraded"})        # where commands build a directory's new files
 

@@ -229,7 +229,7 @@ cdef class LogReader:
     def recover(self) -> tuple[dict[int, records.RecoveredGroup], int]:
         """Simulate recovery. Returns the state by group, and the offset of a torn tail in the last segment (0 if none).
 
-        A log that ends before the mark is damaged, although a member of a group with fewer than three voters would start.
+        A log that ends before the mark is damaged.
         """
         cdef StorageError error
         cdef size_t i

@@ -7,10 +7,9 @@ from tenure._raft.types cimport Entry, HardState, Snapshot
 # Recovers or creates a log, ignoring the sync mark; for tools. Returns null and sets `error` on failure.
 cdef Wal* wal_open(
     const Directory* directory, uint64_t segment_bytes, bint sync, StorageError* error) noexcept nogil
-# Like `wal_open`, but with `sync` it maintains the mark, and rejects a log that ends before it unless `accepts_loss` allows it.
+# Like `wal_open`, but with `sync` it maintains the mark, and rejects a log that ends before it.
 cdef Wal* wal_open_marked(
-    const Directory* directory, uint64_t segment_bytes, bint sync, AcceptLossCallback accepts_loss, void* context,
-    StorageError* error) noexcept nogil
+    const Directory* directory, uint64_t segment_bytes, bint sync, StorageError* error) noexcept nogil
 cdef size_t wal_recovered_count(Wal* wal) noexcept nogil
 cdef RecoveredGroup* wal_recovered(Wal* wal, size_t i) noexcept nogil     # valid until wal_forget_recovered
 cdef void wal_forget_recovered(Wal* wal) noexcept nogil

@@ -303,20 +303,18 @@ cdef int delete_unneeded_segments(Wal* wal) noexcept nogil:
 
 cdef Wal* wal_open(
         const Directory* directory, uint64_t segment_bytes, bint sync, StorageError* error) noexcept nogil:
-    return open_log(directory, segment_bytes, sync, False, NULL, NULL, error)
+    return open_log(directory, segment_bytes, sync, False, error)
 
 
 cdef Wal* wal_open_marked(
-        const Directory* directory, uint64_t segment_bytes, bint sync, AcceptLossCallback accepts_loss, void* context,
-        StorageError* error) noexcept nogil:
+        const Directory* directory, uint64_t segment_bytes, bint sync, StorageError* error) noexcept nogil:
     if not sync:
         mark_remove(directory)
-    return open_log(directory, segment_bytes, sync, sync, accepts_loss, context, error)
+    return open_log(directory, segment_bytes, sync, sync, error)
 
 
 cdef Wal* open_log(
-        const Directory* directory, uint64_t segment_bytes, bint sync, bint is_marked, AcceptLossCallback accepts_loss,
-        void* context, StorageError* error) noexcept nogil:
+        const Directory* directory, uint64_t segment_bytes, bint sync, bint is_marked, StorageError* error) noexcept nogil:
     cdef Wal* wal = <Wal*> calloc(1, sizeof(Wal))
     cdef Vec[uint64_t] sequences
     cdef bint opened = False
@@ -330,8 +328,6 @@ cdef Wal* open_log(
     wal.sync = sync
     wal.fd = -1
     wal.marked_batch = mark_read(directory) if is_marked else 0
-    wal.accepts_loss = accepts_loss
-    wal.accepts_loss_context = context
     if reset_batch(wal) != STORAGE_OK:
         pass
     elif recovery_list_segments(wal, &sequences):
@@ -669,7 +665,7 @@ cdef class WriteAheadLog:
             raise storage_exception(&error)
         with nogil:
             if marked:
-                self.wal = wal_open_marked(self.directory, segment_bytes, sync, NULL, NULL, &error)
+                self.wal = wal_open_marked(self.directory, segment_bytes, sync, &error)
             else:
                 self.wal = wal_open(self.directory, segment_bytes, sync, &error)
         if self.wal == NULL:

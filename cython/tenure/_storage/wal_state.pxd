@@ -21,9 +21,6 @@ cdef struct ClosedSegment:
     uint64_t file_bytes
     Vec[SegmentUse] uses
 
-# Decides whether to open a log that ends before its sync mark. `groups` holds what was recovered.
-ctypedef bint (*AcceptLossCallback)(void* context, const Directory* directory, const Vec[RecoveredGroup]* groups) noexcept nogil
-
 cdef struct Wal:
     # Private to wal.pyx, segment.pyx and wal_recovery.pyx. Offsets of the current segment: synced_offset <= tail <= capacity.
     Directory* directory
@@ -54,9 +51,6 @@ cdef struct Wal:
     Mark mark
     bint has_vote                       # the batch changes a term, a vote or a promise bound, so its mark is synced
     uint64_t marked_batch               # the mark that recovery compares the log with; 0 = none
-    AcceptLossCallback accepts_loss     # if null, no loss is accepted
-    void* accepts_loss_context
     StorageError tolerated_damage       # damage that recovery tolerated; code 0 = none
-    uint64_t lost_batches               # the number of synced batches that are missing
     uint64_t sync_count
     uint64_t bytes

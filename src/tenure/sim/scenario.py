@@ -24,6 +24,7 @@ SENT_BEFORE_STORED = "a message relies on something that its sender has not stor
 STALE_FRESHNESS = "a member's state is older than the member believes"
 WRITES_STALLED = "no write ended well for too long"
 GROUP_TIME_ANOMALY = "the group's time jumped or stood still"
+VERSION_REPEATED = "a restored store shows a version of its earlier life"
 UNSAFE_LEASE = (TWO_LEASE_HOLDERS, COMMIT_UNDER_LEASE, HOLDER_BEHIND)
 
 

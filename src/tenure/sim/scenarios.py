@@ -24,6 +24,7 @@ from tenure.sim.scenario import (
     STALE_READ_INDEX,
     TWO_LEADERS,
     UNSAFE_LEASE,
+    VERSION_REPEATED,
     WRITES_STALLED,
     Scenario,
     block,
@@ -539,6 +540,24 @@ SCENARIOS |= {
         history=False,
         operations=None,
         until_ns=19 * S,
+    ),
+    "S22": Scenario(
+        hazard="a restored store issues the versions and fencing tokens of its earlier life again",
+        idea="the group starts from a backup, and its first leaders crash before their first entries are durable",
+        profile=dataclasses.replace(
+            PROFILES["calm"],
+            store=True,
+            restored=True,
+            began_ns=1_800_000_000 * S,
+            crash_before_sync_percent=30,
+            crash_every_ns=5 * S,
+            step_down_every_ns=2 * S,
+            down_max_ns=200 * MS,
+            refused_wait_ns=200 * MS,
+        ),
+        breaks=(VERSION_REPEATED,),
+        history=False,
+        operations=3_000,
     ),
 }
 SCENARIOS |= GRANT_SCENARIOS | election_scenarios(_FOUNDED) | lost_disk_scenarios(_FOUNDED)

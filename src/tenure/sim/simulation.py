@@ -94,6 +94,7 @@ GUARDS: dict[str, int] = {
     "S19": 59,
     "S20": 60,
     "S21": 79,
+    "S22": 80,
 }
 
 # Deliberate bugs that can be enabled in the simulated host, to verify that the checks catch them. Some only stall the

@@ -4,6 +4,7 @@ These files form one extension module, and are included in dependency order.
 """
 
 include "operations.pyx"           # the history of client operations
+include "restores.pyx"             # a group that starts from a backup
 include "decider.pyx"              # a member with the real store and evaluator
 include "machine.pyx"              # a member's state machine
 include "answers.pyx"              # answers to proposals and reads

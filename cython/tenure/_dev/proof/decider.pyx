@@ -103,6 +103,13 @@ cdef bint decider_begin(World* w, Member* m) noexcept nogil:
     return True
 
 
+cdef void decider_prepare_jump(Member* m) noexcept nogil:
+    """Give a new core what it needs to follow a break: the store's entry, and the wall clock."""
+    if m.decider != NULL:
+        m.raft.entry_after_break = decider_of(m).stage.machine.evaluation.entry_after_break
+        stage_set(&decider_of(m).stage, 0)
+
+
 cdef void decider_end(World* w, Member* m) noexcept nogil:
     """Call before freeing a stopping member's core. Pending requests get unknown outcomes."""
     cdef Decider* d = decider_of(m)
@@ -299,6 +306,7 @@ cdef bint decider_apply(World* w, Member* m, const Entry* entry) noexcept nogil:
         if not machine.apply(machine.self, entry.index, entry.term, entry.data.bytes(), entry.data.size, &value):
             return False
         blob_release(value)
+        check_version_is_new(w, m, decider_store(m).versions.committed_version)
     stage_resolve_proposals(&decider_of(m).stage, entry)
     hash = machine.hash(machine.self)
     while w.state_hashes.size <= entry.index:
@@ -370,6 +378,7 @@ cdef int64_t decider_read(World* w, Member* m, int64_t key) noexcept nogil:
     cdef int64_t found = 0
     cdef bint done
     memset(&reply, 0, sizeof(reply))
+    check_version_is_new(w, m, root.version)
     done = append_literal(&reply, b"*3\r\n")
     snprintf(text, sizeof(text), b"GET s:%lld", number)
     done = done and run_read_command(store, root, &reply, text)

@@ -35,6 +35,8 @@ cdef void boot_all_members(World* w) noexcept nogil:
         draw = random_below(&rng, 6)
         rate = bound if draw == 0 else -bound if draw == 1 else random_between(&rng, -bound, bound)
         set_clock(w, &w.members[i], 1 + random_below(&rng, w.profile.clock_offset_max_ns), rate)
+        if w.profile.restored and i < w.profile.members:
+            write_restored_disk(w, &w.members[i])
         if w.profile.first_start_max_ns:
             world_schedule(w, w.now_ns + random_below(&rng, w.profile.first_start_max_ns), EV_RESTART, i)
         else:

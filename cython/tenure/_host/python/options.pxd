@@ -8,6 +8,8 @@ cdef struct WalOptions:
     uint64_t snapshot_every
     uint64_t snapshot_hold_bytes
     uint64_t max_memory_bytes
+    uint64_t default_memory_bytes   # the limit if none is set; 0 = none
+    bint uses_stored_settings       # false if the member was started without the store's configuration
     uint64_t max_value_bytes
     uint32_t eviction_policy
     uint32_t evictable_databases    # a bit for each database whose keys may be evicted

@@ -4,7 +4,7 @@ These files form one extension module, and are listed in dependency order.
 """
 
 include "disk_lag.pyx"     # a leader's slow disk
-include "lost_tail.pyx"    # whether to start with a truncated log
+include "lost_terms.pyx"   # terms that an unsynced log has lost
 include "roster.pyx"       # the members' addresses
 include "timings.pyx"      # latencies, and lapses of the lease
 include "waiter.pyx"       # how a caller learns an outcome

@@ -41,6 +41,9 @@ cdef struct CacheMarks:
 
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
+    # The memory limit that applies if the setting has none, or 0. It follows from the member's container, so it may differ
+    # among members and between starts. That is why it is no start-up value: it would discard the stored changes.
+    uint64_t default_limit
     CacheMarks marks
     # Whether a host has set these settings. A store without a host ignores stored setting changes, and evicts nothing.
     bint is_hosted

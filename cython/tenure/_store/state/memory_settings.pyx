@@ -104,6 +104,8 @@ cdef bint load_memory_settings(
     for i in range(<uint32_t>MEMORY_SETTING_COUNT):
         if record.changed_mask >> i & 1:
             current.values[i] = record.values[i]
+    if current.values[<int>SETTING_LIMIT] == UINT64_MAX and started.default_limit:
+        current.values[<int>SETTING_LIMIT] = started.default_limit
     current.values[<int>SETTING_DATABASES] = (current.values[<int>SETTING_DATABASES] | record.marked) & CLIENT_DATABASES_MASK
     return is_current
 
