@@ -8,6 +8,7 @@ include "tcp.pyx"                    # addresses and socket options
 include "resolver.pyx"               # the thread that looks up names
 include "route.pyx"                  # which address to dial next
 include "openssl.pyx"                # finds the interpreter's OpenSSL
+include "authorities.pyx"            # checks an open connection against new authorities
 include "tls.pyx"                    # TLS contexts and connections
 include "handshake.pyx"              # the frames of the handshake
 include "connections.pyx"            # opens, accepts, dials and closes sockets

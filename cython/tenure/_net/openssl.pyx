@@ -44,7 +44,7 @@ cdef int openssl_load() except -1:
     global loaded
     with _loading:
         if not loaded:
-            resolve_openssl_symbols()
+            resolve_openssl_symbols(<void**>&table, sizeof(table), NAMES)
             loaded = True
     return 0
 
@@ -66,13 +66,12 @@ cdef void* find_python_openssl():
     return library if library != NULL and dlsym(library, PROBE_SYMBOL) != NULL else NULL
 
 
-cdef int resolve_openssl_symbols() except -1:
-    """Resolve the functions. The library is never unloaded."""
-    cdef void** entries = <void**>&table
+cdef int resolve_openssl_symbols(void** entries, size_t table_bytes, tuple names) except -1:
+    """Fill a table with the functions that have these names. The library is never unloaded."""
     cdef void* library = find_python_openssl()
     cdef bytes name
     cdef Py_ssize_t i
-    if <Py_ssize_t>sizeof(table) != len(NAMES) * <Py_ssize_t>sizeof(void*):
+    if <Py_ssize_t>table_bytes != len(names) * <Py_ssize_t>sizeof(void*):
         raise SystemError("internal error: the OpenSSL function names do not match the function table")
     for candidate in SYSTEM_LIBRARIES:
         if library == NULL:
@@ -80,11 +79,11 @@ cdef int resolve_openssl_symbols() except -1:
             library = dlopen(name, RTLD_LAZY)
     if library == NULL:
         raise TlsUnavailable("TLS needs OpenSSL, which was not found: install it (Debian: libssl3; Alpine: libssl3)")
-    for i in range(len(NAMES)):
-        name = NAMES[i].encode()
+    for i in range(len(names)):
+        name = names[i].encode()
         entries[i] = dlsym(library, name)
         if entries[i] == NULL:
             raise TlsUnavailable(
-                f"TLS needs OpenSSL 1.1.1 or later, but this Python's ssl module uses another library (without {NAMES[i]}): "
+                f"TLS needs OpenSSL 1.1.1 or later, but this Python's ssl module uses another library (without {names[i]}): "
                 "use a Python that is linked to OpenSSL")
     return 0

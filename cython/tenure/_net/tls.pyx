@@ -165,6 +165,7 @@ def member_context(str certificate not None, str key not None, str authority not
     """Create a context that accepts any peer with a certificate signed by `authority`."""
     cdef SecureContext made = new_context(TLS1_3_VERSION, 0)
     cdef bytes path = os.fsencode(authority)
+    load_chain_functions()
     load_certificate(made, certificate, key)
     if not openssl().SSL_CTX_load_verify_locations(made.c.context, path, NULL):
         made.fail(f"{authority} contains no CA certificate")
@@ -320,7 +321,7 @@ cdef bint tls_still_trusted(const Tls* tls, const TlsContext* context) noexcept 
     """Whether `context` would still accept this connection's credentials."""
     cdef uint32_t i
     if tls.context.secrets_count == 0 and context.secrets_count == 0:
-        return True                                       # certificates are only checked during the handshake
+        return is_signed_by_authorities(tls.ssl, context.context)
     for i in range(context.secrets_count):
         if tls.context.secrets_count and memcmp(
                 context.secrets[i].key, tls.context.secrets[tls.secret_index].key, TLS_KEY_BYTES) == 0:
