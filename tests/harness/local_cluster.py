@@ -33,6 +33,13 @@ if TYPE_CHECKING:
 CLUSTER_ID = "test"
 
 
+class FirstGroupStore(Store):
+    """Keeps every key in an engine's first group, so that a test decides which groups have work."""
+
+    def __init__(self, engine: NativeEngine) -> None:
+        self._open_first_group(engine)
+
+
 class LocalCluster(tenure.testing.Cluster, Cluster):
     """Adapts `tenure.testing.Cluster` to the harness's `Cluster` interface.
 
@@ -100,7 +107,7 @@ class LocalCluster(tenure.testing.Cluster, Cluster):
         }
         self.engines[id] = engine = NativeEngine(machine, **usual | self._engine_arguments | engine_arguments)
         if isinstance(machine, KeyValueMachine):
-            self.stores[id] = Store(engine)
+            self.stores[id] = Store(engine) if len(engine.groups) == 1 else FirstGroupStore(engine)
         elif isinstance(machine, ReplicatedMachine):
             self.replicas[id] = Replicated._over(engine)
         return engine

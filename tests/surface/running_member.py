@@ -31,6 +31,7 @@ SAMPLE = re.compile(r"tenure_(\w+?)(?:\{(.*)\})? \S+")
 def running_member(*, dynamodb: bool) -> Iterator[dict[str, Any]]:
     """Start a member and yield the addresses from its first line of output."""
     with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "token").touch(0o600)
         Path(folder, "token").write_text(TOKEN)
         arguments = ["--cluster", "surface", "--id", "1", "--directory", f"{folder}/member"]
         arguments += ["--member", f"1=127.0.0.1:{free_port()}", "--member", f"{ABSENT}=127.0.0.1:{free_port()},learner"]

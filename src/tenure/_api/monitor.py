@@ -56,6 +56,7 @@ class MonitoredBackend(Protocol):
     """The methods of `Backend` that `Monitor` uses. `Backend` documents them."""
 
     def view(self) -> View | None: ...
+    def fence(self, deadline: float | None) -> View | None: ...
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any: ...
 
 
@@ -95,8 +96,8 @@ class Monitor(Generic[B]):
         return None
 
     def count(self) -> int:
-        """Return the number of keys."""
-        view = self.backend.view()
+        """Return the number of keys. Unlike the other methods, this is a linearizable read."""
+        view = self.backend.fence(None)
         return int(self.backend.query([b"DBSIZE"], None)) if view is None else count_keys(view)
 
     def state_hash(self) -> int:

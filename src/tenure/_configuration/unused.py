@@ -1,4 +1,4 @@
-"""Warns about `TENURE_` variables that have no effect on the store being opened."""
+"""Warns about `TENURE_` variables that have no effect on the store being opened, or refuses them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from tenure._configuration import variables
 from tenure._configuration.setting_warnings import report
 from tenure._configuration.variables import full_name, variable
+from tenure.config import checked_config, refuse
 from tenure.engine._network.urls import MembersUrl, without_password
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 __all__ = [
     "MEMBER_VARIABLES",
     "record_use",
+    "refuse_ignored_credentials",
     "report_for_member",
     "report_for_other_store",
     "report_for_url",
@@ -49,6 +51,21 @@ def report_ignored(names: Iterable[str], why: str) -> None:
 def unused_variables(names: Iterable[str]) -> list[str]:
     """Return the variables among `names` that no store in this process has used."""
     return [name for name in names if (name, variable(name)) not in used]
+
+
+def refuse_ignored_credentials(given: MemberArguments, remedy: str) -> None:
+    """Refuse to open a port without the credential that an ignored variable holds for it."""
+    config = checked_config(given.config)
+    serves_redis, has_peers = bool(given.redis or given.redis_listen), len(given.members or ()) > 1
+    lacking = {
+        PASSWORD_VARIABLES: serves_redis and given.redis_password is None,
+        TOKEN_VARIABLES: bool(given.admin) and given.admin_token is None,
+        ("secret", "secret_file"): has_peers and config.secret is None and config.secret_file is None,
+        ("certificate_file",): (serves_redis or bool(given.admin)) and config.certificate_file is None,
+    }
+    for names in filter(lacking.get, lacking):
+        for name in filter(variable, unused_variables(names)):
+            raise refuse(full_name(name), f"{remedy}. To run the member without this credential, unset the variable")
 
 
 def report_for_other_store(directory: str) -> None:

@@ -24,7 +24,10 @@ logger = get_logger("tenure.postgresql")
 CREATED_WARNING = (
     "%s was created, and is empty. If you meant to restore it, drop the schema %s first, and use create=False"
 )
-CREATE_DISABLED_ERROR = "the store does not exist and create=False is set: restore it, or run the SQL printed by `{}`"
+CREATE_DISABLED_ERROR = (
+    "the store does not exist, and neither a command nor create=False creates it: check the store's name, restore it, "
+    "or run the SQL printed by `{}`"
+)
 SCHEMA_GONE_ERROR = "the store's schema has disappeared: restore it, or restart this process to create an empty store"
 EMPTY_TABLES_ERROR = (
     "the store's tables are empty: if a restore is in progress, wait for it to finish; "

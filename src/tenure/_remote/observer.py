@@ -11,8 +11,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from tenure._api.codec import ReplyError
 from tenure._remote.attempts import TRY_ELSEWHERE_ERRORS
 from tenure._remote.identities import parse_identity, parse_replaced
-from tenure._remote.protocol import ReplyParser, hello_command, parse_hello_fields, wrong_group_reason
+from tenure._remote.protocol import (
+    PLAIN_PROBE,
+    ReplyParser,
+    check_probe_reply,
+    hello_command,
+    needs_probe,
+    parse_hello_fields,
+    wrong_group_reason,
+)
 from tenure._wire.resp import encode_command
+from tenure.engine._network.member_passwords import current
 from tenure.errors import CredentialsError
 
 if TYPE_CHECKING:
@@ -111,7 +120,13 @@ class Observer:
             self._reader, self._writer = await asyncio.open_connection(*self._address, ssl=contact.trust())
         self._replies = ReplyParser()
         try:
-            store = parse_hello_fields(await self._ask(*hello_command(contact.password, self._share)))[b"cluster"]
+            password = contact.password and current(contact.password)
+            if needs_probe(password, self._writer.get_extra_info("peername")[0], has_tls=contact.has_tls):
+                try:
+                    await self._ask(*PLAIN_PROBE)
+                except ReplyError as refusal:
+                    check_probe_reply(refusal)
+            store = parse_hello_fields(await self._ask(*hello_command(password, self._share)))[b"cluster"]
             self._is_foreign = store != contact.store.encode()
             if self._is_foreign:
                 self._fail(Seen.FOREIGN, f"it belongs to the store {store.decode(errors='replace')!r}")

@@ -1,8 +1,8 @@
 """Serves the admin page's static files and API, and controls access to stored data.
 
-Anyone can see the group's status, as with /status, but access to stored data requires the admin token. If no token is
-configured, stored data is read-only and only local clients can see it. Cross-site requests for data are always
-rejected, even from a local browser. See docs/internals/design/0015-admin-page.md.
+Anyone can see the group's status, as with /status, but access to stored data requires the admin token. Without a token,
+local clients can read the data unless it needs a password, and nobody can change it. Cross-site requests for data are
+always rejected, even from a local browser. See docs/internals/design/0015-admin-page.md.
 """
 
 from __future__ import annotations
@@ -38,6 +38,10 @@ SECURITY_HEADERS = {
         "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
     ),
 }
+NO_TOKEN_ERROR = (
+    "This store's data needs a password, so keys and backups need an admin token, but this endpoint has none. Create "
+    "one with `tenure secret FILE`, and configure it as admin_token_file, or pass it to `tenure page --token-file`."
+)
 PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP", "Via")
 
 
@@ -107,7 +111,11 @@ class Page:
         An `insecure` endpoint on a non-loopback address is the exception: it accepts admin operations from any client,
         but rejects every request that would reveal stored data (`shows_data`).
         """
-        if self._has_token or (is_local_request(headers, self._name) if self._on_loopback else not shows_data):
+        if self._has_token:
+            return
+        if shows_data and getattr(self._report, "_needs_password", bool)():
+            raise HttpRefusal(NO_TOKEN_ERROR, http_code="forbidden")
+        if is_local_request(headers, self._name) if self._on_loopback else not shows_data:
             return
         raise HttpRefusal(
             "This member has no admin token, so this request is only allowed locally. The member must listen on a "

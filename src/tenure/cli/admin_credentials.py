@@ -21,6 +21,7 @@ from tenure.admin import wire
 from tenure.admin.client import AdminClient, Credentials, exchange
 from tenure.admin.tls import client_tls
 from tenure.cli.listed_addresses import is_listed, listed_addresses, settings_in_variable
+from tenure.cli.named_settings import CommandSettings
 from tenure.cli.tokens import token_to_send
 from tenure.errors import CredentialsError, ProtocolError, TenureError, Timeout
 
@@ -78,7 +79,7 @@ def listed_members(typed: Sequence[str], token_file: Path | None, given: Credent
         return None
     token = given.token
     if token is None and variable("admin_token_file") is None:  # an unusable file there has already been reported
-        token = token_to_send(None, table)
+        token = token_to_send(None, CommandSettings(table))
     without_tls = None if tls is given.tls else command_credentials(given.token, token_file, None)
     return ListedMembers(listed, command_credentials(token, token_file, tls), without_tls)
 

@@ -3,34 +3,29 @@
 from __future__ import annotations
 
 import dataclasses
-import re
 import socket
 import time
 from typing import Any
 
 import click
 
+from tenure._configuration.variable_store import addresses_of
 from tenure._configuration.variables import redis_password_variable, variable
+from tenure._remote.protocol import TLS_REQUIRED
 from tenure.cli.listed_addresses import is_listed, listed_addresses, settings_in_variable
 from tenure.engine._network.addresses import split
 from tenure.engine._network.urls import MembersUrl
 from tenure.errors import TenureError, Timeout
 
-__all__ = ["TLS_REQUIRED", "addresses_of", "members_in_settings", "try_listed_credentials", "with_listed_credentials"]
+__all__ = ["members_in_settings", "try_listed_credentials", "with_listed_credentials"]
 
-TLS_REQUIRED = "this port requires TLS"  # part of a member's reply to a plaintext client
 MAX_REPLY_BYTES = 1024
 RETRY_DELAY_S = 0.1
 TRY_TIMEOUT_S = 3.0
 FIRST_PING_TIMEOUT_S = 1.0  # short, so that one silent member does not hold up the command
 
 
-def addresses_of(members: MembersUrl) -> list[str]:
-    """Return the address of each member of each group."""
-    return [address.strip() for address in re.split("[,+]", ",".join(members.addresses))]
-
-
-def members_in_settings(table: dict[str, Any]) -> MembersUrl | None:
+def members_in_settings(table: dict[str, Any], *, takes_password: bool = True) -> MembersUrl | None:
     """Return the Redis addresses that a settings file lists, with their credentials, or None if it lists none."""
     from tenure._configuration.groups import split_by_group
     from tenure._configuration.settings_file import addresses, config_table, member_tables, redis_password
@@ -44,7 +39,8 @@ def members_in_settings(table: dict[str, Any]) -> MembersUrl | None:
     config = config_table(table, None)
     files = config if isinstance(config, dict) else {}
     uses_tls = "certificate_file" in files
-    return MembersUrl(listed, redis_password(table, {}), uses_tls, files.get("authority_file") if uses_tls else None)
+    password = redis_password(table, {}) if takes_password or "redis_password_file" in table else None
+    return MembersUrl(listed, password, uses_tls, files.get("authority_file") if uses_tls else None)
 
 
 def with_listed_credentials(typed: MembersUrl, timeout_s: float) -> MembersUrl:

@@ -4,32 +4,32 @@
 2. `$TENURE_ADMIN_TOKEN`;
 3. the file named by `$TENURE_ADMIN_TOKEN_FILE`;
 4. the file named by `admin_token_file` in the settings file, if the command reads one.
+
+The variables are skipped if they belong to another store than that settings file.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
 from tenure._configuration.variables import admin_token_variable, full_name, variable
 from tenure._process.text_files import read_text
-from tenure.engine._network.password_files import parse_token
+from tenure.engine._network.password_files import check_token, parse_token
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from pathlib import Path
 
-__all__ = ["find_token", "read_token", "token_to_send"]
+    from tenure.cli.named_settings import CommandSettings
+
+__all__ = ["find_token", "token_to_send"]
 
 TOKEN_FILE_SETTING = "admin_token_file"
 
 
-def read_token(file: Path | None) -> str | None:
-    """Return the token from the first two sources, or None if neither is set."""
-    if file is None:
-        return admin_token_variable()
+def read_token(file: Path) -> str:
     try:
         return parse_token(read_text(file), file)
     except InvalidArgument as error:
@@ -38,17 +38,19 @@ def read_token(file: Path | None) -> str | None:
         raise click.BadParameter(f"cannot read {file}: {error}", param_hint="--token-file") from None
 
 
-def find_token(file: Path | None, settings: Mapping[str, Any]) -> str | None:
+def find_token(file: Path | None, settings: CommandSettings) -> str | None:
     """Return the token, or None if no source is set.
 
     Raises:
         InvalidArgument: the file named by the variable or the settings is unusable.
     """
-    token, in_variable = read_token(file), variable(TOKEN_FILE_SETTING)
-    if token or (path := in_variable or settings.get(TOKEN_FILE_SETTING)) is None:
+    token, in_variable = (
+        (admin_token_variable(), variable(TOKEN_FILE_SETTING)) if settings.takes_token else (None, None)
+    )
+    if file is not None:
+        token = read_token(file)
+    if token or (path := in_variable or settings.table.get(TOKEN_FILE_SETTING)) is None:
         return token
-    from tenure.admin.server import check_token  # slow import
-
     source = full_name(TOKEN_FILE_SETTING) if in_variable else TOKEN_FILE_SETTING
     try:
         return check_token(parse_token(read_text(path), path))
@@ -56,7 +58,7 @@ def find_token(file: Path | None, settings: Mapping[str, Any]) -> str | None:
         raise InvalidArgument(f"{source}: cannot read a token from {path}: {error}", field=source) from None
 
 
-def token_to_send(file: Path | None, settings: Mapping[str, Any]) -> str | None:
+def token_to_send(file: Path | None, settings: CommandSettings) -> str | None:
     """Like `find_token`, but only warn about an unusable file, since the request may not need a token."""
     try:
         return find_token(file, settings)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Self, SupportsIndex
 
 from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
+from tenure.engine._network.member_passwords import FromFile
 
 if TYPE_CHECKING:
     import uuid
@@ -27,6 +28,8 @@ __all__ = [
 ]
 
 IDENTITY_ARGUMENTS = {"cluster", "member_id"}  # these never change for a data directory
+# `MemberArguments.plain` adds the files of these arguments, so that the process that runs the member can reload them.
+FILE_OF = {"redis_password": "redis_password_file", "admin_token": "admin_token_file"}
 CHOSE_LEASE = "chose_lease"  # see `sendable_reads`
 
 
@@ -56,6 +59,9 @@ class MemberArguments:
         given = {name: plain_value(value) for name, value in vars(self).items() if value is not None}
         if self.cluster is not None and not isinstance(self.cluster, str):
             given["cluster"] = str(cluster_uuid(self.cluster))
+        for name, file in FILE_OF.items():
+            if (value := getattr(self, name)) is not None:
+                given[file] = value.path if isinstance(value, FromFile) else None
         return given
 
     @classmethod
@@ -64,14 +70,20 @@ class MemberArguments:
         known = known_fields(cls, given)
         if "config" in known:
             known["config"] = Config(**known_fields(Config, received_settings(known["config"])))
+        for name, file in FILE_OF.items():
+            if name in known and given.get(file) is not None:
+                known[name] = FromFile.of(known[name], file, given[file])
         return cls(**known)
 
 
 def differences(given: Mapping[str, Any], running: Mapping[str, Any]) -> dict[str, str]:
     """Return `{name: description}` for each given argument that differs from what the running member uses."""
     running = {"cluster": UNNAMED, "member_id": 1, "config": DEFAULT_SETTINGS, **running}
+    reloaded = [name for name, file in FILE_OF.items() if given.get(file) and given[file] == running.get(file)]
     return {
-        name: text for name, value in given.items() if (text := describe_difference(name, value, running.get(name)))
+        name: text
+        for name, value in given.items()
+        if name not in (*reloaded, *FILE_OF.values()) and (text := describe_difference(name, value, running.get(name)))
     }
 
 

@@ -26,6 +26,7 @@ from tenure.replicated import Replicated
 from tenure.replicated._commands import commands_of
 from tenure.replicated._machine import ReplicatedMachine
 from tenure.store import Store
+from tenure.testing._sharded import ShardedStore
 
 if TYPE_CHECKING:
     import os
@@ -46,7 +47,7 @@ class Cluster:
         directory: the parent of the members' data directories.
         addresses: the members' peer addresses, by id.
         engines: the running members, by id.
-        stores: each running member's key-value store, by id.
+        stores: each running member's key-value store, by id. It covers all groups.
         replicas: each running member's `Replicated` object, by id. Empty unless `machine` is a class with `@command`
             methods.
     """
@@ -150,7 +151,7 @@ class Cluster:
         )
         self.engines[id] = engine
         if isinstance(engine.state_machine, KeyValueMachine):
-            self.stores[id] = Store(engine)
+            self.stores[id] = Store(engine) if self._groups == 1 else ShardedStore(engine)
         elif isinstance(engine.state_machine, ReplicatedMachine):
             self.replicas[id] = Replicated._over(engine)
         return engine

@@ -302,6 +302,7 @@ def test_other_refusals_name_only_options_that_can_help(cluster, tmp_path):
 def test_refused_join_names_a_remedy_of_tenure_serve(cluster, tmp_path, monkeypatch):
     monkeypatch.setenv("TENURE_URL", str(cluster.file))  # which a join does not read
     (tmp_path / "wrong").write_text("not-the-token-of-this-cluster")
+    (tmp_path / "wrong").chmod(0o600)
     join = ("serve", "--join", cluster.admin(), "--id", "4", "--peer", f"127.0.0.1:{free_port()}")
     files = {"authority": "authority.crt", "certificate": "member.crt", "key": "member.key"}
     tls = [f"--{name}-file={cluster.path(file)}" for name, file in files.items()]

@@ -27,6 +27,7 @@ class Hosts(ServedCluster):
     """A three-member cluster that more hosts can join."""
 
     def __init__(self, folder, *, config=STABLE, token=False):
+        (folder / "token").touch(0o600)
         (folder / "token").write_text(TOKEN)
         self.more = ["--admin-token-file", f"{folder}/token"] if token else []
         settings = {"admin_token_file": f"{folder}/token"} if token else {}

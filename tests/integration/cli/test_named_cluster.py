@@ -51,7 +51,6 @@ def prices(stores):
 def test_import_overwrites_the_cluster_in_the_file(stores):
     done = run("import", "dump.rdb", "staging.toml", "--replace")
     assert (done.exit_code, prices(stores)) == (0, [b"live", b"earlier"])
-    assert "using those in the file" in done.stderr
 
 
 def test_delete_acts_on_the_cluster_in_the_file(stores):
@@ -65,18 +64,17 @@ def test_status_asks_the_members_in_the_file(stores):
 
 
 @pytest.mark.parametrize(
-    "arguments", [("import", "dump.rdb", "staging.toml", "--replace"), ("export", "staging.toml", "new.rdb")]
+    "arguments",
+    [
+        ("import", "dump.rdb", "staging.toml", "--replace"),
+        ("export", "staging.toml", "new.rdb"),
+        ("delete", "price", "--url", "staging.toml"),
+        ("backup", "new.rdb", "--url", "staging.toml"),
+    ],
 )
-def test_import_and_export_refuse_if_it_is_unclear_which_cluster_is_meant(stores, monkeypatch, tmp_path, arguments):
+def test_commands_refuse_if_it_is_unclear_which_cluster_is_meant(stores, monkeypatch, tmp_path, arguments):
     monkeypatch.delenv("TENURE_URL")
     done = run(*arguments)
     assert (done.exit_code != 0, prices(stores)) == (True, [b"live", b"staging"])
     assert "unset TENURE_MEMBERS" in done.stderr
     assert not (tmp_path / "new.rdb").exists()
-
-
-def test_other_commands_warn_and_use_the_variable_if_it_is_unclear_which_cluster_is_meant(stores, monkeypatch):
-    monkeypatch.delenv("TENURE_URL")
-    done = run("get", "price", "--url", "staging.toml", *TIMEOUT)
-    assert done.stdout.strip() == "live"
-    assert done.stderr.count("using TENURE_MEMBERS") == 1

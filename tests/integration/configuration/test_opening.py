@@ -179,7 +179,8 @@ def test_invalid_environment_variable_is_named_in_the_error(values, cause, varia
     assert "sesame" not in str(caught.value)
 
 
-def test_member_variables_without_tenure_url_cause_a_warning(variables, caplog):
+def test_member_variables_without_tenure_url_cause_a_warning_for_an_existing_store(variables, caplog):
+    tenure.open("data").close()
     variables(members="1=127.0.0.1:1,2=127.0.0.1:2", member_id=2)
     with tenure.open("data") as store:
         assert store.engine.member_id == 1

@@ -113,7 +113,7 @@ def test_missing_tenure_url_or_password_file_is_named_in_the_error():
         tenure.open("tenure://a:1?password_file=nowhere")
 
 
-@pytest.mark.parametrize("name", ["127.0.0.1:7101", "shop@2", " data", "$data", "host=a"])
+@pytest.mark.parametrize("name", ["./127.0.0.1:7101", "shop@2", " data", "$data", "host=a"])
 def test_explicit_directory_argument_is_taken_literally(name, variables):
     variables(url="other")
     assert location_of(name) == Directory(name, takes_variables=False)

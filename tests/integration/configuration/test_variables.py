@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from pathlib import Path
 
 import pytest
@@ -39,30 +38,16 @@ def test_variables_apply_to_any_equivalent_directory_path(spelling, variables, t
     assert (arguments.cluster, arguments.member_id, len(arguments.members), said) == ("shop", 2, 2, "")
 
 
-@pytest.mark.parametrize(
-    "values", [{"cluster": "shop", "member_id": 1}, {"cluster": "tenure", "member_id": 2}, {"member_id": "second"}]
-)
-def test_standalone_store_with_cluster_variables_opens_and_logs_an_error(values, variables, caplog):
-    with tenure.open("data") as store:
-        store["a"] = b"1"
-    variables(url="data", members=PAIR, **values)
-    with tenure.open(Path("data").absolute()) as store:
-        assert store["a"] == b"1"
-    (error,) = [one.getMessage() for one in caplog.records if one.levelno == logging.ERROR]
-    assert "TENURE_MEMBERS" in error
-    assert "To form one group" in error
-
-
 def test_standalone_store_can_grow_into_a_cluster_as_documented(variables, caplog):
     with tenure.open("data") as store:
         store["a"] = b"1"
     at = free_addresses([1, 2])
     variables(url="data", members=f"1={at[1]},2={at[2]}", member_id=1, cluster="shop", call_timeout_s=HANG_S)
-    with pytest.raises(ForeignCluster):  # with the exact TENURE_URL path, the variables always apply
+    with pytest.raises(ForeignCluster):
         tenure.open()
     variables(cluster="tenure")
     with tenure.open("./data") as first:
-        assert "was founded alone" in caplog.text
+        assert "is the only voter of its cluster" in caplog.text
         variables(url="second", member_id=2)
         with tenure.open("./second") as second:
             first.engine.add_voter(2, at[2])

@@ -17,7 +17,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.coordinator import Coordinator, ShardedCoordinator
-from tenure.errors import Timeout
+from tenure.errors import Closed, Timeout
 
 HOUR = 3600
 KEY = "shop/price"
@@ -182,21 +182,14 @@ def test_len_times_out_until_the_member_has_caught_up():
 
 
 @pytest.mark.parametrize("reads", ["lease", "read_index"])
-def test_len_needs_no_quorum_after_heartbeats_confirm_catch_up(reads):
+def test_len_on_a_follower_counts_every_acknowledged_write_or_fails(reads):
     with LocalCluster(2, config=replace(STABLE, reads=reads)) as pair:
-        follower = pair.stores[2]
-        follower[KEY] = b"7"
-        wait_until(lambda: follower.get(KEY, max_age=math.inf, timeout=0), ignoring=Timeout)
-        pair.kill(1)
-        assert len(follower) == 1
-
-
-@pytest.mark.parametrize("close", [lambda store: store.close(), lambda store: store.engine.close()])
-def test_len_works_when_first_called_after_close(tmp_path, close):
-    with tenure.open(tmp_path, config=STABLE) as store:
-        store[KEY] = b"7"
-        close(store)
-        assert len(store) == 1
+        for count in range(1, 100):
+            pair.stores[1][f"order/{count}"] = b"paid"
+            assert len(pair.stores[2]) == count
+        pair.stores[2].close()
+        with pytest.raises(Closed):
+            len(pair.stores[2])
 
 
 def test_len_works_in_a_leadership_callback_of_a_single_member(tmp_path):

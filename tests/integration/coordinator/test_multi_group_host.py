@@ -24,6 +24,7 @@ from tenure.adapters import dynamodb
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Closed, InvalidArgument
 from tenure.migration.skipped_keys import OWN_PREFIXES
+from tenure.testing import Cluster
 
 
 @pytest.fixture
@@ -101,7 +102,7 @@ def test_listing_deduplicates_keys_present_in_several_groups(engine):
 
 def test_export_fails_if_other_groups_contain_user_keys(engine, tmp_path):
     coordinator = ShardedCoordinator.over(engine)
-    export = ("export", f"redis://{engine.redis_address}", tmp_path / "keys.rdb", "--replace")
+    export = ("export", f"redis://{engine.redis_address}?client_name=first-group", tmp_path / "keys.rdb", "--replace")
     coordinator.groups[0].kv["near"] = b""
     for group in coordinator.groups[1:]:
         group.kv.set_many({prefix + b"a": b"" for prefix in set(OWN_PREFIXES) - {CACHED}})
@@ -123,20 +124,13 @@ def test_interfaces_limited_to_the_first_group_log_a_warning(caplog, tmp_path, g
     with LocalCluster(1, groups=groups, redis=True, config=config) as cluster:
         address = cluster.engines[1].redis_address
         assert says("limit_per_group", "may take 50,331,648 bytes")
-        assert says("first_group_only", "Redis clients and tenure.connect reach only the first of the 3")
         dynamodb.serve(cluster.stores[1], "127.0.0.1:0").close()
         assert says("first_group_only", "DynamoDB clients reach only the first of the 3")
         with redis.Redis.from_url(f"redis://{address}") as client:
             assert client.info().get("groups", 1) == groups
 
-        for use in (lambda store: store.set("key", b""), lambda store: asyncio.run(store.aio.get("key"))):
-            caplog.clear()
-            with tenure.connect(address, timeout=HANG_S) as store:
-                use(store)
-                use(store)
-            assert says("first_group_only", "can acquire a lock that a ShardedCoordinator already holds")
-
-        dump, url = str(tmp_path / "keys.rdb"), f"redis://{address}"
+        cluster.stores[1]["key"] = b""
+        dump, url = str(tmp_path / "keys.rdb"), f"redis://{address}?client_name=first-group"
         for command, text in (
             (["export", url, dump], "are left out"),
             (["import", dump, url, "--replace"], "imported into that group"),
@@ -145,3 +139,38 @@ def test_interfaces_limited_to_the_first_group_log_a_warning(caplog, tmp_path, g
                 [sys.executable, "-m", "tenure", *command], capture_output=True, text=True, check=True
             )
             assert (text in done.stderr) == is_told, done.stderr
+
+
+def test_clients_that_would_see_only_the_first_group_are_refused(engine):
+    with pytest.raises(InvalidArgument, match="use ShardedCoordinator"):
+        tenure.Store(engine)
+    for use in (lambda store: store.set("key", b""), lambda store: asyncio.run(store.aio.get("key"))):
+        with (
+            tenure.connect(engine.redis_address, timeout=HANG_S) as store,
+            pytest.raises(InvalidArgument, match="5 groups"),
+        ):
+            use(store)
+    with redis.Redis.from_url(f"redis://{engine.redis_address}") as client:
+        for command in ("GET key", "SET key 1", "DBSIZE", "KEYS *", "SCAN 0", "FLUSHALL", "MULTI", "EVAL return 0"):
+            with pytest.raises(redis.ResponseError, match="CLIENT SETNAME first-group"):
+                client.execute_command(*command.split())
+        assert (client.ping(), client.publish("news", "")) == (True, 0)
+
+
+def test_redis_client_that_asks_for_the_first_group_reaches_all_of_its_keys(engine):
+    names = [f"order/{number}".encode() for number in range(20)]
+    ShardedCoordinator.over(engine).groups[0].kv.set_many(dict.fromkeys(names, b"paid"))
+    with redis.Redis.from_url(f"redis://{engine.redis_address}?client_name=first-group") as client:
+        assert (client.hset("cart", "apple", 2), client.mget(names), client.dbsize()) == (1, [b"paid"] * 20, 21)
+
+
+def test_stores_of_a_test_cluster_cover_all_groups():
+    with Cluster(1, groups=4, config=STABLE) as cluster:
+        spread = ShardedCoordinator.over(cluster.engines[1])
+        for number in range(20):
+            cluster.leader[f"order/{number}"] = b"paid"
+        assert all(len(group.kv) for group in spread.groups)
+        assert (len(cluster.leader), cluster.leader.engine) == (20, cluster.engines[1])
+        cluster.leader.close()
+        with pytest.raises(Closed):
+            spread.kv["order/1"] = b""

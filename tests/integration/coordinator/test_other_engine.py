@@ -39,12 +39,10 @@ def test_leader_reads_share_one_quorum_round_but_follower_reads_do_not(cluster):
             assert engine.rounds == rounds, name
 
 
-def test_len_needs_a_quorum_round_only_if_it_is_the_first_read(cluster):
+def test_each_len_takes_a_quorum_round(cluster):
     cluster.stores[1]["key"] = b"1"
-    for first_read in (lambda coordinator: len(coordinator.kv), READS["kv.get"], READS["kv.aio.get"]):
-        coordinator = Coordinator(engine := OtherEngine(cluster.engines[2]), close_engine=False)
-        assert first_read(coordinator)
-        assert (len(coordinator.kv), engine.rounds) == (1, 1)
+    coordinator = Coordinator(engine := OtherEngine(cluster.engines[2]), close_engine=False)
+    assert (len(coordinator.kv), len(coordinator.kv), engine.rounds) == (1, 1, 2)
 
 
 def test_a_write_to_the_store_starts_the_lease(cluster):

@@ -260,6 +260,7 @@ def test_g11_in_process_groups_do_not_enable_cluster_mode(tmp_path):
     with NativeEngine(KeyValueMachine(), directory=tmp_path / "keys", redis="127.0.0.1:0", **arguments) as engine:
         engine.wait_for_leader(timeout=HANG_S)
         with Wire(int(engine.redis_address.rpartition(":")[2])) as wire:
+            assert wire.call("CLIENT", "SETNAME", "first-group") == Status(b"OK")
             assert wire.run("MSET a 1 b 2 c 3 d 4; SELECT 1; PUBLISH a b") == [Status(b"OK"), Status(b"OK"), 0]
             assert b"cluster support disabled" in wire.call("CLUSTER", "SLOTS")
             assert b"Syntax error" in wire.call("HELLO", 3, "GROUP", 0, 4)

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 from tests.harness.lagging import Lag
-from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.proxy import port_of
 from tests.harness.timing import STABLE
@@ -21,7 +20,7 @@ from tests.harness.wire import Status, Wire
 from tests.integration.sharing.workers import OPEN, Worker
 
 import tenure
-from tenure._api.reads import recent_state, replica_age_async
+from tenure._api.reads import replica_age_async
 from tenure.config import UnsafeConfigWarning
 from tenure.errors import Timeout
 
@@ -180,13 +179,3 @@ def test_other_reads_and_the_age_checks_of_watches_do_not_make_writes_wait(follo
     with lag.without_entries():
         assert wire.call("SET", "key", "new") == OK
         assert asyncio.run(replica_age_async(follower._backend, 10 * HANG_S)) > 0
-
-
-def test_first_len_neither_waits_for_an_acknowledged_write_nor_makes_writes_wait(network, lag):
-    with LocalCluster(3, redis=True, network=network) as cluster:
-        follower = cluster.stores[2]
-        wait_until(lambda: recent_state(follower._backend, math.inf, is_read=False), "the follower catches up")
-        with Wire(port_of(follower.engine.redis_address)).confirmed() as wire, lag.without_entries():
-            assert wire.call("SET", "key", "old") == OK
-            assert len(follower) == 0
-            assert wire.call("SET", "key", "new") == OK

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tenure._configuration.settings_file import load, member_flag, parse_settings
+from tenure.cli.credential_files import create_private
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.errors import InvalidArgument
 
@@ -75,28 +76,24 @@ def in_folders(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path / "work")
     text = 'cluster = "shop"\nadmin_token_file = "token"\n[members.1]\npeer = "127.0.0.1:7101"\ndirectory = "data"\n'
     (tmp_path / "etc" / "cluster.toml").write_text(text)
+    create_private(tmp_path / "etc" / "token", "t" * 32)
     return tmp_path / "etc" / "cluster.toml"
 
 
 def test_relative_paths_are_resolved_against_the_settings_file(tmp_path, monkeypatch):
     file = in_folders(tmp_path, monkeypatch)
-    (tmp_path / "etc" / "token").write_text("t" * 32)
     settings = parse_settings(load(file))
     assert settings.directory == tmp_path / "etc" / "data"
     assert settings.admin_token == "t" * 32
     assert parse_settings(load(file), directory="other").directory == Path("other")  # flags are relative to the cwd
 
 
-def test_relative_paths_fall_back_to_existing_files_in_the_working_directory(tmp_path, monkeypatch, caplog):
-    """Earlier versions resolved paths there. Without the fallback, an upgraded member would lose its data."""
+def test_unreadable_data_in_the_working_directory_prevents_an_empty_start(tmp_path, monkeypatch):
     file = in_folders(tmp_path, monkeypatch)
     (tmp_path / "work" / "data").mkdir()
     (tmp_path / "work" / "data" / "identity").write_bytes(b"a member's")
-    (tmp_path / "work" / "token").write_text("t" * 32)
-    settings = parse_settings(load(file))
-    assert settings.directory.resolve() == tmp_path / "work" / "data"
-    assert settings.admin_token == "t" * 32
-    assert str(tmp_path / "etc" / "data") in caplog.text
+    with pytest.raises(InvalidArgument, match="move the data"):
+        parse_settings(load(file))
     (tmp_path / "etc" / "data").mkdir()
     (tmp_path / "etc" / "data" / "identity").write_bytes(b"a member's")
     assert parse_settings(load(file)).directory == tmp_path / "etc" / "data"
@@ -205,7 +202,7 @@ def test_cluster_uuid_accepts_a_name_or_a_uuid():
 
 def test_admin_token_is_read_from_admin_token_file(tmp_path):
     file = tmp_path / "token"
-    file.write_text("correct-horse-battery-staple\n")
+    create_private(file, "correct-horse-battery-staple\n")
     named = table() | {"admin_token_file": str(file)}
     assert parse_settings(named, member_id=1).admin_token == "correct-horse-battery-staple"
     assert parse_settings(named, member_id=1, token="another-horse-battery").admin_token == "another-horse-battery"

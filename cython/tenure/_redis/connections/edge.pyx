@@ -6,13 +6,16 @@ from libc.string cimport memset
 from libcpp.atomic cimport memory_order_relaxed
 
 from tenure._core.blob cimport Blob, blob_new
+from tenure._core.compiled cimport sha256_hex
 from tenure._host.state.compiled cimport ROSTER_MALFORMED
 from tenure._net.compiled cimport SecureContext
+from tenure._redis.connections.local.compiled cimport default_needs_password
 from tenure._redis.connections.routing.compiled cimport MAP_REFUSAL, read_map_part
 from tenure._redis.connections.state.compiled cimport (
     FRONT_COUNTS, MAX_IO_THREADS, FrontConfig, FrontCounts, front_count, front_count_name, front_counts_add,
     set_own_address,
 )
+from tenure._redis.users.compiled cimport PASSWORD_HASH_CHARS
 from tenure._store.state.compiled cimport store_retain
 from tenure._host.python.compiled import CoreError
 
@@ -98,9 +101,7 @@ cdef class RedisFrontEnd(FrontEnd):
         # the engine has already checked that it may listen here
         config.address = address
         config.port = port
-        if password is not None:
-            config.password = password
-            config.password_size = <size_t>len(password)
+        config.has_password = password is not None
         if name is not None:
             config.name = name
         if tls is not None:
@@ -108,7 +109,9 @@ cdef class RedisFrontEnd(FrontEnd):
         self.front = front_open(&config, context, self.machine.store, &failure)
         if self.front == NULL:
             raise CoreError("network", failure, failure, f"{address.decode()}:{port}")
-        for other in self.options["other_groups"]:      # no client is accepted yet
+        if password is not None:                        # no client is accepted yet
+            self.set_password(password)
+        for other in self.options["other_groups"]:
             if not self.front.other_stores.push(other.store):
                 raise MemoryError("cannot allocate memory for the group list")
             store_retain(other.store)
@@ -135,6 +138,18 @@ cdef class RedisFrontEnd(FrontEnd):
     def identity(self) -> int:
         """With several groups, the random id of this member's cluster; 0 until it has joined one."""
         return 0 if self.front == NULL else self.front.shared.identity.load(memory_order_relaxed)   # relaxed: it is polled
+
+    @property
+    def needs_password(self) -> bool:
+        """Whether clients must sign in, because of the member's setting or the rules for the user `default`."""
+        return self.front != NULL and default_needs_password(self.front.sides[0])
+
+    def set_password(self, bytes password not None) -> None:
+        """Replace the password of a front end that was created with one. Thread-safe once a host has opened this object."""
+        cdef char hash[PASSWORD_HASH_CHARS]
+        if self.front != NULL:
+            sha256_hex(password, len(password), hash)
+            self.front.shared.set_password_hash(hash)
 
     def set_obstacle(self, bytes text not None) -> None:
         """Set the one-line reason that INFO gives for this member having no leader. An empty string clears it."""

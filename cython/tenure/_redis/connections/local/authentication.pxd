@@ -8,6 +8,8 @@ from tenure._redis.connections.state.compiled cimport Client, ClientSide
 
 # For a new or reset client: authenticates it as `default`, if that needs no password.
 cdef void sign_in_as_default(ClientSide* s, Client* c) noexcept nogil
+# Thread-safe.
+cdef bint default_needs_password(ClientSide* s) noexcept nogil
 # Call once per pass, before executing commands. Returns True if the users have changed.
 cdef bint refresh_users(ClientSide* s) noexcept nogil
 cdef void sign_out(Client* c) noexcept nogil

@@ -50,6 +50,18 @@ struct FrontShared {
         std::memcpy(out, obstacle, sizeof(obstacle));
     }
 
+    // The member's password, as the hexadecimal digits of its SHA-256 hash. The engine replaces it when its file changes.
+    void set_password_hash(const char* hash) noexcept {
+        const std::lock_guard<std::mutex> held(password_lock);
+        std::memcpy(password_hash, hash, sizeof(password_hash));
+    }
+    bool has_password_hash(const char* hash) noexcept {     // takes constant time
+        const std::lock_guard<std::mutex> held(password_lock);
+        unsigned difference = 0;
+        for (size_t i = 0; i < sizeof(password_hash); i++) difference |= static_cast<unsigned>(password_hash[i] ^ hash[i]);
+        return difference == 0;
+    }
+
     // The map of all groups (cluster.pxd). `set_map` takes ownership of one reference, and `retain_map` returns one.
     void set_map(Blob* newer) noexcept {
         {
@@ -65,6 +77,8 @@ struct FrontShared {
     ~FrontShared() { blob_release(map); }
 
 private:
+    std::mutex password_lock;
+    char password_hash[64] = {};
     std::mutex map_lock;
     Blob* map = nullptr;
     std::mutex diagnosis_lock;

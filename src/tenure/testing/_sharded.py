@@ -1,0 +1,23 @@
+"""`ShardedStore`: the store of a `Cluster`'s member that runs several groups."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, cast
+
+from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
+from tenure.store import Store
+
+if TYPE_CHECKING:
+    from tenure.engine.native import NativeEngine
+
+__all__ = ["ShardedStore"]
+
+
+class ShardedStore(ShardedKeyValue, Store):
+    """A `Store` that routes each call to its group. `coordinator` is the first group's."""
+
+    def __init__(self, engine: NativeEngine) -> None:
+        sharded = ShardedCoordinator.over(engine)
+        super().__init__(sharded)
+        self.engine, self.coordinator = cast("Any", engine), sharded.groups[0]
+        self._backend = self._groups.backends[0]  # closing it closes the engine, and with it all groups
