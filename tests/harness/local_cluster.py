@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from tests.harness import waiting
 from tests.harness.cluster import Cluster, MemberState
 from tests.harness.timing import STABLE
+from tests.virtual_time.driver.first_group import FirstGroupStore
 
 import tenure.testing
 from tenure._host.python.host_core import CAMPAIGN
@@ -31,13 +32,6 @@ if TYPE_CHECKING:
     from tenure.config import Config
 
 CLUSTER_ID = "test"
-
-
-class FirstGroupStore(Store):
-    """Keeps every key in an engine's first group, so that a test decides which groups have work."""
-
-    def __init__(self, engine: NativeEngine) -> None:
-        self._open_first_group(engine)
 
 
 class LocalCluster(tenure.testing.Cluster, Cluster):

@@ -7,6 +7,7 @@ import time
 from tests.virtual_time.driver import threads, world
 from tests.virtual_time.driver.calls import Call
 from tests.virtual_time.driver.findings import note, violation
+from tests.virtual_time.driver.first_group import FirstGroupStore
 from tests.virtual_time.driver.ledger import Ledger
 from tests.virtual_time.driver.world import SECOND, Step, now, wait_until
 
@@ -16,7 +17,6 @@ from tenure._store.machine import KeyValueMachine
 from tenure.coordinator import ShardedCoordinator
 from tenure.engine import NativeEngine, State
 from tenure.replicated import Replicated
-from tenure.store import Store
 
 CLUSTER_NAME = "simulated"
 REDIS_PORT = 7121
@@ -150,7 +150,7 @@ class Machine:
                 KeyValueMachine(), directory=self.directory, cluster_id=CLUSTER_NAME, **member, **options
             )
             try:
-                store = Store(engine)
+                store = FirstGroupStore(engine)
                 return store, ShardedCoordinator.over(engine).kv if deployment == "groups" else store
             except BaseException:
                 engine.close()

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 from tests.virtual_time.driver import threads, world
 from tests.virtual_time.driver.findings import note
+from tests.virtual_time.driver.first_group import FirstGroupStore
 from tests.virtual_time.driver.world import seconds
 
 from tenure import errors
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine, State
-from tenure.store import Store
 
 
 @dataclass(eq=False)
@@ -90,7 +90,7 @@ class Machine:
             groups=history.group_count,
             config=history.config,
         )
-        self.store = Store(engine)
+        self.store = FirstGroupStore(engine)
         self.engine = engine
         history.rules.on_start(self)
         while True:
