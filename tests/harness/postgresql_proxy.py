@@ -18,16 +18,27 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
 Fault = Literal["lose", "unheard", "deaf"] | float
+SYNC = b"S\0\0\0\4"
 LARGE_BYTES = 4096  # a larger chunk may be an incomplete message
 GAP_MS = 2  # how long to wait for the rest of a message
 EXECUTED_S = 0.5  # how long to wait for a delayed statement's reply before disconnecting
+
+
+def whole_pipelines(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Join the chunks of each pipeline, from its first Parse message to its Sync."""
+    held = bytearray()
+    for chunk in chunks:
+        held += chunk
+        if not held.startswith(b"P") or held.endswith(SYNC):
+            yield bytes(held)
+            held.clear()
 
 
 class PostgresqlProxy(Proxy):
     """A proxy for one server at a time. Use `point` to simulate a DNS failover.
 
     Attributes:
-        fault: called with each Query message. Returns None or the fault to inject:
+        fault: called with each Query message, or each pipeline. Returns None or the fault to inject:
             "lose": disconnect and drop the query; "unheard": disconnect, but deliver the query;
             a number: disconnect, and deliver the query that many seconds later;
             "deaf": deliver the query, but stop reading replies.
@@ -57,8 +68,8 @@ class PostgresqlProxy(Proxy):
             yield b"".join(parts)
 
     def read_requests(self, connection: Connection) -> Iterator[bytes]:
-        for chunk in self.chunks(connection.client):
-            fault = self.fault(chunk) if chunk.startswith(b"Q") else None
+        for chunk in whole_pipelines(self.chunks(connection.client)):
+            fault = self.fault(chunk) if chunk.startswith((b"Q", b"P")) else None
             if fault is None:
                 yield chunk
                 continue

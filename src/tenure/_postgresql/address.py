@@ -23,6 +23,8 @@ try:
 except ImportError as error:
     message = f"a store in PostgreSQL needs psycopg 3 ({error}): pip install 'psycopg[binary]'"
     raise InvalidArgument(message, field="url") from error
+if not psycopg.Pipeline.is_supported():  # needed to keep stored values out of the server's log
+    raise InvalidArgument("a store in PostgreSQL needs libpq 14 or later: pip install 'psycopg[binary]'", field="url")
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""`Connection`: runs SQL on PostgreSQL without blocking the event loop, one simple Query message at a time.
+"""`Connection`: runs SQL on PostgreSQL without blocking the event loop, one transaction for each round trip.
 
 A connection keeps no session state, so it works with a pooler in transaction mode. Statements are never cancelled. If
 no reply arrives, the connection is closed, the outcome is unknown, and `statement_timeout` aborts the statement.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
@@ -24,10 +24,24 @@ if TYPE_CHECKING:
 
     from tenure._postgresql.address import Address
 
-__all__ = ["Connection"]
+__all__ = ["Connection", "Hidden"]
 
 CONNECT_TIMEOUT_S = 30.0  # added to libpq's timeout, to allow for several hosts, DNS, or the user's connect function
-TUPLES, FAILED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR)
+TUPLES, FAILED, SYNCED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR), int(ExecStatus.PIPELINE_SYNC)
+MAX_COMBINED_BYTES = 4096  # libpq begins to send by itself at 8 kB
+
+
+class Hidden(NamedTuple):
+    """A statement whose arguments contain stored values, and must stay out of its text (rule 27).
+
+    Attributes:
+        text: one statement, which finds the arguments in the setting `tenure.arguments`.
+        settings: (name, value) pairs that apply to its transaction.
+    """
+
+    text: bytes
+    arguments: bytes
+    settings: tuple[tuple[bytes, bytes], ...] = ()
 
 
 class Connection:
@@ -94,11 +108,16 @@ class Connection:
         address.rotate_hosts(self.reached, skip=1)
         self.close()
 
-    async def run(self, text: bytes, silence_s: float) -> PGresult | None:
+    async def run(self, statement: bytes | Hidden, silence_s: float) -> PGresult | None:
         """Run SQL and return the last result set, if any. Raises `Silence` if nothing arrives for `silence_s`."""
         self._is_busy = True
         try:
-            rows, failure = await self._run_query(text, silence_s)
+            if isinstance(statement, Hidden):
+                await self._send_hidden(statement, silence_s)
+            else:
+                self._pq.send_query(statement)
+            await self._flush(silence_s)
+            rows, failure = await self._receive(silence_s)
         except BaseException as error:
             self.close()
             if isinstance(error, psycopg.Error):
@@ -111,24 +130,49 @@ class Connection:
             raise parse_server_error(failure, is_open=self.is_open)
         return rows
 
-    async def _run_query(self, text: bytes, silence_s: float) -> tuple[PGresult | None, PGresult | None]:
-        pq, rows, failure = self._pq, None, None
-        pq.send_query(text)
-        while pq.flush():
+    async def _send_hidden(self, statement: Hidden, silence_s: float) -> None:
+        """Queue a pipeline that binds the arguments and then runs the statement, in one transaction.
+
+        The server takes locks only for the statement. That is short, and leaves in the same system call as the end of
+        the pipeline, so the server does not wait for a frozen client while it holds them (rule 2).
+        """
+        pq = self._pq
+        pq.enter_pipeline_mode()
+        # In a pipeline, SET TRANSACTION and SET LOCAL would each log a warning.
+        pq.send_query_params(b"SET transaction_isolation = 'read committed'", None)
+        settings = b"".join([b", set_config('%b', '%b', true)" % setting for setting in statement.settings])
+        pq.send_query_params(
+            b"SELECT set_config('tenure.arguments', $1, true) IS NULL" + settings, [statement.arguments]
+        )
+        if len(statement.arguments) > MAX_COMBINED_BYTES:
+            await self._flush(silence_s)
+        pq.send_query_params(statement.text, None)
+        pq.pipeline_sync()
+
+    async def _flush(self, silence_s: float) -> None:
+        while self._pq.flush():
             self._loop.add_writer(self._socket, self._on_socket_ready)
             try:
                 await self._wait(silence_s)
             finally:
                 self._loop.remove_writer(self._socket)
+
+    async def _receive(self, silence_s: float) -> tuple[PGresult | None, PGresult | None]:
+        """Return the last result set and the first error, once the transaction has ended."""
+        pq, rows, failure = self._pq, None, None
         while True:
             while pq.is_busy():
                 await self._wait(silence_s)
-            if (result := pq.get_result()) is None:
-                return rows, failure
-            if (status := result.status) == TUPLES:
+            if (result := pq.get_result()) is None:  # in a pipeline, this only ends one statement's results
+                if not pq.pipeline_status or pq.status != ConnStatus.OK:
+                    return rows, failure
+            elif (status := result.status) == TUPLES:
                 rows = result
             elif status == FAILED:
                 failure = failure or result
+            elif status == SYNCED:
+                pq.exit_pipeline_mode()
+                return rows, failure
 
     async def _wait(self, silence_s: float) -> None:
         if not await self._sleep.take(silence_s):

@@ -18,7 +18,7 @@ import math
 from typing import TYPE_CHECKING
 
 from tenure._api import problems
-from tenure._postgresql.connection import Connection
+from tenure._postgresql.connection import Connection, Hidden
 from tenure._postgresql.errors import ServerError, Silence, statement_error
 from tenure._process.background import background
 from tenure._process.backoff import Backoff
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from tenure._postgresql.address import Address
 
-    Run = Callable[[bytes, "GrowingTimeout | None"], Awaitable[list[bytes]]]  # the signature of `Session.row`
+    Run = Callable[[bytes | Hidden, "GrowingTimeout | None"], Awaitable[list[bytes]]]  # like `Session.row`
 
 __all__ = ["GrowingTimeout", "Session"]
 
@@ -45,7 +45,7 @@ BYTES_PER_S = 2 << 20  # a large statement gets more time
 SERVER_TIMEOUT_FRACTION = 0.8  # `statement_timeout`, as a fraction of the client's timeout
 MAX_TIMEOUT_FACTOR = 32
 TIMEOUT_RESET_AFTER_S = 30.0
-# Marks an error that our SQL returns as a value. Raising it would make the server log the statement (rule 27).
+# Marks an error that our SQL returns as a value. If raised, it would be logged with its details (rule 27).
 FAILURE_PREFIX = b"failed "
 
 
@@ -211,7 +211,7 @@ class Session:
         self._reconnects.reset()
         self.connections += 1
 
-    async def row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
+    async def row(self, statement: bytes | Hidden, growth: GrowingTimeout | None = None) -> list[bytes]:
         """Run a statement, and return the fields of its first row. NULL becomes empty bytes.
 
         For an inherently slow statement, pass a separate timeout multiplier as `growth`.
@@ -226,21 +226,31 @@ class Session:
             self._start_connecting()
         self._is_busy = True
         try:
-            return await self._fetch_row(self._connection, text, growth)
+            return await self._fetch_row(self._connection, statement, growth)
         finally:
             self._is_busy, self._used_at = False, now_s()
             if self._brief_attempt is not None:
                 self._switch_connection()
 
-    async def _fetch_row(self, connection: Connection, text: bytes, growth: GrowingTimeout | None) -> list[bytes]:
+    async def _fetch_row(
+        self, connection: Connection, statement: bytes | Hidden, growth: GrowingTimeout | None
+    ) -> list[bytes]:
         began, growth = now_s(), growth or self._statement_timeout
         # Rounded, because `pg_stat_statements` keeps an entry for each distinct timeout.
-        shortest_s = SILENCE_S + round(len(text) / BYTES_PER_S)
+        shortest_s = SILENCE_S + round(
+            len(statement.arguments if isinstance(statement, Hidden) else statement) / BYTES_PER_S
+        )
         timeout_s = shortest_s * growth.factor
         self.statements += 1
+        limit_ms = b"%d" % (timeout_s * SERVER_TIMEOUT_FRACTION * 1000)
+        if isinstance(statement, Hidden):
+            statement = Hidden(
+                statement.text, statement.arguments, ((b"statement_timeout", limit_ms), *statement.settings)
+            )
+        else:
+            statement = b"SET LOCAL statement_timeout=%b;%b" % (limit_ms, statement)
         try:
-            text = b"SET LOCAL statement_timeout=%d;%b" % (timeout_s * SERVER_TIMEOUT_FRACTION * 1000, text)
-            result = await connection.run(text, timeout_s)
+            result = await connection.run(statement, timeout_s)
         except Silence:
             growth.grow()
             raise

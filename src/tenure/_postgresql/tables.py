@@ -5,7 +5,7 @@ instance to commit wins. A *post* is a pending request in the `posts` table, whi
 is waiting for a lock has the hash of the lock's name as its *topic*; other posts have topic 0. Rule numbers refer to
 docs/internals/design/0020-postgresql.md.
 
-Only numbers, base64 and the validated name of the schema are interpolated into a statement.
+Only numbers, base64 and the validated name of the schema are interpolated into a statement, and never stored values.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from importlib import resources
 from typing import TYPE_CHECKING, NamedTuple
 
 from tenure._postgresql.address import schema_of
+from tenure._postgresql.connection import Hidden
 from tenure._postgresql.errors import (
     LOCK_NOT_AVAILABLE,
     MISSING_OBJECT_STATES,
@@ -26,7 +27,6 @@ from tenure._postgresql.errors import (
 )
 from tenure._postgresql.rows import Post, Server
 from tenure._postgresql.session import GrowingTimeout, Session
-from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 
 REVISION = 2  # revision of the functions in `schema.sql`
-SCHEMA_CHECK_TTL_S = 1.0  # for this long after a successful statement, the schema is assumed to exist
 KEPT_MS = 60_000  # log rows are kept at least this long, so that a lagging instance need not reload the whole store
 TRIM_BATCH_ROWS = 5000  # maximum number of rows deleted per statement
 WRITE_PREAMBLE = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
@@ -46,11 +45,15 @@ WRITE_PREAMBLE = b"SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
 SET_LOCK_TIMEOUT = b"SET LOCAL lock_timeout = 500;"
 # Waiting for a standby could hang.
 MAINTENANCE_PREAMBLE = WRITE_PREAMBLE + SET_LOCK_TIMEOUT + b"SET LOCAL synchronous_commit = local;"
+MAINTENANCE_SETTINGS = ((b"lock_timeout", b"500"), (b"synchronous_commit", b"local"))  # the same, for `Hidden`
+FROM_ARGUMENTS = b" FROM string_to_array(current_setting('tenure.arguments'), '|') AS a"
 EXCHANGE_SQL = (
-    b"reply := @.exchange_1(a[1]::bigint, a[2], a[3], a[4]::bigint, a[5]::bigint, a[6], a[7], a[8]::bigint,"
-    b" a[9]::bigint[], a[10]::bigint[], a[11]::bigint[], a[12], a[13]::int)"
+    b"SELECT @.exchange_1(a[1]::bigint, a[2], a[3], a[4]::bigint, a[5]::bigint, a[6], a[7], a[8]::bigint,"
+    b" a[9]::bigint[], a[10]::bigint[], a[11]::bigint[], a[12], a[13]::int)" + FROM_ARGUMENTS
 )
-ADD_PIECE_SQL = b"INSERT INTO @.pieces VALUES (a[1]::bigint, a[2]::int, a[3]::bigint, decode(a[4], 'base64'))"
+ADD_PIECE_SQL = (
+    b"INSERT INTO @.pieces SELECT a[1]::bigint, a[2]::int, a[3]::bigint, decode(a[4], 'base64')" + FROM_ARGUMENTS
+)
 INSPECTION_SQL = (
     b"SELECT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = log), log IS NOT NULL,"
     b" EXISTS (SELECT FROM pg_index WHERE indrelid = log AND indisprimary),"
@@ -79,21 +82,6 @@ def script(name: str, role: str | None = None) -> str:
 
 def encode_base64(data: bytes) -> bytes:
     return b2a_base64(data, newline=False)
-
-
-def hide_from_server_log(statement: bytes, arguments: bytes) -> bytes:
-    """Wrap a PL/pgSQL statement in a DO block that keeps its arguments out of server logs and statistics (rule 27).
-
-    The server logs failed statements, so the block returns errors instead of raising them. `pg_stat_statements` keeps
-    the block's text, so the arguments are passed separately, joined by `|`. The statement reads them from the array
-    `a`, and can return a result by assigning to `reply`.
-    """
-    return (
-        b"SELECT set_config('tenure.arguments', '%b', true) IS NULL; DO $$DECLARE reply text := ''; a text[];"
-        b" BEGIN BEGIN a := string_to_array(current_setting('tenure.arguments'), '|'); %b;"
-        b" EXCEPTION WHEN OTHERS OR query_canceled THEN reply := concat_ws(' ', 'failed', SQLSTATE, SQLERRM); END;"
-        b" PERFORM set_config('tenure.reply', reply, true); END$$; SELECT current_setting('tenure.reply')"
-    ) % (arguments, statement)
 
 
 def join_numbers(numbers: Iterable[int]) -> bytes:
@@ -219,8 +207,6 @@ class Tables:
         self._address = address
         self._schema = b'"%b"' % address.schema.encode()
         self._bulk_timeout = GrowingTimeout()  # for statements that transfer or delete a lot of data
-        self._is_outdated = True
-        self._answered_at = 0.0
 
     async def move_to_writable(self, check_connection: Callable[[Tables], Awaitable[None]]) -> None:
         """Reconnect to a writable host that `check_connection` accepts.
@@ -241,9 +227,7 @@ class Tables:
 
     async def _fetch_row(self, text: bytes, growth: GrowingTimeout | None = None) -> list[bytes]:
         """Run a statement in which `@` stands for the schema, and return the fields of its first row."""
-        fields = await self._run(text.replace(b"@", self._schema), growth)
-        self._answered_at = now_s()
-        return fields
+        return await self._run(text.replace(b"@", self._schema), growth)
 
     # --------------------------------------------------------------------------------------------------------- the log
 
@@ -264,12 +248,8 @@ class Tables:
             encode_base64(offer.body), ~author, join_numbers(offer.answered), join_numbers(offer.topics),
             join_numbers(offer.heeded), posts, offer.rivals,
         )  # fmt: skip
-        # A direct call is faster, but if the function is missing or outdated, errors would reach the server's log.
-        if not self._is_outdated and now_s() < self._answered_at + SCHEMA_CHECK_TTL_S:
-            call = b"SELECT @.exchange_1(%d,'%b','%b',%d,%d,'%b','%b',%d,'{%b}','{%b}','{%b}','%b',%d)" % arguments
-        else:
-            call = hide_from_server_log(EXCHANGE_SQL, b"%d|%b|%b|%d|%d|%b|%b|%d|{%b}|{%b}|{%b}|%b|%d" % arguments)
-        (text,) = await self._fetch_row(WRITE_PREAMBLE + call)
+        joined = b"%d|%b|%b|%d|%d|%b|%b|%d|{%b}|{%b}|{%b}|%b|%d" % arguments
+        (text,) = await self._run(Hidden(EXCHANGE_SQL.replace(b"@", self._schema), joined), None)
         offer_outcome, posted, outcome, clock_ms, identity, tail = text.split(b" ")
         return Reply(offer_outcome, posted, outcome, int(clock_ms), identity, tail)
 
@@ -278,9 +258,7 @@ class Tables:
     async def inspect(self) -> Findings:
         """Look up the store in the system catalog. This needs no table privileges and never waits for a lock."""
         with translate_unsupported(MISSING_OBJECT_STATES):
-            findings = Findings(*(field == b"t" for field in await self._fetch_row(INSPECTION_SQL)))
-        self._is_outdated = findings.is_outdated
-        return findings
+            return Findings(*(field == b"t" for field in await self._fetch_row(INSPECTION_SQL)))
 
     async def contents(self) -> tuple[bool, bool]:
         """Return whether the store has a snapshot, and whether it has the marker row that detects restores.
@@ -367,7 +345,8 @@ class Tables:
     async def add_piece(self, snapshot: Snapshot, piece: bytes) -> Snapshot:
         """Write the next chunk, and return `snapshot` with its chunk count incremented."""
         arguments = b"%d|%d|%d|%b" % (snapshot.id, snapshot.pieces, snapshot.number, encode_base64(piece))
-        await self._fetch_row(MAINTENANCE_PREAMBLE + hide_from_server_log(ADD_PIECE_SQL, arguments), self._bulk_timeout)
+        statement = Hidden(ADD_PIECE_SQL.replace(b"@", self._schema), arguments, MAINTENANCE_SETTINGS)
+        await self._run(statement, self._bulk_timeout)
         return snapshot._replace(pieces=snapshot.pieces + 1)
 
     async def add_snapshot(self, snapshot: Snapshot) -> None:

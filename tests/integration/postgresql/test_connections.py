@@ -10,7 +10,7 @@ import pytest
 from tests.harness import postgresql_server
 from tests.harness.postgresql_operations import end_sessions
 from tests.harness.postgresql_server import Server, bouncer, url_of
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, connections, counts, error_of
 
 import tenure
@@ -78,7 +78,7 @@ def test_connection_that_hangs_during_a_snapshot_is_replaced(site, monkeypatch):
     network = site.network()
     store = site.open(network)
     monkeypatch.setattr(session, "SILENCE_S", 0.3)
-    happened = network.once("deaf", b".pieces VALUES")
+    happened = network.once("deaf", b".pieces SELECT a")
     wait_until(lambda: store.set("key", bytes(5000)) or happened.is_set())
     store.set("key", b"", timeout=25)
 
@@ -193,11 +193,10 @@ def test_reassign_owned_lets_other_logins_share_the_store(site):
     assert site.open(url_of(site.server.port, second)).increment("key") == 2
 
 
-def test_pg_stat_statements_stays_bounded_and_contains_no_values(stack, monkeypatch):
+def test_pg_stat_statements_stays_bounded_and_contains_no_values(stack):
     site = Site(stack.enter_context(Server(**{"pg_stat_statements.track": "all"})), stack)
     store = site.open()
     store["key"] = SECRET
-    monkeypatch.setattr(tables, "SCHEMA_CHECK_TTL_S", 0)  # simulate a second of idleness
 
     def texts_after(sizes):
         for size in sizes:
@@ -212,7 +211,7 @@ def test_pg_stat_statements_stays_bounded_and_contains_no_values(stack, monkeypa
     assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]).decode() in " ".join(many)]
 
 
-def test_failed_writes_leak_no_values_into_the_server_log(site, monkeypatch):
+def test_failed_writes_leak_no_values_into_the_server_log(site):
     store, instance = site.open(), site.open()._backend.instance
     with psycopg.connect(site.server.url) as slow_commit:
         slow_commit.execute(f"INSERT INTO {site.schema}.log SELECT max(n) + 1, '', '' FROM {site.schema}.log")
@@ -228,19 +227,40 @@ def test_failed_writes_leak_no_values_into_the_server_log(site, monkeypatch):
             lambda: instance.tables.add_piece(tables.Snapshot(1, b"", 1, 0, b""), SECRET)
         )
     store.get("key")
-    monkeypatch.setattr(tables, "SCHEMA_CHECK_TTL_S", 0)
     site.sql("DROP SCHEMA @ CASCADE")
     await_timeout("schema has disappeared", store.set, "key", SECRET, may_be_sent=True)
     log = site.server.log.read_bytes()
-    assert not [at for at in range(3) if base64.b64encode(SECRET[at : at + 21]) in log]
+    assert not contains_secret(log)
 
 
-@pytest.mark.parametrize("has_setting", [False, True])
-def test_documented_log_setting_keeps_disconnected_writes_out_of_the_server_log(stack, has_setting):
+def contains_secret(text):
+    return any(base64.b64encode(SECRET[at : at + 21]) in text for at in range(3))
+
+
+@pytest.mark.parametrize("copies", [1, 10_000])
+def test_a_terminated_write_shows_its_value_neither_in_the_log_nor_in_the_activity(stack, copies):
+    site = Site(stack.enter_context(Server()), stack)
+    store = site.open()
+    site.rewrite("exchange_1", "fate := 'won';", "fate := 'won'; PERFORM pg_advisory_xact_lock(1);")
+    site.rewrite("exchange_1", "SET lock_timeout TO '200'", "")
+    with psycopg.connect(site.server.url) as gate, ThreadPoolExecutor(1) as pool:
+        gate.execute("SELECT pg_advisory_xact_lock(1)")
+        writing = pool.submit(store.set, "key", SECRET * copies, timeout=HANG_S)
+        terminate = "SELECT query, pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'advisory'"
+        ((shown, _),) = wait_until(lambda: site.sql(terminate))
+        gate.rollback()
+        writing.result()
+    log = site.server.log.read_bytes()
+    assert "exchange_1" in shown
+    assert b"terminating connection" in log
+    assert not contains_secret(log + shown.encode())
+    assert b"WARNING" not in log
+    assert store["key"] == SECRET * copies
+
+
+def test_a_disconnected_write_stays_out_of_the_server_log(stack):
     """The server sends a large reply while the statement still runs, and logs the statement if that fails."""
     site = Site(stack.enter_context(Server()), stack)
-    if has_setting:
-        site.sql("ALTER ROLE app SET log_min_error_statement = panic")
     site.open().close()
     site.rewrite("exchange_1", "fate := 'won';", "PERFORM pg_advisory_xact_lock(1); RETURN repeat('x', 10000000);")
     site.rewrite("exchange_1", "SET lock_timeout TO '200'", "")
@@ -253,7 +273,7 @@ def test_documented_log_setting_keeps_disconnected_writes_out_of_the_server_log(
     wait_until(lambda: not backends(site))
     log = site.server.log.read_bytes()
     assert b"could not send data to client" in log
-    assert any(base64.b64encode(SECRET[at : at + 21]) in log for at in range(3)) != has_setting
+    assert not contains_secret(log)
 
 
 def test_writes_force_synchronous_commit_on(site):
