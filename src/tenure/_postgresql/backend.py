@@ -44,6 +44,8 @@ if TYPE_CHECKING:
 __all__ = ["InstanceBackend", "traits_of"]
 
 WRITE_PAUSE_S = 1.0  # pause between a rate limiter's writes (rule 25)
+# Holders cannot keep up with a shorter pause, since one slow statement or a restart would cost them their locks.
+MIN_PROTECTIVE_PAUSE_S = 3.0
 MAX_READ_PAUSE_S = 0.25  # each read runs a statement on the application's database
 
 
@@ -56,6 +58,7 @@ def traits_of(terms: Terms) -> Traits:
         replica_lag_s=math.inf,  # the copy only catches up when a read requires it
         counts_wall_clock=True,
         may_lose_renewals=True,
+        longest_safe_ttl_s=terms.failover_pause_s if terms.failover_pause_s >= MIN_PROTECTIVE_PAUSE_S else math.inf,
         read_only_errors=(Refused, DiskFull, Unauthorized),
     )
 
