@@ -38,6 +38,7 @@ cdef enum SubmissionKind:
     SUBMIT_PEERS = 21           # answered with the state of each peer's connection (`links_encode_peers`)
     SUBMIT_CREDENTIALS = 20     # replaces the TLS contexts with `members_tls` and `clients_tls`
     SUBMIT_RELEASE_GRANT = 22   # gives up this follower's permission to read locally, until the next quorum read
+    SUBMIT_CUT_OFF = 29         # for tests. argument: 1 cuts this host off from its peers, and 0 reconnects it
     # a Python state machine raised an exception. argument: the index of the command that raised, or 0 if it may have
     # been any command of a batch
     SUBMIT_RAISED = 31

@@ -63,6 +63,8 @@ cdef void transport_set_tls(Transport* t, TlsContext* context) noexcept nogil
 cdef void transport_set_handshake_timeout(Transport* t, int64_t timeout_ns) noexcept nogil
 # Closes every connection, so that peers notice that this host has stopped reading.
 cdef void transport_disconnect_all(Transport* t) noexcept nogil
+# For tests: closes every connection, and neither dials nor accepts any until this is called again with False.
+cdef void transport_cut_off(Transport* t, bint is_cut_off) noexcept nogil
 # Closes everything; accepts null. Inside a callback the memory lives until the outermost call returns. Nothing may be
 # called on the transport afterwards, and it makes no more callbacks.
 cdef void transport_close(Transport* t) noexcept nogil

@@ -10,18 +10,19 @@ from __future__ import annotations
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from tenure._host.python.host_core import CAMPAIGN
+from tenure._host.python.host_core import CAMPAIGN, CUT_OFF
 from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._store.machine import KeyValueMachine
 from tenure.config import timeout_seconds
 from tenure.engine import NativeEngine, State
 from tenure.engine._directory.paths import has_member_files, resolve_directory
 from tenure.engine._network.ports import reserved_ports
-from tenure.errors import InvalidArgument, Timeout
+from tenure.engine._runtime.outcome import Call
+from tenure.errors import Closed, InvalidArgument, Timeout
 from tenure.replicated import Replicated
 from tenure.replicated._commands import commands_of
 from tenure.replicated._machine import ReplicatedMachine
@@ -30,7 +31,7 @@ from tenure.testing._sharded import ShardedStore
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from tenure.config import Config, Duration
 
@@ -87,6 +88,7 @@ class Cluster:
         self._redis = "127.0.0.1:0" if redis else None
         self._groups = groups
         self._reservation = ExitStack()
+        self._isolated: list[int] = []  # a member appears once for each block that isolates it
         self.addresses: Mapping[int, str] = {}
         self.engines: dict[int, NativeEngine] = {}
         self.stores: dict[int, Store] = {}
@@ -150,6 +152,8 @@ class Cluster:
             groups=self._groups,
         )
         self.engines[id] = engine
+        if id in self._isolated:
+            self._apply_isolation(id)
         if isinstance(engine.state_machine, KeyValueMachine):
             self.stores[id] = Store(engine) if self._groups == 1 else ShardedStore(engine)
         elif isinstance(engine.state_machine, ReplicatedMachine):
@@ -171,8 +175,36 @@ class Cluster:
         self.replicas.pop(id, None)
         engine.close(graceful=graceful)
 
+    @contextmanager
+    def isolated(self, id: int) -> Iterator[None]:
+        """Cut a member off from the others, in both directions, for the duration of a `with` block.
+
+        The member keeps running and serves its clients, so you can test what your code does when a lease or a lock is
+        lost. If it was the leader, the others elect a new one once its lease has expired.
+
+        Args:
+            id: the member's id.
+
+        Raises:
+            InvalidArgument: the cluster has no such member.
+        """
+        if id not in self.addresses:
+            raise InvalidArgument(f"id: expected 1 to {len(self.addresses)}, got {id!r}", field="id")
+        self._isolated.append(id)
+        try:
+            self._apply_isolation(id)
+            yield
+        finally:
+            self._isolated.remove(id)
+            self._apply_isolation(id)
+
+    def _apply_isolation(self, id: int) -> None:
+        if (engine := self.engines.get(id)) is not None:
+            with suppress(Closed):  # the test has closed the member's store
+                engine._calls.call(Call.CONTROL, CUT_OFF, None, id in self._isolated, -1)
+
     def wait_for_leader(self, *, timeout: Duration | None = None) -> int:
-        """Wait until there is a leader that holds the lease, and return its id.
+        """Wait until there is a leader that holds the lease and is not isolated, and return its id.
 
         Args:
             timeout: seconds to wait. Defaults to the members' `call_timeout_s`.
@@ -186,6 +218,8 @@ class Cluster:
         until = monotonic_s() + timeout_s
         while True:
             for id, engine in self.engines.items():
+                if id in self._isolated and len(self.addresses) > 1:
+                    continue
                 if engine.state is State.LEADER and (engine.lease_duration_ns == 0 or engine.try_lease_read()):
                     return id
             if monotonic_s() > until:

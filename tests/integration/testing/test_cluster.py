@@ -15,7 +15,7 @@ from tests.harness.network import Network
 from tests.harness.timing import FAILOVER, NO_ELECTIONS, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
-from tenure.errors import InvalidArgument
+from tenure.errors import InvalidArgument, Timeout
 from tenure.testing import Cluster
 
 
@@ -42,6 +42,43 @@ def test_new_leader_is_elected_after_a_kill(tenure_cluster):
     killed = tenure_cluster.wait_for_leader(timeout=HANG_S)
     tenure_cluster.stop(killed, graceful=False)
     assert tenure_cluster.wait_for_leader(timeout=HANG_S) != killed
+
+
+@pytest.mark.parametrize("groups", [1, 2])
+def test_an_isolated_leader_is_replaced_serves_no_stale_read_and_rejoins(groups):
+    with Cluster(config=FAILOVER, groups=groups) as cluster:
+        cut = cluster.wait_for_leader()
+        cluster.stores[cut]["colour"] = b"red"
+        with cluster.isolated(cut):
+            assert cluster.wait_for_leader() != cut
+            cluster.leader["colour"] = b"green"
+            with pytest.raises(Timeout):
+                cluster.stores[cut].get("colour", timeout=0.3)
+            assert cluster.stores[cut].get("colour", max_age=3600) == b"red"
+        assert cluster.stores[cut]["colour"] == b"green"
+
+
+def test_a_holder_on_an_isolated_member_loses_its_lock():
+    with Cluster(config=FAILOVER) as cluster:
+        held = cluster.stores[2].lock("door", ttl=1).acquire()
+        with cluster.isolated(2), cluster.stores[3].lock("door", ttl=HANG_S, timeout=HANG_S):
+            assert held.lost.is_set()
+
+
+def test_isolation_outlasts_a_restart_and_an_inner_block():
+    with Cluster(config=STABLE) as cluster, cluster.isolated(3):
+        with cluster.isolated(3):
+            cluster.stop(3, graceful=False)
+            cluster.start(3)
+        cluster.leader["colour"] = b"green"
+        with pytest.raises(Timeout):
+            cluster.stores[3].get("colour", timeout=0.3)
+        cluster.stores[3].close(graceful=False)
+
+
+def test_isolating_an_unknown_member_is_refused(tenure_cluster):
+    with pytest.raises(InvalidArgument, match="id: expected 1 to 3, got 4"), tenure_cluster.isolated(4):
+        pass
 
 
 def test_tenure_store_fixture_provides_a_working_store(tenure_store):

@@ -5,6 +5,7 @@ from tenure._host.python.compiled import (
     BOOK_MEMBERS,
     CAMPAIGN,
     CHANGE,
+    CUT_OFF,
     DELIVER,
     PROPOSE,
     READ,
