@@ -121,3 +121,23 @@ def test_tracing_is_off_without_a_provider_or_when_disabled(request, monkeypatch
     monkeypatch.setenv("OTEL_PYTHON_DISABLED_INSTRUMENTATIONS", "redis, tenure")
     request.getfixturevalue("recorder")
     assert tracing.tracer() is None
+
+
+def test_the_provider_is_looked_up_again_only_when_it_has_changed(store, request, monkeypatch):
+    store["key"] = b"1"
+    with monkeypatch.context() as patched:
+        patched.setattr(trace, "get_tracer_provider", pytest.fail)
+        store["key"] = b"2"
+        asyncio.run(store.aio.set("key", b"3"))
+    recorder = request.getfixturevalue("recorder")
+    store["key"] = b"4"
+    assert recorder.names() == ["SET"]
+
+
+def test_spans_do_not_depend_on_the_name_of_opentelemetrys_private_variable(store, request, monkeypatch):
+    monkeypatch.setattr(tracing, "PROVIDER_VARIABLE", "_RENAMED")
+    monkeypatch.setattr(tracing, "untraced", tracing.UNKNOWN)
+    store["key"] = b"1"
+    recorder = request.getfixturevalue("recorder")
+    store["key"] = b"2"
+    assert recorder.names() == ["SET"]
