@@ -15,6 +15,7 @@ from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._process.fork_gate import get_logger
 from tenure.config import timeout_seconds
 from tenure.engine._runtime.lifecycle import Lifecycle
+from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import LeaseProvider, LeaseReader
 from tenure.errors import InvalidArgument
 
@@ -118,6 +119,11 @@ def compiled_fence_of(engine: Engine) -> Fence | None:
     """
     owner = getattr(engine.try_lease_read, "__self__", None) if isinstance(engine, LeaseReader) else None
     return owner if isinstance(owner, Fence) else None
+
+
+def counting_fence_of(engine: Engine) -> Fence | None:
+    """Return the `Fence` that counts the engine's reads, or None if the engine has none of tenure's own."""
+    return engine._core.fence if isinstance(engine, GroupEngine) else compiled_fence_of(engine)
 
 
 def new_read_handle(engine: Engine, fence: Fence | None) -> ReadHandle:

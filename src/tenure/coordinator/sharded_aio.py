@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from tenure._api.commands import Key
     from tenure.config import Duration
+    from tenure.coordinator._read_counts import ReadCounts
     from tenure.coordinator.coordinator import Coordinator
     from tenure.engine.protocol import ProposalResult
 
@@ -26,6 +27,7 @@ class BlockingShardedCoordinator(Protocol):
     groups: tuple[Coordinator, ...]
 
     def group_of(self, key: Key) -> Coordinator: ...
+    def read_counts(self) -> ReadCounts: ...
     def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None: ...
 
 
@@ -98,6 +100,10 @@ class AsyncShardedCoordinator:
         See `ShardedCoordinator.lease_read_for_keys`.
         """
         return await lease_read_in(dict.fromkeys(map(self._coordinator.group_of, keys)), timeout)
+
+    def read_counts(self) -> ReadCounts:
+        """Return the sum of the groups' lease hits and misses. This is not a coroutine, since it never waits."""
+        return self._coordinator.read_counts()
 
     async def close(self, *, graceful: bool = True, timeout: Duration | None = None) -> None:  # noqa: ASYNC109
         """Close the coordinator of every group. Safe to call more than once.

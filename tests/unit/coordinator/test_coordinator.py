@@ -58,6 +58,9 @@ def test_fake_engines_implement_the_expected_protocols():
 
 def test_keyword_only_timeout_is_passed_to_the_engine_in_seconds():
     class Noting(LeaseKeepingEngine):
+        def try_lease_read(self):
+            return None
+
         def lease_read(self, *, timeout=None):
             return timeout
 
@@ -72,10 +75,9 @@ def test_lease_reads_are_delegated_if_engine_manages_the_lease():
 
     engine = Positional()
     coordinator = Coordinator(engine)
-    assert coordinator.lease_read == engine.lease_read
-    assert coordinator.try_lease_read == engine.try_lease_read
     coordinator.dispatch(b"a")
-    assert coordinator.lease_read() == 1
+    assert (coordinator.lease_read(), coordinator.try_lease_read()) == (1, 1)
+    assert coordinator.read_counts() == (2, 0)
     assert engine.quorum_reads == 0
     assert engine.callbacks == []  # the coordinator has no lease to revoke
 

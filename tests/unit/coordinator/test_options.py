@@ -97,6 +97,9 @@ def test_lease_read_for_key_forwards_its_timeout(engine):
 
 def test_a_timeout_is_not_mistaken_for_another_parameter_of_the_engine():
     class Keyed(LeaseKeepingEngine):
+        def try_lease_read(self):
+            return None
+
         def lease_read(self, key=None, timeout=None):
             return key, timeout
 

@@ -52,3 +52,17 @@ def test_json_get_matches_json_loads(text):
             JsonValues(Echo()).get(text)
     else:
         assert repr(JsonValues(Echo()).get(text)) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    "part", [b"1e999", b"NaN", b"9" * 400, b"0." + b"1" * 400, b'"\\ud800"', b"[" * 200 + b"]" * 200, b'{"a":1,"a":2}']
+)
+def test_a_large_document_is_decoded_like_json_loads(part):
+    text = b'["%b",%b]' % (b"x" * 5000, part)
+    assert repr(JsonValues(Echo()).get(text)) == repr(json.loads(text))
+
+
+@pytest.mark.parametrize("text", [b"[" * 200_000 + b"]" * 200_000, b"9" * 200_000], ids=["deep", "long number"])
+def test_a_document_beyond_the_limits_of_json_loads_is_refused(text):
+    with pytest.raises(InvalidArgument, match="is not JSON"):
+        JsonValues(Echo()).get(text)

@@ -46,14 +46,15 @@ cdef object parse_json_scalar(bytes value):
 
 
 cdef class JsonReads:
-    """The compiled base class of the `store.json` object. It provides `get`."""
-    cdef object store
-    cdef object get_now
-    cdef object decode
+    """The compiled base class of the `store.json` object. It provides `get`.
 
-    def __init__(self, store, decode):
-        """`decode(key, value)` parses every value that is not `true`, `false` or a short number."""
-        self.store, self.get_now, self.decode = store, store._get_now, decode
+    The subclass's `_decode(key, value)` parses every value that is not `true`, `false` or a short number. A store makes a new
+    object for each `store.json`, to avoid a reference cycle, so the subclass should have no `__init__` in Python.
+    """
+    cdef readonly object _raw
+
+    def __init__(self, raw):
+        self._raw = raw
 
     def get(self, key, default=None, *, max_age=None, timeout=None):
         """Return the value of `key`, decoded from JSON, or `default` if the key does not exist.
@@ -72,10 +73,10 @@ cdef class JsonReads:
             Timeout: no answer arrived in time, for example because the group has no leader.
             TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
         """
-        value = self.get_now(key, timeout, max_age)
+        value = self._raw._get_now(key, timeout, max_age)
         if value is UNDECIDED:
-            value = self.store.get(key, max_age=max_age, timeout=timeout)
+            value = self._raw.get(key, max_age=max_age, timeout=timeout)
         if value is None:
             return default
         found = parse_json_scalar(value)
-        return self.decode(key, value) if found is UNDECIDED else found
+        return self._decode(key, value) if found is UNDECIDED else found

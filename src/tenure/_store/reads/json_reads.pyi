@@ -1,4 +1,3 @@
-from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
 
@@ -6,7 +5,7 @@ from typing_extensions import disjoint_base
 
 @disjoint_base
 class JsonReads:
-    def __init__(self, store: object, decode: Callable[[bytes | str, bytes], Any]) -> None: ...
+    def __init__(self, raw: object) -> None: ...
     def get(
         self,
         key: bytes | str,

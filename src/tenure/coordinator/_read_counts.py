@@ -1,0 +1,19 @@
+"""`ReadCounts`: the result of a coordinator's `read_counts`."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+__all__ = ["ReadCounts"]
+
+
+class ReadCounts(NamedTuple):
+    """How a coordinator's linearizable reads were served.
+
+    Attributes:
+        hits: reads that a lease or a read grant covered.
+        misses: reads that waited for a quorum. Concurrent ones share their messages.
+    """
+
+    hits: int
+    misses: int

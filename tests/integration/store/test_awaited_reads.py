@@ -1,0 +1,184 @@
+"""The compiled fast path of awaited reads without a lease behaves like the general path, on members and in workers."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from dataclasses import replace
+
+import pytest
+import uvloop
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+
+import tenure
+from tenure._api import reads
+from tenure._shared import mapped_backend
+from tenure.engine._network.ports import reserved_ports
+from tenure.errors import Closed, InvalidArgument, Timeout
+
+CONFIG = replace(STABLE, reads="read_index", election_timeout_s=2.0)
+TASKS = 50
+
+
+class Group:
+    """Two members, so that stopping the other one makes every read of `store` wait."""
+
+    def __init__(self, folder, ports, *, shared):
+        self._folder, self._members = folder, {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
+        self.start_other()
+        self.store = self._open(1, **({"shared": True, "keeper": False} if shared else {}))
+        self.store["key"] = b"value"
+
+    def _open(self, id, **options):
+        return tenure.open(
+            self._folder / str(id), cluster="c", member_id=id, members=self._members, config=CONFIG, **options
+        )
+
+    def start_other(self):
+        self.other = self._open(2)
+
+    def close(self):
+        for store in (self.store, self.other):
+            store.close(graceful=False)
+
+
+def group_in(folder, kind):
+    with reserved_ports(2) as ports:
+        made = Group(folder, ports, shared=kind == "worker")
+        yield made
+        made.close()
+
+
+@pytest.fixture(scope="module", params=["member", "worker"])
+def store(request, tmp_path_factory):
+    for made in group_in(tmp_path_factory.mktemp("group"), request.param):
+        yield made.store
+
+
+@pytest.fixture(params=["member", "worker"])
+def group(request, tmp_path):
+    yield from group_in(tmp_path, request.param)
+
+
+async def start_reads(store, timeouts):
+    tasks = [asyncio.create_task(store.aio.get("key", timeout=timeout)) for timeout in timeouts]
+    await asyncio.sleep(0)
+    return tasks
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+def test_every_kind_of_read_gets_its_own_result(store, run):
+    aio = store.aio
+    store.set_many({f"n/{number}": b"%d" % number for number in range(TASKS)})
+
+    async def read(number):
+        key, value = f"n/{number}", b"%d" % number
+        assert await aio.get(key) == value
+        assert await aio.get(key.encode(), timeout=math.inf) == value
+        assert await aio.get("missing", number, timeout=round(HANG_S)) == number
+        assert await aio.get_many([key, "missing"]) == [value, None]
+        assert (await aio.ttl(key), await aio.exists("missing")) == (math.inf, False)
+        assert (await aio.snapshot()).get(key) == value
+        assert [pair async for pair in aio.items(start=key, limit=1)] == [(key.encode(), value)]
+
+    async def main():
+        await asyncio.gather(*map(read, range(TASKS)))
+
+    run(main())
+
+
+def test_concurrent_reads_mostly_avoid_the_general_path(store, monkeypatch):
+    general, read_async = [], reads.read_async
+    monkeypatch.setattr(reads, "read_async", lambda *arguments: general.append(1) or read_async(*arguments))
+
+    async def main():
+        return await asyncio.gather(*await start_reads(store, [None] * TASKS))
+
+    assert asyncio.run(main()) == [b"value"] * TASKS
+    assert len(general) <= 2
+
+
+def test_an_expired_key_and_a_wrong_argument_are_left_to_the_general_path(store):
+    async def main():
+        await store.aio.set("brief", b"", px=1)
+        await asyncio.sleep(0.01)
+        assert await asyncio.gather(*(store.aio.get("brief") for _ in range(TASKS))) == [None] * TASKS
+        others = await start_reads(store, [None] * 3)
+        for timeout in ("soon", math.nan):
+            with pytest.raises(InvalidArgument, match="timeout"):
+                await store.aio.get("key", timeout=timeout)
+        with pytest.raises(Timeout):
+            await store.aio.get("key", timeout=0)
+        await asyncio.gather(*others)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("passes", [0, 1, 2])
+def test_cancelling_the_first_reads_does_not_affect_those_that_joined_them(store, passes):
+    async def main():
+        tasks = await start_reads(store, [None] * TASKS)
+        for _ in range(passes):
+            await asyncio.sleep(0)
+        for task in tasks[:3]:
+            task.cancel()
+        return await asyncio.gather(*tasks[3:])
+
+    assert asyncio.run(main()) == [b"value"] * (TASKS - 3)
+
+
+@pytest.mark.parametrize("passes", [1, 2, 3])
+def test_a_read_does_not_use_a_confirmation_that_was_requested_before_it_began(group, passes):
+    async def main():
+        earlier = await start_reads(group.store, [None] * 5)
+        for _ in range(passes):
+            await asyncio.sleep(0)
+        group.store.get("key")  # the loop is blocked while their confirmation arrives
+        group.other.close(graceful=False)
+        with pytest.raises(Timeout):
+            await group.store.aio.get("key", timeout=0.2)
+        for task in earlier:
+            task.cancel()
+
+    asyncio.run(main())
+
+
+def test_each_read_keeps_its_own_timeout_and_survives_an_outage(group):
+    group.other.close(graceful=False)
+
+    async def main():
+        tasks = await start_reads(group.store, [HANG_S, 0.05, 0.05, HANG_S, 0.05, None, None])
+        for hasty in (tasks[1], tasks[2], tasks[4]):
+            with pytest.raises(Timeout, match="member 2"):
+                await hasty
+        tasks.pop().cancel()
+        await asyncio.to_thread(group.start_other)
+        return await asyncio.gather(tasks[0], tasks[3], tasks[5])
+
+    assert asyncio.run(main()) == [b"value"] * 3
+
+
+def test_closing_the_store_ends_its_waiting_reads(group):
+    group.other.close(graceful=False)
+
+    async def main():
+        tasks = await start_reads(group.store, [None] * TASKS)
+        await asyncio.to_thread(group.store.close, graceful=False)
+        return await asyncio.gather(*tasks, return_exceptions=True)
+
+    assert {type(outcome) for outcome in asyncio.run(main())} == {Closed}
+
+
+def test_a_worker_sends_few_requests_and_counts_every_miss(tmp_path, monkeypatch):
+    sent, attempts = [], mapped_backend.Attempts
+    monkeypatch.setattr(mapped_backend, "Attempts", lambda *arguments: sent.append(1) or attempts(*arguments))
+
+    async def main(store):
+        await asyncio.gather(*await start_reads(store, [None] * TASKS))
+
+    for made in group_in(tmp_path, "worker"):
+        _, before = made.store._backend.monitor.read_counts()
+        asyncio.run(main(made.store))
+        assert made.store._backend.monitor.read_counts() == (0, before + TASKS)
+    assert len(sent) <= 4
