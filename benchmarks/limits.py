@@ -9,19 +9,17 @@ Also compares reading a settings field with reading a dataclass field. The targe
 """
 
 import asyncio
-import contextlib
 import itertools
-import multiprocessing
 import statistics
 import tempfile
 import time
 import timeit
 from dataclasses import dataclass
 
+import deployments
 import options
 
 import tenure
-from tenure.engine._opening import free_addresses
 
 GOAL_US = 5.0
 LIMIT = 10**9
@@ -96,47 +94,10 @@ def compare_fields(count):
     print(f"a field of settings takes {ours:.0f} ns, a dataclass's {theirs:.0f} ns: {ours / theirs:.2f} times")
 
 
-def run_members(directory, ids, group, redis, ready, over):
-    """Run the members that are outside the measured process."""
-    with contextlib.ExitStack() as stack:
-        stores = [
-            stack.enter_context(tenure.open(f"{directory}/{id}", member_id=id, redis=redis[id], shared=True, **group))
-            for id in ids
-        ]
-        stores[0].engine.wait_for_leader()
-        ready.set()
-        over.wait()
-
-
-def measure_kind(kind, seconds):
-    group, redis = {"cluster": "shop", "members": free_addresses((1, 2, 3))}, free_addresses((1, 2, 3))
-    context = multiprocessing.get_context("spawn")
-    ready, over = context.Event(), context.Event()
-    with tempfile.TemporaryDirectory() as directory:
-        elsewhere = (1, 2) if kind == "follower" else (1, 2, 3)
-        others = context.Process(target=run_members, args=(directory, elsewhere, group, redis, ready, over))
-        others.start()
-        try:
-            if kind == "follower":
-                store = tenure.open(f"{directory}/3", member_id=3, **group)
-            if not ready.wait(60):
-                raise SystemExit("the members did not start")
-            if kind == "shared":
-                store = tenure.open(f"{directory}/3", shared=True)
-            elif kind == "connect":
-                store = tenure.connect(redis[3])
-            with store:
-                if kind != "connect" and store.engine.wait_for_leader() == 3:
-                    store.engine.transfer_leadership(1)
-                asyncio.run(measure(kind, store, seconds))
-        finally:
-            over.set()
-            others.join()
-
-
 if __name__ == "__main__":
     seconds = 0.01 if options.is_quick(__doc__) else 0.5
     print(f"time.monotonic_ns() takes {min(timeit.repeat(time.monotonic_ns, number=10**5)) * 1e4:.0f} ns here")
     compare_fields(int(seconds * 40_000))
     for kind in ("follower", "shared", "connect"):
-        measure_kind(kind, seconds)
+        with deployments.opened(kind) as store:
+            asyncio.run(measure(kind, store, seconds))

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from benchmarks.peers.clusters import HOT_KEYS, Cluster, RedisWithReplicas, ServedCluster
 from benchmarks.peers.syncs import check_syncs
-from benchmarks.peers.systems import COWSQL, HASHICORP, MEMBER_COMMANDS, REDIS, TENURE
+from benchmarks.peers.systems import COWSQL, HASHICORP, RAFT_SYSTEMS, REDIS, TENURE, WITHOUT_LEASES
 
 
 @dataclass(frozen=True)
@@ -30,14 +30,14 @@ class Row:
     p99_s: dict[str, list[float]] = field(default_factory=dict)
 
 
-def verbs(ours: str, theirs: str) -> dict[str, str]:
-    return {TENURE: ours, HASHICORP: theirs, COWSQL: theirs}
+def verbs(ours: str, theirs: str, tenure: str = TENURE) -> dict[str, str]:
+    return {tenure: ours, HASHICORP: theirs, COWSQL: theirs}
 
 
 def read_load(callers: int, described: str, suffix: str) -> Load:
     rows = {
         f"lease reads by {described}": verbs(f"read{suffix}", "read"),
-        f"ReadIndex by {described}": verbs(f"read-index{suffix}", "read"),
+        f"ReadIndex by {described}": verbs(f"read{suffix}", "read", WITHOUT_LEASES),
     }
     return Load(callers, 0.25, rows)
 
@@ -86,16 +86,17 @@ def compare(clusters: dict[str, Cluster], load: Load, unit: str, rounds: int) ->
         row = Row(name, unit, {})
         for system, verb in candidates.items():
             measurements = results[system, verb]
-            row.rounds[system] = [one.calls / one.seconds for one in measurements]
-            row.p50_s[system] = [one.p50_s for one in measurements]
-            row.p99_s[system] = [one.p99_s for one in measurements]
+            shown = TENURE if system == WITHOUT_LEASES else system
+            row.rounds[shown] = [one.calls / one.seconds for one in measurements]
+            row.p50_s[shown] = [one.p50_s for one in measurements]
+            row.p99_s[shown] = [one.p99_s for one in measurements]
         yield row
 
 
 @contextlib.contextmanager
-def raft_clusters(keys: int) -> Iterator[dict[str, Cluster]]:
+def raft_clusters(keys: int, systems: tuple[str, ...] = RAFT_SYSTEMS) -> Iterator[dict[str, Cluster]]:
     with contextlib.ExitStack() as stack:
-        clusters = {system: stack.enter_context(Cluster(system)) for system in MEMBER_COMMANDS}
+        clusters = {system: stack.enter_context(Cluster(system)) for system in systems}
         for cluster in clusters.values():
             cluster.ask(cluster.leader(), "fill", keys)
         yield clusters
@@ -110,7 +111,7 @@ def writes(rounds: int) -> Iterator[Row]:
 
 
 def reads(rounds: int) -> Iterator[Row]:
-    with raft_clusters(HOT_KEYS) as clusters:
+    with raft_clusters(HOT_KEYS, (*RAFT_SYSTEMS, WITHOUT_LEASES)) as clusters:
         for load in READS:
             yield from compare(clusters, load, "reads/s", rounds)
 

@@ -13,8 +13,11 @@ SOURCES = Path(__file__).resolve().parent
 BUILD = SOURCES.parents[1] / "build" / "peers"
 
 TENURE, HASHICORP, COWSQL, REDIS = "tenure", "hashicorp/raft", "cowsql's raft", "Redis"
+WITHOUT_LEASES = "tenure without leases"
+RAFT_SYSTEMS = (TENURE, HASHICORP, COWSQL)
 MEMBER_COMMANDS = {
-    TENURE: (sys.executable, SOURCES / "tenure_member.py"),
+    TENURE: (sys.executable, SOURCES / "tenure_member.py", "lease"),
+    WITHOUT_LEASES: (sys.executable, SOURCES / "tenure_member.py", "read_index"),
     HASHICORP: (BUILD / "hashicorp",),
     COWSQL: (BUILD / "cowsql",),
 }

@@ -1,7 +1,8 @@
-"""Runs a tenure member with default settings. See clusters.py for arguments and commands.
+"""Runs a tenure member. See clusters.py for arguments and commands.
 
-An optional last argument is the Redis listen address. The `write`, `read` and `read-index` workloads use threads,
-and their `-async` variants use asyncio tasks.
+An additional first argument is the `reads` setting; all other settings are the defaults. An optional last argument is
+the Redis listen address. The `write` and `read` workloads use threads, and their `-async` variants use asyncio tasks.
+Each call is spelled out as a user would write it.
 """
 
 from __future__ import annotations
@@ -21,53 +22,37 @@ KEYS = [key_of(number) for number in range(HOT_KEYS)]
 VALUE = b"v" * 100
 
 
-def call_of(store, verb: str):
-    """Return the operation to benchmark, as a function of a key."""
-    aio, coordinator = store.aio, store.coordinator  # looked up once, outside the measured calls
-
-    def read_index(key):
-        coordinator.linearizable_read()
-        return store.get(key)
-
-    async def read_index_async(key):
-        await coordinator.aio.linearizable_read()
-        return await aio.get(key)
-
-    return {
-        "write": lambda key: store.set(key, VALUE),
-        "write-async": lambda key: aio.set(key, VALUE),
-        "read": store.get,
-        "read-async": aio.get,
-        "read-index": read_index,
-        "read-index-async": read_index_async,
-    }[verb]
-
-
 def measure(store, verb: str, callers: int, seconds: float) -> tuple[float, ...]:
     # Import lazily to keep these imports out of the measured restart time.
     import asyncio
     from concurrent.futures import ThreadPoolExecutor
 
-    call, timings = call_of(store, verb), []
+    timings, is_read = [], verb.startswith("read")
     # Reading the clock costs as much as a lease read, so only one lease read in 100 is timed.
-    untimed_keys = KEYS[:99] if verb in {"read", "read-async"} else []
+    untimed_keys = KEYS[:99] if is_read and store.engine.lease_duration_ns else []
 
     def run_thread(number):
         while (called := perf_counter()) < deadline:
             number += 1
-            call(KEYS[number % HOT_KEYS])
+            if is_read:
+                store.get(KEYS[number % HOT_KEYS])
+            else:
+                store.set(KEYS[number % HOT_KEYS], VALUE)
             timings.append(perf_counter() - called)
             for key in untimed_keys:
-                call(key)
+                store.get(key)
 
     async def run_task(number):
         while (called := perf_counter()) < deadline:
             number += 1
-            await call(KEYS[number % HOT_KEYS])
+            if is_read:
+                await store.aio.get(KEYS[number % HOT_KEYS])
+            else:
+                await store.aio.set(KEYS[number % HOT_KEYS], VALUE)
             timings.append(perf_counter() - called)
-            for key in untimed_keys:
-                await call(key)
             if untimed_keys:
+                for key in untimed_keys:
+                    await store.aio.get(key)
                 await asyncio.sleep(0)  # yield explicitly, since lease reads never do
 
     async def run_tasks():
@@ -106,9 +91,11 @@ def execute(store, member_id: int, verb: str, count: int, seconds: float) -> tup
 
 
 def main() -> None:
-    folder, member_id, members = sys.argv[1], int(sys.argv[2]), dict(enumerate(sys.argv[3:6], 1))
-    redis = sys.argv[6] if len(sys.argv) > 6 else None
-    with tenure.open(folder, cluster="peers", member_id=member_id, members=members, redis=redis) as store:
+    config, folder, member_id = tenure.Config(reads=sys.argv[1]), sys.argv[2], int(sys.argv[3])
+    members, redis = dict(enumerate(sys.argv[4:7], 1)), sys.argv[7] if len(sys.argv) > 7 else None
+    with tenure.open(
+        folder, cluster="peers", member_id=member_id, members=members, redis=redis, config=config
+    ) as store:
         for line in sys.stdin:
             verb, count, seconds = line.split()
             print(*execute(store, member_id, verb, int(count), float(seconds)), flush=True)

@@ -145,11 +145,20 @@ def measure_fences(effort: Effort) -> Iterator[Finding]:
 # ------------------------------------------------------------------------------------------------------- live cluster
 
 
-def measure_headlines(live: LiveCluster, effort: Effort) -> Iterator[Finding]:
-    """Compare lease reads with ReadIndex reads on the same leader, first without and then with a key lookup."""
-    for name, method in ((HEADLINE, "lease_against_read_index"), (GET_HEADLINE, "get_against_read_index")):
-        turns = live.call_leader(method, effort.fence_rounds, 1.5)
-        yield finding_from_rounds(name, "ns", turns, "ReadIndex", note="the kernel chooses the cores")
+def measure_headlines(live: LiveCluster, directory: Path, effort: Effort) -> Iterator[Finding]:
+    """Compare lease reads with ReadIndex reads on one leader, and `get` with `get` in a cluster without leases."""
+    note = "the kernel chooses the cores"
+    turns = live.call_leader("lease_against_read_index", effort.fence_rounds, 1.5)
+    yield finding_from_rounds(HEADLINE, "ns", turns, "ReadIndex", note=note)
+    without_leases = LiveCluster(directory, PAYLOAD_BYTES, reads="read_index")
+    try:
+        for cluster in (live, without_leases):
+            cluster.call_leader("set_flag")
+        sides = partial(live.call_leader, "get_ns", 1_000), partial(without_leases.call_leader, "median_get_ns", 30)
+        turns = list(alternating_rounds(effort.fence_rounds, 1.5, *sides))
+    finally:
+        without_leases.close()
+    yield finding_from_rounds(GET_HEADLINE, "ns", turns, "ReadIndex", note=note)
 
 
 def measure_lease(live: LiveCluster, effort: Effort, report: Report) -> None:
@@ -416,7 +425,7 @@ def run(
             announce("idle members", 0.12)
             idle = measure_idle(live, effort)
             announce("lease reads", 0.28)
-            report.findings[:0] = measure_headlines(live, effort)
+            report.findings[:0] = measure_headlines(live, Path(folder) / "read-index", effort)
             measure_lease(live, effort, report)
             measure_lmdb(live, Path(folder) / "lmdb", effort, report)
             report.findings.extend(measure_follower(live, effort))

@@ -19,7 +19,7 @@ from tests.harness.speed import fast_enough
 pytestmark = [pytest.mark.undisturbed("a benchmark measures time"), pytest.mark.uninstrumented]
 
 FOLDER = ROOT / "benchmarks"
-NO_SCRIPTS = {"conftest", "distributions", "observers", "options", "worker_pauses"}
+NO_SCRIPTS = {"conftest", "deployments", "distributions", "observers", "options", "worker_pauses"}
 SCRIPTS = sorted({path.stem for path in FOLDER.glob("*.py") if not path.stem.startswith("test_")} - NO_SCRIPTS)
 # A pattern for the last result that each script prints.
 ENDS = {
@@ -28,6 +28,7 @@ ENDS = {
     "awaited_writes": r"store.aio.set +[1-9].* redis.asyncio .* ratio \d",
     "backlogs": r"elections: \d",
     "cached": r'reads="everywhere" +\d',
+    "calls": r"cached, a hit +\| +\d",
     "checker": r"very high: .* \d",
     "codec": r"append, 100 entries of 64 B +\d",
     "connect": r"against redis.asyncio +\d",

@@ -1,0 +1,150 @@
+"""Times each public call as users write it, beside its floor: on a leader, a follower, a worker and `connect`.
+
+A row's floor is the least that the call must do on the same store: the tiny reads (`read()`) or durable writes
+(`write()`) that it needs, plus what Python itself takes for the same data. The floors of `read()` and `write()` are a
+dictionary and a synced file. The call and its floor alternate, and the table shows the medians of their rounds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import random
+import statistics
+import tempfile
+import time
+from dataclasses import dataclass
+from functools import partial
+
+import deployments
+import options
+
+ROUND_S = 0.004
+
+# name: (the call, its floor)
+ROWS = {
+    "get": ("store.get('key')", "plain.get('key')"),
+    "get, 300 kB": ("store.get('blob')", "read(); bytes(bytearray_blob)"),
+    "get, max_age": ("store.get('key', max_age=5)", "plain.get('key')"),
+    "exists": ("store.exists('key')", "read()"),
+    "ttl": ("store.ttl('key')", "read()"),
+    "len": ("len(store)", "read()"),
+    "get_many, 3": ("store.get_many(few)", "read(); list(map(plain.get, few))"),
+    "get_many, 3,000": ("store.get_many(many)", "read(); list(map(plain.get, map(str.encode, many)))"),
+    "items, 7": ("list(store.items('few/'))", "read(); copy(few_pairs)"),
+    "items, 3,000": ("list(store.items('many/'))", "read(); copy(many_pairs)"),
+    "keys, 3,000": ("list(store.keys('many/'))", "read(); [key.encode() for key in many]"),
+    "snapshot, one get": ("with store.snapshot() as view: view.get('key')", "read()"),
+    "json.get, a flag": ("store.json.get('flag')", "read()"),
+    "json.get, 300 kB": ("store.json.get('document')", "json.loads(store.get('document'))"),
+    "aio.get": ("await store.aio.get('key')", "await read_async()"),
+    "aio.get_many, 3": ("await store.aio.get_many(few)", "await read_async(); list(map(plain.get, few))"),
+    "aio.exists": ("await store.aio.exists('key')", "await read_async()"),
+    "aio.items, 7": ("[pair async for pair in store.aio.items('few/')]", "await read_async(); copy(few_pairs)"),
+    "aio.items, 3,000": ("[pair async for pair in store.aio.items('many/')]", "await read_async(); copy(many_pairs)"),
+    "aio.json.get, a flag": ("await store.aio.json.get('flag')", "await read_async()"),
+    "set": ("store.set('other', b'value')", "os.pwrite(file, b'value', 0); os.fdatasync(file)"),
+    "set, 300 kB": ("store.set('other', blob)", "write(); os.pwrite(file, blob, 0); os.fdatasync(file)"),
+    "set_many, 3,000": ("store.set_many(many_pairs)", "write(); dict(copy(many_pairs))"),
+    "set_if_absent": ("store.delete('other'); store.set_if_absent('other', b'')", "write(); write()"),
+    "compare_and_set": ("store.compare_and_set('key', b'value', b'value')", "write()"),
+    "increment": ("store.increment('count')", "write()"),
+    "expire": ("store.expire('expiring', ex=600)", "write()"),
+    "pop": ("write(); store.pop('other')", "write(); write()"),
+    "json.set, 300 kB": ("store.json.set('other', document)", "store.set('other', json.dumps(document).encode())"),
+    "aio.set": ("await store.aio.set('other', b'value')", "write()"),
+    "transaction, 1 key": ("store.run(partial(rewrite, few[:1]))", "read(); write()"),
+    "transaction, 300 keys": (
+        "store.run(partial(rewrite, many[:300]))",
+        "store.get_many(many[:300]); store.set_many(many_pairs[:300])",
+    ),
+    "watch, one change": ("store.increment('watched'); next(watch)", "write()"),
+    "lock": ("with store.lock('door'): pass", "write(); write()"),
+    "semaphore": ("with store.semaphore('pool', 5): pass", "write(); write()"),
+    "elected": ("with store.elected('role'): pass", "write(); write()"),
+    "aio.lock": ("async with store.aio.lock('door'): pass", "write(); write()"),
+    "limit": ("store.limit('client', 10**9, per=60)", "write()"),
+    "limit, exact=False": ("store.limit('loose', 10**9, per=60, exact=False)", "store.get('key', max_age=5)"),
+    "a setting": ("flags.beta", "plain_flags.beta"),
+    "cached, a hit": ("square(7)", "read()"),
+}
+
+
+@dataclass(frozen=True)
+class Flags:
+    beta: bool = False
+
+
+def rewrite(keys, transaction) -> None:
+    for key in keys:
+        transaction[key] = transaction[key]
+
+
+def prepare(store, file: int) -> dict:
+    """Fill the store, and return the names that the rows use."""
+    luck = random.Random(1)
+    few, many = ([f"{name}/{luck.getrandbits(40):x}" for _ in range(n)] for name, n in (("few", 7), ("many", 3000)))
+    few_pairs, many_pairs = ([(key, luck.randbytes(luck.randrange(200))) for key in keys] for keys in (few, many))
+    blob = luck.randbytes(300_000)
+    document = [
+        {"id": number, "name": f"user {number}", "tags": ["a", "b"], "score": number / 7} for number in range(4000)
+    ]
+    store.set_many([*few_pairs, *many_pairs, ("key", b"value"), ("expiring", b""), ("blob", blob)])
+    store.json.set_many({"flag": True, "document": document})
+
+    @store.cached(ttl=600)
+    def square(number):
+        return number * number
+
+    async def read_async():
+        return store.get("key")
+
+    return {
+        "store": store, "file": file, "os": os, "json": json, "partial": partial, "rewrite": rewrite, "square": square,
+        "few": few[:3], "many": many, "few_pairs": few_pairs, "many_pairs": many_pairs, "document": document,
+        "blob": blob, "bytearray_blob": bytearray(blob), "plain": {key.encode(): value for key, value in many_pairs},
+        "read": partial(store.get, "key"), "write": partial(store.set, "other", b"value"), "read_async": read_async,
+        "copy": lambda pairs: [(key.encode(), value + b".") for key, value in pairs],
+        "flags": store.settings("flags/", Flags), "plain_flags": Flags(), "watch": store.watch("watched"),
+    }  # fmt: skip
+
+
+def timer(statement: str, names: dict):
+    """Return a coroutine function that runs `statement` a number of times, and returns the seconds for one."""
+    loop = f"for _ in range(count):\n  {statement}"
+    source = f"async def run(count):\n began = now()\n {loop}\n return (now() - began) / count"
+    exec(source, scope := {**names, "now": time.perf_counter})
+    return scope["run"]
+
+
+async def compare(call: str, floor: str, names: dict, rounds: int) -> tuple[float, float]:
+    """Return the call's median time, and the median of its ratio to the floor."""
+    sides = [timer(call, names), timer(floor, names)]
+    counts = [max(1, round(ROUND_S / min([await side(1), await side(2)]))) for side in sides]
+    times = [[await side(count) for side, count in zip(sides, counts, strict=True)] for _ in range(rounds)]
+    return statistics.median(own for own, _ in times), statistics.median(own / least for own, least in times)
+
+
+def main() -> None:
+    parser = options.parser(__doc__)
+    parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--only", default="", help="time only the rows whose name contains this")
+    parser.add_argument("--kinds", nargs="+", choices=deployments.KINDS, default=deployments.KINDS)
+    arguments = options.parse(parser, rounds=1, kinds=["leader"])
+    cells: dict[str, list[str]] = {name: [] for name in ROWS if arguments.only in name}
+    for kind in arguments.kinds:
+        with deployments.opened(kind) as store, tempfile.TemporaryFile() as file:
+            names = prepare(store, file.fileno())
+            for name, row in cells.items():
+                seconds, ratio = asyncio.run(compare(*ROWS[name], names, arguments.rounds))
+                row.append(f"{seconds * 1e6:,.{2 if seconds < 1e-5 else 0}f} µs, {ratio:,.1f}")
+    for line in (
+        ["time, and its ratio to the floor", *arguments.kinds],
+        *([name, *row] for name, row in cells.items()),
+    ):
+        print(f"| {line[0]:32} |", *(f"{cell:>19} |" for cell in line[1:]))
+
+
+if __name__ == "__main__":
+    main()
