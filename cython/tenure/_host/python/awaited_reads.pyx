@@ -1,7 +1,7 @@
 """The common case of an awaited read without a lease: wait for one confirmation, and look into the replica.
 
-This saves the coroutines of the backend, the coordinator and the engine, which cost more than the rest of the read. There are no
-retries and no errors here. If anything goes wrong, the read starts again on the general path, with the time that it has left.
+This saves the coroutines of the backend, the coordinator and the engine, which cost more than the rest of the read. There are
+no retries or errors here. If anything goes wrong, the read starts again on the general path, with the time that it has left.
 """
 
 cimport cython
