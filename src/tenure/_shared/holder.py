@@ -282,7 +282,7 @@ class Holder:
         if not self._candidates() or (plan := self._next_plan()) is None:
             return None
         names = ", ".join(differences(plan.arguments, self._running.arguments))
-        return f"the attached processes have different arguments ({names})"
+        return f"the attached processes have different arguments ({names})" if names else "a command had opened it"
 
     def _next_plan(self) -> Plan | None:
         """Return a plan to change the member's arguments, if a change is due.

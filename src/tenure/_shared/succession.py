@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from tenure._version import __version__
-from tenure.engine._arguments import IDENTITY_ARGUMENTS, differences, known_fields
+from tenure.engine._arguments import IDENTITY_ARGUMENTS, PROVISIONAL_ARGUMENT, differences, known_fields
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -57,6 +57,7 @@ class Guest:
     Attributes:
         takes_records: whether the process has a thread that receives the keeper's logs and detects the holder's exit.
         last_word: the request that closes the process's deduplication session after it detaches.
+        is_command: whether the process is a command, which is content with a member that lacks the store's settings.
     """
 
     takes_records: bool
@@ -64,6 +65,7 @@ class Guest:
     service: str
     requests: Sequence[Request]
     last_word: bytes
+    is_command: bool = False
 
     @property
     def opened_ns(self) -> int:
@@ -114,6 +116,9 @@ def merge_arguments(running: Mapping[str, Any], requests: Iterable[Request]) -> 
 def next_plan(running: Plan, guests: Sequence[Guest]) -> Plan | None:
     """Plan a change of the member's arguments. Returns None if they are unchanged or a process needs the old ones."""
     requests = [request for guest in guests for request in guest.requests]
+    if PROVISIONAL_ARGUMENT in running.arguments and not all(guest.is_command for guest in guests):
+        usual = {name: value for name, value in running.arguments.items() if name != PROVISIONAL_ARGUMENT}
+        return Plan(merge_arguments(usual, requests), usual, max(guest.opened_ns for guest in guests))
     wanted = merge_arguments(running.arguments, requests)
     if not (changing := differences(wanted, running.arguments).keys()):
         return None

@@ -2,7 +2,7 @@
 
 If another process already shares the store, the command attaches to that process. If no process has the store open, the
 command runs the member itself. In that case, a service that starts meanwhile with `shared=True` attaches to the
-command's member, so the member must be opened with arguments that are safe for the service too.
+command's member until that is reopened for it, so the member's arguments must be safe for the service too.
 """
 
 from __future__ import annotations
@@ -117,7 +117,7 @@ def read_stored_arguments(directory: Path) -> tuple[MemberArguments, int]:
     # A restored directory has no member addresses until its first start, but a single-member cluster needs none.
     needs_none = not roster.addresses and (*roster.base_voters, *roster.base_learners) == (member_id,)
     members = None if needs_none else roster.addresses
-    return MemberArguments(cluster=cluster, member_id=member_id, members=members), roster.groups
+    return MemberArguments(cluster=cluster, member_id=member_id, members=members, is_provisional=True), roster.groups
 
 
 def start_or_use_loopback(

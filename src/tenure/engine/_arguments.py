@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "IDENTITY_ARGUMENTS",
+    "PROVISIONAL_ARGUMENT",
     "MemberArguments",
     "differences",
     "known_fields",
@@ -30,6 +31,7 @@ __all__ = [
 IDENTITY_ARGUMENTS = {"cluster", "member_id"}  # these never change for a data directory
 # `MemberArguments.plain` adds the files of these arguments, so that the process that runs the member can reload them.
 FILE_OF = {"redis_password": "redis_password_file", "admin_token": "admin_token_file"}
+PROVISIONAL_ARGUMENT = "is_provisional"
 CHOSE_LEASE = "chose_lease"  # see `sendable_reads`
 
 
@@ -37,7 +39,8 @@ CHOSE_LEASE = "chose_lease"  # see `sendable_reads`
 class MemberArguments:
     """The arguments of `tenure.open`; omitted ones are None.
 
-    The last three fields can only be set in a settings file or through environment variables.
+    `learners`, `io_threads` and `admin_listen` can only be set in a settings file or through environment variables.
+    `is_provisional` is set by a command that runs the member without the store's settings; see `ProvisionalEngine`.
     """
 
     cluster: str | uuid.UUID | None = None
@@ -53,6 +56,7 @@ class MemberArguments:
     learners: list[int] | None = None
     io_threads: int | None = None
     admin_listen: str | None = None
+    is_provisional: bool | None = None
 
     def plain(self) -> dict[str, Any]:
         """Return the arguments that are set, as built-in types and absolute paths that another process can use."""

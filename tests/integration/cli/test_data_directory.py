@@ -5,10 +5,12 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import select
 import socket
 import subprocess
 
 import pytest
+import redis
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
@@ -19,6 +21,7 @@ from tests.integration.sharing.workers import keepers
 import tenure
 from tenure.cli.app import app
 from tenure.engine._directory import members_file
+from tenure.errors import StoreFull
 
 
 @pytest.fixture
@@ -83,6 +86,70 @@ def test_service_settings_apply_even_if_a_command_opened_the_store_first(directo
             assert json.loads(watcher.stdout.readline())["key"] == "a"
             assert watcher.wait(HANG_S) == 0
             assert store["a"] == b"1"
+
+
+def stored_limit(store):
+    with redis.Redis.from_url(f"redis://{store.engine.redis_address}") as client:
+        return client.info("memory")["maxmemory"]
+
+
+def change_settings(store, **settings):
+    with redis.Redis.from_url(f"redis://{store.engine.redis_address}") as client:
+        for name, value in settings.items():
+            client.config_set(name.replace("_", "-"), value)
+
+
+@pytest.mark.parametrize("command", ["get a", "keys", "set b 2", "backup"])
+def test_command_on_a_stopped_store_keeps_what_config_set_has_stored(directory, run, tmp_path, command):
+    arguments = {"redis": free_addresses([1])[1], "config": tenure.Config(max_memory_bytes=30_000_000)}
+    with tenure.open(directory, **arguments) as store:
+        store["a"] = b"1"
+        change_settings(store, maxmemory=70_000_000)
+    if command == "backup":
+        assert CliRunner().invoke(app, ["backup", str(tmp_path / "backup"), "--url", str(directory)]).exit_code == 0
+    else:
+        assert run(*command.split()).exit_code == 0
+    with tenure.open(directory, **arguments) as store:
+        assert stored_limit(store) == 70_000_000
+
+
+def test_reading_a_stopped_store_evicts_nothing(directory, run):
+    """The command would apply the stored policy to all databases, since it does not know `evictable_databases`."""
+    arguments = {"redis": free_addresses([1])[1], "config": tenure.Config(evictable_databases=(1,))}
+    with tenure.open(directory, **arguments) as store:
+        store.set_many({f"order/{number}": bytes(10_000) for number in range(100)})
+        change_settings(store, maxmemory_policy="allkeys-lru", maxmemory=100_000)
+        before = store.engine.state_machine.state_hash
+    assert len(run("keys").output.split()) == 100
+    with tenure.open(directory, **arguments) as store:
+        assert len(list(store.keys())) == 100
+        assert store.engine.state_machine.state_hash == before
+
+
+def test_member_of_a_command_is_reopened_for_a_service_but_not_for_another_command(directory, run):
+    with tenure.open(directory, redis=free_addresses([1])[1]) as store:
+        store["a"] = bytes(200_000)
+        change_settings(store, maxmemory=100_000)
+    command = [*processes.TENURE, "watch", "--directory", str(directory)]
+    with Process(command, stdout=subprocess.PIPE) as watcher:
+
+        def is_watching():
+            assert processes.tenure("set", "b", "1", "--directory", str(directory)).returncode == 0
+            return select.select([watcher.stdout], [], [], 0.1)[0]
+
+        wait_until(is_watching)
+        with tenure.open(directory, shared=True) as service:
+
+            def is_full():
+                try:
+                    service["c"] = bytes(100)
+                except StoreFull:
+                    return True
+                return False
+
+            wait_until(is_full)
+        watcher.terminate()
+        watcher.wait(HANG_S)
 
 
 def test_mistyped_directory_does_not_create_a_store(directory, run):

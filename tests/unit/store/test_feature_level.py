@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tenure._redis.codec import encode
+from tenure._store.driver import KINDS
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_driver import HostDriver
+from tenure.engine._provisional_engine import ENDLESS_TRIAL_NS
 
 NOW_MS = 1_700_000_000_000
 DAY_MS = 86_400_000
@@ -65,6 +67,29 @@ def test_older_or_unreachable_founder_forces_an_upgrade_trial(founders, all_hear
     assert not group.moves_the_date()
     group.hears(NEWER, after_ms=1)
     assert group.moves_the_date()
+
+
+def test_member_that_a_command_runs_neither_begins_nor_ends_a_trial():
+    def run_command() -> None:
+        group.now_ms += 2 * DAY_MS
+        group.host.agree(NEWER, trial_ms=ENDLESS_TRIAL_NS // 1_000_000, now_ms=group.now_ms)
+        group.write()
+
+    group = Group(OLDER)
+    run_command()
+    group.hears(NEWER, after_ms=2 * DAY_MS)
+    assert not group.moves_the_date()
+    run_command()
+    assert not group.moves_the_date()
+
+
+def test_jump_is_refused_until_the_level_allows_it():
+    group = Group(NEWER)
+    assert b"upgrade all members" in bytes(group.host.propose(encode((b"TENURE.JUMP", b"0")), NOW_MS))
+    assert group.machine.version == 1
+    group = Group(KINDS)
+    group.host.propose(encode((b"TENURE.JUMP", b"0")), NOW_MS)
+    assert group.machine.version == NOW_MS * 1000
 
 
 def test_upgrade_trial_continues_across_leader_changes():
