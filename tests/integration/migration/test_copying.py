@@ -1,8 +1,10 @@
 """One-off `tenure import` and `tenure export` against real servers."""
 
+import contextlib
 import dataclasses
 import gzip
 import io
+import itertools
 import os
 import random
 import signal
@@ -289,13 +291,73 @@ def test_passwords_are_used_and_never_shown(start, member):
     assert copy(source.url.replace("//", "//:sesame@"), member) == Report(1)
 
 
-def test_export_distributes_keys_across_a_redis_cluster(start, member):
+@pytest.fixture
+def redis_cluster(start):
+    """The two primaries of a Redis Cluster."""
     buses = [str(free_port()) for _ in range(2)]
     one, other = nodes = [start("redis-server", "--cluster-enabled", "yes", "--cluster-port", bus) for bus in buses]
     one("CLUSTER ADDSLOTSRANGE 0 8000")
     other("CLUSTER ADDSLOTSRANGE 8001 16383")
     one("CLUSTER MEET 127.0.0.1", other.port, buses[1])
     wait_until(lambda: all(b"cluster_state:ok" in node("CLUSTER INFO") for node in nodes))
+    one.bus = buses[0]
+    return nodes
+
+
+def fill_cluster(nodes):
+    """Write 40 keys, some to each node."""
+    for number, node in itertools.product(range(40), nodes):
+        with contextlib.suppress(redis.ResponseError):  # the key belongs to the other node
+            node("SET", f"key {number}", number)
+    assert all(node("DBSIZE") for node in nodes)
+
+
+def test_import_from_any_node_of_a_redis_cluster_copies_all_primaries(redis_cluster, start, member, tmp_path):
+    one, other = redis_cluster
+    fill_cluster(redis_cluster)
+    other("FUNCTION LOAD", LIBRARY)
+    replica = start("redis-server", "--cluster-enabled", "yes", "--cluster-port", str(free_port()))
+    replica("CLUSTER MEET 127.0.0.1", one.port, one.bus)
+    wait_until(lambda: len(replica("CLUSTER SLOTS")) == 2)
+    replica("CLUSTER REPLICATE", one("CLUSTER MYID"))
+    for node in (one, other, replica):
+        member("FLUSHALL")
+        assert copy(node.url, member) == Report(40)
+        assert (member("DBSIZE"), member("FCALL one 0")) == (40, 1)
+    assert copy(one.url, member) == Report(40)  # as in a script that imports from each primary
+    assert tenure("export", one.url, tmp_path / "dump.rdb").startswith("40 keys copied")
+
+
+def test_import_refuses_a_redis_cluster_whose_keys_it_could_miss(redis_cluster, member):
+    one, other = redis_cluster
+    fill_cluster(redis_cluster)
+    for node in redis_cluster:
+        node("ACL SETUSER reader on >sesame ~* +@all -cluster|slots")
+    with pytest.raises(MigrationError, match=r"needs the permissions \+cluster\|slots"):
+        copy(one.url.replace("//", "//reader:sesame@"), member)
+    other("CLUSTER SETSLOT 1 IMPORTING", one("CLUSTER MYID"))
+    with pytest.raises(MigrationError, match="is moving slots"):
+        copy(one.url, member)
+    assert member("DBSIZE") == 0
+
+
+def test_import_fails_if_a_redis_cluster_moves_a_slot_meanwhile(redis_cluster, member):
+    one, other = redis_cluster
+    fill_cluster(redis_cluster)
+
+    class Resharding(Notes):
+        def begin(self, activity, total=None):
+            if activity == "comparing":
+                other("CLUSTER SETSLOT 1 IMPORTING", one("CLUSTER MYID"))
+                for node in (other, one):
+                    node("CLUSTER SETSLOT 1 NODE", other("CLUSTER MYID"))
+
+    with pytest.raises(MigrationError, match="moved slots during the copy"):
+        copy(one.url, member, Resharding())
+
+
+def test_export_distributes_keys_across_a_redis_cluster(redis_cluster, member):
+    one, other = redis_cluster
     fill(member)
     for key in ("a", "b", "{a}tagged"):
         member("RPUSH", key, *range(20_000))
