@@ -198,7 +198,8 @@ def shrink(cluster, voters):
 
 @pytest.mark.parametrize(("size", "voters"), [(1, 1), (3, 1), (3, 2)])
 @pytest.mark.parametrize("has_snapshots", [False, True])
-def test_lost_log_tail_only_warns_with_fewer_than_three_voters(tmp_path, caplog, size, voters, has_snapshots):
+def test_lost_log_tail_stops_a_small_group_until_it_is_recovered(tmp_path, size, voters, has_snapshots):
+    """A sole voter loses the write. Of two voters, the other one has every write, so that one is recovered."""
     with LocalCluster(size, directory=tmp_path, config=CONFIG) as cluster:
         if size > voters:
             shrink(cluster, voters)
@@ -208,18 +209,21 @@ def test_lost_log_tail_only_warns_with_fewer_than_three_voters(tmp_path, caplog,
             if has_snapshots:
                 load.snapshot()
         load.write(2)
+        with cluster.stores[1].lock("job") as lock:
+            token = lock.token
         cluster.stop_all(graceful=False)
         damage.zero_from(tmp_path / "1", b"write-5-")
-        for id in range(1, voters + 1):
-            cluster.start(id)
-        assert "may have been acknowledged" in caplog.text
-        assert ("fencing tokens may repeat" in caplog.text) == (voters == 1)
-        cluster.elect()
-        assert load.found_on(1) == (5 if voters == 1 else 6)
-        cluster.stop(1)
-        caplog.clear()
-        cluster.start(1)
-        assert "damaged" not in caplog.text
+        before = damage.fingerprint(tmp_path / "1", but={"lock", "identity"})
+        with pytest.raises(errors.CorruptLog, match=r"had been synced.*`tenure recover`.*group of two"):
+            cluster.start(1)
+        assert damage.fingerprint(tmp_path / "1", but={"lock", "identity"}) == before
+        survivor, address = voters, cluster.addresses[voters]
+        options = [str(tmp_path / str(survivor)), UNDERSTOOD, "--address", address, "--json"]
+        name = json.loads(CliRunner().invoke(recover_command, options).stdout)["cluster"]
+        cluster.start(survivor, cluster_id=name, members={survivor: address})
+        assert load.found_on(survivor) == (5 if voters == 1 else 6)
+        with cluster.stores[survivor].lock("job") as lock:
+            assert lock.token > token
 
 
 def lose_unnoticed(directory, text):
@@ -258,15 +262,6 @@ def test_sole_voter_with_snapshot_ahead_of_log_recovers_all_writes(tmp_path, kin
         assert load.found_on(1) == load.count
 
 
-def test_sole_voter_fails_to_start_if_any_snapshot_is_ahead_of_its_log(tmp_path):
-    with loaded(tmp_path, "groups", size=1) as (cluster, _):
-        cluster.engines[1].groups[2].take_snapshot()
-        cluster.stop(1)
-        damage.zero_from(tmp_path / "1", b"write-8-")
-        with pytest.raises(errors.CorruptLog, match="had been synced"):
-            cluster.start(1)
-
-
 def test_fencing_tokens_keep_increasing_after_recovery_of_a_sole_voter(tmp_path):
     with loaded(tmp_path, size=1) as (cluster, load):
         with cluster.stores[1].lock("job") as lock:
@@ -277,57 +272,6 @@ def test_fencing_tokens_keep_increasing_after_recovery_of_a_sole_voter(tmp_path)
         recover_alone(cluster, tmp_path / "1")
         with cluster.stores[1].lock("job") as lock:
             assert lock.token > token
-
-
-@pytest.mark.parametrize(
-    ("name", "is_refused"),
-    [
-        ("snap-00000000-{far:016x}-{term:016x}", True),
-        ("snap-00000000-0000000000000001-{later_term:016x}", True),
-        ("closed-{far:016x}-{term:016x}-0000000000000000", True),
-        ("snap-00000000-{far:016x}-{earlier_term:016x}", False),
-        ("closed-{far:016x}-{term:016x}-0000000000000000.new", False),
-    ],
-)
-def test_snapshot_name_is_compared_with_log_by_term_then_index(tmp_path, name, is_refused):
-    with loaded(tmp_path, size=1) as (cluster, load):
-        cluster.stop(1)
-        cluster.start(1)
-        load.write(2, 1)
-        term = cluster.engines[1].status().term
-        cluster.stop(1)
-        damage.zero_from(tmp_path / "1", b"write-10-")
-        (tmp_path / "1" / name.format(far=1000, term=term, later_term=term + 1, earlier_term=term - 1)).touch()
-        if is_refused:
-            with pytest.raises(errors.CorruptLog, match="had been synced"):
-                cluster.start(1)
-        else:
-            cluster.start(1)
-            assert load.found_on(1) == 10
-
-
-def test_one_of_two_voters_starts_despite_snapshot_ahead_of_log(tmp_path):
-    with loaded(tmp_path, size=2) as (cluster, load):
-        load.snapshot()
-        cluster.stop_all(graceful=False)
-        damage.zero_from(tmp_path / "1", b"write-8-")
-        for id in (1, 2):
-            cluster.start(id)
-        cluster.elect()
-        assert load.found_on(1) == load.count
-
-
-def test_sole_voter_does_not_reuse_a_term_lost_from_its_log(tmp_path):
-    with loaded(tmp_path, size=1) as (cluster, load):
-        cluster.stop(1)
-        cluster.start(1)
-        load.write(1, 1)
-        lost_term = cluster.engines[1].status().term
-        cluster.stop(1)
-        damage.zero_from(tmp_path / "1", b"write-8-")
-        cluster.start(1)
-        assert load.found_on(1) == 8
-        assert cluster.engines[1].status().term > lost_term
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -374,7 +318,7 @@ def test_backup_ignores_snapshot_of_lost_entries(tmp_path, losses):
         if losses == 2:
             load.write(50)
             cluster.stop(1)
-            damage.zero_from(tmp_path / "1", b"write-9-")
+            lose_unnoticed(tmp_path / "1", b"write-9-")
             cluster.start(1)
             load.count = 9
             load.write(3)
@@ -468,8 +412,13 @@ def test_truncated_segment_is_reported_with_its_file_name(tmp_path, caplog, is_c
         assert (
             f"{path.name}, offset {path.stat().st_size}: damaged: the file is shorter than its header" in result.stdout
         )
-        cluster.start(1)
-        assert f"{path} is damaged: the file is shorter than its header says" in caplog.text
+        if is_cut_in_zeros:
+            cluster.start(1)
+            assert f"{path} is damaged: the file is shorter than its header says" in caplog.text
+        else:
+            with pytest.raises(errors.CorruptLog, match=rf"{path.name} .* shorter than its header.*`tenure recover`"):
+                cluster.start(1)
+            recover_alone(cluster, tmp_path / "1")
         assert load.found_on(1) == (9 if is_cut_in_zeros else 8)
 
 

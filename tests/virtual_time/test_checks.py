@@ -80,6 +80,8 @@ PLANTED_BUGS = [
     ("the members' states differ", "diverge", procedure("found-open-2")),
     ("a member fails with the wrong cause", "blame_the_state_machine", procedure("serve-open-3", "disk_error", 1)),
     ("a backup is damaged", "overwrite_backup_in_place", procedure("save_backup-open-1", "disk_full", 1)),
+    ("a version can be issued again", "restore_without_a_break", procedure("start_restored-open-1")),
+    ("a version can be issued again", "recover_without_a_break", procedure("recover-open-1")),
     ("a thread has died", "crash_a_thread", procedure("found-open-1")),
     ("a background task has died", "crash_a_task", procedure("found-open-1")),
     ("threads outlive close", "leak_a_thread", calm("Appends")),

@@ -47,6 +47,7 @@ class Machine:
 
     def __init__(self, cluster, number: int, member_id: int | None = None) -> None:
         self.cluster = cluster
+        self.cluster_name = CLUSTER_NAME
         self.number = number
         self.member_id = member_id
         self.node = world.nodes[number]
@@ -141,13 +142,13 @@ class Machine:
         if self.member_id is None:
             store = tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in self.cluster.member_nodes])
         elif deployment == "open":
-            store = tenure.open(self.directory, cluster=CLUSTER_NAME, redis=redis, admin=admin, **member)
+            store = tenure.open(self.directory, cluster=self.cluster_name, redis=redis, admin=admin, **member)
         elif deployment == "class":
-            store = Replicated(Ledger, self.directory, cluster=CLUSTER_NAME, admin=admin, **member)
+            store = Replicated(Ledger, self.directory, cluster=self.cluster_name, admin=admin, **member)
         else:
             options = {"groups": 3} if deployment == "groups" else {"redis": redis, "io_threads": 2}
             engine = NativeEngine(
-                KeyValueMachine(), directory=self.directory, cluster_id=CLUSTER_NAME, **member, **options
+                KeyValueMachine(), directory=self.directory, cluster_id=self.cluster_name, **member, **options
             )
             try:
                 store = FirstGroupStore(engine)

@@ -15,7 +15,9 @@ from tenure import errors
 from tenure._process.background import background
 from tenure.admin import backup as admin_backup
 from tenure.engine import NativeEngine
+from tenure.engine._directory import recovery
 from tenure.engine._runtime import outcome
+from tenure.migration import backup
 from tenure.store import Store
 
 FOREVER_S = 10**6
@@ -164,3 +166,20 @@ def leave_a_socket_in_a_cycle(open_store, directory, **options):
 @instead_of(Store, "close")
 def hang_in_close(close, store, **options):
     time.sleep(FOREVER_S)
+
+
+# ---- restores and recoveries
+
+
+def empty_entry_after(break_after, index, term):
+    return *break_after(index, term)[:3], recovery.ENTRY_NORMAL
+
+
+@instead_of(backup, "break_after")
+def restore_without_a_break(break_after, index, term):
+    return empty_entry_after(break_after, index, term)
+
+
+@instead_of(recovery, "break_after")
+def recover_without_a_break(break_after, index, term):
+    return empty_entry_after(break_after, index, term)

@@ -1,4 +1,4 @@
-"""The procedures of `tenure backup` and `tenure restore`. Each ends by opening the backup, and checking its data."""
+"""The procedures of `tenure backup`, `restore` and `recover`. Each ends by opening and checking its result."""
 
 import shutil
 from pathlib import Path
@@ -9,9 +9,9 @@ from tests.virtual_time.driver.machine import OPEN_ERRORS, Phase
 from tests.virtual_time.driver.steps.host import Host
 from tests.virtual_time.driver.steps.trial import Trial
 
-from tenure import errors
 from tenure.admin import backup as admin_backup
 from tenure.admin.client import Credentials
+from tenure.engine._directory import recovery
 from tenure.migration import backup as backup_file
 from tenure.migration.report import MigrationError
 
@@ -24,7 +24,7 @@ def run_command(host: Host, command) -> bool:
     def run() -> bool:
         try:
             command()
-        except (MigrationError, errors.TenureError, OSError, MemoryError) as error:
+        except (MigrationError, *OPEN_ERRORS) as error:
             note(f"{command.__name__} fails: {error!r}")
             return False
         return True
@@ -143,3 +143,56 @@ def restore_backup(trial: Trial) -> None:
     target = new_target(trial)
     trial.arm(target)
     restore(trial, target, expected)
+
+
+def version_of(api) -> int:
+    with api.snapshot() as snapshot:
+        return snapshot.version
+
+
+def check_has_jumped(api, highest: int) -> None:
+    """`highest` is a version of the store's earlier life, which could have issued many more."""
+    if (version := version_of(api)) <= highest + 10**9:
+        violation("a version can be issued again", f"{version} follows {highest}")
+
+
+def start_restored(trial: Trial) -> None:
+    """The first start of a restored member is struck. Whichever start succeeds must show only new versions."""
+    member, _ = prepare(trial)
+    highest = threads.run_on(member.number, version_of, member.api)
+    target = new_target(trial)
+
+    def restore_file() -> None:
+        backup_file.restore(FILE, Path(target.directory), cluster=None, member_id=1, voters=[1])
+
+    def open_restored() -> None:
+        store, api = target.open()
+        with store:
+            check_has_jumped(api, highest)
+
+    trial.repeat("restore", lambda: run_command(target, restore_file))
+    trial.arm(target)
+    trial.repeat("open", lambda: run_command(target, open_restored))
+    trial.disarm()
+    cut_power(target)
+    trial.repeat("open", lambda: run_command(target, open_restored))
+
+
+def recover(trial: Trial) -> None:
+    """The only member is recovered, and then continues with all its writes, but with new versions."""
+    member = trial.start_with_data()
+    highest = threads.run_on(member.number, version_of, member.api)
+    trial.stop([member])
+    trial.machines, trial.members = [], []  # nothing may start it meanwhile
+
+    def recover_directory() -> None:
+        member.cluster_name = str(recovery.recover(member.directory, 1, member.address).cluster_id)
+
+    trial.arm(member)
+    trial.repeat("recover", lambda: run_command(member, recover_directory))
+    trial.disarm()
+    cut_power(member)
+    trial.machines, trial.members = [member], [member]
+    member.start()
+    trial.expect_health("after the recovery", 70)
+    threads.run_on(member.number, check_has_jumped, member.api, highest)

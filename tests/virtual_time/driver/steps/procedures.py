@@ -223,6 +223,8 @@ SCENARIOS = {
         (backups.save_backup, "open", 1),
         (backups.restore_backup, "open", 1),
         (backups.restore_backup, "class", 1),
+        (backups.start_restored, "open", 1),
+        (backups.recover, "open", 1),
     ]
 }
 
