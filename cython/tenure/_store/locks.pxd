@@ -2,8 +2,9 @@
 #
 #     request    language u8 = 4, then numbers and strings (tree/codec.pxd): kind (LockRequest), name, holder,
 #                the lock's TTL in milliseconds, how many milliseconds to wait for the lock; then, optionally, a note
-#                and the number 0
-#     answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue
+#                and the number 0. For an ephemeral key, an empty string, the number 1 and the key's value precede the note.
+#     answer     the token, 0 = the caller does not hold the lock; a padded 0 = the request was dismissed from the queue;
+#                a 0 that is padded twice = the store is too full for the ephemeral key
 #     state      in the group's own database: key "lock" and the name; its value: token u64, holder; its TTL is the lock's.
 #                After a LOCK_ACQUIRE with a note, the value continues: the group's time when it was taken u64, the note.
 #                Key "took" and the holder u64; its value: the token u64 that a retry got, and 8 more bytes
@@ -15,6 +16,11 @@
 # cancels the same holder's blocked requests.
 #
 # A *note* tells operators who the holder is. Leaders up to release 3757888 reject a request with a note as malformed.
+#
+# The lock of an *ephemeral key* (state/ephemeral_keys.pxd) sets that key when it is acquired, and renews and deletes the key
+# along with itself. LOCK_RENEW fails once the key is no longer bound to the lock. It carries an empty value, so that leaders up
+# to release c1dcb18f reject it, instead of renewing only the lock. LOCK_ACQUIRE is rejected in the same way, as malformed,
+# while the group's level is below EFFECT_RENEWAL.
 #
 # A process that lets a lock expire has probably stalled. Each of its waiting requests would take the lock in turn, and
 # block it for another TTL. So the expiry *dismisses* the requests that have the same note as the expired lock: they are

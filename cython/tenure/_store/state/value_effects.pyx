@@ -33,19 +33,32 @@ cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
     return True
 
 
-cdef bint set_expiry(Head* h, uint32_t database, Key key, int64_t expiry_ms) noexcept nogil:
+cdef inline bint change_expiry(Head* h, uint32_t kind, uint32_t database, Key key, int64_t expiry_ms) noexcept nogil:
     cdef Item* item = find_in_head(h, database, key)
+    cdef size_t noted = h.changed_keys.size
     if item == NULL or read_item_expiry(item) == expiry_ms:
         return True
     if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, <uint64_t>key.size * 2, 3):
         return False
-    log_key_effect(h, EFFECT_EXPIRY, database, key)
+    log_key_effect(h, kind, database, key)
     if h.log_entry != NULL:
         put_varint(h.log_entry, <uint64_t>expiry_ms)
     cdef Contents contents = Contents(digest_of_contents(h.versions.base, item), True)
-    note_result(h, database, key, item, contents.digest)
+    if kind == EFFECT_RENEWAL:
+        h.changed_keys.size = noted     # no keyspace event
+    else:
+        note_result(h, database, key, item, contents.digest)
     put_known_item(h, database, clone_item(h.versions, item, expiry_ms, key), &contents, False)
     return True
+
+
+cdef bint set_expiry(Head* h, uint32_t database, Key key, int64_t expiry_ms) noexcept nogil:
+    return change_expiry(h, EFFECT_EXPIRY, database, key, expiry_ms)
+
+
+cdef bint renew_key(Head* h, uint32_t database, Key key, int64_t expiry_ms) noexcept nogil:
+    """Like `set_expiry`, but neither watchers nor subscribers are notified."""
+    return change_expiry(h, EFFECT_RENEWAL, database, key, expiry_ms)
 
 
 cdef bint splice_string(Head* h, uint32_t database, Key key, uint64_t at, uint64_t gone, Key bytes) noexcept nogil:

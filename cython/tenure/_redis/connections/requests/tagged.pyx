@@ -17,7 +17,7 @@ from tenure._store.views.compiled cimport ALL_CHANGES
 
 cdef enum:
     TAGGED_HEARTBEAT_INTERVAL_NS = 500_000_000
-    MAX_LOCK_REQUEST_BYTES = 4096
+    MAX_LOCK_REQUEST_BYTES = 20 << 10   # a lock's name and note, and an ephemeral key's value of up to 16 KiB
     FIRST_PREFIX_INDEX = 5      # the index of the first prefix in TENURE.POLL's arguments
 
 
