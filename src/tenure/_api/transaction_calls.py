@@ -32,6 +32,7 @@ class TransactionCalls:
 
         Raises:
             Conflict: another client changed data that the transaction read. Nothing was written.
+            LockNotHeld: a lock that was passed to `Transaction.require` is no longer held. Nothing was written.
             Timeout: the write was not accepted in time and had no effect.
             OutcomeUnknown: no answer arrived, so the write may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.
@@ -52,6 +53,7 @@ class TransactionCalls:
         Raises:
             InvalidArgument: `function` is a generator function, or it is a coroutine function and the call is blocking
                 or uses `tenure.connect`. Nothing was written.
+            LockNotHeld: a lock that was passed to `Transaction.require` is no longer held. Nothing was written.
             Timeout: no attempt was committed in time, because of conflicts or an outage. Nothing was written.
             OutcomeUnknown: the commit got no answer, so the transaction may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.

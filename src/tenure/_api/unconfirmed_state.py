@@ -38,6 +38,11 @@ class UnconfirmedState:
         self._check(key)
         return self._state.get(key, database)
 
+    def ttl_ms(self, key: bytes, database: int = 0) -> int | None:
+        """Return the remaining TTL of `key`. Raises `refusal` if the key has an unconfirmed expiry."""
+        self._check(key)
+        return self._state.ttl_ms(key, database)
+
     def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
         """Count the keys in a range. Raises `refusal` if any of them has an unconfirmed expiry."""
         more: bytes | None = first

@@ -17,6 +17,8 @@ import struct
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from tenure._postgresql.requests import concerns_ephemeral_key, is_extended_transaction
+
 __all__ = [
     "RAISE_VERSION_PREFIX",
     "REQUEST_FORMAT_VERSION",
@@ -34,7 +36,7 @@ __all__ = [
 
 ROW_FORMAT_VERSION = 1
 # Request format version; bump it when adding a request that older code would reject or misread.
-REQUEST_FORMAT_VERSION = 3
+REQUEST_FORMAT_VERSION = 4
 OPTIONAL = 128
 REVOKE_PREFIX = b"\4\4"  # the first bytes of a request that revokes a lock
 FORCED_REVOKE_PREFIX = b"\4\5"
@@ -276,6 +278,8 @@ def required_release(request: bytes) -> int:
 
     Older processes ignore the request.
     """
+    if is_extended_transaction(request) or concerns_ephemeral_key(request):
+        return 4
     if request.startswith((RAISE_VERSION_PREFIX, FORCED_REVOKE_PREFIX)):
         return 3
     return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOKE_PREFIX) else 1

@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 __all__ = ["WaitRecorder"]
 
+METHOD_NAMES = {"role": "elected", "ephemeral key": "ephemeral"}  # a span is named after the store's method
+
 
 class WaitRecorder:
     """A context manager that records one attempt to acquire a lock, its duration, and whether it timed out."""
@@ -28,7 +30,7 @@ class WaitRecorder:
         if tracing.tracer() is not None:
             kind, name = split_stored_name(options.name)
             attributes = {"tenure.lock.name": name.decode(errors="backslashreplace")}
-            self._span = tracing.client_span("elected" if kind == "role" else kind, attributes)
+            self._span = tracing.client_span(METHOD_NAMES.get(kind, kind), attributes)
 
     def __enter__(self) -> None:
         self._span.__enter__()

@@ -22,11 +22,6 @@ if TYPE_CHECKING:
 __all__ = ["Dismissals"]
 
 
-def process_of(lock: LockRequest) -> bytes:
-    """Return the bytes that identify the requesting process: the request's tail without its trailing number."""
-    return lock.tail.rstrip(b"\x80\0")
-
-
 class Dismissals:
     """Tracks the lock requests of all attached processes."""
 
@@ -38,11 +33,7 @@ class Dismissals:
 
     def begin(self, call: Call) -> None:
         """Start tracking a request."""
-        if (
-            (lock := call.lock) is not None
-            and lock.kind == locks.ACQUIRE
-            and process_of(lock).endswith(RETRIES_IF_DISMISSED)
-        ):
+        if (lock := call.lock) is not None and lock.kind == locks.ACQUIRE and lock.note.endswith(RETRIES_IF_DISMISSED):
             self._waiting[call] = lock
 
     def end(self, call: Call) -> bool:
@@ -72,6 +63,6 @@ class Dismissals:
     def _dismiss(self, holder: bytes) -> None:
         taken, _ = self._held.pop(holder)
         for call, lock in list(self._waiting.items()):
-            if lock.topic == taken.topic and process_of(lock) == process_of(taken) and not call.is_abandoned:
+            if lock.topic == taken.topic and lock.note == taken.note and not call.is_abandoned:
                 self._dismissed.add(call)
                 self._forsake(call)
