@@ -147,7 +147,14 @@ def own_clients() -> dict[str, list[bytes]]:
     footprint = transaction.encode(0, 0, {}, [], {})
     numbered = array(b"TENURE.CALL", deduplication.encode(7, 1, 1, codec.encode([b"INCR", b"n"])))
     take, renew, release = (locks.encode(kind, b"name", 5, 100, 0, b"note") for kind in (1, 2, 3))
+    announce, extend, withdraw = (locks.encode(kind, b"\0key:k", 5, 100, 0, b"note", b"v") for kind in (1, 2, 3))
+    fenced = transaction.encode(0, 0, {}, [], {b"k": (b"w", -1), b"j": (None, 100)}, [(b"\0key:k", 1, 5)])
     return {
+        "ephemeral": [
+            *(array(b"TENURE.CALL", request) for request in (announce, fenced)),
+            *inline("+ 1 GET k"),
+            *(array(b"TENURE.CALL", request) for request in (extend, extend, withdraw)),
+        ],
         "transaction": [array(b"TENURE.CALL", write), array(b"TENURE.READ", footprint, b"a", b"", b"+", b"9")],
         "repetition": [numbered, numbered, *inline("+ 1 COLLECT; + 999999 COLLECT")],
         "locks": [

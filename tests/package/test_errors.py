@@ -35,6 +35,7 @@ STABLE = {
     "learner_behind": True,
     "timeout": True,
     "lock_lost": False,
+    "lock_not_held": False,
     "outcome_unknown": False,
     "conflict": True,
     "compacted": False,

@@ -47,6 +47,7 @@ ENDS = {
     "replicated": r"64 callers: dispatch +[1-9]",
     "resp": r"lease hits [1-9]",
     "segments": r"60 KiB +\d",
+    "service_calls": r"ephemeral keys: [1-9].* 0 changes watched",
     "signed_reads": r"GetItem a second: [1-9]",
     "snapshots": r"with dumps: p50 \d",
     "start": r"ratio +\d",

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import re
-import subprocess
-import sys
-
 import pytest
 from tests.harness.tree import ROOT
+from tests.harness.type_checkers import CHECKERS, expect_only_marked_errors
 from tests.integration.docs.documents import parsed
 
 PROGRAM = """
@@ -35,20 +32,11 @@ store.coordinator.try_local_read(timeout=1)  # wrong
 # Checking the whole package with mypy is slow.
 MODULES = ["__init__.py", "_installation.py", "_open/__init__.py", "store.py", "config.py", "_store/machine.pyi"]
 MODULES += ["coordinator/coordinator.py", "engine/__init__.py", "engine/group.py", "engine/native.py"]
-OPTIONS = {
-    "mypy": ["--follow-imports=skip", *(ROOT / "src/tenure" / name for name in MODULES)],
-    "pyright": ["--pythonpath", sys.executable],
-}
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.parametrize("checker", OPTIONS)
-def test_type_checkers_flag_exactly_the_invalid_read_calls(tmp_path, monkeypatch, checker):
-    pytest.importorskip(checker)
-    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # skip the PyPI version check
+@pytest.mark.parametrize("checker", CHECKERS)
+def test_type_checkers_flag_exactly_the_invalid_read_calls(tmp_path, checker):
     [fenced_read] = parsed("docs/python-api.md", "Reads and their cost")
-    (tmp_path / "typed.py").write_text(program := PROGRAM.format(manual=fenced_read.text))
-    command = [sys.executable, "-m", checker, *OPTIONS[checker], "typed.py"]
-    printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
-    found = {int(number) for number in re.findall(r"typed\.py:(\d+):(?:\d+ -)? error", printed)}
-    assert found == {number for number, line in enumerate(program.split("\n"), 1) if "# wrong" in line}, printed
+    modules = [ROOT / "src/tenure" / name for name in MODULES]
+    expect_only_marked_errors(checker, PROGRAM.format(manual=fenced_read.text), tmp_path, modules)

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import re
-import subprocess
-import sys
-
 import pytest
 from tests.harness.tree import ROOT
+from tests.harness.type_checkers import CHECKERS, expect_only_marked_errors
 
 PROGRAM = """
 from dataclasses import dataclass
@@ -92,16 +89,9 @@ async def use(shop: Shop) -> None:
 """
 # Check only these modules, because mypy is slow on the whole package.
 MODULES = [ROOT / "src/tenure/__init__.py", *(ROOT / "src/tenure/_api/caching").glob("*.py")]
-OPTIONS = {"mypy": ["--follow-imports=skip", *MODULES], "pyright": ["--pythonpath", sys.executable]}
 
 
 @pytest.mark.uninstrumented
-@pytest.mark.parametrize("checker", OPTIONS)
-def test_type_checker_flags_exactly_the_invalid_calls(tmp_path, monkeypatch, checker):
-    pytest.importorskip(checker)
-    monkeypatch.setenv("PYRIGHT_PYTHON_IGNORE_WARNINGS", "1")  # disables pyright's update check
-    (tmp_path / "typed.py").write_text(PROGRAM)
-    command = [sys.executable, "-m", checker, *OPTIONS[checker], "typed.py"]
-    printed = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
-    found = {int(number) for number in re.findall(r"typed\.py:(\d+):(?:\d+ -)? error", printed)}
-    assert found == {number for number, line in enumerate(PROGRAM.split("\n"), 1) if "# wrong" in line}, printed
+@pytest.mark.parametrize("checker", CHECKERS)
+def test_type_checker_flags_exactly_the_invalid_calls(tmp_path, checker):
+    expect_only_marked_errors(checker, PROGRAM, tmp_path, MODULES)

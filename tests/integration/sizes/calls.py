@@ -121,6 +121,23 @@ def locks(store, sizes, model):
             assert make(name[:limit]).owner().token == held.token
 
 
+@dataclasses.dataclass
+class Note:
+    text: str
+
+
+@covers("ephemeral records")
+def ephemeral_records(store, sizes, model):
+    name, text = sizes.letters("key").decode()[:989], sizes.letters("value")[:16_000].decode()
+    with pytest.raises(InvalidArgument, match="at most 995 bytes"):
+        store.ephemeral(name.ljust(996), b"")
+    notes = store.records("notes/", Note)
+    with store.ephemeral(f"notes/{name}", json.dumps({"text": text}).encode(), ttl=600) as key:
+        check_equal(notes.update(name, lambda note: Note(note.text + "!")).text, text + "!", "update")
+        key.set(value := sizes.data("value")[: 16 << 10])
+        check_equal(store[f"notes/{name}"], value, "an ephemeral key")
+
+
 @covers("cached")
 def cached(store, sizes, model):
     key, value = sizes.data("key"), sizes.data("value")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import inspect
 
+from tenure import AsyncRecords
+
 
 class Awaited:
     """Runs returned coroutines, async iterators and async context managers to completion on `loop`."""
@@ -14,7 +16,7 @@ class Awaited:
     def _finished(self, result):
         if inspect.isawaitable(result):
             return self._loop.run_until_complete(result)
-        if hasattr(result, "__anext__") or hasattr(result, "__aenter__"):
+        if hasattr(result, "__anext__") or hasattr(result, "__aenter__") or isinstance(result, AsyncRecords):
             return Awaited(result, self._loop)
         return result
 

@@ -12,6 +12,7 @@ import dataclasses
 import inspect
 import math
 import queue
+import random
 import re
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -24,8 +25,9 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api import json_values
+from tenure._api.codec import locks
 from tenure._api.locks.renewals import renewals
-from tenure.errors import Conflict, InvalidArgument, Timeout
+from tenure.errors import Conflict, InvalidArgument, LockHeld, LockNotHeld, Timeout
 
 MANY = {b"key/%02d" % number: b"%d" % number for number in range(20)}
 
@@ -470,6 +472,255 @@ def test_cached_function_recomputes_only_after_invalidation(store, plain):
     assert list(plain.keys()) == list(plain.keys("tenure:limit:"))  # counters of other tests may remain
 
 
+# ------------------------------------------------------------------------------------------------ TTLs in transactions
+
+
+def test_keep_ttl_keeps_the_expiry_of_every_kind_of_write(store, plain):
+    writes = [
+        lambda **options: store.set("key", b"1", **options),
+        lambda **options: store.json.set("key", 1, **options),
+        lambda **options: store.compare_and_set("key", b"0", b"1", **options),
+        lambda **options: store.json.compare_and_set("key", 0, 1, **options),
+        lambda **options: store.run(lambda tx: tx.set("key", b"1", **options)),
+        lambda **options: store.run(lambda tx: tx.json.set("key", 1, **options)),
+    ]
+    for write in writes:
+        plain.set("key", b"0", ex=1000)
+        before = plain.ttl("key")
+        for options in ({"keep_ttl": True, "ex": 5}, {"keep_ttl": True, "px": 5}, {"keep_ttl": 1}):
+            with pytest.raises(InvalidArgument, match="keep_ttl"):
+                write(**options)
+        write(keep_ttl=True)
+        assert plain["key"] == b"1"
+        assert 500 < plain.ttl("key") <= before
+    store.run(lambda tx: tx.set("new", b"", keep_ttl=True))
+    assert store.compare_and_set("newer", None, b"", keep_ttl=True)
+    assert plain.ttl("new") == plain.ttl("newer") == math.inf
+
+
+STEPS = [
+    lambda target: target.set("key", b"5"),
+    lambda target: target.set("key", b"x", ex=2000),
+    lambda target: target.set("key", b"7", keep_ttl=True),
+    lambda target: target.delete("key") and None,
+    lambda target: target.increment("key", 2**62),
+    lambda target: target.increment("key", -3, ex=3000),
+    lambda target: target.persist("key"),
+    lambda target: target.expire("key", ex=4000),
+    lambda target: target.expire("key", ex=5000, nx=True),
+    lambda target: target.expire("key", px=6_000_000, xx=True),
+    lambda target: target.expire("key", ex=3500, gt=True),
+    lambda target: target.expire("key", ex=2500, lt=True),
+    lambda target: target.expire("key", ex=math.inf),
+    lambda target: target.expire("key", ex=math.inf, gt=True),
+    lambda target: target.expire("key", ex=math.inf, lt=True),
+]
+
+
+def state_of(target):
+    left_s = target.ttl("key")
+    return target.get("key"), left_s if left_s in {None, math.inf} else math.ceil(left_s / 500)
+
+
+def outcomes_of(target, steps):
+    outcomes = []
+    for step in steps:
+        try:
+            outcomes.append(step(target) or None)
+        except InvalidArgument as error:
+            outcomes.append(error.details["reason"])
+        outcomes.append(state_of(target))
+    return outcomes
+
+
+def test_ttl_calls_do_the_same_in_a_transaction_as_on_the_store(plain):
+    draw = random.Random(7)
+    for _ in range(25):
+        first, *steps = draw.choice(STEPS[:4]), *draw.sample(STEPS, 4)
+        results = []
+        for run in (lambda function: function(plain), plain.run):
+            plain.delete("key")
+            first(plain)
+            results.append((run(lambda target, steps=steps: outcomes_of(target, steps)), state_of(plain)))
+        assert results[0] == results[1], [STEPS.index(step) for step in (first, *steps)]
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        lambda tx: tx.ttl("key"),
+        lambda tx: tx.json.expire("key", ex=50),
+        lambda tx: tx.json.persist("key"),
+        lambda tx: tx.json.increment("key"),
+    ],
+    ids=["ttl", "expire", "persist", "increment"],
+)
+def test_ttl_calls_count_as_reads(plain, read):
+    plain.set("key", b"1", ex=1000)
+    with pytest.raises(Conflict), plain.transaction() as tx:  # noqa: PT012 - the commit raises
+        read(tx)
+        tx["{key}/other"] = b""
+        plain.expire("key", ex=2000)
+    assert (plain["key"], plain.ttl("key") > 1000) == (b"1", True)
+
+
+def test_snapshot_keeps_its_ttls_and_works_in_async_with(plain, way):
+    async def read():
+        async with plain.aio.snapshot() as view:
+            ttls = view.ttl("key"), view.json.ttl("plain"), view.ttl("missing")
+            await plain.aio.persist("key")
+            with contextlib.suppress(Conflict):  # without a local copy
+                assert view.ttl("key") <= 1000
+        with pytest.raises(tenure.errors.Closed):
+            view.ttl("key")
+        with await asyncio.create_task(plain.aio.snapshot()) as later:
+            return (*ttls, later.ttl("key"))
+
+    plain.set("key", b"", ex=1000)
+    plain.set("plain", b"")
+    error = way.refuses.get("snapshot") or way.refuses.get("aio.snapshot")
+    with pytest.raises(error) if error else contextlib.nullcontext():
+        assert asyncio.run(read()) == (pytest.approx(750, abs=250), math.inf, None, math.inf)
+
+
+# ------------------------------------------------------------------------------------------ require and ephemeral keys
+
+HOLDERS = {
+    "lock": lambda store, name: store.lock(name, ttl=600),
+    "role": lambda store, name: store.elected(name, ttl=600),
+    "permit": lambda store, name: store.semaphore(name, 2, ttl=600),
+    "ephemeral key": lambda store, name: store.ephemeral(name, b"", ttl=600),
+}
+
+
+@pytest.mark.parametrize("kind", HOLDERS)
+def test_commit_succeeds_only_while_the_required_lock_is_held(store, plain, kind):
+    attempts = []
+
+    def write(tx, value, meanwhile=lambda: None):
+        attempts.append(value)
+        tx.require(required)
+        tx["{ledger}/entry"] = tx.get("{ledger}/entry", b"") + value
+        meanwhile()
+
+    def take_over():
+        assert HOLDERS[kind](plain, "{ledger}").revoke(held.token, force=True)
+        plain["{ledger}/entry"] = b"successor"
+
+    held = HOLDERS[kind](store, "{ledger}").acquire()
+    required = held._target if isinstance(held, Awaited) else held
+    try:
+        store.run(lambda tx: write(tx, b"first"))
+        store.run(lambda tx: tx.require(required))
+        assert plain["{ledger}/entry"] == b"first"
+        with pytest.raises(LockNotHeld, match=r"\{ledger\}"):
+            store.run(lambda tx: write(tx, b"late", take_over))
+        assert (attempts, plain["{ledger}/entry"], held.lost.is_set()) == ([b"first", b"late"], b"successor", True)
+    finally:
+        store._finished(held.release()) if store is not plain else held.release()
+
+
+def test_transaction_without_writes_is_refused_after_a_revocation(plain):
+    first, second = (plain.lock(name, ttl=600).acquire() for name in ("{a}1", "{a}2"))
+    second.revoke(second.token)
+    with pytest.raises(LockNotHeld, match=r"\{a\}2"), plain.transaction() as tx:  # noqa: PT012 - the commit raises
+        tx.require(first)
+        tx.require(second)
+    assert not first.lost.is_set()
+    first.release()
+    second.release()
+
+
+def test_ephemeral_key_exists_during_its_block_and_excludes_others(store, plain):
+    plain["workers/a"] = b"left over"
+    key = store.ephemeral("workers/a", b"\xff", ttl=600)
+    with key:
+        assert list(plain.items("workers/")) == [(b"workers/a", b"\xff")]
+        with pytest.raises(LockHeld, match="ephemeral key 'workers/a'"):
+            plain.ephemeral("workers/a", b"rival", timeout=0).acquire()
+        key.set(b"draining")
+        assert (plain["workers/a"], plain.ttl("workers/a") < 700) == (b"draining", True)
+        assert key.owner().token == key.token
+    assert "workers/a" not in plain
+    with pytest.raises(LockNotHeld, match="released"):
+        key.set(b"late")
+
+
+def test_former_holder_leaves_an_equal_value_of_its_successor_alone(plain):
+    former, successor = (plain.ephemeral("workers/a", b"same", ttl=600) for _ in range(2))
+    former.acquire()
+    assert successor.revoke(former.token, force=True)
+    assert "workers/a" not in plain
+    with ThreadPoolExecutor(1) as other_thread:
+        other_thread.submit(successor.acquire).result()
+    with pytest.raises(LockNotHeld):
+        former.set(b"late")
+    former.release()
+    assert plain["workers/a"] == b"same"
+    successor.release()
+
+
+def test_renewals_of_an_ephemeral_key_cause_no_change_and_no_conflict(plain, needs):
+    def renew():
+        acquisition = key._latest_acquisition()
+        acquisition.options.ttl_ms += 100_000
+        acquisition.options.backend.send(acquisition.request(locks.RENEW), None)
+
+    def list_and_write(*meanwhile):
+        with plain.transaction() as tx:
+            tx["{w}copy"] = tx["{w}/a"] + b"".join(value for _, value in tx.items("{w}/"))
+            for step in meanwhile:
+                step()
+
+    with plain.ephemeral("{w}/a", b"up", ttl=600) as key:
+        list_and_write(renew, renew)
+        assert plain.ttl("{w}/a") > 700
+        with pytest.raises(Conflict):
+            list_and_write(lambda: key.set(b"draining"), renew, renew)
+        list_and_write(renew)
+        with needs("watch"), plain.watch("{w}/") as changes:
+            renew()
+            key.set(b"last")
+            assert changes.next(timeout=HANG_S).value == b"last"
+
+
+# ------------------------------------------------------------------------------------------------------------- records
+
+
+@dataclasses.dataclass(frozen=True)
+class User:
+    name: str
+    visits: int = 0
+
+
+def visit(user):
+    return dataclasses.replace(user, visits=user.visits + 1)
+
+
+def test_records_are_stored_listed_updated_and_removed(store, plain, needs):
+    users = store.records("{users}/", User)
+    users.set("bob", User("Bob"), ex=1000)
+    plain.json.set("{users}/åsa", {"name": "Åsa", "locale": "sv"}, ex=1000)
+    assert users.update("åsa", visit) == users.get("åsa") == User("Åsa", 1)
+    assert plain.json["{users}/åsa"] == {"name": "Åsa", "visits": 1, "locale": "sv"}
+    assert max(plain.ttl("{users}/åsa"), plain.ttl("{users}/bob")) <= 1000
+    assert list(users.keys()) == ["bob", "åsa"]
+    assert list(users.items(reverse=True, limit=1)) == list(users.items(start="c")) == [("åsa", User("Åsa", 1))]
+    store.run(lambda tx: users.within(tx).set("rob", users.within(tx).pop("bob")))
+    assert (users.pop("rob"), users.pop("rob", None), users.get("bob", 0)) == (User("Bob"), None, 0)
+    for missing in (lambda: users.pop("rob"), lambda: users.update("rob", visit)):
+        with pytest.raises(KeyError, match="rob"):
+            missing()
+    with needs("watch"), (changes := users.watch()):
+        users.update("åsa", visit)
+        assert (users.delete("åsa"), users.delete("åsa")) == (True, False)
+        seen = [changes.next(timeout=HANG_S), next(changes)]
+        assert [(change.id, change.value) for change in seen] == [("åsa", User("Åsa", 2)), ("åsa", None)]
+        resumed = users.watch(after=seen[0].place)
+        assert next(resumed).version == seen[1].version
+        resumed.close()
+
+
 # --------------------------------------------------------------------------------------------------------- API parity
 
 
@@ -490,7 +741,9 @@ def test_blocking_and_async_apis_have_the_same_signatures():
 
 NOT_FOR_JSON = {
     *("append", "aio", "json", "state_hash", "is_ready", "close", "age", "version"),
-    "cached",  # has its own serializer
+    *("cached", "records"),  # have their own serializers
+    "ephemeral",  # its value is bytes
+    "require",
     *("snapshot", "transaction", "run", "watch"),  # the returned objects have their own `json`
     *("lock", "elected", "semaphore", "limit", "peek_limit", "reset_limit", "every", "settings"),  # they take no values
 }

@@ -16,7 +16,7 @@ class Disconnected(Exception):
 
 
 # These can occur without any fault.
-CONTENTION_ERRORS = (errors.LockHeld, errors.Conflict, errors.Compacted, errors.CommandFailed)
+CONTENTION_ERRORS = (errors.LockHeld, errors.LockNotHeld, errors.Conflict, errors.Compacted, errors.CommandFailed)
 UNAVAILABILITY_ERRORS = (
     errors.Closed,
     errors.MemberFailed,

@@ -4,9 +4,10 @@ import random
 import time
 from types import SimpleNamespace
 
-from tests.virtual_time.driver.planted.planting import Overridden, in_api
+from tests.virtual_time.driver.planted.planting import Overridden, in_api, instead_of
 
 from tenure import errors
+from tenure._api.views import WriteBuffer
 
 unreleased_locks = []
 
@@ -25,6 +26,22 @@ def never_release(new_lock, name, **options):
     lock = new_lock(name, **options)
     unreleased_locks.append(lock)
     return Overridden(lock, release=do_nothing)
+
+
+@instead_of(WriteBuffer, "request")
+def check_locks_only_in_the_client(request, buffer, required=()):
+    return request(buffer)
+
+
+@in_api("ephemeral")
+def publish_nothing(ephemeral, name, value, **options):
+    return ephemeral(f"{name} elsewhere", value, **options)
+
+
+@in_api("ephemeral")
+def keep_renewing(ephemeral, name, value, **options):
+    unreleased_locks.append(key := ephemeral(name, value, **options))
+    return Overridden(key, release=do_nothing)
 
 
 @in_api("watch")

@@ -1,0 +1,114 @@
+"""Workloads for what the leader ties to a lock: commits that require it, and ephemeral keys."""
+
+from dataclasses import dataclass
+
+from tests.virtual_time.driver.clients import result_of
+from tests.virtual_time.driver.findings import counts, violation
+from tests.virtual_time.driver.workloads.locks import Locks
+from tests.virtual_time.driver.world import SECOND, now
+
+
+class FencedCommits(Locks):
+    """No commit that requires a lock succeeds after another client has acquired that lock.
+
+    A token is the version of its acquisition, so the versions of the commits show their order in the log.
+    """
+
+    name = "{fenced}"
+
+    def __init__(self, cluster) -> None:
+        super().__init__(cluster)
+        self.tokens = set()
+        self.commits = []  # pairs of the required token and the commit's version
+        self.revoke_chance = cluster.random.choice([0, 0.2])
+
+    async def step(self, client) -> None:
+        if self.tokens and client.random.random() < self.revoke_chance:
+            lock = client.api.lock(self.name)
+            await client.perform(client.new_call("revoke"), lock.revoke, max(self.tokens), force=True)
+        await super().step(client)
+
+    async def hold(self, client, holder) -> None:
+        """Keep committing without looking at `lost`, as a holder does that was paused just after looking."""
+        self.tokens.add(holder.token)
+        attempts = []
+
+        def write(transaction) -> None:
+            attempts.append(transaction)
+            transaction.require(holder)
+            transaction[self.name] = b"%d" % holder.token
+
+        for _ in range(client.random.choice([1, 3, 10])):
+            await client.sleep(client.random.choice([0.001, 0.02, 0.2]))
+            if not (await client.call("run", write)).ok:
+                return
+            self.commits.append((holder.token, attempts[-1].made))
+            counts["fenced commits"] += 1
+
+    def check(self, api) -> None:
+        for token, version in self.commits:
+            if successors := [other for other in self.tokens if token < other < version]:
+                violation("a former holder has committed", f"token {token} at version {version}, after {successors}")
+        super().check(api)
+
+
+@dataclass
+class Presence:
+    """One attempt to hold the ephemeral key."""
+
+    machine: object
+    process: int
+    first_seen: int | None = None  # a request that was left waiting can be granted after its caller has gone
+    ended: int | None = None
+
+    def notice_death(self) -> None:
+        if self.ended is None and (self.machine.node.process != self.process or self.machine.api is None):
+            self.ended = now()
+
+
+class EphemeralKeys(Locks):
+    """An ephemeral key has its holder's value, and outlives that holder by no more than its TTL and an election."""
+
+    name = "presence"
+    ELECTION_S = 3
+
+    def __init__(self, cluster) -> None:
+        super().__init__(cluster)
+        self.presences = {}  # by the beginning of their values
+
+    async def step(self, client) -> None:
+        if client.random.random() < 0.6:
+            await self.observe(client)
+            return
+        value = client.new_token()
+        presence = self.presences[value] = Presence(client.machine, client.machine.node.process)
+        key = client.api.ephemeral(self.name, value, ttl=self.ttl_s)
+        if (await client.perform(client.new_call(f"acquire {self.name}"), key.acquire)).ok:
+            await self.hold(client, key)
+            if client.random.random() < 0.5:
+                await client.perform(client.new_call("set"), key.set, value + b"draining")
+            read = await client.call("get", self.name)
+            if read.ok and self.tenancies.confirm(key) and not (read.value or b"").startswith(value):
+                violation("an ephemeral key lacks its holder's value", f"{read.value} instead of {value}")
+            presence.ended = now()
+            with client.new_call(f"release {self.name}", 3):
+                await result_of(key.release())
+        presence.ended = presence.ended or now()
+
+    async def observe(self, client) -> None:
+        read = await client.call("get", self.name)
+        if not read.ok or read.value is None:
+            return
+        counts["ephemeral keys seen"] += 1
+        presence = self.presences[read.value.removesuffix(b"draining")]
+        presence.first_seen = presence.first_seen or read.ended
+        presence.notice_death()
+        if presence.ended is not None:
+            outlived_s = (read.began - max(presence.ended, presence.first_seen)) / SECOND
+            if outlived_s > 1.2 * self.ttl_s + self.ELECTION_S:  # the factor allows for the clocks' drift
+                violation("an ephemeral key outlives its holder", f"{read.value} by {outlived_s} s")
+
+    def check(self, api) -> None:
+        self.tenancies.check_capacity(1, self.name)
+        if self.try_final_acquire(key := api.ephemeral(self.name, b"last")):
+            key.release()
