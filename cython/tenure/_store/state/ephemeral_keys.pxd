@@ -1,5 +1,5 @@
 # An *ephemeral key* is a string of database 0 that belongs to a lock (`_store/locks.pxd`). The lock's name is a zero byte,
-# "key:" and the key. See docs/internals/design/0027-fenced-commits-and-ephemeral-keys.md.
+# "key:" and the key. See docs/internals/design/0028-fenced-commits-and-ephemeral-keys.md.
 #
 # The key is *bound* to its lock while the two have the same expiry. A renewal moves both. Any other write that changes the
 # key's expiry, or removes the key, ends the bond, and the lock's requests then leave that key alone.

@@ -1,7 +1,7 @@
 """`EphemeralKey` and `AsyncEphemeralKey`: locks with a value that every client can read.
 
 The lock's own requests set, renew and delete the key. A new value is a commit that requires the lock, and keeps the
-key's expiry. See docs/internals/design/0027-fenced-commits-and-ephemeral-keys.md.
+key's expiry. See docs/internals/design/0028-fenced-commits-and-ephemeral-keys.md.
 """
 
 from __future__ import annotations
