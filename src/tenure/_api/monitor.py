@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeVar
 
-from tenure._api.views import count_keys
 from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
@@ -94,11 +93,6 @@ class Monitor(Generic[B]):
         Returns None if the backend does not count reads, or if the member's own metrics already report the counts.
         """
         return None
-
-    def count(self) -> int:
-        """Return the number of keys. Unlike the other methods, this is a linearizable read."""
-        view = self.backend.fence(None)
-        return int(self.backend.query([b"DBSIZE"], None)) if view is None else count_keys(view)
 
     def state_hash(self) -> int:
         """Return the hash of the replica's data. Raises `InvalidArgument` without a replica."""

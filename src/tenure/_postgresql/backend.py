@@ -17,7 +17,6 @@ from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
 from tenure._api.monitor import Monitor
 from tenure._api.reads import unknown_outcome_as_timeout
-from tenure._api.views import count_keys
 from tenure._postgresql import report
 from tenure._postgresql.author import is_upgraded
 from tenure._postgresql.calls import MAX_REQUEST_BYTES, timeout_error, too_large_error
@@ -250,12 +249,8 @@ class InstanceMonitor(Monitor[InstanceBackend]):
         """Return the instance's metrics without blocking, or an empty sequence if the store is closed."""
         return () if self.backend._is_closed else report.collect_metrics(self.backend.instance)
 
-    def count(self) -> int:
-        """Return the number of keys, after updating the local copy (which goes stale while idle)."""
-        return count_keys(self.backend.fence(None))
-
     def state_hash(self) -> int:
-        """Return the hash of the store's data. Like `count`, this first brings the copy up to date."""
+        """Return the hash of the store's data, after updating the local copy (which goes stale while idle)."""
         return self.backend.fence(None).state_hash
 
 

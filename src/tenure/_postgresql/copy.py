@@ -43,8 +43,10 @@ class Copy:
         left: the ledger that `drop` set aside, which describes the state that readers still see.
     """
 
-    def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...]) -> None:
-        self.shown = self.driver = Driver(machine, MAX_VALUE_BYTES)
+    def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...], max_bytes: int | None = None) -> None:
+        """Above `max_bytes`, this process refuses requests that add data. It still applies the rows of others."""
+        self._limits = (MAX_VALUE_BYTES,) if max_bytes is None else (MAX_VALUE_BYTES, max_bytes)
+        self.shown = self.driver = Driver(machine, *self._limits)
         self.ledger: Ledger | None = None
         self.left: Ledger | None = None
         self.leases = Leases(prefixes)
@@ -58,7 +60,7 @@ class Copy:
         left = self.left if self._was_trimmed else None
         is_later = left is not None and left.epoch.is_continued_by(ledger.epoch) and left.number < number
         is_direct = is_later or self.shown.version == 0
-        self.driver = driver = self.shown if is_direct else Driver(KeyValueMachine(), MAX_VALUE_BYTES)
+        self.driver = driver = self.shown if is_direct else Driver(KeyValueMachine(), *self._limits)
         if pieces is not None:
             loading = driver.loading()
             try:

@@ -38,6 +38,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure._process.restarts import Supervisor
 from tenure.engine._machines.validation import load_request_languages
+from tenure.engine._notices.memory_limit import container_store_bytes
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -76,6 +77,7 @@ class Terms(NamedTuple):
     failover_pause_s: float
     may_create: bool = True
     poll_interval_s: float = 0.0
+    max_memory_bytes: int | None = None
 
 
 class Instance:
@@ -93,7 +95,7 @@ class Instance:
         load_request_languages()
         self.here = this_process().here
         self.terms = terms
-        self.copy = Copy(machine, terms.prefixes)
+        self.copy = Copy(machine, terms.prefixes, terms.max_memory_bytes or container_store_bytes())
         self.tables = Tables(terms.address, self._check_new_connection)
         self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
         self.maintenance = Maintenance(self.tables)

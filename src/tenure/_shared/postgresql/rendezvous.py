@@ -44,7 +44,7 @@ class CopyArguments(NamedTuple):
 
     def plain(self) -> dict[str, Any]:
         """Convert the arguments to plain data that another process can use, whatever its working directory."""
-        address, prefixes, pause_s, may_create, _ = self.terms  # each process polls for itself
+        address, prefixes, pause_s, may_create, _, max_bytes = self.terms  # each process polls for itself
         if address.parameters is None:
             raise refuse("shared", CONNECT_FUNCTION_ERROR)
         parameters = dict(address.parameters)
@@ -57,6 +57,8 @@ class CopyArguments(NamedTuple):
             settings["postgresql_password_file"] = address.password_file
         if not may_create:
             settings["create"] = False
+        if max_bytes is not None:
+            settings["max_memory_bytes"] = max_bytes
         return {"postgresql": parameters, **secrets, **settings, "timeout_s": self.timeout_s}
 
     @classmethod
@@ -67,7 +69,7 @@ class CopyArguments(NamedTuple):
         }
         address = Address(parameters, given["name"], given.get("postgresql_password_file"))
         terms = Terms(address, tuple(given["read_mostly"]), given["failover_pause_s"], given.get("create", True))
-        return cls(terms, given["timeout_s"])
+        return cls(terms._replace(max_memory_bytes=given.get("max_memory_bytes")), given["timeout_s"])
 
     def digest(self) -> str:
         """Hash the arguments that must match to share a copy. Passwords are omitted, since `ps` shows the hash."""

@@ -1,0 +1,59 @@
+"""A store in PostgreSQL refuses to outgrow the memory of its instances, and counts only live keys."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+
+import pytest
+from tests.harness.timing import STABLE
+
+import tenure
+from tenure.errors import StoreFull
+
+pytest.importorskip("psycopg", exc_type=ImportError)
+
+from tenure._postgresql import instance
+
+LIMIT_BYTES = 4_000_000
+VALUE = bytes(100_000)
+
+
+def write_twice_the_limit(store):
+    for number in range(2 * LIMIT_BYTES // len(VALUE)):
+        store[f"row/{number}"] = VALUE
+
+
+def open_with_limit(site, limit, **arguments):
+    config = replace(STABLE, max_memory_bytes=limit)
+    return site.stack.enter_context(tenure.open(site.url(None), config=config, **arguments))
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_full_store_refuses_to_grow_until_keys_are_deleted(site, shared):
+    store = open_with_limit(site, LIMIT_BYTES, **({"shared": True, "keeper": False} if shared else {}))
+    with pytest.raises(StoreFull):
+        write_twice_the_limit(store)
+    with store.lock("door"):
+        store.delete(*store.keys("row/"))
+    store["row/0"] = VALUE
+
+
+def test_a_container_sets_the_limit_unless_one_is_given_and_a_larger_store_still_opens(site, monkeypatch):
+    monkeypatch.setattr(instance, "container_store_bytes", lambda: LIMIT_BYTES)
+    large = open_with_limit(site, 10 * LIMIT_BYTES)
+    write_twice_the_limit(large)
+    small = site.open()
+    large["later"] = VALUE
+    assert small["later"] == small["row/0"] == VALUE
+    with pytest.raises(StoreFull):
+        small["more"] = VALUE
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_len_leaves_out_keys_that_expired_while_the_store_was_idle(site, shared):
+    store = site.open(**({"shared": True, "keeper": False} if shared else {}))
+    store["kept"] = b""
+    store.set("brief", b"", px=1)
+    time.sleep(1)  # a TTL may last half a second longer; any call meanwhile would log the expiry
+    assert len(store) == 1
