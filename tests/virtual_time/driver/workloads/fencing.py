@@ -7,6 +7,14 @@ from tests.virtual_time.driver.findings import counts, violation
 from tests.virtual_time.driver.workloads.locks import Locks
 from tests.virtual_time.driver.world import SECOND, now
 
+# These holders make calls, so a waiter can spend its whole timeout in the queue, and meet an election only at the end.
+# A gentle run expects a call of ten seconds to outlast an election, so the waits are shorter.
+WAITS_S = (0.05, 0.5, 2, 5, 5)
+
+
+async def try_acquire(client, lock, name: str) -> bool:
+    return (await client.perform(client.new_call(f"acquire {name}", client.random.choice(WAITS_S)), lock.acquire)).ok
+
 
 class FencedCommits(Locks):
     """No commit that requires a lock succeeds after another client has acquired that lock.
@@ -23,10 +31,11 @@ class FencedCommits(Locks):
         self.revoke_chance = cluster.random.choice([0, 0.2])
 
     async def step(self, client) -> None:
+        lock = client.api.lock(self.name, ttl=self.ttl_s)
         if self.tokens and client.random.random() < self.revoke_chance:
-            lock = client.api.lock(self.name)
             await client.perform(client.new_call("revoke"), lock.revoke, max(self.tokens), force=True)
-        await super().step(client)
+        if await try_acquire(client, lock, self.name):
+            await self.hold_and_release(client, lock)
 
     async def hold(self, client, holder) -> None:
         """Keep committing without looking at `lost`, as a holder does that was paused just after looking."""
@@ -83,7 +92,7 @@ class EphemeralKeys(Locks):
         value = client.new_token()
         presence = self.presences[value] = Presence(client.machine, client.machine.node.process)
         key = client.api.ephemeral(self.name, value, ttl=self.ttl_s)
-        if (await client.perform(client.new_call(f"acquire {self.name}"), key.acquire)).ok:
+        if await try_acquire(client, key, self.name):
             await self.hold(client, key)
             if client.random.random() < 0.5:
                 await client.perform(client.new_call("set"), key.set, value + b"draining")
