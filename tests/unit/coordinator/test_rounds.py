@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import queue
 import random
@@ -157,6 +158,62 @@ def test_a_cancelled_runner_leaves_the_round_to_another_task():
         return await asyncio.gather(*others)
 
     assert asyncio.run(main()) == [0, 0]
+
+
+def test_a_client_that_keeps_cancelling_and_retrying_does_not_starve_a_waiter():
+    class Slow:
+        async def linearizable_read(self, *, timeout=None):  # noqa: ASYNC109
+            for _ in range(20):
+                await asyncio.sleep(0)
+            return 1
+
+    engine = SingleProcessEngine()
+    engine.aio = Slow()
+    coordinator = Coordinator(engine)
+
+    async def main():
+        patient = asyncio.create_task(coordinator.aio.lease_read())
+        for _ in range(100):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(0):
+                    await coordinator.aio.lease_read()
+        assert patient.result() == 1
+
+    asyncio.run(main())
+
+
+def test_waiters_stop_taking_turns_once_an_engines_own_errors_have_delayed_them(pool, monkeypatch):
+    gated = Gated(SingleProcessEngine())
+    coordinator = Coordinator(gated.engine)
+    _, gate = pool.submit(coordinator.lease_read), gated.next()
+    waiters = [pool.submit(coordinator.lease_read) for _ in range(3)]
+    await_waiters(coordinator, 3)
+    clock = [_rounds.now_s() + HANG_S * 0.6]
+    monkeypatch.setattr(_rounds, "now_s", lambda: clock[0])
+    gate.set_exception(ConnectionError())
+    gate = gated.next()
+    clock[0] += HANG_S * 0.6  # the waiters' calls have stalled, but no round has
+    gate.set_exception(ConnectionError())
+    for gate in [gated.next(), gated.next()]:
+        gate.set_exception(ConnectionError())
+    assert {type(waiter.exception()) for waiter in waiters} == {ConnectionError}
+
+
+def test_an_engines_error_may_have_a_constructor_of_its_own(pool):
+    class DeposedError(NotLeader):
+        def __init__(self, leader, term):
+            super().__init__(f"deposed in term {term}", leader=leader)
+            self.term = term
+
+    gated = Gated(SingleProcessEngine())
+    coordinator = Coordinator(gated.engine)
+    first, gate = pool.submit(coordinator.lease_read), gated.next()
+    waiters = start_waiters(pool, coordinator, "lease_read")
+    gate.set_exception(DeposedError(2, 7))
+    assert isinstance(first.exception(), DeposedError)
+    gated.next().set_exception(DeposedError(2, 7))
+    errors = [waiter.exception() for waiter in waiters]
+    assert {(str(error), error.leader, error.term) for error in errors} == {("deposed in term 7", 2, 7)}
 
 
 @pytest.mark.parametrize("timeout", [None, 0.2])
