@@ -23,32 +23,32 @@ class UnconfirmedState:
     """Wraps one committed state of database 0, and raises `refusal` for a key whose expiry is not confirmed."""
 
     def __init__(self, state: PinnedState, view: View, refusal: TenureError) -> None:
-        self._state, self._view, self._refusal = state, view, refusal
+        self.unchecked, self._view, self._refusal = state, view, refusal
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._state, name)
+        return getattr(self.unchecked, name)
 
     @property
     def version(self) -> int:
         """The version of the wrapped state."""
-        return self._state.version
+        return self.unchecked.version
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """Return the value of `key`, or None. Raises `refusal` if the key has an unconfirmed expiry."""
         self._check(key)
-        return self._state.get(key, database)
+        return self.unchecked.get(key, database)
 
     def ttl_ms(self, key: bytes, database: int = 0) -> int | None:
         """Return the remaining TTL of `key`. Raises `refusal` if the key has an unconfirmed expiry."""
         self._check(key)
-        return self._state.ttl_ms(key, database)
+        return self.unchecked.ttl_ms(key, database)
 
     def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
         """Count the keys in a range. Raises `refusal` if any of them has an unconfirmed expiry."""
         more: bytes | None = first
         while more is not None:
             more = self.page(more, end, database=database, values=False)[1]
-        return self._state.count_live(first, end, database)
+        return self.unchecked.count_live(first, end, database)
 
     def page(
         self,
@@ -63,7 +63,7 @@ class UnconfirmedState:
 
         Raises `refusal` if any of these keys has an unconfirmed expiry.
         """
-        pairs, more = self._state.page(first, end, backwards, most, database, values)
+        pairs, more = self.unchecked.page(first, end, backwards, most, database, values)
         for key, _ in pairs:
             self._check(key)
         return pairs, more

@@ -63,6 +63,7 @@ def test_reads_status_and_backup_work_without_write_access(site, tmp_path, obsta
     assert store.json["flags/size"] == 3
     assert dict(store.items("flags/")) == {b"flags/size": b"3"}
     assert asyncio.run(store.aio.get("flags/size")) == b"3"
+    assert len(store) == 2  # nobody can log the session's expiry
     assert store.settings("flags/", Flags).size == 3
     assert not store._backend.prefix_leases.covers(b"flags/")
     for call in (
