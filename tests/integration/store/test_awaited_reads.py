@@ -182,3 +182,56 @@ def test_a_worker_sends_few_requests_and_counts_every_miss(tmp_path, monkeypatch
         asyncio.run(main(made.store))
         assert made.store._backend.monitor.read_counts() == (0, before + TASKS)
     assert len(sent) <= 4
+
+
+def test_a_workers_read_is_not_starved_by_fences_that_time_out(tmp_path, monkeypatch):
+    class SlowAttempts(mapped_backend.Attempts):
+        """Fails a fence with a short timeout after a few passes of the event loop, and holds back the others."""
+
+        async def run_async(self, request):
+            for _ in range(3):
+                await asyncio.sleep(0)
+            if self.deadline - self._begun <= 60:
+                raise Timeout
+            await is_answering.wait()
+            return await super().run_async(request)
+
+    async def main(store):
+        def read(timeout):
+            return store.aio.get("key", timeout=timeout)
+
+        async def retry_hastily():
+            for _ in range(1000):
+                with pytest.raises(Timeout):
+                    await read(60)
+
+        first, hasty, patient = map(asyncio.create_task, [read(3600), retry_hastily(), read(3600)])
+        await hasty
+        is_answering.set()
+        assert await asyncio.gather(first, patient) == [b"value"] * 2
+
+    for made in group_in(tmp_path, "worker"):
+        is_answering = asyncio.Event()
+        monkeypatch.setattr(mapped_backend, "Attempts", SlowAttempts)
+        asyncio.run(main(made.store))
+
+
+def test_a_workers_read_that_is_out_of_time_does_not_ask_a_silent_holder_again(tmp_path, monkeypatch):
+    class SilentAttempts(mapped_backend.Attempts):
+        """Ends after its deadline, like a request to a stopped process."""
+
+        async def run_async(self, request):
+            asked.append(self)
+            await asyncio.sleep(1.01)
+            raise Timeout("the holder is stopped")
+
+    async def main(store):
+        for read in await start_reads(store, [1] * TASKS):
+            with pytest.raises(Timeout):
+                await read
+
+    for made in group_in(tmp_path, "worker"):
+        asked = []
+        monkeypatch.setattr(mapped_backend, "Attempts", SilentAttempts)
+        asyncio.run(main(made.store))
+    assert len(asked) <= 4

@@ -1,7 +1,7 @@
 """The common case of an awaited read without a lease: wait for one confirmation, and look into the replica.
 
 This saves the coroutines of the backend, the coordinator and the engine, which cost more than the rest of the read. There are
-no retries or errors here. If anything goes wrong, the read starts again on the general path, with the time that it has left.
+no retries or new errors here. If anything goes wrong, the read starts again on the general path, with the time that is left.
 """
 
 cimport cython
@@ -14,6 +14,7 @@ from tenure._host.compiled cimport SUBMIT_READ
 from tenure._raft.types cimport OK
 
 from collections import deque
+from copy import copy
 
 # A read that is out of time still gets this long on the general path, which knows how to explain a timeout.
 cdef double LAST_ATTEMPT_S = 0.001
@@ -26,6 +27,7 @@ cdef class DirectFence:
     cdef object view        # reflects every acknowledged write once the read is confirmed
     cdef object undecided   # what the view's methods return if the replica alone cannot answer
     cdef object note_miss
+    cdef object timed_out   # the error of a joined fence that has timed out, or None
     cdef double default_timeout_s
 
     cdef bint is_usable(self, double deadline_s) except -1:
@@ -110,11 +112,15 @@ cdef class JoinableFence(DirectFence):
         """Let no more reads join."""
         self.is_closed = True
 
-    def finish(self, view):
-        """Resume the reads that have joined. If `view` is None, the fence has failed, and each goes on by itself."""
+    def finish(self, view, timed_out):
+        """Resume the reads that have joined. If `view` is None, the fence has failed, and each goes on by itself.
+
+        If it has failed with the error `timed_out`, reads that are out of time raise that, since another
+        attempt would make them late.
+        """
         cdef tuple outcome = None if view is None else (<int>OK,)
         cdef list waiting = [answer for answer in self.joined if (<Answer>answer).finish(outcome)]
-        self.is_closed, self.view, self.joined = True, view, deque(waiting)
+        self.is_closed, self.view, self.timed_out, self.joined = True, view, timed_out, deque(waiting)
         try:
             self.deliver_soon()
         except BaseException:  # such as Ctrl-C; nothing else would resume those tasks
@@ -167,7 +173,10 @@ cdef class AwaitedRead:
                     self.fence.note_miss()
                     PyErr_SetObject(StopIteration, result)  # see `AwaitedCall`; no result is a tuple or an exception
                     raise StopIteration
-        self.rest = self.otherwise(*self.arguments, max(self.deadline_s - clock_monotonic_ns() / 1e9, LAST_ATTEMPT_S))
+        cdef double left_s = self.deadline_s - clock_monotonic_ns() / 1e9
+        if left_s <= 0 and self.fence.timed_out is not None:
+            raise copy(self.fence.timed_out)
+        self.rest = self.otherwise(*self.arguments, max(left_s, LAST_ATTEMPT_S))
         return self.rest.send(None)
 
     def send(self, value):
