@@ -39,6 +39,22 @@ def test_a_full_store_refuses_to_grow_until_keys_are_deleted(site, shared):
     store["row/0"] = VALUE
 
 
+def test_cached_results_are_evicted_instead_of_blocking_writes(site):
+    store, other = open_with_limit(site, LIMIT_BYTES), site.open()
+    store["kept"] = VALUE
+
+    @store.cached(ttl=3600)
+    def page(number):
+        return f"{number:{len(VALUE)}}"
+
+    for number in range(3 * LIMIT_BYTES // len(VALUE)):
+        page(number)
+    store.set_many({f"row/{number}": VALUE for number in range(10)})
+    assert (store["kept"], len(other)) == (VALUE, 11)
+    assert store.state_hash == other.state_hash
+    assert store._backend.instance.copy_bytes < 2 * LIMIT_BYTES
+
+
 def test_a_container_sets_the_limit_unless_one_is_given_and_a_larger_store_still_opens(site, monkeypatch):
     monkeypatch.setattr(instance, "container_store_bytes", lambda: LIMIT_BYTES)
     large = open_with_limit(site, 10 * LIMIT_BYTES)
