@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from tenure._api.transactions import Transaction, Transactions
+    from tenure._api.transaction_runs import Transactions
+    from tenure._api.transactions import Transaction
     from tenure.config import Duration
 
 __all__ = ["AsyncTransactionCalls", "TransactionCalls"]
