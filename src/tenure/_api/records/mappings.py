@@ -218,7 +218,8 @@ class Records(StoreRecords[M], WritableRecords[M]):
 
         Raises:
             KeyError: the record does not exist.
-            InvalidArgument: the stored value or the function's result does not fit the model. Nothing was written.
+            InvalidArgument: the stored value or the function's result does not fit the model, or the function has
+                replaced a list element that has unknown fields. Nothing was written.
             Timeout: the write was not accepted in time and had no effect.
             OutcomeUnknown: no answer arrived, so the write may or may not take effect.
             TenureError: any other failure, such as `StoreFull`, `TooLarge` or `Closed`. All are in `tenure.errors`.

@@ -150,7 +150,8 @@ class TransactionRecords(WritableRecords[M]):
 
         Raises:
             KeyError: the record does not exist.
-            InvalidArgument: the stored value or the function's result does not fit the model.
+            InvalidArgument: the stored value or the function's result does not fit the model, or the function has
+                replaced a list element that has unknown fields. Modify such an element in place.
         """
         if not callable(function):
             raise refuse("function", f"expected a function that returns the new record, not {type(function).__name__}")
