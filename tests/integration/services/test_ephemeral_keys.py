@@ -93,6 +93,27 @@ def test_write_that_keeps_the_ttl_leaves_the_key_ephemeral(cluster, client, comm
     assert not client.exists("worker")
 
 
+def test_ordinary_key_with_the_same_ttl_is_not_taken_for_the_ephemeral_one():
+    store = Sandbox().store  # its clock stands still, so both writes have the same time
+    with store.ephemeral("worker", b"up", ttl=LONG_S):
+        store.set("worker", b"another client's", ex=LONG_S)
+    assert store["worker"] == b"another client's"
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_redis_watch_sees_an_edit_but_no_renewal(cluster, client, is_edited):
+    with cluster.leader.ephemeral("worker", b"up", ttl=LONG_S) as key, client.pipeline() as pipeline:
+        pipeline.watch("worker")
+        if is_edited:
+            key.set(b"draining")
+        expiry_ms = client.pexpiretime("worker")
+        wait_until(lambda: renew(key) or client.pexpiretime("worker") > expiry_ms, "a later expiry")
+        pipeline.multi()
+        pipeline.set("assigned", b"worker")
+        with pytest.raises(redis.WatchError) if is_edited else contextlib.nullcontext():
+            pipeline.execute()
+
+
 def test_subscribers_and_watchers_hear_of_everything_but_renewals(cluster, client, connect):
     client.config_set("notify-keyspace-events", "KA")
     with contextlib.ExitStack() as stack:

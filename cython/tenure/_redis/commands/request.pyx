@@ -22,8 +22,8 @@ from tenure._redis.users.compiled cimport (
 )
 from tenure._store.compiled cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.state.compiled cimport (
-    Store, collect_expired_fields, expired_fields_count, field_expiries_find, store_begin_write, store_find_key, store_undo,
-    swap_version,
+    Store, collect_expired_fields, expired_fields_count, field_expiries_find, last_change_version, store_begin_write,
+    store_find_key, store_undo, swap_version,
 )
 from tenure._store.tree.compiled cimport (
     INTERNAL_DATABASE, MAX_VARINT_BYTES, Item, Key, Reader, Root, Savepoint, decode_bytes, decode_varint, put_bytes,
@@ -293,7 +293,9 @@ cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok
     if item == NULL:
         return 0
     cdef const Item* ends = field_expiries_find(store.versions.base, &store.versions.head, database, key)
-    cdef uint64_t version = max(item.birth, swap_version(store.versions.base, &store.versions.head, database))
+    cdef uint64_t version = max(
+        last_change_version(store.versions.base, &store.versions.head, database, item),
+        swap_version(store.versions.base, &store.versions.head, database))
     # The large odd multiplier keeps the sum from colliding with a later version of the key.
     return version + expired_fields_count(store.versions.base, ends, store.head.now_ms) * 0x9E3779B97F4A7C15ULL
 
