@@ -14,7 +14,7 @@ import random
 import statistics
 import tempfile
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 import deployments
@@ -67,6 +67,16 @@ ROWS = {
     "limit": ("store.limit('client', 10**9, per=60)", "write()"),
     "limit, exact=False": ("store.limit('loose', 10**9, per=60, exact=False)", "store.get('key', max_age=5)"),
     "a setting": ("flags.beta", "plain_flags.beta"),
+    "set, keep_ttl": ("store.set('expiring', b'value', keep_ttl=True)", "write()"),
+    "transaction, require": (
+        "store.run(partial(rewrite_under, held, few[:1]))",
+        "store.run(partial(rewrite, few[:1]))",
+    ),
+    "ephemeral": ("with store.ephemeral('worker', b'10.0.0.7:8000'): pass", "write(); write()"),
+    "records.get": ("users.get('0')", "User(**store.json.get('users/0'))"),
+    "records.items, 100": ("list(users.items())", "[User(**value) for _, value in store.json.items('users/')]"),
+    "records.set": ("users.set('0', user)", "store.json.set('users/0', vars(user))"),
+    "records.update": ("users.update('0', count_visit)", "read(); write()"),
     "cached, a hit": ("square(7)", "read()"),
 }
 
@@ -76,9 +86,25 @@ class Flags:
     beta: bool = False
 
 
+@dataclass(frozen=True)
+class User:
+    name: str
+    visits: int
+    tags: list[str]
+
+
 def rewrite(keys, transaction) -> None:
     for key in keys:
         transaction[key] = transaction[key]
+
+
+def rewrite_under(lock, keys, transaction) -> None:
+    transaction.require(lock)
+    rewrite(keys, transaction)
+
+
+def count_visit(user: User) -> User:
+    return replace(user, visits=user.visits + 1)
 
 
 def prepare(store, file: int) -> dict:
@@ -92,6 +118,8 @@ def prepare(store, file: int) -> dict:
     ]
     store.set_many([*few_pairs, *many_pairs, ("key", b"value"), ("expiring", b""), ("blob", blob)])
     store.json.set_many({"flag": True, "document": document})
+    user = User("Ann", 7, ["new", "beta"])
+    store.json.set_many({f"users/{number}": vars(user) for number in range(100)})
 
     @store.cached(ttl=600)
     def square(number):
@@ -107,6 +135,8 @@ def prepare(store, file: int) -> dict:
         "read": partial(store.get, "key"), "write": partial(store.set, "other", b"value"), "read_async": read_async,
         "copy": lambda pairs: [(key.encode(), value + b".") for key, value in pairs],
         "flags": store.settings("flags/", Flags), "plain_flags": Flags(), "watch": store.watch("watched"),
+        "users": store.records("users/", User), "User": User, "user": user, "count_visit": count_visit,
+        "held": store.lock("ledger", ttl=3600).acquire(), "rewrite_under": rewrite_under,
     }  # fmt: skip
 
 
