@@ -133,15 +133,16 @@ def test_default_added_later_applies_to_objects_that_lack_the_field(start, stop)
         assert member.read(lambda state: "none" in repr(state.users[0].__reduce_ex__(5)))
 
 
-def test_possibly_renamed_field_raises_state_diverged_with_a_hint(start, monkeypatch):
-    def wait_late(engine):
+@pytest.mark.parametrize("late", ["wait_for_leader", "configuration"])
+def test_possibly_renamed_field_raises_state_diverged_with_a_hint(start, monkeypatch, late):
+    def call_late(engine):
         """The first call reports the failure, even if the member fails before the constructor has seen it lead."""
         wait_until(lambda: engine.state is State.FAILED)
-        return wait_for_leader(engine)
+        return method(engine)
 
     store(start, "close")
-    wait_for_leader = NativeEngine.wait_for_leader
-    monkeypatch.setattr(NativeEngine, "wait_for_leader", wait_late)
+    method = getattr(NativeEngine, late)
+    monkeypatch.setattr(NativeEngine, late, call_late)
     member, _ = start(("name: str", "title: str"))
     with pytest.raises(StateDiverged, match=r"Users\.put raised .* User\.title, and it may be name under another name"):
         member.read(emails)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import subprocess
 import sys
@@ -18,7 +19,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure.cli.app import app
 from tenure.engine import NativeEngine, State
-from tenure.errors import DirectoryLocked, InvalidArgument, MemberFailed
+from tenure.errors import DirectoryLocked, InvalidArgument, StateDiverged
 from tenure.replicated import Replicated
 
 from .stock import Stock, left
@@ -103,8 +104,9 @@ def test_opening_a_key_value_directory_fails_without_damaging_it(tmp_path, monke
         store["a"] = b"1"
     with monkeypatch.context() as patch:
         patch.setattr(NativeEngine, "configuration", after_the_failure)
-        with pytest.raises(MemberFailed):
-            Replicated(Stock, tmp_path, config=STABLE)
+        stock = Replicated(Stock, tmp_path, config=STABLE)
+    with contextlib.closing(stock), pytest.raises(StateDiverged):
+        stock.call(Stock.add, "hat")
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store["a"] == b"1"
 
