@@ -68,7 +68,7 @@ class Address:
         password_file: str | None = None,
     ) -> None:
         self.password_file = password_file
-        self._has_connected = False
+        self._has_connected = self._has_used_password = False
         self._first_host = 0  # index into the host list
         self.other_passwords: Sequence[str] = ()
         self._accepted_password: str | None = None
@@ -97,6 +97,18 @@ class Address:
 
     def _configured_timeout(self) -> str | None:
         return (self.parameters or {}).get("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT"))
+
+    @property
+    def needs_password(self) -> bool:
+        """Whether a password is configured, or the server has asked for one."""
+        given = (self.parameters or {}).keys() & {"password", "passfile"}
+        if given or self.password_file or os.environ.get("PGPASSWORD") or os.environ.get("PGPASSFILE"):
+            return True
+        if self._has_connected:
+            return self._has_used_password
+        # Another process connects for a shared store, and libpq may find a password for it.
+        has_service = "service" in (self.parameters or {}) or bool(os.environ.get("PGSERVICE"))
+        return has_service or os.path.exists(os.path.expanduser("~/.pgpass"))  # noqa: PTH110, PTH111 - `Path` may raise
 
     @property
     def has_several_hosts(self) -> bool:
@@ -167,6 +179,7 @@ class Address:
             connection.close()
             raise errors.unsupported_server_error(f"version {version // 10000} lacks the setting plan_cache_mode")
         self._has_connected, self._accepted_password = True, (parameters or {}).get("password")
+        self._has_used_password |= connection.pgconn.used_password
         return connection
 
     def _with_defaults(self, given: Mapping[str, str], factor: int) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from tenure.config import refuse
 from tenure.engine._directory.cluster_name import called, cluster_uuid
 from tenure.engine._directory.share import store_name
 from tenure.engine._network.urls import MembersUrl, PostgresqlUrl
-from tenure.errors import TenureError, Timeout
+from tenure.errors import TenureError, Timeout, Unauthorized
 
 if TYPE_CHECKING:
     import uuid
@@ -89,10 +89,15 @@ def cluster_at(url: MembersUrl) -> uuid.UUID | None:
 def cluster_name_of(store: Store, timeout_s: float) -> str | None:
     """Return the cluster's name as the members of a connected store report it. Any group that answers will do."""
     *others, last = store._groups.backends
-    for backend in others:
-        with contextlib.suppress(Timeout):
-            return ask_cluster_name(partial(backend.query, timeout_s=min(timeout_s, LOOKUP_TIMEOUT_S)))
-    return ask_cluster_name(partial(last.query, timeout_s=timeout_s))
+    try:
+        for backend in others:
+            with contextlib.suppress(Timeout):
+                return ask_cluster_name(partial(backend.query, timeout_s=min(timeout_s, LOOKUP_TIMEOUT_S)))
+        return ask_cluster_name(partial(last.query, timeout_s=timeout_s))
+    except Unauthorized as error:
+        if str(error).startswith("NOPERM"):  # the user may still be allowed to run the command itself
+            return None
+        raise
 
 
 def ask_cluster_name(ask: Callable[[list[bytes]], Any]) -> str | None:

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+import subprocess
 import uuid
 from pathlib import Path
+from subprocess import PIPE
 
 import pytest
+import redis
+from tests.harness.processes import TENURE
 from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+from tests.integration.cli.processes import environment
 from tests.integration.cli.test_named_cluster import TIMEOUT, address, run
 
 import tenure
@@ -58,6 +64,24 @@ def test_any_spelling_of_the_right_name_is_accepted(ports, name):
         for file in ("own.toml", "same.toml"):
             assert run("set", "price", "7", "--url", file, *TIMEOUT).exit_code == 0
             assert run("members", "list", "--url", file, *TIMEOUT).exit_code == 0
+
+
+def test_command_works_for_a_user_that_may_not_ask_for_the_name(live, ports):
+    with redis.Redis.from_url(f"redis://{ports['redis']}") as client:
+        client.execute_command("ACL", "SETUSER", "default", "-@dangerous")
+    assert run("get", "price", "--url", "live.toml", *TIMEOUT).stdout == "7\n"
+
+
+def test_page_that_starts_in_an_outage_ends_when_another_cluster_answers(ports):
+    command = [*TENURE, "page", "--port", "0", "--url", write_settings("trial.toml", "trial", **ports)]
+    with subprocess.Popen(command, env=environment(), stdout=PIPE, stderr=PIPE, text=True) as page:
+        try:
+            assert page.stdout.readline().startswith("http://")
+            with tenure.open(write_settings("live.toml", "live", **ports), config=STABLE):
+                _, errors = page.communicate(timeout=HANG_S)
+        finally:
+            page.kill()
+    assert (page.returncode, 'belongs to the cluster "live"' in errors) == (1, True)
 
 
 def test_file_without_addresses_does_not_open_the_directory_of_another_cluster(ports):

@@ -20,6 +20,7 @@ from tests.integration.cli.test_named_cluster import address, run
 import tenure
 import tenure.admin
 from tenure import Config
+from tenure.adapters import dynamodb
 from tenure.cli.credential_files import create_private, replace_atomically
 from tenure.errors import CredentialsError, InvalidArgument, Unauthorized
 
@@ -73,6 +74,15 @@ def test_password_and_token_files_in_variables_are_used_and_reloaded(variables, 
                 replace_atomically(Path(file), NEW)
             wait_until(lambda: accepts_password(at, NEW))
         assert [accepts_password(at, OLD), accepts_token(admin, OLD), accepts_token(admin, NEW)] == [False, False, True]
+
+
+@pytest.mark.parametrize(("cluster", "takes_password"), [("shop", True), ("yesterday", False)])
+def test_serve_takes_the_password_file_only_for_the_cluster_in_the_url_variable(variables, cluster, takes_password):
+    """The manual serves a restored backup beside the live cluster, and imports from it without a password."""
+    variables(url=write_settings("live.toml", "shop", redis=address()), redis_password_file=private("password"))
+    with served(write_settings("other.toml", cluster, redis=(at := address()))):
+        assert accepts_password(at, None) is not takes_password
+    assert ("TENURE_REDIS_PASSWORD_FILE is ignored" in Path("log").read_text()) is not takes_password
 
 
 def test_worker_that_starts_after_a_reload_agrees_with_the_running_member(variables, caplog):
@@ -162,6 +172,19 @@ def test_replicated_password_protects_the_admin_endpoint_too():
         assert ask(endpoint(admin), "/page/keys", {})[0] == 200
         client.execute_command("ACL", "SETUSER", "default", f">{OLD}")
         assert_data_is_withheld(endpoint(admin))
+
+
+def test_access_keys_of_an_embedded_dynamodb_endpoint_protect_the_admin_endpoint():
+    admin, other_admin = address(), address()
+    with (
+        tenure.open("data", admin=admin, config=STABLE) as store,
+        tenure.open("other", admin=other_admin, config=STABLE),
+    ):
+        with dynamodb.serve(store, "127.0.0.1:0"):
+            assert ask(endpoint(admin), "/page/keys", {})[0] == 200
+        with dynamodb.serve(store, "127.0.0.1:0", keys={"id": OLD}):
+            assert_data_is_withheld(endpoint(admin))
+            assert ask(endpoint(other_admin), "/page/keys", {})[0] == 200
 
 
 def certified(id, authority, trusted):

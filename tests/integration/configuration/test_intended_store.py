@@ -145,3 +145,14 @@ def test_text_false_does_not_found_a_learner_but_an_existing_one_restarts(caplog
         with tenure.open("shop.toml") as store:
             assert store.engine.configuration().learners == (2,)
     assert "members.2.learner is text" in caplog.text
+
+
+@pytest.mark.parametrize("folder", ["${DATA}", "$HOME", "shop-{{ stage }}"])
+def test_no_store_is_founded_in_a_folder_named_after_a_placeholder(folder):
+    Path("shop.toml").write_text(f'cluster = "tenure"\ndirectory = "{folder}/shop"\n[members.1]\npeer = "{address()}"')
+    for location in (f"{folder}/shop", "shop.toml"):
+        with pytest.raises(InvalidArgument, match="directory: has a placeholder"):
+            tenure.open(location)
+    assert not Path(folder).exists()
+    Path(folder).mkdir()
+    tenure.open("shop.toml").close()

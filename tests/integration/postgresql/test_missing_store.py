@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from tests.harness import postgresql_server
+from tests.harness.postgresql_server import url_of
 from tests.integration.admin.endpoints import ask
 from tests.integration.cli.test_named_cluster import TIMEOUT, run
 
 import tenure.admin
+from tenure.cli.credential_files import create_private
 
 
 def test_only_a_write_creates_the_store(site, tmp_path):
@@ -25,3 +28,13 @@ def test_page_without_a_token_shows_keys_only_if_no_password_is_configured(site,
     monkeypatch.setenv("PGPASSWORD", password)
     with tenure.admin.serve(site.open()) as server:
         assert ask(server, "/page/keys", {})[0] == status
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_page_without_a_token_withholds_keys_if_libpq_finds_the_password_itself(
+    own_site, tmp_path, monkeypatch, shared
+):
+    create_private(tmp_path / ".pgpass", f"*:*:*:guarded:{postgresql_server.PASSWORD}")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    with tenure.admin.serve(own_site.open(url_of(own_site.server.port, "guarded"), shared=shared)) as server:
+        assert ask(server, "/page/keys", {})[0] == 403

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
+from tenure.engine._network.password_files import PLACEHOLDER
 from tenure.engine._network.urls import SCHEME
 
 if TYPE_CHECKING:
@@ -36,6 +37,14 @@ def has_member_files(directory: Path) -> bool:
         return False
 
 
+def refuse_unexpanded(path: Path) -> None:
+    """Refuse to create a folder such as `${DATA}`, since the store would miss the volume that was meant for it."""
+    for folder in (path, *path.parents):
+        is_placeholder = ("$" in folder.name or "{{" in folder.name) and PLACEHOLDER.search(folder.name)
+        if is_placeholder and not os.path.isdir(folder):  # noqa: PTH112 - `Path` may raise
+            raise refuse("directory", "has a placeholder, which will not be expanded: replace it with the actual path")
+
+
 def resolve_directory(
     given: str | os.PathLike[str], folder: Path = Path(), in_use: Callable[[Path], bool] = has_member_files
 ) -> str:
@@ -47,10 +56,11 @@ def resolve_directory(
         in_use: checks whether a directory already has data.
 
     Raises:
-        InvalidArgument: `given` is a URL, or starts with an unknown home directory.
+        InvalidArgument: `given` is a URL, starts with an unknown home directory, or has an unexpanded variable.
     """
     name = os.fsdecode(given)
     if is_plain_path(name):
+        refuse_unexpanded(folder / name)
         return name
     scheme = SCHEME.match(name)
     first = scheme[0] if scheme else name.partition("/")[0]  # the rest of a URL may hold a password
@@ -66,4 +76,5 @@ def resolve_directory(
     expanded = os.path.expanduser(name)  # noqa: PTH111 - `Path` raises a RuntimeError for an unknown user
     if expanded == name:
         raise refuse("directory", f"{first} is not a known home directory on this machine: use the full path")
+    refuse_unexpanded(Path(expanded))
     return expanded
