@@ -79,6 +79,8 @@ cdef bint renew_bound_key(Head* h, Key key, int64_t expiry_ms) noexcept nogil:
     cdef char memory[INTERNAL_KEY_BYTES]
     cdef const char* base = h.versions.base
     cdef const Item* item = find_in_head(h, 0, key)
+    if expiry_of(item) == expiry_ms:    # the item stays, and its version with it
+        return True
     cdef uint64_t changed = last_change_version(base, &h.versions.head, 0, item)
     if changed != leading_version(base, lock_bound_to(base, &h.versions.head, 0, item)) and not put_string(
             h, INTERNAL_DATABASE, join_internal_key(EDIT_RECORD_PREFIX, key, memory), expiry_ms,
