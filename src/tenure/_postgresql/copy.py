@@ -44,7 +44,7 @@ class Copy:
     """
 
     def __init__(self, machine: KeyValueMachine, prefixes: tuple[bytes, ...], max_bytes: int | None = None) -> None:
-        """Above `max_bytes`, this process evicts caches, or refuses to add data. It still applies the rows of others."""
+        """Above `max_bytes`, this process evicts caches, or refuses to add data. It still applies others' rows."""
         self._limits = (MAX_VALUE_BYTES,) if max_bytes is None else (MAX_VALUE_BYTES, max_bytes)
         self.shown = self.driver = Driver(machine, *self._limits)
         self.ledger: Ledger | None = None
