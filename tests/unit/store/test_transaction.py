@@ -6,10 +6,11 @@ import random
 
 import pytest
 
+from tenure._api.codec_python import TRANSACTION_EXTENDED
 from tenure._redis.codec import encode as command
 from tenure._store.machine import KeyValueMachine
 from tenure._store.store_driver import HostDriver, StoreDriver
-from tenure._store.transaction import CHANGED, DONE, FULL, decode, encode
+from tenure._store.transaction import CHANGED, DONE, FULL, NOT_HELD, decode, encode
 from tenure._store.views.held_state import Snapshot
 
 FIRST_MS = 1_700_000_000_000
@@ -160,7 +161,8 @@ def test_malformed_transaction_requests_are_handled_safely(group):
             answer = group.host.propose(bytes(damaged))
         except ValueError:
             continue
-        assert decode(answer)[0] in {DONE, CHANGED, FULL}
+        requires_locks = damaged[1] & TRANSACTION_EXTENDED  # the damage can set this flag
+        assert decode(answer)[0] in {DONE, CHANGED, FULL, *([NOT_HELD] if requires_locks else [])}
 
 
 def test_snapshot_paginates_in_both_directions(group):
