@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 import uvloop
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S
+from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import reads
@@ -150,13 +150,24 @@ def test_each_read_keeps_its_own_timeout_and_survives_an_outage(group):
     async def main():
         tasks = await start_reads(group.store, [HANG_S, 0.05, 0.05, HANG_S, 0.05, None, None])
         for hasty in (tasks[1], tasks[2], tasks[4]):
-            with pytest.raises(Timeout, match="member 2"):
+            with pytest.raises(Timeout):
                 await hasty
         tasks.pop().cancel()
         await asyncio.to_thread(group.start_other)
         return await asyncio.gather(tasks[0], tasks[3], tasks[5])
 
     assert asyncio.run(main()) == [b"value"] * 3
+
+
+def test_the_timeout_of_a_read_that_has_joined_others_names_its_cause(group):
+    group.other.close(graceful=False)
+
+    async def last_error():
+        *_, error = await asyncio.gather(*await start_reads(group.store, [0.3] * 5), return_exceptions=True)
+        return str(error)
+
+    # On a stalled machine, a read can run out of time before it has asked anybody.
+    wait_until(lambda: "member 2" in asyncio.run(last_error()), "an error names the missing member")
 
 
 def test_closing_the_store_ends_its_waiting_reads(group):
