@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import weakref
 from dataclasses import replace
 
 import pytest
@@ -12,7 +13,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api import reads
+from tenure._api import keyvalue, reads
 from tenure._shared import mapped_backend
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -246,3 +247,11 @@ def test_a_workers_read_that_is_out_of_time_does_not_ask_a_silent_holder_again(t
         monkeypatch.setattr(mapped_backend, "Attempts", SilentAttempts)
         asyncio.run(main(made.store))
     assert len(asked) <= 4
+
+
+def test_a_busy_store_keeps_its_asyncio_view_until_it_is_closed(tmp_path, monkeypatch, gc_disabled):
+    monkeypatch.setattr(keyvalue, "KEEP_AIO_AFTER", 3)
+    with tenure.open(tmp_path, config=STABLE) as store:
+        views = [weakref.ref(store.aio) for _ in range(4)]
+        assert [view() is store.aio for view in views] == [False, False, True, True]
+    assert views[-1]() is None
