@@ -8,6 +8,7 @@ dictionary and a synced file. The call and its floor alternate, and the table sh
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import os
 import random
@@ -50,7 +51,7 @@ ROWS = {
     "set_if_absent": ("store.delete('other'); store.set_if_absent('other', b'')", "write(); write()"),
     "compare_and_set": ("store.compare_and_set('key', b'value', b'value')", "write()"),
     "increment": ("store.increment('count')", "write()"),
-    "expire": ("store.expire('expiring', ex=600)", "write()"),
+    "expire": ("store.expire('expiring', ex=next(ttls))", "write()"),
     "pop": ("write(); store.pop('other')", "write(); write()"),
     "json.set, 300 kB": ("store.json.set('other', document)", "store.set('other', json.dumps(document).encode())"),
     "aio.set": ("await store.aio.set('other', b'value')", "write()"),
@@ -137,6 +138,7 @@ def prepare(store, file: int) -> dict:
         "flags": store.settings("flags/", Flags), "plain_flags": Flags(), "watch": store.watch("watched"),
         "users": store.records("users/", User), "User": User, "user": user, "count_visit": count_visit,
         "held": store.lock("ledger", ttl=3600).acquire(), "rewrite_under": rewrite_under,
+        "ttls": itertools.count(600),  # repeating a TTL within a millisecond would change nothing, and write nothing
     }  # fmt: skip
 
 
