@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import uuid
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -85,6 +86,12 @@ def test_serve_takes_the_password_file_only_for_the_cluster_in_the_url_variable(
     assert ("TENURE_REDIS_PASSWORD_FILE is ignored" in Path("log").read_text()) is not takes_password
 
 
+def test_recovered_member_of_the_file_in_the_url_variable_keeps_the_password_file(variables):
+    variables(url=write_settings("shop.toml", "shop", redis=address()), redis_password_file=private("password"))
+    done = run("serve", "--check", "shop.toml", "--cluster", str(uuid.uuid4()))
+    assert (done.exit_code, done.stderr) == (0, "")
+
+
 def test_worker_that_starts_after_a_reload_agrees_with_the_running_member(variables, caplog):
     variables(url="data", redis_listen=address(), redis_password_file=private("password"))
     with tenure.open(shared=True):
@@ -130,6 +137,21 @@ def test_placeholder_is_refused_as_a_credential(variables, name, text):
         variables(url="data", **{f"{name}_file": in_file, name: in_variable})
         with pytest.raises(InvalidArgument, match="is a placeholder"):
             tenure.open(**ports)
+
+
+def test_placeholder_is_refused_in_a_file_of_access_keys():
+    file = private("keys", "[shop]\naws_access_key_id = AKIASHOP\naws_secret_access_key = ${SECRET}\n")
+    with tenure.open("data") as store, pytest.raises(CredentialsError, match="is a placeholder"):
+        dynamodb.serve(store, "127.0.0.1:0", keys_file=file).close()
+
+
+@pytest.mark.parametrize(("keys", "cause"), [({}, "is empty"), ({"AKIASHOP": "${SECRET}"}, "is a placeholder")])
+def test_access_keys_that_would_protect_nothing_are_refused(keys, cause):
+    with tenure.open("data") as store:
+        with pytest.raises(InvalidArgument, match=cause):
+            dynamodb.Application(store, keys=keys)
+        with pytest.raises(InvalidArgument, match=cause):
+            dynamodb.serve(store, "127.0.0.1:0", keys=keys).close()
 
 
 def test_password_may_contain_what_looks_like_a_placeholder():

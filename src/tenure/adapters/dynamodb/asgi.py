@@ -54,7 +54,8 @@ class Application:
             account: the AWS account id to use in ARNs.
         """
         self._space = as_space(store)
-        self._front = Front(Service(self._space, region=region, account=account), Verifier(keys) if keys else None)
+        verifier = None if keys is None else Verifier(keys)
+        self._front = Front(Service(self._space, region=region, account=account), verifier)
 
     async def upkeep(self) -> None:
         """Run background maintenance, such as removing expired items and stream records, until cancelled."""

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote
 
 from tenure.adapters.dynamodb.errors import ApiError
+from tenure.engine._network.password_files import refuse_placeholder
+from tenure.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -42,7 +44,11 @@ class Verifier:
     """Verifies request signatures against a set of access keys."""
 
     def __init__(self, secrets: Mapping[str, str]) -> None:
-        """`secrets` maps access key ids to secret keys."""
+        """`secrets` maps access key ids to secret keys. Raises `InvalidArgument` if they would protect nothing."""
+        if not secrets:
+            raise InvalidArgument("keys: is empty: add an access key, or pass None to accept any client", field="keys")
+        for secret in secrets.values():
+            refuse_placeholder("keys", secret)
         self.secrets = dict(secrets)
 
     def verify(self, method: str, path: str, headers: Mapping[bytes, bytes], body: bytes, now: float) -> None:
