@@ -6,9 +6,12 @@ import time
 from dataclasses import replace
 
 import pytest
+import redis
 from tests.harness.timing import STABLE
+from tests.integration.cli.test_named_cluster import address, run
 
 import tenure
+from tenure._api import eviction_marks
 from tenure.errors import StoreFull
 
 pytest.importorskip("psycopg", exc_type=ImportError)
@@ -53,6 +56,35 @@ def test_cached_results_are_evicted_instead_of_blocking_writes(site):
     assert (store["kept"], len(other)) == (VALUE, 11)
     assert store.state_hash == other.state_hash
     assert store._backend.instance.copy_bytes < 2 * LIMIT_BYTES
+
+
+def test_eviction_policy_in_a_restored_backup_evicts_no_ordinary_key(site, tmp_path):
+    with tenure.open(tmp_path / "data", redis=(at := address()), config=STABLE) as member:
+        member["kept"] = VALUE
+        with redis.Redis.from_url(f"redis://{at}") as client:
+            client.config_set("maxmemory-policy", "allkeys-lru")
+    assert run("backup", str(tmp_path / "backup"), "--url", str(tmp_path / "data")).exit_code == 0
+    assert run("restore", str(tmp_path / "backup"), site.url()).exit_code == 0
+    store = open_with_limit(site, LIMIT_BYTES)
+    with pytest.raises(StoreFull):
+        write_twice_the_limit(store)
+    assert store["kept"] == VALUE
+
+
+def test_instance_without_a_limit_can_protect_a_database_from_eviction(site):
+    eviction_marks.mark(site.open()._backend, 1, False, None)  # as Django's cache does for sessions
+    store, computed = open_with_limit(site, LIMIT_BYTES), []
+
+    @store.cached(ttl=3600, database=1)
+    def session():
+        computed.append(True)
+        return "ada" * 1000
+
+    session()
+    with pytest.raises(StoreFull):
+        write_twice_the_limit(store)
+    session()
+    assert len(computed) == 1
 
 
 def test_a_container_sets_the_limit_unless_one_is_given_and_a_larger_store_still_opens(site, monkeypatch):

@@ -45,7 +45,7 @@ cdef struct MemorySettings:
     # among members and between starts. That is why it is no start-up value: it would discard the stored changes.
     uint64_t default_limit
     CacheMarks marks
-    # Whether a host has set these settings. A store without a host ignores stored setting changes, and evicts nothing.
+    # Whether a host has set these settings. A store without a host ignores stored setting changes, but not the marks.
     bint is_hosted
 
 cdef struct EvictionConfig:

@@ -76,9 +76,9 @@ cdef bint write_settings_record(Head* h, const SettingsRecord* record) noexcept 
     return not out.failed and put_string(h, INTERNAL_DATABASE, MEMORY_SETTINGS_KEY, NEVER, Key(out.data, <uint32_t>out.size))
 
 
-cdef CacheMarks read_cache_marks(const char* base, const Root* root, const MemorySettings* started) noexcept nogil:
+cdef CacheMarks read_cache_marks(const char* base, const Root* root) noexcept nogil:
     cdef const Item* item = key_find(base, root, INTERNAL_DATABASE, CACHE_MARKS_KEY)
-    if item == NULL or item.type != TYPE_STRING or not started.is_hosted or value_bytes(base, item).size < 4:
+    if item == NULL or item.type != TYPE_STRING or value_bytes(base, item).size < 4:
         return CacheMarks(0, 0)
     cdef const uint8_t* bytes = <const uint8_t*>value_bytes(base, item).bytes
     return CacheMarks(bytes[0] | bytes[1] << 8, bytes[2] | bytes[3] << 8)
@@ -100,7 +100,7 @@ cdef bint load_memory_settings(
     cdef bint is_current = read_settings_record(base, root, started, &record)
     cdef uint32_t i
     current[0] = started[0]
-    current.marks = read_cache_marks(base, root, started)
+    current.marks = read_cache_marks(base, root)
     for i in range(<uint32_t>MEMORY_SETTING_COUNT):
         if record.changed_mask >> i & 1:
             current.values[i] = record.values[i]
@@ -141,7 +141,7 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
     cdef SettingsRecord record, before
     cdef bint is_current = read_settings_record(h.versions.base, &h.versions.head, started, &record)
     cdef uint32_t i = <uint32_t>which
-    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head, started)
+    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head)
     before = record
     record.changed_mask &= ~(<uint64_t>1 << i)
     record.startup_values[i] = record.values[i] = 0
@@ -171,10 +171,8 @@ cdef bint clear_legacy_mark(Head* h, const MemorySettings* started, uint32_t bit
 
 
 cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t database, CacheMark mark) noexcept nogil:
-    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head, started)
+    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head)
     cdef uint32_t bit = <uint32_t>1 << database
-    if not started.is_hosted:
-        return True
     if mark == MARK_PROTECTED:
         return (
             write_cache_marks(h, marks, CacheMarks(marks.evictable_databases, marks.protected_databases | bit))
