@@ -112,6 +112,10 @@ def check_absent(reader):
     assert reader.get(OVERDUE) is None
 
 
+def check_count(store):
+    assert len(store) == 5  # four strings and the hash
+
+
 # Each row has a read, and whether it adds an entry.
 STORE_READS = {
     "get": (lambda store: store.get("a/1"), False),
@@ -165,7 +169,8 @@ def all_reads():
     for client in ("store", "aio", "remote"):
         for name, (read, writes) in (STORE_READS | ({} if client == "remote" else LOCAL_READS)).items():
             yield f"{client}: {name}", lambda c, client=client, read=read: read(getattr(c, client)), 0, writes
-    yield "store: len", lambda c: len(c.store), 0, False
+    for client in ("store", "remote"):
+        yield f"{client}: len", lambda c, client=client: check_count(getattr(c, client)), 0, True
     yield "store: watch of the overdue key", lambda c: c.store.watch(OVERDUE).close(), 0, True
     for commands, writes in REDIS_READS.items():
         yield commands, lambda c, commands=commands: c.redis(commands), 0, writes
