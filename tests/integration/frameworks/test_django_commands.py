@@ -40,6 +40,8 @@ class Flags:
 
 flags, lock, aio, changes = store.settings("flags/", Flags), store.lock("door"), store.aio, []
 tenure.feed_of(flags).on_change(lambda before, after: changes.append(after.banner))
+pool, role, presence = store.semaphore("pool", 2), store.elected("role"), store.ephemeral("workers/1", b"")
+records, awaited_records = store.records("records/", Flags), aio.records("records/", Flags)
 
 @store.every("03:00", name="nightly")
 def nightly():
