@@ -120,7 +120,7 @@ def test_invalid_and_unauthorized_waits_are_rejected(shared):
         for wrong in (
             ("TENURE.QUEUE", 0, take(b"a", 1)),
             ("TENURE.QUEUE", "x", take(b"a", 1)),
-            ("TENURE.QUEUE", 1, bytes(5000)),
+            ("TENURE.QUEUE", 1, bytes(21 << 10)),
             ("TENURE.POLL", 1, -1, 0, 0, ""),
             ("TENURE.POLL", 1, 0, 0, 0),
             ("TENURE.POLL", 1, 0, 0, 0, "b", "a"),

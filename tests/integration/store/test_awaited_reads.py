@@ -100,6 +100,7 @@ def test_concurrent_reads_mostly_avoid_the_general_path(store, monkeypatch):
     assert len(general) <= 2
 
 
+@pytest.mark.system
 def test_an_expired_key_and_a_wrong_argument_are_left_to_the_general_path(store):
     async def main():
         await store.aio.set("brief", b"", px=1)
@@ -117,6 +118,7 @@ def test_an_expired_key_and_a_wrong_argument_are_left_to_the_general_path(store)
 
 
 @pytest.mark.parametrize("passes", [0, 1, 2])
+@pytest.mark.system
 def test_cancelling_the_first_reads_does_not_affect_those_that_joined_them(store, passes):
     async def main():
         tasks = await start_reads(store, [None] * TASKS)
@@ -130,6 +132,7 @@ def test_cancelling_the_first_reads_does_not_affect_those_that_joined_them(store
 
 
 @pytest.mark.parametrize("passes", [1, 2, 3])
+@pytest.mark.system
 def test_a_read_does_not_use_a_confirmation_that_was_requested_before_it_began(group, passes):
     async def main():
         earlier = await start_reads(group.store, [None] * 5)
@@ -196,6 +199,7 @@ def test_a_worker_sends_few_requests_and_counts_every_miss(tmp_path, monkeypatch
     assert len(sent) <= 4
 
 
+@pytest.mark.system
 def test_a_workers_read_is_not_starved_by_fences_that_time_out(tmp_path, monkeypatch):
     class SlowAttempts(mapped_backend.Attempts):
         """Fails a fence with a short timeout after a few passes of the event loop, and holds back the others."""
@@ -228,6 +232,7 @@ def test_a_workers_read_is_not_starved_by_fences_that_time_out(tmp_path, monkeyp
         asyncio.run(main(made.store))
 
 
+@pytest.mark.system
 def test_a_workers_read_that_is_out_of_time_does_not_ask_a_silent_holder_again(tmp_path, monkeypatch):
     class SilentAttempts(mapped_backend.Attempts):
         """Ends after its deadline, like a request to a stopped process."""

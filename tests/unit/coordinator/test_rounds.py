@@ -160,6 +160,7 @@ def test_a_cancelled_runner_leaves_the_round_to_another_task():
     assert asyncio.run(main()) == [0, 0]
 
 
+@pytest.mark.system
 def test_a_client_that_keeps_cancelling_and_retrying_does_not_starve_a_waiter():
     class Slow:
         async def linearizable_read(self, *, timeout=None):  # noqa: ASYNC109
@@ -313,12 +314,14 @@ def history_of_a_follower(pool):
     return history, engine.quorum_reads
 
 
+@pytest.mark.system
 def test_reads_that_share_rounds_are_linearizable(pool):
     history, rounds = history_of_a_follower(pool)
     assert check(history).verdict is Verdict.LINEARIZABLE
     assert rounds < sum(operation.op == "get" for operation in history)
 
 
+@pytest.mark.system
 def test_the_check_fails_if_a_caller_may_use_a_round_that_began_before_its_call(pool, monkeypatch):
     publish = _rounds.SharedRounds._publish
     monkeypatch.setattr(
