@@ -3,11 +3,11 @@
 #     docker build --tag tenure --file deploy/Dockerfile .
 #
 # The wheel is compiled in a build stage so that it matches the image's Python.
-FROM python:3.13 AS build
+FROM python:3.15 AS build
 COPY . /source
 RUN pip wheel --no-cache-dir --no-deps --wheel-dir /wheels /source
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 COPY --from=build /wheels /wheels
 RUN pip install --no-cache-dir "$(ls /wheels/*.whl)[cli,redis,dynamodb]" && rm -r /wheels \
     && install --directory --owner 10001 --group 10001 /data

@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - name: Build the source distribution
         run: |
           python -m pip install build
@@ -51,7 +51,7 @@ jobs:
           name: sdist
       - uses: actions/setup-python@v7
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - name: Build the wheel
         run: TENURE_CLIENT_ONLY=1 python -m pip wheel --no-deps --wheel-dir wheelhouse tenure-*.tar.gz
       - name: Run the examples with it
