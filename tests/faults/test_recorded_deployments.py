@@ -195,7 +195,12 @@ def test_retried_calls_return_recorded_exceptions(sample, in_main):
     with Replicated(in_main(Till), sample.folder / "declared", cluster="shop", **ALONE) as till:
         for name, request in sample.contents["noted"]["declared"]["requests"].items():
             classes, message, _ = pickle.loads(till.engine.propose(bytes.fromhex(request)).value[1:])
-            assert [".".join(classes[0]), message] == meant["answers to repeated calls"][name][:2]
+            expected = meant["answers to repeated calls"][name][:2]
+            if name == "any exception in the log":  # the replay raises it anew, in this Python's words
+                with pytest.raises(ZeroDivisionError) as raised:
+                    Till().share(0)
+                expected[1] = str(raised.value)
+            assert [".".join(classes[0]), message] == expected
         assert texts(till, ("cents", "tries")) == {name: meant[name] for name in ("cents", "tries")}
         with pytest.raises(CommandFailed):
             till.call(Till.pay, "nobody", 1)

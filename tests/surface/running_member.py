@@ -60,7 +60,8 @@ def asked(address: str, path: str, request: dict[str, Any] | None = None) -> str
         ) as answer:
             return str(answer.read().decode())
     except urllib.error.HTTPError as error:
-        return f'{{"status": {error.code}, "error": {error.read().decode()}}}'
+        with error:
+            return f'{{"status": {error.code}, "error": {error.read().decode()}}}'
 
 
 def wait_until_measured(address: str) -> None:

@@ -13,6 +13,7 @@ import ssl
 import subprocess
 import sys
 import tomllib
+import urllib.error
 import urllib.request
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -178,8 +179,12 @@ def check(names: Names, example, scheme: str) -> None:
 
     def answers(address: str, path: str) -> dict[str, Any] | None:
         url = f"{scheme}://{address}:7201{path}"
-        with suppress(OSError), urllib.request.urlopen(url, timeout=5, context=anybody) as answer:
-            return json.load(answer)
+        with suppress(OSError):
+            try:
+                with urllib.request.urlopen(url, timeout=5, context=anybody) as answer:
+                    return json.load(answer)
+            except urllib.error.HTTPError as refusal:
+                refusal.close()
         return None
 
     with started(names, example) as addresses:

@@ -150,18 +150,18 @@ PROGRAMS = {
     "replicated": REPLICATED_CLASS,
     **{name: NAMES_A_FUNCTION.format(module="tenure.replicated", name=name) for name in ("command", "local")},
 }
-# Computed with release 0cf2017e. The values cover code from `typing` and `dataclasses`, which any Python update may
+# Computed with release c1dcb18f. The values cover code from `typing` and `dataclasses`, which any Python update may
 # change. To move to another version of Python, compute them again with that release, and never with the current code.
-RECORDED_ON = (3, 11, 7)
+RECORDED_ON = (3, 15, 1)
 RECORDED = {
-    "CheckedMachine": 0xC6B7800DA48BC6C2,
-    "Command": 0xDE5073E001F0151A,
-    "HashedMachine": 0x57F3AAD8172B2974,
-    "SnapshotMachine": 0x9D088A04AAD1E513,
-    "StateMachine": 0x63C8CE1AE58CBE81,
-    "replicated": 0x6DC1FB2E3D8965F1,
-    "command": 0xBDA2D67DBE103FAA,
-    "local": 0x6FF8663640064140,
+    "CheckedMachine": 0x2711092879D948E8,
+    "Command": 0x7D878D858A31CA88,
+    "HashedMachine": 0x4B8D0F584BA5F513,
+    "SnapshotMachine": 0xED114EA44827C0B8,
+    "StateMachine": 0xC37683E48C1A185F,
+    "replicated": 0xB832DBC208765CCC,
+    "command": 0xE880C2EA6315A45D,
+    "local": 0x3E77B521F564820E,
 }
 
 
