@@ -126,7 +126,7 @@ def test_replacement_keeper_also_outlives_its_workers(worker, directory):
     assert keepers(directory) == [second]
 
 
-@pytest.mark.parametrize("reason", ["del os.pidfd_open", "os.getppid = lambda: 0"])
+@pytest.mark.parametrize("reason", ["vars(os).pop('pidfd_open', None)", "os.getppid = lambda: 0"])
 def test_keeper_exits_with_the_last_worker_if_pidfd_is_unavailable(worker, directory, reason):
     one = worker(SERVER)
     one.do(f"{reason}; {OPEN}")

@@ -175,7 +175,7 @@ def test_release_on_death_warns_once_in_the_members_own_process(directory, caplo
 
 
 def test_release_on_death_works_without_os_pidfd_open(store, victim):
-    victim.do(f"del os.pidfd_open; {ACQUIRE}")
+    victim.do(f"vars(os).pop('pidfd_open', None); {ACQUIRE}")
     victim.kill()
     await_release(store)
 
