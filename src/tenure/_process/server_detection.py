@@ -14,7 +14,7 @@ from tenure._process.clock import monotonic_s
 from tenure._process.forks import call_in_uwsgi_workers, is_uwsgi_master
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.servers import KNOWN
-from tenure._process.stacks import is_called_by, module_of, running_frames, stack_of
+from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames, stack_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,6 +27,8 @@ __all__ = [
     "has_threads",
     "importing_frame",
     "is_booting",
+    "is_fork_server",
+    "is_from_fork_server",
     "is_gevent_arbiter",
     "is_main_process",
     "is_server_worker",
@@ -37,6 +39,7 @@ __all__ = [
 ]
 
 ARBITER_MODULE = "gunicorn.arbiter"
+FORK_SERVER_MODULE = "multiprocessing.forkserver"
 PENDING_S = 2.0
 
 worker_callbacks: list[Callable[[], object]] = []
@@ -96,6 +99,19 @@ def is_main_process() -> bool:
     return os.getpid() in main_pids
 
 
+def is_fork_server() -> bool:
+    """Whether this is the fork server of `multiprocessing`, which must not run jobs either.
+
+    In recent versions of Python, it imports the program on behalf of its children.
+    """
+    return is_called_by(main_stack(), f"{FORK_SERVER_MODULE}.main") and not is_from_fork_server()
+
+
+def is_from_fork_server() -> bool:
+    """Whether the fork server of `multiprocessing` has forked this process."""
+    return is_called_by(main_stack(), f"{FORK_SERVER_MODULE}._serve_one")
+
+
 def is_gevent_arbiter() -> bool:
     """Whether this is gunicorn's main process under gevent. That process never yields to other greenlets."""
     monkey = gevent_monkey()
@@ -116,7 +132,7 @@ def is_spawning(frames: list[FrameType]) -> bool:
 
 
 def call_in_workers(start: Callable[[], object]) -> None:
-    """Call `start`, which must not block, in each worker that gunicorn, uWSGI or Celery forks from this process."""
+    """Call `start`, which must not block, in each worker that gunicorn, uWSGI, Celery or a fork server forks here."""
     if is_uwsgi_master():
         call_in_uwsgi_workers(start)
     elif start not in worker_callbacks:
@@ -138,6 +154,16 @@ def after_fork() -> None:
         begin_worker()
     elif function == celery_pool.FORK_CALL_SITE and worker_callbacks:
         celery_pool.prepare_child(begin_worker)
+    elif function == (FORK_SERVER_MODULE, "main") and worker_callbacks:
+        begin_once_set_up()
+
+
+def begin_once_set_up() -> None:
+    """In the fork server's new child, call `begin_worker` once `multiprocessing` has told it who its parent is."""
+    from multiprocessing.util import register_after_fork
+
+    pid = os.getpid()  # the child's own children inherit the registration
+    register_after_fork(begin_worker, lambda begin: begin() if os.getpid() == pid else None)
 
 
 def begin_worker() -> None:
