@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, cast
 from tenure._core.fence import Fence, FencedRead
 from tenure._core.read_source import ReadHandle, ReadSource
 from tenure._process.fork_gate import get_logger
+from tenure._process.signatures import unevaluated_signature
 from tenure.config import timeout_seconds
 from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine.group import GroupEngine
@@ -92,7 +93,7 @@ def lease_read_of(engine: LeaseReader) -> LeaseRead:
     with contextlib.suppress(TypeError, ValueError):  # a compiled function may have no signature
         if (
             isinstance(getattr(method, "__self__", None), FencedRead)
-            or "timeout" in inspect.signature(method).bind(1).arguments
+            or "timeout" in unevaluated_signature(method).bind(1).arguments
         ):
             return cast("LeaseRead", method)
 
@@ -106,7 +107,7 @@ def lease_read_of(engine: LeaseReader) -> LeaseRead:
 def can_deduplicate(engine: Engine) -> bool:
     """Whether the engine can resend a request without applying it twice, as the built-in engines can."""
     try:
-        inspect.signature(engine.propose).bind(b"", once=True)
+        unevaluated_signature(engine.propose).bind(b"", once=True)
     except TypeError:
         return False
     return not hasattr(engine, "_guarded_machine")  # only the built-in store recognises a retried request

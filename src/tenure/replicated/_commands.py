@@ -6,9 +6,9 @@ Signatures are represented as plain tuples, because they are exchanged between m
 from __future__ import annotations
 
 import inspect
-import sys
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, overload
 
+from tenure._process.signatures import unevaluated_signature
 from tenure.config import refuse
 
 if TYPE_CHECKING:
@@ -82,12 +82,7 @@ def commands_of(cls: type) -> dict[str, Parameters]:
 
 
 def parameters_of(method: Callable[..., Any]) -> Parameters:
-    if sys.version_info >= (3, 14):  # do not evaluate annotations, whose names may exist only for type checkers
-        from annotationlib import Format
-
-        parameters = inspect.signature(method, annotation_format=Format.STRING).parameters.values()
-    else:
-        parameters = inspect.signature(method).parameters.values()
+    parameters = unevaluated_signature(method).parameters.values()
     return tuple((param.name, param.kind.name, param.default is not param.empty) for param in parameters)
 
 

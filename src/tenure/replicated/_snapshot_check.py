@@ -11,11 +11,11 @@ import abc
 import contextlib
 import copyreg
 import functools
-import inspect
 import sys
 import types
 from typing import TYPE_CHECKING, Any
 
+from tenure._process.signatures import unevaluated_signature
 from tenure._process.user_code import is_user_module
 from tenure.replicated._unpickling import Reader
 
@@ -163,6 +163,6 @@ def check_replaceable(classes: Iterable[type]) -> None:
                 )
         elif may_reuse_objects(cls) and not overrides_any(cls, ARGUMENT_METHODS):
             try:
-                inspect.signature(cls.__new__).bind(cls)
+                unevaluated_signature(cls.__new__).bind(cls)
             except TypeError as error:
                 raise TypeError(f"{cls.__qualname__}.__new__ needs __getnewargs__: {error}") from None

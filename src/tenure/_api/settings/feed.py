@@ -19,6 +19,7 @@ from tenure._api.settings.proxy import source_of
 from tenure._docstrings import complete_docstrings
 from tenure._process.forks import this_process
 from tenure._process.loops import keep_open_in_children
+from tenure._process.signatures import unevaluated_signature
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
 
@@ -86,7 +87,7 @@ class Feed:
             InvalidArgument: `callback` does not take two arguments.
         """
         try:
-            inspect.signature(callback).bind(None, None)
+            unevaluated_signature(callback).bind(None, None)
         except TypeError:
             raise InvalidArgument(
                 "callback: expected a function that takes (before, after)", field="callback"
