@@ -2,6 +2,7 @@
 
 import enum
 import json
+import sys
 from dataclasses import dataclass, make_dataclass
 from datetime import date, timedelta
 from decimal import Decimal
@@ -165,3 +166,19 @@ def test_notice_differs_from_the_last_releases_only_in_its_first_line():
     """Processes on that release replace a notice whose other lines differ from their own."""
     note = describe_fields(make_dataclass("Model", [("value", int, 1)]))["value"].encode()
     assert note == b'"int"\n{"type": "int", "default": "1", "choices": []}'
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")
+@pytest.mark.parametrize(
+    "alias", ["T", "T | None", "list[T]", "Annotated[T, 'note']", "T | list[Alias[T]]", "dict[str, Maybe[T]]"]
+)
+def test_generic_alias_hides_a_secret_and_keeps_the_digits_of_a_decimal(alias):
+    pydantic = pytest.importorskip("pydantic")
+    scope = {"Annotated": Annotated}
+    exec(f"type Maybe[U] = U | None\ntype Alias[T] = {alias}", scope)
+    assert published(pydantic_model(scope["Alias"][pydantic.SecretStr])).is_secret
+    assert not published(pydantic_model(scope["Alias"][str])).is_secret
+
+    number = "1.00000000000000000001"
+    stored = {"list": f"[{number}]", "dict": f'{{"a": {number}}}'}.get(alias[:4], number)
+    assert number in repr(read(pydantic_model(scope["Alias"][Decimal]), stored.encode()).value)
