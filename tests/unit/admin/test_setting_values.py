@@ -3,6 +3,7 @@
 import enum
 import json
 import sys
+import types
 from dataclasses import dataclass, make_dataclass
 from datetime import date, timedelta
 from decimal import Decimal
@@ -182,3 +183,37 @@ def test_generic_alias_hides_a_secret_and_keeps_the_digits_of_a_decimal(alias):
     number = "1.00000000000000000001"
     stored = {"list": f"[{number}]", "dict": f'{{"a": {number}}}'}.get(alias[:4], number)
     assert number in repr(read(pydantic_model(scope["Alias"][Decimal]), stored.encode()).value)
+
+
+FORWARD_REFERENCES = """
+import decimal, pydantic
+
+{decorator}
+class Model{base}:
+    value: "Database"
+
+{decorator}
+class Database{base}:
+    login: "Login"
+
+class Login(pydantic.BaseModel):
+    password: pydantic.SecretStr
+    credit: decimal.Decimal
+"""
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [{"base": "(pydantic.BaseModel)", "decorator": ""}, {"base": "", "decorator": "@pydantic.dataclasses.dataclass"}],
+    ids=["model", "dataclass"],
+)
+def test_class_defined_after_the_model_hides_a_secret_and_keeps_the_digits_of_a_decimal(monkeypatch, kind):
+    def define():
+        monkeypatch.setitem(sys.modules, "forward_models", module := types.ModuleType("forward_models"))
+        exec(FORWARD_REFERENCES.format(**kind), vars(module))
+        return module.Model
+
+    pytest.importorskip("pydantic")
+    assert published(define()).is_secret
+    stored = b'{"login": {"password": "a", "credit": 1.00000000000000000001}}'
+    assert read(define(), stored).value.login.credit == Decimal("1.00000000000000000001")
