@@ -175,14 +175,25 @@ def test_notice_differs_from_the_last_releases_only_in_its_first_line():
 )
 def test_generic_alias_hides_a_secret_and_keeps_the_digits_of_a_decimal(alias):
     pydantic = pytest.importorskip("pydantic")
-    scope = {"Annotated": Annotated}
+    scope = {"Annotated": Annotated, "SecretStr": pydantic.SecretStr}
     exec(f"type Maybe[U] = U | None\ntype Alias[T] = {alias}", scope)
     assert published(pydantic_model(scope["Alias"][pydantic.SecretStr])).is_secret
+    exec("type Token = Alias[SecretStr]", scope)  # the page cannot tell from the name of this type
+    assert published(pydantic_model(scope["Token"])).is_secret
     assert not published(pydantic_model(scope["Alias"][str])).is_secret
 
     number = "1.00000000000000000001"
     stored = {"list": f"[{number}]", "dict": f'{{"a": {number}}}'}.get(alias[:4], number)
     assert number in repr(read(pydantic_model(scope["Alias"][Decimal]), stored.encode()).value)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")
+def test_alias_of_a_generic_model_hides_a_secret(monkeypatch):
+    pytest.importorskip("pydantic")
+    monkeypatch.setitem(sys.modules, "generic_models", module := types.ModuleType("generic_models"))
+    source = "import pydantic\nclass Box[T](pydantic.BaseModel): item: T\ntype Alias[U] = Box[U]"
+    exec(source + "\ntype Token = Alias[pydantic.SecretStr]", vars(module))
+    assert published(pydantic_model(module.Token)).is_secret
 
 
 FORWARD_REFERENCES = """
