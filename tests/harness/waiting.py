@@ -53,6 +53,8 @@ def wait_until(
                 return found
         except ignoring as error:
             last_error = repr(error)
+            if hasattr(error, "close"):  # urllib's HTTPError is also the open response, and warns if it is dropped
+                error.close()
         time.sleep(pause_s)
     raise given_up(what, timeout_s, last_error)
 

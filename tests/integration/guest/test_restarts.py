@@ -132,6 +132,8 @@ def test_failing_thread_is_reported_as_a_notice_and_goes_on(tmp_path, monkeypatc
         method, is_running_again = getattr(owner, step), threading.Event()
 
         def fail_once(instance):
+            if threading.current_thread().name == "tenure-attached":  # it may still be finishing the handshake
+                return method(instance)
             if not any(notice.code == "task_failed" for notice in engine.status().notices):
                 raise LookupError
             is_running_again.set()
