@@ -188,12 +188,14 @@ def test_generic_alias_hides_a_secret_and_keeps_the_digits_of_a_decimal(alias):
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")
-def test_alias_of_a_generic_model_hides_a_secret(monkeypatch):
+@pytest.mark.parametrize("alias", ["Box[U]", "Box[U] | None", "list[Box[U]]"])
+def test_alias_of_a_generic_model_hides_a_secret(monkeypatch, alias):
     pytest.importorskip("pydantic")
     monkeypatch.setitem(sys.modules, "generic_models", module := types.ModuleType("generic_models"))
-    source = "import pydantic\nclass Box[T](pydantic.BaseModel): item: T\ntype Alias[U] = Box[U]"
-    exec(source + "\ntype Token = Alias[pydantic.SecretStr]", vars(module))
+    source = f"import pydantic\nclass Box[T](pydantic.BaseModel): item: T\ntype Alias[U] = {alias}"
+    exec(source + "\ntype Token = Alias[pydantic.SecretStr] | None\ntype Name = Alias[str]", vars(module))
     assert published(pydantic_model(module.Token)).is_secret
+    assert not published(pydantic_model(module.Name)).is_secret
 
 
 FORWARD_REFERENCES = """
