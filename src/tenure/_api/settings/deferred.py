@@ -59,7 +59,7 @@ class DeferredFeed:
 
     @property
     def here(self) -> Mark:
-        """A flag whose first item is true if the store is open and a task in this process is updating the settings."""
+        """A flag whose first item is true if the store is open and a reader need not call `resume`."""
         return UNSET_MARK if self._live is None else self._live.here
 
     @property
