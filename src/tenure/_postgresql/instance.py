@@ -38,7 +38,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import this_process
 from tenure._process.restarts import Supervisor
 from tenure.engine._machines.validation import load_request_languages
-from tenure.engine._notices.memory_limit import container_store_bytes
+from tenure.engine._notices.memory_limit import default_store_bytes
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -95,7 +95,9 @@ class Instance:
         load_request_languages()
         self.here = this_process().here
         self.terms = terms
-        self.copy = Copy(machine, terms.prefixes, terms.max_memory_bytes or container_store_bytes())
+        # An instance has no directory that could tell whether the store has already outgrown the safe size.
+        max_bytes = terms.max_memory_bytes or default_store_bytes(keeps_reserve=False)
+        self.copy = Copy(machine, terms.prefixes, max_bytes)
         self.tables = Tables(terms.address, self._check_new_connection)
         self.installer = Installer(self.tables, terms.address, may_create=terms.may_create)
         self.maintenance = Maintenance(self.tables)

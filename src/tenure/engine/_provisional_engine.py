@@ -20,6 +20,6 @@ class ProvisionalEngine(NativeEngine):
     It evicts nothing, neither applies nor discards what `CONFIG SET` has stored, and leaves an upgrade's trial alone.
     """
 
-    def _core_options(self, config: Config, groups: int) -> dict[str, Any]:
+    def _core_options(self, config: Config) -> dict[str, Any]:
         unknown = {"uses_stored_settings": False, "upgrade_trial_ns": ENDLESS_TRIAL_NS}
-        return super()._core_options(config, groups) | unknown
+        return super()._core_options(config) | unknown

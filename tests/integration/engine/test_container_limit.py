@@ -1,4 +1,4 @@
-"""Without `max_memory_bytes`, a store stays within what its container's memory limit allows."""
+"""Without `max_memory_bytes`, a store stays within what the memory of its machine and container allows."""
 
 import functools
 
@@ -12,11 +12,12 @@ import tenure
 from tenure._store.usage import memory_of
 from tenure.adapters.dynamodb import maintenance
 from tenure.engine import native
-from tenure.engine._notices.memory_limit import container_store_bytes
+from tenure.engine._notices import memory_limit
+from tenure.engine._notices.memory_limit import default_store_bytes
 from tenure.errors import StoreFull
 
 CONTAINER_BYTES = 32_000_000
-STORE_BYTES = CONTAINER_BYTES // 8
+STORE_BYTES = CONTAINER_BYTES // 5  # for a lone member
 VALUE = bytes(100_000)
 
 
@@ -26,7 +27,7 @@ def limit_container(tmp_path, monkeypatch):
     cgroup = tmp_path / "cgroup"
     cgroup.mkdir()
     for module in (native, maintenance):
-        monkeypatch.setattr(module, "container_store_bytes", functools.partial(container_store_bytes, cgroup))
+        monkeypatch.setattr(module, "default_store_bytes", functools.partial(default_store_bytes, cgroup))
     return lambda limit=CONTAINER_BYTES: (cgroup / "memory.max").write_text(f"{limit}\n")
 
 
@@ -45,12 +46,63 @@ def write_twice_the_limit(store):
         store[f"row/{number}"] = VALUE
 
 
+@pytest.fixture
+def small_machine(limit_container, monkeypatch):
+    monkeypatch.setattr(memory_limit, "physical_bytes", lambda: CONTAINER_BYTES)
+
+
+def as_left_by_25a58941(directory):
+    (directory / "version").write_text("0.1.0.dev2381+g25a589410\n")
+
+
+def limit_of(store):
+    return memory_of(store.engine.state_machine)[1]
+
+
 @pytest.mark.parametrize(
-    ("limit", "expected"), [("max", None), (1_100_000_000, 400_000_000), (128_000_000, 16_000_000)]
+    ("limit", "with_peers", "alone", "without_reserve"),
+    [
+        ("max", 800_000_000, 1_200_000_000, 1_800_000_000),
+        (1_100_000_000, 400_000_000, 600_000_000, 400_000_000),
+        (128_000_000, 16_000_000, 25_600_000, 16_000_000),
+    ],
 )
-def test_store_size_follows_from_the_limit_of_the_container(tmp_path, limit_container, limit, expected):
+def test_store_size_follows_from_the_machine_and_the_container(
+    tmp_path, monkeypatch, limit_container, limit, with_peers, alone, without_reserve
+):
+    monkeypatch.setattr(memory_limit, "physical_bytes", lambda: 2_000_000_000)
     limit_container(limit)
-    assert container_store_bytes(tmp_path / "cgroup") == expected
+    size = functools.partial(default_store_bytes, tmp_path / "cgroup")
+    assert (size(), size(is_alone=True), size(keeps_reserve=False)) == (with_peers, alone, without_reserve)
+
+
+def test_members_with_peers_keep_room_for_a_snapshot(small_machine):
+    with LocalCluster(3) as cluster:
+        assert {limit_of(store) for store in cluster.stores.values()} == {CONTAINER_BYTES // 8}
+
+
+def test_store_that_has_filled_its_share_of_the_machine_stays_full_after_a_restart(small_machine, open_store):
+    for _ in range(2):
+        with open_store() as store, pytest.raises(StoreFull):
+            write_twice_the_limit(store)
+
+
+def test_large_store_of_an_older_release_keeps_accepting_writes(tmp_path, small_machine, open_store):
+    with open_store(max_memory_bytes=10 * STORE_BYTES) as store:
+        write_twice_the_limit(store)
+    as_left_by_25a58941(tmp_path / "data")
+    for _ in range(2):
+        with open_store() as store:
+            store["more"] = VALUE
+            assert limit_of(store) < CONTAINER_BYTES
+
+
+def test_small_store_of_an_older_release_gets_the_safe_limit(tmp_path, limit_container, open_store, monkeypatch):
+    monkeypatch.setattr(memory_limit, "physical_bytes", lambda: 6_200_000_000)
+    open_store().close()
+    as_left_by_25a58941(tmp_path / "data")
+    with open_store() as store:
+        assert limit_of(store) == 4_000_000_000
 
 
 def test_full_store_refuses_writes_and_names_its_container(limit_container, open_store):
@@ -59,7 +111,7 @@ def test_full_store_refuses_writes_and_names_its_container(limit_container, open
         with pytest.raises(StoreFull):
             write_twice_the_limit(store)
         (notice,) = (notice for notice in store.engine.status().notices if notice.code == "store_full")
-        assert "fit into its container" in notice.message
+        assert "fit into its machine or container" in notice.message
 
 
 def test_cache_is_evicted_instead(limit_container, open_store):
@@ -102,5 +154,5 @@ def test_groups_of_a_host_share_the_limit(limit_container):
 
 def test_stream_records_take_at_most_a_quarter_by_default(limit_container):
     limit_container()
-    assert maintenance.stream_limit_bytes(tenure.Config()) == STORE_BYTES // 4
+    assert maintenance.stream_limit_bytes(tenure.Config()) == CONTAINER_BYTES // 8 // 4
     assert maintenance.stream_limit_bytes(tenure.Config(max_stream_bytes=STORE_BYTES)) == STORE_BYTES

@@ -88,7 +88,7 @@ def test_instance_without_a_limit_can_protect_a_database_from_eviction(site):
 
 
 def test_a_container_sets_the_limit_unless_one_is_given_and_a_larger_store_still_opens(site, monkeypatch):
-    monkeypatch.setattr(instance, "container_store_bytes", lambda: LIMIT_BYTES)
+    monkeypatch.setattr(instance, "default_store_bytes", lambda **_: LIMIT_BYTES)
     large = open_with_limit(site, 10 * LIMIT_BYTES)
     write_twice_the_limit(large)
     small = site.open()

@@ -18,7 +18,7 @@ from tests.harness.wire import Error, Status, Wire, encode
 from tests.integration.cli.processes import plain
 
 import tenure
-from tenure.engine._notices.memory_limit import container_store_bytes
+from tenure.engine._notices.memory_limit import default_store_bytes
 
 from .cluster import client_at, cluster
 
@@ -241,7 +241,7 @@ def test_sentinel_discovers_an_embedded_store_by_cluster_name(tmp_path: Path) ->
         ):
             assert sentinel.discover_master("shop") == (host, int(port))
             assert leader.set("a", 1)
-            assert leader.info("memory")["maxmemory"] == (container_store_bytes() or 0)  # no limit was set
+            assert leader.info("memory")["maxmemory"] == default_store_bytes(is_alone=True)  # no limit was set
 
 
 def node_modules() -> str:

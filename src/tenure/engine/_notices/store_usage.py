@@ -39,12 +39,15 @@ class StoreUse(NamedTuple):
         """The fraction of the limit taken by data that cannot be evicted."""
         return (self.used_bytes - self.evictable_bytes) / self.limit_bytes
 
-    def explained(self, member_id: int, container_bytes: int = 0) -> str:
-        """Format the warning for a full store. `container_bytes` is the limit that its container implies, if any."""
+    def explained(self, member_id: int, default_bytes: int = 0) -> str:
+        """Format the warning for a full store. `default_bytes` is the limit that applies if none is set."""
         of_group = f" in group {self.group}" if self.group else ""
         limit, remedy = "that its address space can hold", "spread the keys over more groups"
-        if self.limit_bytes == container_bytes:
-            limit, remedy = "that safely fit into its container", "give it more memory, or set max_memory_bytes"
+        if self.limit_bytes == default_bytes:
+            limit, remedy = (
+                "that safely fit into its machine or container",
+                "give it more memory, or set max_memory_bytes",
+            )
         elif self.is_set:
             limit, remedy = "allowed by max_memory_bytes", "restart the members with a higher limit"
         return (
@@ -72,9 +75,9 @@ def evicted_keys(machines: Iterable[object]) -> int:
 class StoreUsageMonitor:
     """Monitors the memory usage of a member's stores. `notices` is thread-safe, but `check` is not."""
 
-    def __init__(self, member_id: int, machines: Iterable[object], container_bytes: int = 0) -> None:
+    def __init__(self, member_id: int, machines: Iterable[object], default_bytes: int = 0) -> None:
         self._member_id = member_id
-        self._container_bytes = container_bytes
+        self._default_bytes = default_bytes
         self._machines = tuple(machines)
         self._reported = False
 
@@ -83,7 +86,7 @@ class StoreUsageMonitor:
         use = fullest_store_usage(self._machines)
         if use is None or use.share < WARN_FRACTION:
             return ()
-        return (Notice("store_full", (self._member_id,), use.explained(self._member_id, self._container_bytes)),)
+        return (Notice("store_full", (self._member_id,), use.explained(self._member_id, self._default_bytes)),)
 
     def check(self) -> None:
         """Log when a store fills up, and when it has free space again."""
@@ -94,7 +97,7 @@ class StoreUsageMonitor:
         if use.share >= WARN_FRACTION and not self._reported:
             self._reported = True
             logger.warning(
-                "%s", use.explained(self._member_id, self._container_bytes), extra=extra | {"event": "store_full"}
+                "%s", use.explained(self._member_id, self._default_bytes), extra=extra | {"event": "store_full"}
             )
         elif use.share < REARM_FRACTION and self._reported:
             self._reported = False
