@@ -1,19 +1,19 @@
-"""Checks that a cache's database has no keys of other clients, before the cache marks it as evictable. Thread-safe.
+"""Checks that a cache's database has no keys of other clients, before an older leader gets its mark. Thread-safe.
 
-Eviction applies to a whole database, and the cache's default database is also a common choice for Celery's broker.
+Such a leader evicts all keys of a marked database, and the default database is also a common choice for Celery's
+broker.
 """
 
 from __future__ import annotations
 
 import math
-import re
 from itertools import islice
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from django.core.exceptions import ImproperlyConfigured
 
-from tenure._api.caching.keys import PREFIX
+from tenure._api.eviction_marks import CACHE_ENTRY_PATTERN
 from tenure._process.clock import now_s
 
 if TYPE_CHECKING:
@@ -22,12 +22,11 @@ if TYPE_CHECKING:
 
 __all__ = ["check_default_database", "is_checked"]
 
-CACHE_KEY_PATTERN = re.compile(rb".*:-?\d+:", re.DOTALL)  # prefix and version, whichever cache or deployment wrote it
 MAX_SCANNED_KEYS = 100_000
 RECHECK_S = 5.0
 FOREIGN_KEY_ERROR = (
-    "the cache's default database, {}, has keys of another client, such as {!r}, which would be evicted with the "
-    "cache's entries: set \"database\" in the cache's OPTIONS to a number that nothing else uses"
+    "the cache's default database, {}, has keys of another client, such as {!r}, and the leader runs an older release "
+    'that would evict them: upgrade all members, or set "database" in the cache\'s OPTIONS to an unused number'
 )
 
 # For each store: a foreign key or None, and until when that result is used.
@@ -44,8 +43,8 @@ def check_default_database(data: Database, own_prefix: bytes) -> None:
     foreign, until = results.get(data.backend, (None, 0.0))
     if until <= now_s():
         keys = () if data.has_only(own_prefix) else islice(data.scan(b""), MAX_SCANNED_KEYS)
-        others = (key for key in keys if not key.startswith((own_prefix, PREFIX)))
-        foreign = next((key for key in others if not CACHE_KEY_PATTERN.match(key)), None)
+        others = (key for key in keys if not key.startswith(own_prefix))
+        foreign = next((key for key in others if not CACHE_ENTRY_PATTERN.search(key)), None)
         results[data.backend] = (foreign, math.inf if foreign is None else now_s() + RECHECK_S)
     if foreign is not None:
         raise ImproperlyConfigured(FOREIGN_KEY_ERROR.format(data.number, foreign))

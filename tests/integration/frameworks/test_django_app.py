@@ -158,6 +158,8 @@ print(json.dumps({
     "W003": ids(CACHES=caches(default={}, other={"database": 1})),
     "W004": ids(CACHES=caches(default={"max_age": 1, "evictable": False}), SESSION_ENGINE=SESSIONS),
     "W007": ids(CACHES=caches(default={"fail_open": True, "evictable": False}), SESSION_ENGINE=SESSIONS),
+    "W008": ids(CACHES={"default": caches(default={"database": 2})["default"] | {"VERSION": "v2"}})
+    + ids(CACHES={"default": caches(default={"database": 2, "evictable": True})["default"] | {"VERSION": "v2"}}),
     "I001": ids(CACHES=caches(default={}), SESSION_ENGINE=SESSIONS),
     "shown": repr(SafeExceptionReporterFilter().get_safe_settings()["TENURE_URL"]),
 }))

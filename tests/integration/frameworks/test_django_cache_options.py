@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import dataclasses
 import math
 import sys
 import threading
@@ -12,6 +14,7 @@ from unittest import mock
 import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.older_leader import refuse_marks_for_entries
 from tests.harness.postgresql_server import Server
 from tests.harness.product_timeouts import OUTAGE, long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.timing import STABLE
@@ -21,8 +24,10 @@ from tests.integration.store.ways import WAYS
 import tenure
 from tenure._api.activity import activity_of
 from tenure._api.caching import circuit_breaker
+from tenure._api.databases import Database
 from tenure._process.forks import PerProcess
-from tenure.errors import InvalidArgument, LockHeld, LockLost, OutcomeUnknown, Timeout
+from tenure._store import transaction
+from tenure.errors import InvalidArgument, LockHeld, LockLost, OutcomeUnknown, StoreFull, Timeout
 from tenure.testing import Sandbox
 
 pytest.importorskip("django")
@@ -301,7 +306,8 @@ def test_block_of_a_lost_cache_lock_raises_unless_it_has_its_own_exception(timeo
 
 
 @pytest.mark.parametrize("is_remote", [False, True])
-def test_cache_leaves_the_keys_of_other_clients_alone(tmp_path, monkeypatch, is_remote):
+def test_cache_leaves_the_keys_of_other_clients_alone_under_an_older_leader(tmp_path, monkeypatch, is_remote):
+    refuse_marks_for_entries(monkeypatch)
     monkeypatch.setattr("tenure.django._cache_database.RECHECK_S", 0)
     with (
         tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member,
@@ -321,6 +327,70 @@ def test_cache_leaves_the_keys_of_other_clients_alone(tmp_path, monkeypatch, is_
         broker.set("celery-task-meta", "kept")
         cache.clear()
         assert sorted(broker.keys()) == [b"celery-task-meta", b"earlier-deployment:1:page"]
+
+
+def configure_caches(monkeypatch, store, **aliases):
+    opened["store"] = store
+    configured = [(alias, TenureCache, {"LOCATION": "store", **params}) for alias, params in aliases.items()]
+    monkeypatch.setattr("tenure.django.cache.configured_caches", lambda: configured)
+    monkeypatch.setattr("tenure.django.cache.has_sessions", lambda alias: False)
+    return [TenureCache("store", params) for *_, params in configured]
+
+
+@pytest.fixture
+def small_store(tmp_path):
+    with tenure.open(tmp_path, config=dataclasses.replace(STABLE, max_memory_bytes=1 << 20)) as store:
+        yield store
+
+
+def overfill(cache):
+    for number in range(40):
+        cache.set(f"page{number}", bytes(50_000))
+
+
+UNVERSIONED = {"KEY_FUNCTION": lambda key, prefix, version: key}
+
+
+@pytest.mark.parametrize(
+    ("params", "evicted"),
+    [
+        ({}, "entries"),
+        ({"KEY_PREFIX": "site", "OPTIONS": {"database": 1, "evictable": True}}, "entries"),
+        ({"OPTIONS": {"evictable": False}}, "nothing"),
+        (UNVERSIONED | {"OPTIONS": {"database": 1}}, "nothing"),
+        (UNVERSIONED | {"OPTIONS": {"evictable": True}}, "nothing"),
+        (UNVERSIONED | {"OPTIONS": {"database": 1, "evictable": True}}, "all"),
+        ({"VERSION": "v2", "OPTIONS": {"database": 1, "evictable": True}}, "all"),
+    ],
+)
+def test_other_keys_are_evicted_only_if_a_cache_with_custom_keys_claims_the_database(
+    small_store, monkeypatch, params, evicted
+):
+    (neighbour := Database(small_store._backend, 1)).write(b"SET", b"celery-task-meta-1", b"done")
+    [cache] = configure_caches(monkeypatch, small_store, default=params)
+    with pytest.raises(StoreFull) if evicted == "nothing" else contextlib.nullcontext():
+        overfill(cache)
+    assert neighbour.write(b"EXISTS", b"celery-task-meta-1") == (evicted != "all")
+
+
+@pytest.mark.parametrize("is_leader_older", [False, True])
+def test_cache_writes_beside_one_with_a_key_function(small_store, monkeypatch, is_leader_older):
+    if is_leader_older:
+        refuse_marks_for_entries(monkeypatch)
+    default, custom = configure_caches(monkeypatch, small_store, default={}, custom=UNVERSIONED)
+    custom.set("thumbnail", 1)
+    overfill(default)
+
+
+def test_whole_database_is_marked_again_once_the_leader_is_upgraded(small_store, monkeypatch):
+    params = UNVERSIONED | {"OPTIONS": {"database": 2, "evictable": True}}
+    [cache] = configure_caches(monkeypatch, small_store, default=params)
+    with monkeypatch.context() as older:
+        refuse_marks_for_entries(older)
+        cache.set("first", 1)
+    stored_by_older_leader = transaction.encode(16, 0, {}, [], {b"\0caches": (bytes([4, 0, 0, 0]), 0)})
+    small_store._backend.send(stored_by_older_leader, None)
+    overfill(cache)
 
 
 def test_clear_keeps_the_entries_of_other_caches_or_is_refused(monkeypatch):

@@ -12,6 +12,7 @@ from tests.integration.cli.test_named_cluster import address, run
 
 import tenure
 from tenure._api import eviction_marks
+from tenure._api.databases import Database
 from tenure.errors import StoreFull
 
 pytest.importorskip("psycopg", exc_type=ImportError)
@@ -45,6 +46,7 @@ def test_a_full_store_refuses_to_grow_until_keys_are_deleted(site, shared):
 def test_cached_results_are_evicted_instead_of_blocking_writes(site):
     store, other = open_with_limit(site, LIMIT_BYTES), site.open()
     store["kept"] = VALUE
+    (neighbour := Database(other._backend, 15)).write(b"SET", b"task-result", VALUE)
 
     @store.cached(ttl=3600)
     def page(number):
@@ -54,6 +56,7 @@ def test_cached_results_are_evicted_instead_of_blocking_writes(site):
         page(number)
     store.set_many({f"row/{number}": VALUE for number in range(10)})
     assert (store["kept"], len(other)) == (VALUE, 11)
+    assert neighbour.get(b"task-result", None) == VALUE
     assert store.state_hash == other.state_hash
     assert store._backend.instance.copy_bytes < 2 * LIMIT_BYTES
 
@@ -72,7 +75,7 @@ def test_eviction_policy_in_a_restored_backup_evicts_no_ordinary_key(site, tmp_p
 
 
 def test_instance_without_a_limit_can_protect_a_database_from_eviction(site):
-    eviction_marks.mark(site.open()._backend, 1, False, None)  # as Django's cache does for sessions
+    eviction_marks.mark(site.open()._backend, 1, eviction_marks.PROTECTED, None)  # as Django's cache does for sessions
     store, computed = open_with_limit(site, LIMIT_BYTES), []
 
     @store.cached(ttl=3600, database=1)

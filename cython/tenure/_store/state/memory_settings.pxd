@@ -10,7 +10,11 @@
 # marks count as chosen databases, so they confine a policy to the marked databases. Leaders of that release rewrite the
 # record with only the fields that they know. So marks and protections have a key of their own:
 #
-#     state      key: a zero byte and "caches"; value: 16 bits for the marked databases, 16 for the protected; low byte first
+#     state      key: a zero byte and "caches"; value: the fields of `CacheMarks`, 16 bits each, low byte first
+#
+# A mark covers only the database's cache entries (cache_entries.pxd), unless it is explicitly for the whole database. Up to
+# release 25a58941, leaders evict every key of a marked database. They know only the first two fields, and drop the others when
+# they change a mark. That can only make fewer keys evictable, until the caches start again.
 #
 # The *chosen* databases are those that the setting SETTING_DATABASES names for eviction. A *protected* database is never
 # evicted.
@@ -31,20 +35,26 @@ cdef enum MemorySetting:
     MEMORY_SETTING_COUNT = 3
 
 cdef enum CacheMark:
-    MARK_EVICTABLE_BY_DEFAULT = 0  # mark the database as evictable; one that is protected from eviction stays protected
-    MARK_EVICTABLE = 1             # mark the database as evictable, and remove any protection
-    MARK_PROTECTED = 2
+    MARK_BY_DEFAULT = 0         # mark the database's cache entries as evictable; a protected database stays protected
+    MARK_ENTRIES_BY_DEFAULT = 1  # the same, in a field that older leaders ignore
+    MARK_ENTRIES = 2            # like MARK_ENTRIES_BY_DEFAULT, and remove any protection
+    MARK_WHOLE = 3              # mark all keys of the database as evictable, and remove any protection
+    MARK_PROTECTED = 4
 
 cdef struct CacheMarks:
-    uint32_t evictable_databases  # a bit for each database that a cache marked as evictable; adds to SETTING_DATABASES
-    uint32_t protected_databases  # a bit for each protected database, which no other setting can make evictable
+    # Each field has a bit for each database.
+    uint32_t evictable_databases  # marked in the way that older leaders know too; adds to SETTING_DATABASES
+    uint32_t protected_databases  # no other setting can make these evictable
+    uint32_t entry_databases    # marked in the way that older leaders ignore
+    uint32_t whole_databases    # the mark covers all keys
 
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
-    # The memory limit that applies if the setting has none, or 0. It follows from the member's container, so it may differ
+    # The memory limit that applies if the setting has none, or 0. It follows from the member's memory, so it may differ
     # among members and between starts. That is why it is no start-up value: it would discard the stored changes.
     uint64_t default_limit
     CacheMarks marks
+    uint32_t legacy_marks       # a bit for each database that release 01a181e4 marked
     # Whether a host has set these settings. A store without a host ignores stored setting changes, but not the marks.
     bint is_hosted
 
@@ -52,6 +62,7 @@ cdef struct EvictionConfig:
     # The policy and the databases that are in effect, derived from the settings.
     EvictionPolicy policy
     uint32_t databases          # a bit for each database whose keys may be evicted
+    uint32_t entries_only       # a bit for each of those in which only cache entries may be evicted
 
 
 cdef const char* policy_name(uint64_t policy) noexcept nogil

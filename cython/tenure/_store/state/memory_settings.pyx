@@ -76,22 +76,30 @@ cdef bint write_settings_record(Head* h, const SettingsRecord* record) noexcept 
     return not out.failed and put_string(h, INTERNAL_DATABASE, MEMORY_SETTINGS_KEY, NEVER, Key(out.data, <uint32_t>out.size))
 
 
+cdef inline uint32_t read_database_mask(Key value, uint32_t position) noexcept nogil:
+    cdef const uint8_t* bytes = <const uint8_t*>value.bytes
+    return bytes[2 * position] | bytes[2 * position + 1] << 8 if 2 * position + 2 <= value.size else 0
+
+
 cdef CacheMarks read_cache_marks(const char* base, const Root* root) noexcept nogil:
     cdef const Item* item = key_find(base, root, INTERNAL_DATABASE, CACHE_MARKS_KEY)
-    if item == NULL or item.type != TYPE_STRING or value_bytes(base, item).size < 4:
-        return CacheMarks(0, 0)
-    cdef const uint8_t* bytes = <const uint8_t*>value_bytes(base, item).bytes
-    return CacheMarks(bytes[0] | bytes[1] << 8, bytes[2] | bytes[3] << 8)
+    if item == NULL or item.type != TYPE_STRING:
+        return CacheMarks(0, 0, 0, 0)
+    cdef Key value = value_bytes(base, item)
+    return CacheMarks(
+        read_database_mask(value, 0), read_database_mask(value, 1), read_database_mask(value, 2), read_database_mask(value, 3))
 
 
 cdef bint write_cache_marks(Head* h, CacheMarks before, CacheMarks marks) noexcept nogil:
-    cdef uint8_t bytes[4]
+    cdef uint8_t bytes[8]
     bytes[:] = [
         marks.evictable_databases & 255, marks.evictable_databases >> 8,
-        marks.protected_databases & 255, marks.protected_databases >> 8]
+        marks.protected_databases & 255, marks.protected_databases >> 8,
+        marks.entry_databases & 255, marks.entry_databases >> 8,
+        marks.whole_databases & 255, marks.whole_databases >> 8]
     return (
         memcmp(&before, &marks, sizeof(CacheMarks)) == 0
-        or put_string(h, INTERNAL_DATABASE, CACHE_MARKS_KEY, NEVER, Key(<char*>bytes, 4)))
+        or put_string(h, INTERNAL_DATABASE, CACHE_MARKS_KEY, NEVER, Key(<char*>bytes, sizeof(bytes))))
 
 
 cdef bint load_memory_settings(
@@ -106,20 +114,23 @@ cdef bint load_memory_settings(
             current.values[i] = record.values[i]
     if current.values[<int>SETTING_LIMIT] == UINT64_MAX and started.default_limit:
         current.values[<int>SETTING_LIMIT] = started.default_limit
-    current.values[<int>SETTING_DATABASES] = (current.values[<int>SETTING_DATABASES] | record.marked) & CLIENT_DATABASES_MASK
+    current.values[<int>SETTING_DATABASES] &= CLIENT_DATABASES_MASK
+    current.legacy_marks = <uint32_t>record.marked
     return is_current
 
 
-cdef uint32_t evictable_databases_mask(const MemorySettings* settings) noexcept nogil:
-    """Return a bit for each database that the settings allow to be evicted.
-
-    Under an eviction policy, a `chosen` of 0 means all databases. So the protected databases are removed last: removing
-    them first could make `chosen` 0.
-    """
+cdef uint32_t chosen_databases_mask(const MemorySettings* settings) noexcept nogil:
+    """Return a bit for each database that the operator made evictable. A policy that nothing confines applies to all."""
     cdef uint32_t chosen = <uint32_t>settings.values[<int>SETTING_DATABASES]
-    if chosen == 0 and settings.values[<int>SETTING_POLICY] != NO_EVICTION:
-        chosen = CLIENT_DATABASES_MASK
-    return (chosen | settings.marks.evictable_databases) & ~settings.marks.protected_databases
+    if chosen == 0 and settings.legacy_marks == 0 and settings.values[<int>SETTING_POLICY] != NO_EVICTION:
+        return CLIENT_DATABASES_MASK
+    return chosen
+
+
+cdef uint32_t evictable_databases_mask(const MemorySettings* settings) noexcept nogil:
+    """Return a bit for each database in which the settings allow some keys to be evicted."""
+    cdef uint32_t marked = settings.legacy_marks | settings.marks.evictable_databases | settings.marks.entry_databases
+    return (chosen_databases_mask(settings) | marked) & ~settings.marks.protected_databases
 
 
 cdef uint32_t reported_evictable_databases(const MemorySettings* settings) noexcept nogil:
@@ -130,11 +141,12 @@ cdef uint32_t reported_evictable_databases(const MemorySettings* settings) noexc
 cdef EvictionConfig effective_eviction(const MemorySettings* settings) noexcept nogil:
     cdef EvictionPolicy policy = <EvictionPolicy>settings.values[<int>SETTING_POLICY]
     cdef uint32_t allowed = evictable_databases_mask(settings)
-    if policy != NO_EVICTION:
-        return EvictionConfig(policy, allowed)
-    if settings.values[<int>SETTING_LIMIT] == UINT64_MAX or allowed <= 1:
-        return EvictionConfig(NO_EVICTION, 0)
-    return EvictionConfig(ALL_KEYS_LRU, allowed & ~<uint32_t>1)  # without a configured policy, database 0 is never evicted
+    if policy == NO_EVICTION:
+        allowed &= ~<uint32_t>1     # without a configured policy, database 0 is never evicted
+        if settings.values[<int>SETTING_LIMIT] == UINT64_MAX or allowed == 0:
+            return EvictionConfig(NO_EVICTION, 0, 0)
+        policy = ALL_KEYS_LRU
+    return EvictionConfig(policy, allowed, allowed & ~(chosen_databases_mask(settings) | settings.marks.whole_databases))
 
 
 cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySetting which, uint64_t value) noexcept nogil:
@@ -151,7 +163,7 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
         record.values[i] = value
     if which == SETTING_DATABASES:
         record.marked = 0
-        if not write_cache_marks(h, marks, CacheMarks(0, marks.protected_databases)):
+        if not write_cache_marks(h, marks, CacheMarks(0, marks.protected_databases, 0, 0)):
             return False
     return (is_current and memcmp(&record, &before, sizeof(SettingsRecord)) == 0) or write_settings_record(h, &record)
 
@@ -171,15 +183,23 @@ cdef bint clear_legacy_mark(Head* h, const MemorySettings* started, uint32_t bit
 
 
 cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t database, CacheMark mark) noexcept nogil:
-    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head)
+    cdef CacheMarks before = read_cache_marks(h.versions.base, &h.versions.head), marks = before
     cdef uint32_t bit = <uint32_t>1 << database
     if mark == MARK_PROTECTED:
-        return (
-            write_cache_marks(h, marks, CacheMarks(marks.evictable_databases, marks.protected_databases | bit))
-            and clear_legacy_mark(h, started, bit))
-    return write_cache_marks(h, marks, CacheMarks(
-        marks.evictable_databases | bit,
-        marks.protected_databases & ~bit if mark == MARK_EVICTABLE else marks.protected_databases))
+        marks.protected_databases |= bit
+        marks.whole_databases &= ~bit
+        return write_cache_marks(h, before, marks) and clear_legacy_mark(h, started, bit)
+    if mark == MARK_BY_DEFAULT or mark == MARK_WHOLE:
+        marks.evictable_databases |= bit
+    else:
+        marks.entry_databases |= bit
+    if mark == MARK_WHOLE:
+        marks.whole_databases |= bit
+    elif mark == MARK_ENTRIES and marks.protected_databases & bit:
+        marks.evictable_databases &= ~bit   # or lifting the protection would expose all keys to an older leader
+    if mark == MARK_ENTRIES or mark == MARK_WHOLE:
+        marks.protected_databases &= ~bit
+    return write_cache_marks(h, before, marks)
 
 
 cdef bint drop_outdated_settings(Head* h, const MemorySettings* started) noexcept nogil:

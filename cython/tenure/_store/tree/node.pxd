@@ -87,12 +87,13 @@ cdef enum KeyClass:
     # Bit flags for the properties of a key that decide whether an eviction policy may evict it.
     HAS_TTL = 1
     IS_RESERVED = 2             # the key begins with "tenure:"
-    KEY_CLASS_COUNT = 4
+    IS_CACHE_ENTRY = 4          # the value is a string, and the key is named like a cache's (state/cache_entries.pxd)
+    KEY_CLASS_COUNT = 8
 
 cdef struct KeyClassSizes:
     # The memory of a database's items, including their blobs and collections, in units of 16 bytes. The index is a
     # combination of KeyClass bits.
-    uint32_t units[4]
+    uint32_t units[8]
 
 cdef struct Root:
     # One whole state of the store: the roots of all its trees.
@@ -183,7 +184,7 @@ cdef inline Key item_key(const Item* item, uint32_t shape) noexcept nogil:
 
 
 cdef inline uint32_t key_class(const Item* item) noexcept nogil:
-    """Return a key's KeyClass bits. `item` must be a key of a database, so that its sort prefix is its expiry."""
+    """Return a key's bits HAS_TTL and IS_RESERVED. `item` must be a key of a database, whose sort prefix is its expiry."""
     cdef bint is_reserved = item.key_size >= SORT_PREFIX_BYTES + strlen(b"tenure:") and memcmp(
         item_content(item) + SORT_PREFIX_BYTES, b"tenure:", strlen(b"tenure:")) == 0
     return ((<const uint64_t*>item_content(item))[0] != 0) * HAS_TTL + is_reserved * IS_RESERVED

@@ -44,8 +44,8 @@ class AsyncCalls:
     async def has_only(self, prefix: bytes) -> bool:
         return await self.data.all_keys_start_with_async(prefix)
 
-    async def mark(self, database: int, evictable: bool | None) -> None:
-        await eviction_marks.mark_async(self.data.backend, database, evictable, self.data.timeout_s)
+    async def mark(self, database: int, which: eviction_marks.Mark) -> bool:
+        return await eviction_marks.mark_async(self.data.backend, database, which, self.data.timeout_s)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -72,8 +72,8 @@ class BlockingCalls(AsyncCalls):
     async def has_only(self, prefix: bytes) -> bool:
         return self.data.has_only(prefix)
 
-    async def mark(self, database: int, evictable: bool | None) -> None:
-        eviction_marks.mark(self.data.backend, database, evictable, self.data.timeout_s)
+    async def mark(self, database: int, which: eviction_marks.Mark) -> bool:
+        return eviction_marks.mark(self.data.backend, database, which, self.data.timeout_s)
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
