@@ -13,7 +13,7 @@ from tests.harness.timing import STABLE
 from tests.integration.postgresql.sites import ENDLESS_S
 
 import tenure
-from tenure._postgresql.requests import parse_lock_request, read_before
+from tenure._postgresql.requests import parse_lock_request, within_epoch
 from tenure._postgresql.rows import Answer, Epoch, Post, Prefix, Row, Server, State, Unknown
 from tenure._store import locks
 
@@ -71,7 +71,7 @@ def test_decoding_corrupt_bytes_raises_no_unexpected_error(at, gone, put):
     with contextlib.suppress(Unknown):
         assert isinstance(Row.decode(whole[:at] + put + whole[at + gone :]), Row)
     for language in (b"\2", b"\3", b"\4\1"):
-        assert read_before(language + put, 0) is False
+        assert within_epoch(language + put, 0) == language + put
         assert (found := parse_lock_request(language + put)) is None or found.topic > 0
 
 
