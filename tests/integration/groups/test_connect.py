@@ -24,7 +24,7 @@ import tenure
 import tenure.admin
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
-from tenure.errors import Closed, InvalidArgument, LockHeld, SpansGroups
+from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, SpansGroups, Timeout
 from tenure.prometheus import Collector
 
 
@@ -200,6 +200,26 @@ def test_g3_wrong_address_lists_are_rejected_on_the_first_call(shop, tmp_path, m
             assert (wire.call("DBSIZE"), len(plain)) == (0, 0)
     with shop.wire(3) as wire:
         assert wire.call("KEYS", "wrong*") == []
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_delete_that_fails_after_one_group_has_deleted_keys_has_an_unknown_outcome(tmp_path, is_async):
+    def delete():
+        if is_async:
+            return asyncio.run(store.aio.delete(first, second))
+        return store.delete(first, second)
+
+    half = ServedGroups(tmp_path, (1, 1))
+    first, second = half.name_in(0), half.name_in(1)
+    with half.spawn(1) as member, tenure.connect(half.addresses(), timeout=HANG_S) as store:
+        member.wait_ready()
+        store[first] = b"open"
+        store.of(second)._groups.backends[0]._timeout_s = 0.1  # only the group that is down gives up soon
+        with pytest.raises(OutcomeUnknown, match=r"deleted some keys .*no member.* repeat it"):
+            delete()
+        assert first not in store
+        with pytest.raises(Timeout):  # now the first group changes nothing
+            delete()
 
 
 def test_g3_mismatched_stores_are_detected_once_a_second_group_responds(shop, tmp_path, monkeypatch):
