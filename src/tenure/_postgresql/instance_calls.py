@@ -6,6 +6,7 @@ A signal or a cancellation may interrupt these functions at any point.
 from __future__ import annotations
 
 import contextlib
+import copy
 from typing import TYPE_CHECKING
 
 from tenure._postgresql.calls import Call, timeout_error
@@ -71,11 +72,9 @@ def result_of(call: Call, instance: Instance) -> bytes:
         return outcome
     if outcome is None:  # if a signal handler forked mid-call, the child must assume that the parent sent the request
         raise timeout_error(instance.diagnosis(), is_sent=not call.withdraw() or not instance.here[0])
-    raise (
-        timeout_error(instance.diagnosis(), is_sent=False)
-        if type(outcome) is Timeout and call.is_abandoned
-        else outcome
-    )
+    if type(outcome) is Timeout and call.is_abandoned:
+        raise timeout_error(instance.diagnosis(), is_sent=False)
+    raise copy.copy(outcome)  # the original's traceback would lead back to `call`, and keep the request in memory
 
 
 def await_first_copy(instance: Instance) -> None:
