@@ -329,7 +329,7 @@ def test_awaited_limit_passes_on_a_signal_handlers_runtime_error(monkeypatch):
     def interrupt(number, frame):
         raise RuntimeError("from the handler")
 
-    monkeypatch.setattr(limits, "in_thread", lambda _: signal.raise_signal(signal.SIGUSR1))
+    monkeypatch.setattr(limit_sender, "in_thread", lambda _: signal.raise_signal(signal.SIGUSR1))
     usual = signal.signal(signal.SIGUSR1, interrupt)
     try:
         with LocalCluster(2) as cluster:

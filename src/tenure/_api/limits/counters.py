@@ -26,7 +26,7 @@ from tenure._process.clock import now_s
 from tenure.errors import TenureError
 
 if TYPE_CHECKING:
-    from collections.abc import Generator
+    from collections.abc import Callable, Generator
 
     from tenure._api.backend import Backend
     from tenure._api.limits.windows import Name
@@ -46,6 +46,7 @@ __all__ = [
     "questions_within_limit",
     "refresh_windows",
     "refuse_uncounted",
+    "reporting_replies",
     "reset",
     "run_steps",
     "run_steps_async",
@@ -89,6 +90,19 @@ async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | N
             reply = outcome(await send(step, seconds_until(deadline)))
         else:
             reply = await read_async(backend, *step, seconds_until(deadline))
+
+
+def reporting_replies(steps: Steps[T], note_reply: Callable[[], None]) -> Steps[T]:
+    """Wrap a procedure, so that `note_reply` is called whenever the group answers one of its requests."""
+    reply = None
+    while True:
+        try:
+            step = steps.send(reply)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+        reply = yield step
+        note_reply()
 
 
 # ----------------------------------------------------------------------------------------- procedures for a single call

@@ -25,6 +25,8 @@ from tenure._api.limits import counters
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
+from tenure._process.shielding import in_thread
+from tenure._process.signals import is_from_signal_handler
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
 
 if TYPE_CHECKING:
@@ -32,7 +34,7 @@ if TYPE_CHECKING:
     from tenure._api.limits.counters import Batch, Steps
     from tenure._api.limits.windows import Name, PendingDecision, Window
 
-__all__ = ["MAX_BATCH_WINDOWS", "NO_ANSWER_ERROR", "Sender"]
+__all__ = ["MAX_BATCH_WINDOWS", "NO_ANSWER_ERROR", "Sender", "diagnosis_async"]
 
 logger = get_logger("tenure.limits")
 
@@ -49,6 +51,16 @@ NO_ANSWER_ERROR = "limit: the group did not answer in time to count this request
 
 def is_about_one_counter(error: Exception) -> bool:
     return isinstance(error, InvalidArgument) and error.details.get("reason") in BAD_COUNTER_REASONS
+
+
+async def diagnosis_async(backend: Backend) -> str:
+    """Return an error message suffix that explains the group's silence, without blocking the event loop."""
+    try:
+        return await in_thread(backend.monitor.diagnosis)
+    except RuntimeError as error:  # no thread can be started
+        if is_from_signal_handler(error):
+            raise
+        return ""
 
 
 class Sender:
@@ -299,21 +311,14 @@ class Sender:
 
     async def _run_steps(self, batch: Batch, steps: Steps[None]) -> bool:
         try:
-            await counters.run_steps_async(self._backend, self._track_replies(steps), None)
+            await counters.run_steps_async(self._backend, counters.reporting_replies(steps, self._note_reply), None)
         except Exception as error:  # noqa: BLE001 - passed on to the callers
             return self._fail(batch, error)
         counters.refuse_uncounted(batch)
         return True
 
-    def _track_replies(self, steps: Steps[None]) -> Steps[None]:
-        reply = None
-        while True:
-            try:
-                step = steps.send(reply)
-            except StopIteration:
-                return
-            reply = yield step
-            self.silent_since = self.last_reply_at = now_s()
+    def _note_reply(self) -> None:
+        self.silent_since = self.last_reply_at = now_s()
 
     def _fail(self, batch: Batch, error: Exception) -> bool:
         """Handle a failed procedure: pass `error` to the callers, and keep the counts for the next write.

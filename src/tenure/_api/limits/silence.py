@@ -1,0 +1,67 @@
+"""`Silence`: measures how long an event loop has waited in vain for a reply from the group.
+
+A loop that is blocked can neither send requests nor read replies, so the time that passes meanwhile says nothing about
+the group. A timer therefore ticks while anyone is waiting, and a late tick counts as two ticks at most. However busy
+the loop is, it gets `TICKS / 2` iterations to hear from the group, and a wait in an outage still ends.
+"""
+
+from __future__ import annotations
+
+from itertools import takewhile
+from typing import TYPE_CHECKING
+
+from tenure._process.clock import now_s
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable
+
+__all__ = ["Silence"]
+
+TICKS = 20  # per `limit_s`
+
+
+class Silence:
+    """Ends the waits for which the group has been silent for `limit_s`. Use it only on the thread of `loop`."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, limit_s: float) -> None:
+        self._loop, self.limit_s, self._tick_s = loop, limit_s, limit_s / TICKS
+        self._ticked_at = now_s()
+        self._timer: asyncio.TimerHandle | None = None
+        # These times are readings of `_listened_s`:
+        self._last_tick = self._last_reply = 0.0
+        self._waits: dict[Callable[[], object], float] = {}  # when each began, oldest first
+
+    def watch(self, give_up: Callable[[], object]) -> None:
+        """Call `give_up` once the group has been silent for `limit_s`, counted from now."""
+        if self._timer is None:
+            self._advance()
+        self._waits[give_up] = self._listened_s()
+
+    def forget(self, give_up: Callable[[], object]) -> None:
+        """Undo `watch`, unless `give_up` has already been called."""
+        self._waits.pop(give_up, None)
+        if not self._waits and (timer := self._timer) is not None:
+            self._timer = None
+            timer.cancel()
+
+    def note_reply(self) -> None:
+        """Renew all waits, because the group has answered a request."""
+        self._last_reply = self._listened_s()
+
+    def _listened_s(self) -> float:
+        return self._last_tick + min(now_s() - self._ticked_at, 2 * self._tick_s)
+
+    def _advance(self) -> None:
+        self._timer = self._loop.call_later(self._tick_s, self._tick)
+        self._last_tick, self._ticked_at = self._listened_s(), now_s()
+
+    def _tick(self) -> None:
+        if not self._waits:  # a signal has interrupted `watch` or `forget`
+            self._timer = None
+            return
+        self._advance()
+        if self._last_reply <= (overdue := self._last_tick - self.limit_s):
+            for give_up, _ in list(takewhile(lambda wait: wait[1] <= overdue, self._waits.items())):
+                give_up()
+                self.forget(give_up)
