@@ -233,7 +233,7 @@ def test_a_round_that_hangs_does_not_hold_later_callers(pool, monkeypatch, timeo
 
 def test_a_waiter_times_out_at_its_own_deadline():
     rounds = _rounds.SharedRounds()
-    rounds._runners[None] = runner = _rounds.Caller(0, None, in_loop=False)
+    rounds._runners[None] = runner = _rounds.Caller(0, None, 0.0, in_loop=False)
     runner.asked_at += HANG_S  # never stalls
     with pytest.raises(Timeout, match="no quorum"):
         rounds.read(pytest.fail, 0.01, lambda: None)
@@ -328,3 +328,28 @@ def test_the_check_fails_if_a_caller_may_use_a_round_that_began_before_its_call(
         _rounds.SharedRounds, "_publish", lambda self, ticket, index: publish(self, next(self._tickets), index)
     )
     wait_until(lambda: check(history_of_a_follower(pool)[0]).violation is not None, "a stale read")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_caller_waits_for_a_round_only_if_its_own_still_fits_afterwards(pool, monkeypatch, is_async):
+    def read(timeout):
+        return asyncio.run(coordinator.aio.lease_read(timeout)) if is_async else coordinator.lease_read(timeout)
+
+    clock = [0.0]
+    monkeypatch.setattr(_rounds, "now_s", lambda: clock[0])
+    gated = Gated(SingleProcessEngine(), has_aio=is_async)
+    coordinator = Coordinator(gated.engine)
+    slow, gate = pool.submit(read, None), gated.next()
+    clock[0] += 10 * HANG_S
+    gate.set_result(None)
+    slow.result()
+
+    first, gate = pool.submit(read, None), gated.next()
+    hurried, own_gate = pool.submit(read, 20 * HANG_S), gated.next()
+    assert gated.timeouts[-1] == 20 * HANG_S
+    patient = pool.submit(read, 40 * HANG_S)
+    await_waiters(coordinator, 1)
+    gate.set_result(None)
+    own_gate.set_result(None)
+    gated.next().set_result(None)
+    assert [call.result() for call in (first, hurried, patient)] == [0, 0, 0]
