@@ -62,6 +62,22 @@ def test_calls_survive_interruption_at_sampled_points(tmp_path, way, disturbance
     assert check(tmp_path, way, disturbance, "5") >= 50
 
 
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("points", ["20", pytest.param("0", marks=pytest.mark.release)])
+@pytest.mark.parametrize("way", ["open", "shared"])
+def test_interrupted_open_leaves_nothing_running(tmp_path, way, points):
+    done = subprocess.run(
+        [sys.executable, "-m", "tests.integration.guest.interrupted_open", way, tmp_path / "data", points],
+        cwd=Path(__file__).parents[3],
+        env=environment(),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, f"at {done.stdout.splitlines()[-1:]}: {done.stderr}"
+    assert "Traceback" not in done.stderr, done.stderr
+
+
 @pytest.mark.release
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("way", "disturbance"), CASES)
