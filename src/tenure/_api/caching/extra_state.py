@@ -84,7 +84,7 @@ layout_of: Callable[[type], Layout] = lru_cache(MAX_REMEMBERED_CLASSES)(find_lay
 
 def extra_state_of(value: Any) -> dict[str, object]:
     """Return a value's extra state by name, without that of its items and fields. Empty for most values."""
-    if (kind := type(value)) in PLAIN_TYPES or isinstance(value, Enum):
+    if (kind := type(value)) in PLAIN_TYPES or issubclass(kind, Enum):
         return {}
     _, omitted, slots, unnamed_class, base = layout_of(kind)
     attributes = getattr(value, "__dict__", {})
@@ -96,8 +96,8 @@ def extra_state_of(value: Any) -> dict[str, object]:
         state["<class>"] = unnamed_class
     if base is not None:  # the content of any other base is unknown, so it is represented by a value without a form
         state["<content>"] = base(value) if issubclass(base, COLLECTION_TYPES) else NotImplemented
-    if isinstance(value, OrderedDict):
+    if issubclass(kind, OrderedDict):
         state["<order>"] = list(value)
-    elif isinstance(value, (datetime, time)) and value.fold:
+    elif issubclass(kind, (datetime, time)) and value.fold:
         state["<fold>"] = value.fold
     return state
