@@ -377,30 +377,17 @@ def test_a_large_table_is_counted_in_the_background(table):
     assert description["TableSizeBytes"] == sum(1 + len(str(number)) for number in range(2100))
 
 
-def test_create_table_ignores_vector_indexes_with_a_warning(table, caplog):
-    schema = [{"AttributeName": name, "SearchSchemaElementType": "INLINE_FILTER"} for name in ("p", "topic")]
-    request = {"KeySchema": KEY, "VectorIndexes": [{"IndexName": "similar", "SearchSchema": schema}], **ON_DEMAND}
-    created = table("CreateTable", TableName="articles", AttributeDefinitions=defined(p="S", topic="S"), **request)
-    assert created["TableDescription"]["AttributeDefinitions"] == defined(p="S")
-    assert caplog.messages == [
-        "table 'articles': tenure does not support vector indexes, so CreateTable ignores ['similar']"
-    ]
-    with invalid("Number of attributes in KeySchema does not exactly match"):
-        table("CreateTable", TableName="others", AttributeDefinitions=defined(p="S", unused="S"), **request)
+@pytest.mark.parametrize("indexes", [[{"IndexName": "similar", "SearchSchema": [{"AttributeName": "topic"}]}], "text"])
+def test_create_table_refuses_vector_indexes(table, indexes):
+    request = {"TableName": "articles", "KeySchema": KEY, **ON_DEMAND}
+    with invalid("VectorIndexes is not supported by tenure: leave it out"):
+        table("CreateTable", VectorIndexes=indexes, AttributeDefinitions=defined(p="S", topic="S"), **request)
+    assert table("CreateTable", VectorIndexes=[], AttributeDefinitions=defined(p="S"), **request)["TableDescription"]
 
 
-@pytest.mark.parametrize(
-    "indexes", [1, "text", [1], [{"SearchSchema": 1}], [{"SearchSchema": [{"AttributeName": []}]}]]
-)
-def test_create_table_ignores_malformed_vector_indexes(table, caplog, indexes):
-    request = {"KeySchema": KEY, "AttributeDefinitions": defined(p="S"), **ON_DEMAND}
-    table("CreateTable", TableName="articles", VectorIndexes=indexes, **request)
-    assert "does not support vector indexes" in caplog.text
-
-
-def test_update_table_names_vector_index_updates_as_unsupported(table, caplog):
-    request = {"TableName": "things", "VectorIndexUpdates": [{"Create": {"IndexName": "similar"}}]}
-    with invalid("VectorIndexUpdates is not supported by tenure"):
-        table("UpdateTable", **request)
-    assert table("UpdateTable", DeletionProtectionEnabled=True, **request)["TableDescription"]
-    assert "ignores VectorIndexUpdates" in caplog.text
+@pytest.mark.parametrize("other_change", [{}, {"DeletionProtectionEnabled": True}])
+def test_update_table_refuses_vector_index_updates_and_changes_nothing(table, other_change):
+    updates = [{"Create": {"IndexName": "similar"}}]
+    with invalid("VectorIndexUpdates is not supported by tenure: leave it out"):
+        table("UpdateTable", TableName="things", VectorIndexUpdates=updates, **other_change)
+    assert not table("DescribeTable", TableName="things")["Table"].get("DeletionProtectionEnabled")

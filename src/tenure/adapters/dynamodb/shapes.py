@@ -364,6 +364,8 @@ class TableSettings(Shape):
     replica_updates: Any = None
     global_table_witness_updates: Any = None
     multi_region_consistency: Any = None
+    vector_indexes: Any = None
+    vector_index_updates: Any = None
 
 
 class CreateTable(TableSettings, kw_only=True):
@@ -374,7 +376,6 @@ class CreateTable(TableSettings, kw_only=True):
     local_secondary_indexes: list[NewIndex] | None = None
     global_secondary_indexes: list[NewIndex] | None = None
     tags: list[Tag] | None = None
-    vector_indexes: Any = None  # ignored with a warning, so not validated
 
 
 class ChangedIndex(Shape):
@@ -405,7 +406,6 @@ class UpdateTable(TableSettings):
 
     attribute_definitions: list[AttributeDefinition] | None = None
     global_secondary_index_updates: list[IndexUpdate] | None = None
-    vector_index_updates: Any = None  # never applied, so not validated
 
 
 class OfTable(Shape):
