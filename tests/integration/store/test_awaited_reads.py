@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import weakref
 from dataclasses import replace
@@ -11,6 +12,7 @@ import pytest
 import uvloop
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.test_watch_edges import delayed_start
 
 import tenure
 from tenure._api import keyvalue, reads
@@ -140,10 +142,23 @@ def test_a_read_does_not_use_a_confirmation_that_was_requested_before_it_began(g
             await asyncio.sleep(0)
         group.store.get("key")  # the loop is blocked while their confirmation arrives
         group.other.close(graceful=False)
-        with pytest.raises(Timeout):
-            await group.store.aio.get("key", timeout=0.2)
-        for task in earlier:
+        # The read has no timeout of its own, since a shorter one than theirs would already keep it from joining them.
+        late = asyncio.ensure_future(group.store.aio.get("key"))
+        await asyncio.wait([late], timeout=0.3)
+        assert not late.done()
+        for task in (*earlier, late):
             task.cancel()
+
+    asyncio.run(main())
+
+
+def test_a_read_waits_for_the_start_of_a_watch(store):
+    """Otherwise the watch could start after a change that the read has not seen."""
+
+    async def main():
+        assert await store.aio.get("key") == b"value"  # prepares the fast path
+        with delayed_start(), contextlib.closing(store.aio.watch()), pytest.raises(Timeout, match="was not sent"):
+            await store.aio.get("key", timeout=0.3)
 
     asyncio.run(main())
 

@@ -108,6 +108,35 @@ def test_waiters_use_the_lease_that_the_first_round_starts(pool):
     assert coordinator.read_counts() == (1, CALLERS + 1)
 
 
+def test_linearizable_reads_use_no_lease_that_begins_while_they_wait(pool):
+    gated = Gated(DurationEngine())
+    coordinator = Coordinator(gated.engine)
+    _, gate = pool.submit(coordinator.lease_read), gated.next()
+    waiters = start_waiters(pool, coordinator, "linearizable_read")
+    gate.set_result(None)
+    second_gate = gated.next()
+    wait_until(lambda: coordinator.try_lease_read() is not None)
+    coordinator._other._rounds._announce_change()  # so that every waiter looks again, now that there is a lease
+    await_waiters(coordinator, CALLERS - 1)
+    assert not any(waiter.done() for waiter in waiters)
+    second_gate.set_result(None)
+    assert {waiter.result() for waiter in waiters} == {0}
+
+
+def test_linearizable_read_shares_no_round_of_the_engines_lease_read(pool):
+    """That round may be answered by a lease. Here it never ends, so a caller that waited for it would not ask."""
+    gated = Gated(LeaseKeepingEngine())
+    coordinator = Coordinator(gated.engine)
+    gated.engine.lose_leadership()
+    leased, gate = pool.submit(coordinator.lease_read), gated.next()
+    strict = pool.submit(coordinator.linearizable_read)
+    wait_until(lambda: not gated.rounds.empty() or coordinator._other._rounds._notifier._wakers)
+    has_own_round = not gated.rounds.empty()
+    gate.set_result(None)
+    gated.next().set_result(None)
+    assert (has_own_round, leased.result(), strict.result()) == (True, 0, 0)
+
+
 def test_an_engine_that_keeps_its_own_lease_is_shared_and_counted_too(pool):
     gated = Gated(LeaseKeepingEngine())
     coordinator = Coordinator(gated.engine)
