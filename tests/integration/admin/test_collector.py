@@ -99,7 +99,7 @@ def test_collector_reports_service_process_and_local_member_metrics(store, monke
 
 def test_a_lost_lock_is_counted(store):
     with pytest.raises(tenure.errors.LockLost), store.lock("report") as lock:
-        lock._latest_acquisition().valid_until = 1e-9  # simulate a process pause
+        lock._own_acquisition().valid_until = 1e-9  # simulate a process pause
     assert registry_of(store).get_sample_value("tenure_locks_lost_total", PROCESS) == 1
 
 

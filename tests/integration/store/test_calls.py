@@ -373,7 +373,7 @@ def test_revoked_holder_loses_the_lock_at_its_next_renewal(store, plain, take):
         assert [operator.revoke(held.token + step) for step in (1, 0, 0)] == [False, True, True]
         with pytest.raises(tenure.errors.LockHeld), getattr(store, take)(*arguments, timeout=0):
             pass
-        acquisition = held._acquisition if take == "semaphore" else held._latest_acquisition()
+        acquisition = held._acquisition if take == "semaphore" else held._own_acquisition()
         acquisition.renew_at = 0  # force a renewal now
         renewals().request_scan()
         assert held.lost.wait(HANG_S)
@@ -662,7 +662,7 @@ def test_former_holder_leaves_an_equal_value_of_its_successor_alone(plain):
 
 def test_renewals_of_an_ephemeral_key_cause_no_change_and_no_conflict(plain, needs):
     def renew():
-        acquisition = key._latest_acquisition()
+        acquisition = key._own_acquisition()
         acquisition.options.ttl_ms += 100_000
         acquisition.options.backend.send(acquisition.request(locks.RENEW), None)
 
