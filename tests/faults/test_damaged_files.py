@@ -16,6 +16,7 @@ from tests.faults import damage
 from tests.harness.frame_tap import FrameTap
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.network import Network
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -222,6 +223,7 @@ def test_lost_log_tail_stops_a_small_group_until_it_is_recovered(tmp_path, size,
         name = json.loads(CliRunner().invoke(recover_command, options).stdout)["cluster"]
         cluster.start(survivor, cluster_id=name, members={survivor: address})
         assert load.found_on(survivor) == (5 if voters == 1 else 6)
+        end_pause_of_locks(cluster.stores[survivor])
         with cluster.stores[survivor].lock("job") as lock:
             assert lock.token > token
 
@@ -270,6 +272,7 @@ def test_fencing_tokens_keep_increasing_after_recovery_of_a_sole_voter(tmp_path)
         cluster.stop(1)
         damage.zero_from(tmp_path / "1", b"write-7-")
         recover_alone(cluster, tmp_path / "1")
+        end_pause_of_locks(cluster.stores[1])
         with cluster.stores[1].lock("job") as lock:
             assert lock.token > token
 

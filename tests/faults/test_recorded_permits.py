@@ -19,6 +19,7 @@ import pytest
 from tests.faults.record_caches import client_of, run_tenure
 from tests.faults.test_recorded_samples import CONFIG, Sample
 from tests.harness import postgresql_server
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.waiting import HANG_S
 
 import tenure
@@ -93,6 +94,7 @@ def check_locks(store, meant):
     for name, holder in meant["revoked holders"].items():
         kind, number = name.split()
         assert getattr(store, kind)(f"revoked {number}").owner().token == holder["token"]
+    end_pause_of_locks(store)
     with store.lock("revoked and released 2", timeout=HANG_S) as lock:
         assert lock.token > max(holder["token"] for holder in meant["revoked holders"].values())
     assert store["prices/fee"].decode() == meant["fee"]

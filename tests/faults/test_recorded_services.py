@@ -25,6 +25,7 @@ import redis
 from tests.faults.test_recorded_samples import Sample, client, told
 from tests.harness.ports import free_addresses
 from tests.harness.product_timeouts import lengthen
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
@@ -183,6 +184,7 @@ def test_reads_log_recorded_during_upgrade_trial_period(sample: Sample) -> None:
 def test_restores_recorded_backup(sample: Sample, tmp_path: Path) -> None:
     run_tenure("restore", sample.folder / "backup", tmp_path / "restored", "--cluster", "restored")
     with tenure.open(tmp_path / "restored", cluster="restored", config=CONFIG) as store:
+        end_pause_of_locks(store)
         assert service_in(store, sample.contents["noted"]["backup"]) == sample.contents["backup"]
 
 

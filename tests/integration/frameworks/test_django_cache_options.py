@@ -305,6 +305,22 @@ def test_block_of_a_lost_cache_lock_raises_unless_it_has_its_own_exception(timeo
         raise KeyError
 
 
+@pytest.mark.parametrize("timeout", [None, 600])
+def test_lost_cache_lock_can_be_neither_extended_nor_released(timeout):
+    box = Sandbox()
+    lock = cache_over(box.store).lock("job", timeout=timeout)
+    lock.acquire()
+    with box.unavailable():
+        box.advance(700)
+    box.advance(1)
+    with pytest.raises(InvalidArgument, match="not held"):
+        lock.extend(5)
+    with pytest.raises(InvalidArgument, match=r"has expired|was lost"):
+        lock.release()
+    assert lock.acquire(blocking=False)
+    lock.release()
+
+
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_cache_leaves_the_keys_of_other_clients_alone_under_an_older_leader(tmp_path, monkeypatch, is_remote):
     refuse_marks_for_entries(monkeypatch)

@@ -10,6 +10,7 @@ from redis import ResponseError
 from tests.harness.dynamo import Database, refused
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S, wait_until
 from tests.unit.dynamodb.test_streams import iterator, records
@@ -94,6 +95,7 @@ def test_tokens_rise_and_old_cursors_are_refused(tmp_path, go_back):
             write_and_watch(store, 10)
             expect_compacted(store, cursor)
             expect_compacted(client, cursor)
+            end_pause_of_locks(store)
             previous, token = token, next_token(store)
             assert previous < token < MAX_EXACT_DOUBLE
 
@@ -165,6 +167,7 @@ def test_file_that_is_restored_twice_gives_the_later_cluster_higher_tokens(tmp_p
             stores = [
                 stack.enter_context(tenure.open(tmp_path / f"{name}-{id}", member_id=id, **common)) for id in (1, 2, 3)
             ]
+            end_pause_of_locks(stores[0])
             tokens += map(next_token, stores)
             later_cursor = write_and_watch(stores[0], 3 if cursor is None else 6)
             for store in stores if cursor else ():
@@ -213,7 +216,8 @@ def test_import_makes_the_target_skip_the_versions_of_the_source(source, tmp_pat
     with LocalCluster(3, redis=True) as cluster:
         url = f"redis://{cluster.followers[0].engine.redis_address}"
         assert "warning" not in run("import", origin, url).output
-        assert next_token(cluster.leader) > token
+        with cluster.leader.lock("ledger", timeout=0) as lock:  # an import causes no pause
+            assert lock.token > token
         for target in cluster.stores.values():
             assert target["mail/0"] == b"unread"
             expect_compacted(target, cursor)

@@ -13,6 +13,7 @@ import pytest
 from tests.harness.ports import free_addresses
 from tests.harness.postgresql_server import url_of
 from tests.harness.processes import Process
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import TENURE, environment
@@ -118,6 +119,7 @@ def test_ttls_and_token_order_survive_migration_between_all_backends(site, stack
             store.set("brief", b"here", ex=1000)
         assert store.increment("moves", timeout=HANG_S) == len(tokens) + 1
         assert 800 < store.ttl("brief") <= 1000
+        end_pause_of_locks(store)
         with store.lock("door", ttl=ENDLESS_S, timeout=HANG_S) as held:
             tokens.append(held.token)
 
@@ -183,5 +185,7 @@ def test_member_restored_from_postgresql_can_revoke_locks_immediately(site, tmp_
     ):
         done = command(*map(str, arguments), timeout=2 * HANG_S)
         assert done.returncode == 0, done.stderr
-    with tenure.open(tmp_path / "data", config=STABLE) as store, store.lock("door") as lock:
-        assert (store["key"], lock.revoke(lock.token)) == (b"1", True)
+    with tenure.open(tmp_path / "data", config=STABLE) as store:
+        end_pause_of_locks(store)
+        with store.lock("door") as lock:
+            assert (store["key"], lock.revoke(lock.token)) == (b"1", True)

@@ -15,6 +15,7 @@ import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.postgresql_server import new_store
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN, Worker
@@ -38,7 +39,7 @@ def client(cluster, addresses):
 
 def renew(key):
     """Have the background thread renew the key now, and wait for the outcome."""
-    acquisition = key._latest_acquisition()
+    acquisition = key._own_acquisition()
     before, acquisition.renew_at = acquisition.valid_until, 0.0
     renewals().request_scan()
     wait_until(lambda: acquisition.valid_until > before or key.lost.is_set(), "the renewal")
@@ -202,7 +203,7 @@ def test_key_stays_bound_after_its_members_restart_from_snapshots(tmp_path):
             key = store.ephemeral("worker", b"up", ttl=LONG_S).acquire()
             key.set(b"edited")
             renew(key)
-            held = key._latest_acquisition()
+            held = key._own_acquisition()
             renewals().forget(held)  # the restarted member has another address
         cluster.engines[1].take_snapshot()
         cluster.stop_all()
@@ -237,6 +238,7 @@ def test_copies_in_a_backup_and_an_export_expire_by_themselves(tmp_path):
         successor = store.ephemeral("worker", b"next")
         assert successor.revoke(successor.owner().token, force=True)
         assert "worker" not in store
+        end_pause_of_locks(store)
         with successor:
             assert store["worker"] == b"next"
 

@@ -30,13 +30,13 @@ from weakref import WeakValueDictionary
 
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.holders import holders_command
 from tenure._api.locks import acquisitions
 from tenure._api.locks.acquisitions import Acquisition, LockOptions
 from tenure._api.locks.admission import Attempt, Listing
 from tenure._api.locks.blocks import Entry
 from tenure._api.locks.lock import release_acquisition_async
 from tenure._api.locks.renewals import renewals
+from tenure._api.locks.restores import grants_paused, read_last_restore
 from tenure._api.locks.waiters import discard
 from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
@@ -231,8 +231,8 @@ class Waitlist:
         while batch.waiters:
             if chosen := batch.admissible_waiters(held):
                 held += len(chosen)
-                await self._attempt(batch, chosen)
-                if self._deliver(batch) < len(chosen):
+                has_failed = await self._attempt(batch, chosen) is None
+                if self._deliver(batch) < len(chosen) or has_failed:
                     return
             elif batch.first.deadline <= now_s():
                 self._answer({batch.first: batch.first.options.held()})
@@ -415,14 +415,14 @@ class Waitlist:
 
 
 async def time_out(waiter: Waiter, leaving: asyncio.Task[None] | None) -> None:
-    """Fail `waiter` with `LockHeld`. If a probe finds the group unavailable, use the probe's error instead.
+    """Fail `waiter` with `LockHeld`. If a probe finds the group unavailable or pausing, report that instead.
 
     `leaving` is the task, if any, that is releasing the queue lock.
     """
     options, ends_at = waiter.options, now_s() + acquisitions.GRACE_S
     try:
-        await options.backend.query_async(holders_command(options.name, options.name + b"\0"), acquisitions.GRACE_S)
-        error: Exception = options.held()
+        restore = await read_last_restore(options.backend, acquisitions.GRACE_S)
+        error: Exception = grants_paused(options) if restore.is_pausing else options.held()
     except Exception as failure:  # noqa: BLE001 - re-raised in the caller
         error = failure
     try:

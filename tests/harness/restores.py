@@ -1,0 +1,11 @@
+"""Saves the tests of restored stores the 12 s in which no lock is granted."""
+
+import tenure
+from tenure._api.locks.restores import PAUSE_NAME
+
+
+def end_pause_of_locks(store: tenure.Store) -> None:
+    """End the pause, if there is one, by freeing the internal lock that stands for it. `store` must have one group."""
+    pause = store.lock(PAUSE_NAME)
+    if (owner := pause.owner()) is not None:
+        pause.revoke(owner.token, force=True)
