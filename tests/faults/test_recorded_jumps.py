@@ -15,6 +15,7 @@ import pytest
 from tests.faults.record_caches import run_tenure
 from tests.faults.test_recorded_samples import CONFIG, Sample
 from tests.harness import postgresql_server
+from tests.harness.restores import end_pause_of_locks
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
@@ -81,6 +82,7 @@ def test_reads_recorded_directory(sample, name):
 def test_restores_recorded_backup_of_a_store_that_has_jumped(sample):
     run_tenure("restore", sample.folder / "backup", sample.folder / "again")
     with tenure.open(sample.folder / "again", config=CONFIG) as store:
+        end_pause_of_locks(store)
         check_services(store, sample, "backup")
 
 

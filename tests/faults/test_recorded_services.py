@@ -147,6 +147,8 @@ def groups_in(directory: Path) -> dict[str, Any]:
     ) as engine:
         engine.wait_for_leader(timeout=HANG_S)
         kv = ShardedCoordinator.over(engine).kv
+        for group in engine.groups:
+            end_pause_of_locks(Coordinator(group, close_engine=False).kv)
         values = dict(kv.items())
         locks = [f"held/{half}/{number}" for half in (1, 2) for number in range(5)]
         return {

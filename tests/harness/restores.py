@@ -4,7 +4,7 @@ import tenure
 from tenure._api.locks.restores import PAUSE_NAME
 
 
-def end_pause_of_locks(store: tenure.Store) -> None:
+def end_pause_of_locks(store: tenure.KeyValue) -> None:
     """End the pause, if there is one, by freeing the internal lock that stands for it. `store` must have one group."""
     pause = store.lock(PAUSE_NAME)
     if (owner := pause.owner()) is not None:
