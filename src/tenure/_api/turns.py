@@ -15,7 +15,6 @@ from weakref import WeakValueDictionary
 from tenure._api.commands import seconds_until
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-from tenure._process.time_limits import time_limit
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -70,7 +69,7 @@ class TaskTurn:
     async def wait(self, deadline: float | None) -> bool:
         """Wait for the turn. Returns False without it, if its holder stalls or `deadline` passes."""
         try:
-            async with time_limit(seconds_until(deadline)):
+            async with asyncio.timeout(seconds_until(deadline)):
                 await self._lock.acquire()
         except TimeoutError:
             return False

@@ -8,7 +8,6 @@ import dataclasses
 import functools
 import itertools
 import math
-import sys
 import typing
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -149,7 +148,6 @@ def test_extra_state_changes_no_key():
     assert keys.of((tagged(Request(), "ann"),), {})[:2] == keys.of((Request(),), {})[:2]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 15), reason="needs frozendict")
 def test_frozendict_is_an_argument_like_the_equal_dictionary(store):
     function = counting(store)
     result = function(frozendict(a=1, b=frozendict(c=[2])))  # noqa: F821

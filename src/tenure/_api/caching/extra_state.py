@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import UUID
 
 from tenure._api.caching.names import qualified_name
-from tenure._process.dictionaries import DICT_TYPES
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 __all__ = ["COLLECTION_TYPES", "PLAIN_TYPES", "SCALAR_TYPES", "extra_state_of", "layout_of"]
 
 SCALAR_TYPES = (str, int, float, bytes, date, time, timedelta, UUID, Decimal)
-COLLECTION_TYPES: tuple[type[Any], ...] = (list, tuple, set, frozenset, *DICT_TYPES)
+COLLECTION_TYPES: tuple[type[Any], ...] = (list, tuple, set, frozenset, dict, frozendict)
 # The types whose instances have no extra state of their own.
 PLAIN_TYPES = frozenset({type(None), bool, *SCALAR_TYPES, *COLLECTION_TYPES} - {time})
 IMMUTABLE_TYPE_FLAG = 1 << 8  # set for the classes that are written in C
