@@ -1,7 +1,7 @@
 """Runs the wheels' tests on aarch64, in an emulator. `python -m tests.aarch64`
 
-This machine's Python 3.11 cross-compiles the wheel from the source distribution, and installs it. Then conda-forge's
-Python 3.11 for aarch64 runs cibuildwheel's test commands under qemu-user. Its `sys.executable` is a script that
+This machine's Python 3.15 cross-compiles the wheel from the source distribution, and installs it. Then conda-forge's
+Python 3.15 for aarch64 runs cibuildwheel's test commands under qemu-user. Its `sys.executable` is a script that
 starts the emulator, so tests can spawn Python even though the kernel cannot run aarch64 binaries.
 
 QEMU uses the host's memory ordering, so a run on x86-64 cannot detect missing barriers.
@@ -41,9 +41,9 @@ LEFT_OUT = (
 
 def python_for_aarch64() -> Path:
     """Install conda-forge's Python if needed, and return its prefix."""
-    prefix = programs_folder() / "python3.11-aarch64"
-    if not (prefix / "bin" / "python3.11").exists():
-        install("python=3.11", prefix, "--platform", "linux-aarch64", "--no-pyc")
+    prefix = programs_folder() / "python3.15-aarch64"
+    if not (prefix / "bin" / "python3.15").exists():
+        install("python=3.15", prefix, "--platform", "linux-aarch64", "--no-pyc")
     return prefix
 
 
@@ -51,12 +51,12 @@ def cross_compiling(prefix: Path) -> dict[str, str]:
     """Return the environment for cross-compiling against the interpreter in `prefix`."""
     compiler = f"ccache {CROSS_COMPILER}" if shutil.which("ccache") else CROSS_COMPILER
     # setup.py adds -fsigned-char only when it runs on aarch64.
-    flags = shlex.join(["-DNDEBUG", "-fwrapv", "-fsigned-char", f"-I{prefix / 'include' / 'python3.11'}"])
+    flags = shlex.join(["-DNDEBUG", "-fwrapv", "-fsigned-char", f"-I{prefix / 'include' / 'python3.15'}"])
     return {
         **dict.fromkeys(("CC", "CXX"), compiler),
         **dict.fromkeys(("CFLAGS", "CXXFLAGS"), flags),
         **dict.fromkeys(("LDSHARED", "LDCXXSHARED"), f"{compiler} -shared"),
-        "SETUPTOOLS_EXT_SUFFIX": f".cpython-311-{TARGET}.so",
+        "SETUPTOOLS_EXT_SUFFIX": f".cpython-315-{TARGET}.so",
         "_PYTHON_HOST_PLATFORM": "linux-aarch64",
     }
 
@@ -65,7 +65,7 @@ def emulate(venv: Path, prefix: Path, qemu: Path) -> None:
     """Replace the interpreter of a virtual environment by the emulated one."""
     # QEMU's default CPU uses pointer authentication, which is slow to emulate.
     emulator = shlex.join([str(qemu), "-cpu", "neoverse-n1", "-L", f"/usr/{TARGET}"])
-    interpreter = shlex.quote(str(prefix / "bin" / "python3.11"))
+    interpreter = shlex.quote(str(prefix / "bin" / "python3.15"))
     for script in list(venv.glob("bin/python*")):
         script.unlink()
         script.write_text(f'#!/bin/sh\nexec {emulator} -0 "$0" {interpreter} "$@"\n')
@@ -76,11 +76,11 @@ def emulate(venv: Path, prefix: Path, qemu: Path) -> None:
 
 def check(home: Path) -> None:
     """Build and install with the faster native interpreter, then test with the emulated one."""
-    native, prefix, qemu = locate(python("3.11")), python_for_aarch64(), locate(QEMU)
-    said, source, venv = settings("cp311"), source_distribution(home), home / "venv"
-    packages = venv / "lib" / "python3.11" / "site-packages"
-    environment = Environment(str(native), home, TENURE_ABI3="0", **cross_compiling(prefix))
-    wheel = wheel_for("cp311-aarch64", "cp311", source, environment)
+    native, prefix, qemu = locate(python("3.15")), python_for_aarch64(), locate(QEMU)
+    said, source, venv = settings(), source_distribution(home), home / "venv"
+    packages = venv / "lib" / "python3.15" / "site-packages"
+    environment = Environment(str(native), home, **cross_compiling(prefix))
+    wheel = wheel_for("cp315-aarch64", source, environment)
     environment.install(
         *(f"--platform={platform}" for platform in PLATFORMS),
         *("--only-binary=:all:", "--target", packages),

@@ -1,11 +1,9 @@
-"""Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.11 python3.13 client ...`
+"""Runs the steps of the wheel-building workflow locally. `python -m tests.wheels python3.15 python3.15t client`
 
-Builds a wheel for each interpreter from this checkout's sdist, or reuses a compatible one from the same sources.
+Builds a wheel for each interpreter from this checkout's sdist, or reuses the one from the same sources.
 Installs it in a fresh environment outside the checkout, and runs cibuildwheel's test commands from pyproject.toml,
 followed by the benchmarks, the example server and asyncio tests. Unlike in the workflow, the wheels depend on this
 machine's C library.
-
-An abi3 wheel supports the interpreter that built it and later ones, so list the oldest first.
 
 `client` builds the pure-Python wheel, connects it to a member from this checkout, and runs the client-only tests.
 All wheels are saved in `dist/`.
@@ -16,14 +14,12 @@ from __future__ import annotations
 import argparse
 import hashlib
 import os
-import platform
 import shutil
 import subprocess
 import sys
 import tarfile
 import tempfile
 import tomllib
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
@@ -45,13 +41,9 @@ with tenure.connect(sys.argv[1]) as store, store.lock("lock"):
 BUILD_INPUTS = ("cython", "src/tenure", "setup.py", "pyproject.toml", "README.md")
 
 
-def settings(interpreter: str = "cp311") -> dict[str, Any]:
-    """Return the cibuildwheel settings for an interpreter tag such as "cp312" or "cp314t"."""
-    found = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]
-    for override in found.pop("overrides"):
-        if fnmatchcase(f"{interpreter}-manylinux_{platform.machine()}", override["select"]):
-            found |= override
-    return found
+def settings() -> dict[str, Any]:
+    """Return the cibuildwheel settings."""
+    return tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["cibuildwheel"]
 
 
 def shell_command(commands: list[str], source: Path) -> str:
@@ -97,32 +89,23 @@ def digest_of(source: Path) -> str:
     return digest.hexdigest()[:16]
 
 
-def fitting_wheel(folder: Path, interpreter: str) -> Path | None:
-    """Return the compatible wheel with the oldest interpreter tag, if any."""
-    wheels = sorted((wheel.name.split("-")[2], wheel) for wheel in folder.glob("*.whl"))
-    return next((wheel for tag, wheel in wheels if tag == "py3" or tag <= interpreter), None)
-
-
-def wheel_for(kind: str, interpreter: str, source: Path, environment: Environment) -> Path:
-    """Return a compatible cached wheel for these sources, or build one with pip."""
+def wheel_for(kind: str, source: Path, environment: Environment) -> Path:
+    """Return the cached wheel of this kind for these sources, or build it with pip."""
     folder = BUILT / f"{kind}-{digest_of(source)}"
     with one_at_a_time(BUILT / f"{kind}.lock"):
-        if fitting_wheel(folder, interpreter) is None:
+        if not any(folder.glob("*.whl")):
             # Build in a copy, so that tests cannot pick up build artifacts.
             copy = shutil.copytree(source, environment.home / "building")
             environment.run("python", "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", folder, copy)
-    wheel = fitting_wheel(folder, interpreter)
-    assert wheel is not None, f"{interpreter} has built a wheel for later interpreters"
+    (wheel,) = folder.glob("*.whl")
     return wheel
 
 
 def check_wheel(python: str, source: Path, home: Path) -> Path:
     """Build and test the wheel for one interpreter."""
     interpreter = subprocess.check_output([python, "-c", NAME], text=True).strip()
-    said = settings(interpreter)
-    variables = {"TENURE_ABI3": "0"} | said.get("environment", {})
-    environment = Environment(python, home, **variables)
-    wheel = wheel_for("abi3" if variables["TENURE_ABI3"] == "1" else interpreter, interpreter, source, environment)
+    said, environment = settings(), Environment(python, home)
+    wheel = wheel_for(interpreter, source, environment)
     environment.run("sh", "-c", shell_command(said["before-test"], source))
     environment.install(f"{wheel}[{','.join(said['test-extras'])}]", *said["test-requires"])
     environment.run("sh", "-c", shell_command(said["test-command"], source))
@@ -141,7 +124,7 @@ def check_wheel(python: str, source: Path, home: Path) -> Path:
 def check_client(source: Path, home: Path) -> Path:
     """Build the client-only wheel, and test it against a member from this checkout."""
     environment = Environment(sys.executable, home, TENURE_CLIENT_ONLY="1")
-    wheel = wheel_for("client", "", source, environment)
+    wheel = wheel_for("client", source, environment)
     assert wheel.name.endswith("-py3-none-any.whl"), wheel
     environment.install(wheel)
     with tenure.open(home / "data", redis="127.0.0.1:0") as member:

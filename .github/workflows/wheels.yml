@@ -74,15 +74,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        build: [cp311, cp312, cp314t, cp315t]
+        build: [cp315, cp315t]
         libc: [manylinux, musllinux]
         arch: [x86_64, aarch64]
         exclude: # the tests need lupa, which has no wheel for free-threaded Python on musl
-          - { build: cp314t, libc: musllinux }
           - { build: cp315t, libc: musllinux }
-        include:
-          - build: cp312 # one abi3 wheel covers these versions
-            interpreters: "cp{312,313,314,315}"
     steps:
       - uses: actions/download-artifact@v8
         with:
@@ -91,12 +87,12 @@ jobs:
         run: |
           mkdir source
           tar --extract --gzip --strip-components=1 --directory source --file tenure-*.tar.gz
-      - uses: pypa/cibuildwheel@v4.3
+      - uses: pypa/cibuildwheel@v4.4
         with:
           package-dir: source
           output-dir: wheelhouse
         env: # the other settings are in pyproject.toml
-          CIBW_BUILD: ${{ matrix.interpreters || matrix.build }}-${{ matrix.libc }}_${{ matrix.arch }}
+          CIBW_BUILD: ${{ matrix.build }}-${{ matrix.libc }}_${{ matrix.arch }}
           CIBW_ARCHS: ${{ matrix.arch }}
       - uses: actions/upload-artifact@v7
         with:

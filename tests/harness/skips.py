@@ -5,8 +5,10 @@ This is also a pytest plugin; `conftest.py` registers it.
 
 from __future__ import annotations
 
+import functools
 import os
 import shutil
+import subprocess
 from collections import Counter
 from typing import NoReturn
 
@@ -20,6 +22,7 @@ PACKAGES = {
     "redis-cli": "redis-tools",
     "redis-server": "redis-server",
 }
+NODE_VERSION = 26
 
 
 def is_strict() -> bool:
@@ -38,6 +41,15 @@ def installed(program: str) -> str:
     """The path of a program that the test needs."""
     remedy = f": apt install {PACKAGES[program]}" if program in PACKAGES else ""
     return shutil.which(program) or lacking(f"{program} is not installed{remedy}")
+
+
+@functools.cache
+def node() -> str:
+    """The path of Node.js, which must have at least `NODE_VERSION`."""
+    version = subprocess.check_output([path := installed("node"), "--version"], text=True).strip()
+    if int(version.removeprefix("v").partition(".")[0]) < NODE_VERSION:
+        lacking(f"node is {version}, but the tests need Node.js {NODE_VERSION} or later")
+    return path
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import pytest
+from tests.harness.skips import node
 
 CHECKERS = ("mypy", "pyright")
 
@@ -13,6 +14,8 @@ CHECKERS = ("mypy", "pyright")
 def expect_only_marked_errors(checker, program, folder, modules):
     """mypy reads only `modules`, because it is slow on the whole package."""
     pytest.importorskip(checker)
+    if checker == "pyright":
+        node()  # pyright runs on the one that it finds on the PATH
     (folder / "typed.py").write_text(program)
     options = ["--follow-imports=skip", *modules] if checker == "mypy" else ["--pythonpath", sys.executable]
     environment = os.environ | {"PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"}  # disables pyright's update check

@@ -199,7 +199,7 @@ def test_build_replaces_the_version_file_atomically(tmp_path):
 
 
 def test_build_works_with_the_forkserver_start_method(tmp_path):
-    """forkserver, the default since Python 3.14, makes workers import the main script."""
+    """forkserver, the default start method, makes workers import the main script."""
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
     shutil.copytree(ROOT / "cython", tmp_path / "cython")

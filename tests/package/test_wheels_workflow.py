@@ -1,10 +1,9 @@
-"""The release workflow: archive versions, wheel tags, and the tests that cibuildwheel runs."""
+"""The release workflow: archive versions, jobs, and the tests that cibuildwheel runs."""
 
 import importlib.metadata
 import io
 import os
 import re
-import runpy
 import shlex
 import shutil
 import subprocess
@@ -62,12 +61,13 @@ def test_no_wheel_is_built_for_free_threaded_python_on_musl():
     assert matrix["exclude"] == [{"build": one, "libc": "musllinux"} for one in matrix["build"] if one.endswith("t")]
 
 
-def test_stock_job_runs_the_readme_commands_with_the_system_python():
+def test_stock_job_runs_the_readme_commands_with_only_its_packages():
     assert tuple(re.findall(r"^ {4}(make \w+)", (ROOT / "README.md").read_text(), re.MULTILINE)) == COMMANDS
     steps = jobs_of(WORKFLOW.with_name("tests.yml"))["stock"]["steps"]
-    install, *commands = (step["run"] for step in steps if "run" in step)
+    install, get_python, *commands = (step["run"] for step in steps if "run" in step)
     assert install.partition("install -y -qq ")[2].split() == packages_of_the_readme()
-    assert commands == [f"env PATH=/usr/bin:/bin {command}" for command in COMMANDS]
+    assert f"`{get_python.removeprefix('pipx run ')}`" in (ROOT / "README.md").read_text()
+    assert commands == [f'env PATH="$HOME/.local/bin:/usr/bin:/bin" {command}' for command in COMMANDS]
 
 
 def test_git_archive_of_a_tag_has_the_tagged_version(tmp_path):
@@ -94,13 +94,6 @@ def test_git_archive_of_a_tag_has_the_tagged_version(tmp_path):
     assert version_of_archive() == "0.1.0.dev0"
     git("tag", "v3.4.5")
     assert version_of_archive() == "3.4.5"
-
-
-@pytest.mark.parametrize("minor", [12, 15])
-def test_abi3_tag_matches_the_python_version_used_for_the_build(minor, monkeypatch):
-    runpy.run_path(str(ROOT / "setup.py"))  # imports setuptools, which needs the real version
-    monkeypatch.setattr(sys, "version_info", (3, minor, 0, "final", 0))
-    assert runpy.run_path(str(ROOT / "setup.py"))["ABI3_TAG"] == f"cp3{minor}"
 
 
 ONLY = """

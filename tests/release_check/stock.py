@@ -1,6 +1,6 @@
-"""Runs the README's two commands on a minimal Debian that has only the README's packages. It needs root.
+"""Runs the README's two commands on a minimal Debian that has only the README's packages and conda-forge's Python.
 
-An unprivileged user runs them in a fresh clone of HEAD. The chroot is in build/stock, and is kept after a failure.
+It needs root. An unprivileged user runs them in a fresh clone of HEAD. The chroot is in build/stock, and is kept after a failure.
 It inherits the host's mirror, DNS, proxy and certificate settings, but shares no directories.
 """
 
@@ -17,11 +17,13 @@ from pathlib import Path
 
 from tests.harness.file_lock import one_at_a_time
 from tests.harness.tree import ROOT
+from tests.release_check import programs
 
 SUITES = {"12": "bookworm", "13": "trixie"}
 COMMANDS = ("make demo", "make test")
 USER = "user"
 CLONE = f"home/{USER}/tenure"
+PYTHON = "opt/python"
 CERTIFICATES = "etc/host-certificates.crt"
 INHERITED = re.compile(r"(https?|no)_proxy|PIP_(DEFAULT_)?TIMEOUT|TENURE_JOBS", re.IGNORECASE)
 MOUNTS = Path("/proc/self/mountinfo")
@@ -48,6 +50,8 @@ def unmet_need() -> str:
     """Return the missing prerequisite, or an empty string."""
     if os.geteuid() != 0:
         return "only root can run debootstrap"
+    if not shutil.which("micromamba"):
+        return "micromamba is not installed, and Debian's own Python is too old"
     return "" if shutil.which("debootstrap") else "debootstrap is not installed: apt install debootstrap"
 
 
@@ -99,6 +103,8 @@ def create(root: Path, suite: str) -> None:
     run_inside(root, "apt-get", "update", "-qq")
     install = ("apt-get", "install", "-qq", "--no-install-recommends", "-o", "Dpkg::Use-Pty=0")
     run_inside(root, *install, *packages_of_the_readme(), DEBIAN_FRONTEND="noninteractive")
+    programs.install("python=3.15", root / PYTHON, "--relocate-prefix", f"/{PYTHON}", "--always-copy")
+    (root / "usr/bin/python3.15").symlink_to(f"/{PYTHON}/bin/python3.15")
     run_inside(root, "useradd", "--create-home", "--user-group", USER)
     # Use --no-local: with hard links, `chown` would also affect this repository's files.
     subprocess.run(["git", "clone", "--quiet", "--no-local", ROOT, root / CLONE], check=True)

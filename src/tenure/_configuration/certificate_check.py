@@ -39,7 +39,7 @@ def warn_about_certificate(settings: Settings) -> None:
         return
     if config.authority_file is None:  # the clients' authority is unknown, so check only the names and dates
         client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    client.verify_flags |= ssl.VERIFY_X509_STRICT  # the default since Python 3.13
+    client.verify_flags |= ssl.VERIFY_X509_STRICT  # as in Python's default context
     hosts = [split("address", address)[0] for address in (own.redis, own.dynamodb, own.admin) if address is not None]
     for host in dict.fromkeys(split("address", own.peer)[0] if is_unspecified(host) else host for host in hosts):
         if (reason := rejection_reason(certificate.context(), client, host)) is not None:

@@ -54,8 +54,10 @@ __all__ = [
     "watch_sigterm",
 ]
 
-with contextlib.suppress(RuntimeError):  # the main thread has already exited
+try:  # an import in a `try` block stays eager even under `-X lazy_imports=all`
     import concurrent.futures.thread  # noqa: F401 - registers the pools' exit hook now, so that ours runs before it
+except RuntimeError:  # the main thread has already exited
+    pass
 
 logger = get_logger("tenure.background")
 

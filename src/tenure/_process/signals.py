@@ -31,7 +31,7 @@ def is_from_signal_handler(error: BaseException) -> bool:
 def under_lock(lock: threading.RLock, function: Callable[..., T], *arguments: object) -> T:
     """Call `function` while holding `lock`.
 
-    A `with` statement is not safe here: Python 3.14 may run a signal handler between `__enter__` and the block.
+    A `with` statement is not safe here: Python may run a signal handler between `__enter__` and the block.
     """
     try:
         lock.acquire()

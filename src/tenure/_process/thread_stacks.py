@@ -1,6 +1,6 @@
 """Gives Python's threads as much stack on musl as they have with glibc.
 
-Before 3.14, Python's recursion limits assume a stack of several MiB. musl gives a thread 128 KiB, and the image
+On musl, Python's recursion limits assume a stack of several MiB. But musl gives a thread 128 KiB, and the image
 `python:alpine` 1 MiB. There, deeply nested JSON in a request or a command ends the process with SIGSEGV instead of
 raising RecursionError, and a command that is in the log does so again at every restart.
 """

@@ -58,7 +58,7 @@ class Unpickler(pickle.Unpickler):
 
 
 def enum_member(kind: object, name: str) -> object:
-    """A `getattr` that only looks up enum members, which early Python 3.11 releases pickle as `getattr` calls."""
+    """A `getattr` that only looks up enum members, which the last release on Python 3.11.2 pickles that way."""
     if not isinstance(kind, enum.EnumType) or name not in kind.__members__:
         raise errors.InvalidArgument("builtins.getattr cannot be passed between processes: use a built-in type")
     return kind.__members__[name]

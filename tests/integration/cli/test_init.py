@@ -55,7 +55,7 @@ def edit(old, new):
 
 
 def is_trusted(host):
-    """Whether a client accepts the certificate for `host`, with the strict checks of Python 3.13 and later."""
+    """Whether a client accepts the certificate for `host`, with Python's strict checks."""
     client = ssl.create_default_context(cafile=MEMBERS / "authority.crt")
     client.verify_flags |= ssl.VERIFY_X509_STRICT
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -99,7 +99,7 @@ def test_startup_probe_allows_slow_loading_and_does_not_require_a_quorum() -> No
 
 
 def verify_strictly(folder: Path, *expectation: str) -> None:
-    """Verify the certificate in `folder` as Python 3.13 and later do."""
+    """Verify the certificate in `folder` as strictly as Python does."""
     openssl("verify", "-x509_strict", *expectation, "-CAfile", f"{folder}/authority.crt", f"{folder}/member.crt")
 
 

@@ -1,9 +1,8 @@
 """Real clients, unmodified, against the real server."""
 
-import asyncio
+from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
 
-import aioboto3
 import boto3
 import pytest
 from boto3.dynamodb.conditions import Attr, Key
@@ -88,23 +87,19 @@ def test_boto3_can_read_stream_records(server, resource):
     assert record["dynamodb"]["NewImage"] == {"p": {"S": "a"}, "s": {"N": "1"}}
 
 
-def test_concurrent_aioboto3_increments_are_atomic(server, things):
-    async def count():
-        async with aioboto3.Session().resource("dynamodb", endpoint_url=server.url, **CREDENTIALS) as resource:
-            table = await resource.Table("things")
+def test_concurrent_boto3_increments_are_atomic(things):
+    def increment(_):
+        answer = things.meta.client.update_item(
+            TableName="things",
+            Key={"p": "n", "s": 0},
+            UpdateExpression="ADD n :one",
+            ExpressionAttributeValues={":one": 1},
+            ReturnValues="UPDATED_NEW",
+        )
+        return answer["Attributes"]["n"]
 
-            def increment():
-                return table.update_item(
-                    Key={"p": "n", "s": 0},
-                    UpdateExpression="ADD n :one",
-                    ExpressionAttributeValues={":one": 1},
-                    ReturnValues="UPDATED_NEW",
-                )
-
-            return await asyncio.gather(*[increment() for _ in range(40)])
-
-    found = sorted(answer["Attributes"]["n"] for answer in asyncio.run(count()))
-    assert found == list(range(1, 41))
+    with ThreadPoolExecutor(10) as pool:
+        assert sorted(pool.map(increment, range(40))) == list(range(1, 41))
 
 
 def test_pynamodb_models_indexes_and_transactions_work(server):

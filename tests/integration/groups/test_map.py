@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError
 from tests.harness.certificates import Authority
 from tests.harness.processes import Process
 from tests.harness.served_groups import ServedGroups
+from tests.harness.skips import node
 from tests.harness.timing import FAILOVER, SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.redis.test_sentinel import environment
@@ -24,8 +25,8 @@ NODE_PACKAGES = {"ioredis": "ioredis", "node-redis": "redis"}
 
 
 def has_node_package(package):
-    command = ["node", "-e", f"require('{package}')"]
-    return shutil.which("node") and not subprocess.run(command, env=environment(), check=False).returncode
+    arguments = ["-e", f"require('{package}')"]
+    return shutil.which("node") and not subprocess.run([node(), *arguments], env=environment(), check=False).returncode
 
 
 @pytest.mark.parametrize("sizes", [(3, 1), pytest.param((3, 3, 3), marks=pytest.mark.release)], ids=str)

@@ -12,6 +12,7 @@ import pytest
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
 from tests.harness.processes import Process
+from tests.harness.skips import node
 from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
@@ -253,7 +254,7 @@ def node_modules() -> str:
 def command_of(program: str) -> list[str]:
     """Return the command for a client program. Skips the test if its runtime or package is missing."""
     path = PROGRAMS / program
-    runtime = shutil.which({".js": "node", ".rb": "ruby"}[path.suffix])
+    runtime = node() if path.suffix == ".js" else shutil.which("ruby")
     if runtime is None:
         pytest.skip(f"nothing is installed that runs {program}")
     package = {"ioredis.js": "ioredis", "node_redis.js": "redis", "redis_rb.rb": "redis"}[program]

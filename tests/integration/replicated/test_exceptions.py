@@ -204,7 +204,7 @@ def test_signal_handler_exception_during_pickling_propagates_unchanged(stock):
 
     former = signal.signal(signal.SIGUSR1, ring)
     try:
-        with pytest.raises(TimeoutError, match=r"^the alarm(\n|$)"):  # since Python 3.14, pickle adds notes
+        with pytest.raises(TimeoutError, match=r"^the alarm(\n|$)"):  # pickle adds notes
             stock.call(Stock.keep, Alarming())
     finally:
         signal.signal(signal.SIGUSR1, former)

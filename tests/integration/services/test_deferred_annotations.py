@@ -1,10 +1,6 @@
-"""Since Python 3.14, an annotation may use a name that only a type checker imports, without quotes.
-
-This module must not import `annotations` from `__future__`.
-"""
+"""An annotation may use a name that only a type checker imports."""
 
 import queue
-import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -15,9 +11,6 @@ from tests.harness.waiting import HANG_S
 import tenure
 from tenure import Run as RenamedRun
 from tenure.replicated import Replicated, command
-
-if sys.version_info < (3, 14):
-    pytest.skip("annotations are evaluated at once", allow_module_level=True)
 
 if TYPE_CHECKING:
     from decimal import Decimal

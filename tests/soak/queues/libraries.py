@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.harness.processes import Process
+from tests.harness.skips import node
 
 PROGRAMS = Path(__file__).parent / "programs"
 HOME = Path(__file__).parents[3] / "build" / "queues"
@@ -29,6 +30,7 @@ WORKERS = {
 def install() -> None:
     """Install the libraries on first use."""
     if not (HOME / "ready").exists():
+        node()
         subprocess.run([sys.executable, "-m", "venv", HOME / "venv"], check=True)
         subprocess.run([COMMANDS / "pip", "install", "--quiet", "-r", PROGRAMS / "requirements.txt"], check=True)
         subprocess.run(

@@ -169,7 +169,6 @@ def test_notice_differs_from_the_last_releases_only_in_its_first_line():
     assert note == b'"int"\n{"type": "int", "default": "1", "choices": []}'
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")
 @pytest.mark.parametrize(
     "alias", ["T", "T | None", "list[T]", "Annotated[T, 'note']", "T | list[Alias[T]]", "dict[str, Maybe[T]]"]
 )
@@ -187,7 +186,6 @@ def test_generic_alias_hides_a_secret_and_keeps_the_digits_of_a_decimal(alias):
     assert number in repr(read(pydantic_model(scope["Alias"][Decimal]), stored.encode()).value)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="the type statement needs Python 3.12")
 @pytest.mark.parametrize("alias", ["Box[U]", "Box[U] | None", "list[Box[U]]"])
 def test_alias_of_a_generic_model_hides_a_secret(monkeypatch, alias):
     pytest.importorskip("pydantic")

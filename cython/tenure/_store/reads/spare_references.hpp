@@ -87,10 +87,10 @@ inline void loan_fill(Loan* loan, PyObject* object) noexcept {
     loan->object = object;
 }
 
-// Lets the interpreter load an object without counting the reference, where Python supports that. Only the garbage
-// collector frees the object then.
+// Lets a free-threaded interpreter load an object without counting the reference. Only the garbage collector frees the
+// object then.
 inline void defer_reference_count(PyObject* object) noexcept {
-#if defined(Py_GIL_DISABLED) && PY_VERSION_HEX >= 0x030E0000
+#ifdef Py_GIL_DISABLED
     PyUnstable_Object_EnableDeferredRefcount(object);
 #endif
 }

@@ -44,8 +44,7 @@ class Instance:
         self.process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
         )
-        # Not a `SimpleQueue`, whose `get` can block past its timeout on Python 3.11.
-        self._lines: queue.Queue[str] = queue.Queue()
+        self._lines: queue.SimpleQueue[str] = queue.SimpleQueue()
         threading.Thread(target=self._read, daemon=True).start()
         print(json.dumps([url.database, url.name, rate]), file=self.process.stdin, flush=True)
 

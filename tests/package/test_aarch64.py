@@ -1,18 +1,16 @@
-"""Compile checks for the release targets that local builds do not cover: the stable ABI and aarch64.
+"""Compile checks for aarch64, the release target that local builds do not cover.
 
-Cython generates the same C++ for every target, so these tests syntax-check the in-place build's files with different
-flags or a cross compiler. `python -m tests.wheels` builds the real wheels.
+Cython generates the same C++ for every target, so these tests syntax-check the in-place build's files with a cross
+compiler. `python -m tests.wheels` builds the real wheels.
 
-CI checks the "exposed" modules, which cover our C++ and our use of Python's C API. The release check covers the rest.
+CI checks the "exposed" modules, which cover our C++. The release check covers the rest.
 """
 
 from __future__ import annotations
 
-import re
 import runpy
 import shutil
 import subprocess
-import sys
 import sysconfig
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -25,13 +23,6 @@ from tests.harness.skips import lacking
 pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
 CROSS_COMPILER, EMULATOR = "aarch64-linux-gnu-g++", "qemu-aarch64"
-# The limited API of 3.11 is a subset of 3.12's, which the wheel uses.
-STABLE_ABI = "-DPy_LIMITED_API=0x{:02X}{:02X}0000".format(*min(sys.version_info[:2], (3, 12)))
-needs_the_gil = pytest.mark.skipif(bool(sysconfig.get_config_var("Py_GIL_DISABLED")), reason="it has no stable ABI")
-in_two_parts = pytest.mark.parametrize(
-    "is_exposed", [True, pytest.param(False, marks=pytest.mark.release)], ids=["exposed", "others"]
-)
-PYTHON_API = re.compile(r"cpython|Python\.h|\b_?Py[A-Z_]")
 
 
 def require(*programs):
@@ -55,10 +46,6 @@ def complaints(compiler, flags, sources):
         return "".join(pool.map(check, sources))
 
 
-def uses_python_api(source):
-    return any(PYTHON_API.search(path.read_text()) for path in dependencies(source))
-
-
 def sources_that_cover_our_cpp():
     """One module for each of our headers, and for each file that declares a system call or has verbatim C++."""
     users = {path: source for source in compiled_modules().values() for path in dependencies(source)}
@@ -72,21 +59,9 @@ def generated_files(is_chosen):
     return found
 
 
-@needs_the_gil
-@in_two_parts
-def test_every_module_compiles_for_the_stable_abi(is_exposed):
-    sources = generated_files(lambda source: uses_python_api(source) == is_exposed)
-    assert complaints("g++", [STABLE_ABI], sources) == ""
-
-
-@needs_the_gil
-def test_check_detects_a_macro_outside_the_stable_abi(tmp_path):
-    source = tmp_path / "planted.cpp"
-    source.write_text("#include <Python.h>\nPy_ssize_t size_of(PyObject* bytes) { return PyBytes_GET_SIZE(bytes); }\n")
-    assert "PyBytes_GET_SIZE" in complaints("g++", [STABLE_ABI], [source])
-
-
-@in_two_parts
+@pytest.mark.parametrize(
+    "is_exposed", [True, pytest.param(False, marks=pytest.mark.release)], ids=["exposed", "others"]
+)
 def test_every_module_compiles_for_aarch64(tmp_path, is_exposed):
     """Uses the host's pyconfig.h, since both architectures are 64-bit with the same byte order."""
     require(CROSS_COMPILER)
