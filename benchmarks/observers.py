@@ -235,7 +235,7 @@ class Panel:
             if connection is None:
                 connection = self._connections[id] = RedisConnection(self._cluster.members[id].redis, 1.0)
             return info(connection, b"replication")
-        except (OSError, RedisError):
+        except OSError, RedisError:
             self.forget(id)
             return None
 

@@ -37,7 +37,7 @@ def post(bank: Replicated[Bank], path: str, body: bytes) -> Reply:
     try:
         request = json.loads(body)
         names, cents = {field: request[field] for field in fields}, request["cents"]
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return HTTPStatus.BAD_REQUEST, {"error": f"send a JSON object with {', '.join(fields)} and cents"}
     if type(cents) is not int or not 0 < cents <= MAX_CENTS or not all(type(name) is str for name in names.values()):
         return HTTPStatus.BAD_REQUEST, {"error": f"names are texts, and cents a whole number from 1 to {MAX_CENTS}"}

@@ -227,7 +227,7 @@ class Cluster:
     def member(self, word: str) -> Member:
         try:
             return self.members[int(word)]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             raise BadTranscript(f"no member {word!r}") from None
 
     def first(self, directive: Directive) -> Member:

@@ -176,7 +176,7 @@ class Pipelines:
                 replies.append((wire.reply(), time.monotonic_ns()))  # noqa: PERF401 - keep earlier replies on error
         except TimeoutError:
             self.too_slow.append(f"connection {connection} turn {turn + len(replies)}: {words[len(replies)]}")
-        except (OSError, EOFError):
+        except OSError, EOFError:
             pass
         for at, one in enumerate(words):
             reply, ret_ns = replies[at] if at < len(replies) else (None, None)

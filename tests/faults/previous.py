@@ -28,7 +28,7 @@ WHAT_A_MEMBER_RUNS = "_core,_host,_kv,_net,_raft,_redis,_storage,_store,_dev.fil
 WHAT_COMMANDS_NEED = "_dynamodb,_dev.proof,_proof"  # earlier releases call it _proof
 LIBRARIES = (  # for the build, and for the tests' programs
     *("setuptools", "setuptools-scm", "cython>=3.3,<3.4"),
-    *("attrs", "click", "cronsim", "lupa", "psycopg[binary]", "pydantic", "pytest", "redis", "rich", "sortedcontainers"),
+    *("attrs", "click", "cronsim", "lupa", "psycopg[binary]", "pydantic", "redis", "rich", "sortedcontainers"),
 )
 SWITCH_INTERPRETER = """
 import os, sys

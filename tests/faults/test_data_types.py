@@ -116,7 +116,7 @@ def work(number: int, ports: list[int], over: threading.Event, history: list[Ask
             client = client or Wire(source.choice(ports), ANSWER_S)
             answer = NOTHING_TOLD
             answer = plain(ask(client, *json.loads(data)))
-        except (OSError, EOFError):
+        except OSError, EOFError:
             if client is not None:
                 client.close()
             client = None

@@ -63,7 +63,7 @@ class Client:
             out = call()
         except OutcomeUnknown:
             self.history.append(Operation(self.name, op, self.name, value, None, call_ns, None, "unknown"))
-        except (Refused, Timeout):
+        except Refused, Timeout:
             self.history.append(Operation(self.name, op, self.name, value, None, call_ns, None, "fail"))
         else:
             self.history.append(Operation(self.name, op, self.name, value, out, call_ns, time.monotonic_ns(), "ok"))

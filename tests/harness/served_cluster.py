@@ -70,7 +70,7 @@ class ServedCluster(MemberProcesses):
     def status(self, id: int) -> dict[str, Any] | None:
         try:
             return ask_status(self.address(id, "admin"), timeout=HANG_S, tls=self._tls)
-        except (TenureError, OSError):
+        except TenureError, OSError:
             return None
 
     def state(self, id: int) -> MemberState | None:

@@ -43,7 +43,7 @@ class Program:
     def runs_at(self, path: str | Path) -> bool:
         try:
             ran = subprocess.run([path, *self.arguments], capture_output=True, text=True, timeout=60, check=True)
-        except (OSError, subprocess.SubprocessError):
+        except OSError, subprocess.SubprocessError:
             return False
         return re.search(self.version, ran.stdout) is not None
 

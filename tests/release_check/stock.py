@@ -1,7 +1,7 @@
 """Runs the README's two commands on a minimal Debian that has only the README's packages and conda-forge's Python.
 
-It needs root. An unprivileged user runs them in a fresh clone of HEAD. The chroot is in build/stock, and is kept after a failure.
-It inherits the host's mirror, DNS, proxy and certificate settings, but shares no directories.
+It needs root. An unprivileged user runs them in a fresh clone of HEAD. The chroot is in build/stock, and is kept after
+a failure. It inherits the host's mirror, DNS, proxy and certificate settings, but shares no directories.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ def is_leader(port: int) -> bool:
     """Whether a member answers at `port` and is the leader."""
     try:
         return sum_metrics(port, "etcd_server_is_leader ") == 1
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
 
 

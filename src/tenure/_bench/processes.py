@@ -45,7 +45,7 @@ def serve(connection: Connection, factory: Callable[..., Any], arguments: tuple[
             except Exception:  # noqa: BLE001 - as above
                 answer = (False, traceback.format_exc())
             connection.send(answer)
-    except (EOFError, OSError):
+    except EOFError, OSError:
         return
     finally:
         close = getattr(served, "close", None)

@@ -237,7 +237,7 @@ def parse_url_parameters(url: str) -> dict[str, str]:
     """Parse a URL into libpq's parameters. Errors omit libpq's message, which would quote the password."""
     try:
         parameters = {name: str(value) for name, value in conninfo_to_dict(url.strip()).items()}
-    except (psycopg.Error, ValueError):
+    except psycopg.Error, ValueError:
         parameters = None
     if parameters is None:
         refuse_unknown_parameter(url)

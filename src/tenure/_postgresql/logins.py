@@ -61,7 +61,7 @@ def make_verbose(connection: PGconn) -> bool:
     try:
         library = module.impl.pq if pq.__impl__ == "python" else ctypes.CDLL(module.__file__)
         library.PQsetErrorVerbosity(ctypes.c_void_p(connection.pgconn_ptr), VERBOSE)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return False
     return True
 

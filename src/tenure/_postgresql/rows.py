@@ -234,7 +234,7 @@ class Row:
                 if offset > len(body):
                     raise Unknown("a damaged record")
                 row._take(kind, body[offset - size : offset])
-        except (struct.error, ValueError, IndexError):
+        except struct.error, ValueError, IndexError:
             raise Unknown("a damaged record") from None
         return row
 

@@ -27,5 +27,5 @@ def enlarge_thread_stacks() -> None:
 def has_glibc() -> bool:
     try:
         return os.confstr("CS_GNU_LIBC_VERSION") is not None
-    except (ValueError, OSError):
+    except ValueError, OSError:
         return False

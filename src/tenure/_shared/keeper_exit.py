@@ -28,7 +28,7 @@ def await_ending_keeper(path: str | os.PathLike[str]) -> None:
         directory = SharedDirectory(path)
         while monotonic_s() < deadline and may_be_ending(directory):
             time.sleep(POLL_INTERVAL_S)
-    except (OSError, StorageError):  # the holder belongs to another user, or does not answer
+    except OSError, StorageError:  # the holder belongs to another user, or does not answer
         return
 
 

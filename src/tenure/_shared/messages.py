@@ -85,7 +85,7 @@ def check_sendable(name: str, value: object) -> None:
     """Raise `InvalidArgument` if `value` cannot be sent to another process."""
     try:
         Unpickler(io.BytesIO(pickle.dumps(value, 5))).load()
-    except (errors.InvalidArgument, pickle.PicklingError, TypeError, AttributeError):
+    except errors.InvalidArgument, pickle.PicklingError, TypeError, AttributeError:
         raise refuse(name, f"a {type(value).__name__} cannot be passed between processes: use built-in types") from None
 
 

@@ -33,7 +33,7 @@ def try_open_pidfd(pid: int) -> Descriptor | None:
     """Open a pidfd. Returns None if the process is gone, or if the kernel or a sandbox disallows pidfds."""
     try:
         return private(lambda: Descriptor(open_pidfd(pid)))
-    except (OSError, ImportError):
+    except OSError, ImportError:
         return None
 
 

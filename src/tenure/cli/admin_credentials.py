@@ -90,7 +90,7 @@ def answers_without_tls(address: str, timeout_s: float) -> bool:
         _, answer = exchange(address, "GET", "/health", timeout=timeout_s)
     except Timeout:
         raise
-    except (OSError, ProtocolError):
+    except OSError, ProtocolError:
         return False
     return wire.error_code(answer) != "https_needed"
 

@@ -88,7 +88,7 @@ class OwnLease:
 
         try:
             yield committed
-        except (NotLeader, MemberFailed, Closed):
+        except NotLeader, MemberFailed, Closed:
             self.lease.invalidate()
             raise
 

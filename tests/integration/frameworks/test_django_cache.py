@@ -75,7 +75,7 @@ def outcome(cache, name, *arguments):
     try:
         result = getattr(cache, name)(*arguments)
         return asyncio.run(result) if asyncio.iscoroutine(result) else result
-    except (InvalidArgument, redis.RedisError):
+    except InvalidArgument, redis.RedisError:
         return "refused"
     except (ValueError, TypeError) as error:
         return str(error)

@@ -163,7 +163,7 @@ def test_g12_no_command_overtakes_a_redirected_one(island):
     def is_closed():
         try:
             reply = wire.call("SET", KEY, "second")
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             return True
         assert reply == island.moved
         return False

@@ -67,7 +67,7 @@ def work(store, name, seed, stop_file):
         try:
             write(store, key, chance.choice(TIMEOUTS_S))
             outcomes[key] = "done"
-        except (Refused, Conflict):
+        except Refused, Conflict:
             outcomes[key] = "refused"
         except OutcomeUnknown:
             outcomes[key] = "unknown"

@@ -257,7 +257,7 @@ def test_p17_thirty_readers_do_not_starve_a_writer(site, monkeypatch, broken):
         """Whether the write times out. It takes 1.1 s unless readers renew their leases."""
         try:
             writer.set("flags/a", b"", timeout=4)
-        except (Timeout, OutcomeUnknown):
+        except Timeout, OutcomeUnknown:
             return True
         await_lease(readers[-1], "flags/a")
         return False

@@ -273,7 +273,7 @@ def test_member_shuts_down_cleanly_under_client_load(tmp_path: Path, at_once: bo
                             assert isinstance(reply, int) or reply.split()[0] in REFUSALS
                         for _ in range(22):
                             wire.reply()
-                except (EOFError, OSError):
+                except EOFError, OSError:
                     return
                 except BaseException as failure:  # noqa: BLE001 - reported by the main thread
                     failures.append(failure)

@@ -191,7 +191,7 @@ def test_revoked_rights_apply_to_connected_clients(users: Members) -> None:
 def is_closed(wire: Wire) -> bool:
     try:
         wire.call("GET", "app:1")
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         return True
     return False
 

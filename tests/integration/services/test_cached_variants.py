@@ -150,9 +150,9 @@ def test_extra_state_changes_no_key():
 
 def test_frozendict_is_an_argument_like_the_equal_dictionary(store):
     function = counting(store)
-    result = function(frozendict(a=1, b=frozendict(c=[2])))  # noqa: F821
-    assert result == function({"b": {"c": [2]}, "a": 1}) != function(frozendict(a=2))  # noqa: F821
-    function.invalidate(frozendict(a=1.0, b={"c": [2]}))  # noqa: F821
+    result = function(frozendict(a=1, b=frozendict(c=[2])))
+    assert result == function({"b": {"c": [2]}, "a": 1}) != function(frozendict(a=2))
+    function.invalidate(frozendict(a=1.0, b={"c": [2]}))
     assert function({"a": 1, "b": {"c": [2]}}) != result
 
 

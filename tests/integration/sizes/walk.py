@@ -121,7 +121,7 @@ class Walk:
             yield
         except ScriptEnded:
             self.counts["scripts ended"] += 1
-        except (Full, StoreFull):
+        except Full, StoreFull:
             self.counts["refused"] += 1
             with wire_to(self.stores[0]) as wire:
                 wire.call("SELECT", ARCHIVE)

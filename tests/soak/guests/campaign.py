@@ -47,7 +47,7 @@ class Guests(Campaign):
         workers, begun = machine.workers, time.monotonic()
         try:
             answer = machine.ask(*call) if workers or machine.mains[-1].returncode is None else None
-        except (Dropped, AssertionError):
+        except Dropped, AssertionError:
             if workers and machine.workers is workers:
                 raise
             return None

@@ -59,5 +59,5 @@ class Machine(WebServer):
         """Return the member's status, or None if it is unreachable."""
         try:
             return ask_status(self.admin, timeout=0.3)
-        except (TenureError, OSError):
+        except TenureError, OSError:
             return None

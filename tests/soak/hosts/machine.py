@@ -121,7 +121,7 @@ class Machine:
         try:
             with DIRECT.open(f"http://{self.given['admin']}/{path}", timeout=5) as reply:
                 return json.load(reply)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
 
     def close(self) -> None:

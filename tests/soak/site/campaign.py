@@ -53,7 +53,7 @@ class Site(Campaign):
                 kills, begun = machine.kills, time.monotonic()
                 try:
                     status, body, answered = ask(machine.port, "/", headers=headers)
-                except (ConnectionError, http.client.IncompleteRead):
+                except ConnectionError, http.client.IncompleteRead:
                     if kills % 2 == 0 and machine.kills == kills:
                         raise
                     status = None

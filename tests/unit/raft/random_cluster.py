@@ -241,7 +241,7 @@ class World:
                 self.counts["changes refused" if refused else "changes proposed"] += 1
             else:
                 host.node.propose(b"%d" % self.random.randrange(1000), self.clock(host))
-        except (Refused, InvalidArgument):
+        except Refused, InvalidArgument:
             self.counts["refused"] += 1
         self.pump(host)
 

@@ -148,7 +148,7 @@ class CircuitBreaker:
             await data.get_many_async([PROBE_KEY])
             self._skips_reads = False
             await data.write_async(b"SET", PROBE_KEY, b"", b"PX", b"1")
-        except (StoreFull, InvalidArgument):
+        except StoreFull, InvalidArgument:
             return None
         except TenureError as error:
             return error

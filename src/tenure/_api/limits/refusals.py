@@ -79,5 +79,5 @@ def parse_refusal_notice(held: Held) -> RefusingLimit | None:
     try:
         per_ms, limit, key = held.name.removeprefix(PREFIX).split(b":", 2)
         return RefusingLimit(key, int(limit), int(per_ms) / 1000, max(0.0, NOTICE_TTL_S - held.left_s))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

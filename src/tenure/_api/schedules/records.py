@@ -111,7 +111,7 @@ class Record:
                 name: int(fields[name]) for name in OPTIONAL_NUMBER_FIELDS if fields.get(name) is not None
             }
             record = Record(*run, fields.get("every"), fields.get("tz"), **numbers)
-        except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        except ValueError, TypeError, KeyError, OverflowError, RecursionError:
             record = None
         if record is None or not all(
             0 <= (getattr(record, name) or 0) < MAX_DATE_MS for name in ("due_ms", *OPTIONAL_NUMBER_FIELDS)

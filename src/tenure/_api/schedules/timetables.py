@@ -71,7 +71,7 @@ def zone_of(tz: str | tzinfo) -> tzinfo:
         return tz if name is None else zone_of(name)
     try:
         return UTC if tz == "UTC" else ZoneInfo(tz)
-    except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
+    except ZoneInfoNotFoundError, ValueError, TypeError, OSError:
         raise InvalidArgument(
             f'tz: unknown time zone {tz!r}: use a name like "Europe/Berlin". '
             "If this machine has no time zone database, run `pip install tzdata`",

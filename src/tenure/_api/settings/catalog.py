@@ -95,7 +95,7 @@ def parse_field_notice(held: Held) -> Field | None:
         is_secret = "is_secret" in fields or any(name in str(fields["type"]) for name in ("SecretStr", "SecretBytes"))
         shapes = (held.first_line.decode(),) if held.first_line else ()
         return Field(str(fields["type"]), default, tuple(map(str, fields["choices"])), is_secret, shapes)
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
 
 

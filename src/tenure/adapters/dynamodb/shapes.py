@@ -538,7 +538,7 @@ def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
         return decoder.decode(body)
     except msgspec.ValidationError as error:
         problem = str(error)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         raise malformed("The request body is not valid JSON") from None
     except RecursionError:
         raise malformed("The request body is nested too deeply") from None

@@ -168,7 +168,7 @@ def check_binary(content: Any) -> None:
             a2b_base64(content, strict_mode=True)
             if b2a_base64(a2b_base64(content[-4:]), newline=False).decode() != content[-4:]:
                 raise malformed("Invalid last non-pad Base64 character detected")
-    except (NotBase64, ValueError):
+    except NotBase64, ValueError:
         raise malformed("Invalid Base64 character found") from None
 
 

@@ -311,7 +311,7 @@ def ask(member: Member) -> bool:
         return False
     try:
         report = cast("ObservedMember", ask_status(member.admin, timeout=POLL_TIMEOUT_S))
-    except (TenureError, OSError):
+    except TenureError, OSError:
         return False
     if report.get("pid") == member.process.pid and "term" in report and not member.paused:
         member.report, member.heard_ns = report, now_ns()

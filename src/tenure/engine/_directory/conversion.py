@@ -46,6 +46,6 @@ def has_older_format(directory: str | os.PathLike[str]) -> bool:
         identity_of(directory)
     except OlderFormat:
         return True
-    except (StorageError, InvalidArgument):
+    except StorageError, InvalidArgument:
         return False
     return False

@@ -54,7 +54,7 @@ def read_lines(directory: str | os.PathLike[str]) -> list[str]:
     try:
         with (Path(directory) / FILE_NAME).open(encoding="utf-8") as text:
             return text.read(MAX_CHARACTERS).strip().splitlines()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

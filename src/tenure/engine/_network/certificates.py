@@ -59,7 +59,7 @@ def expiry_of(text: str) -> float | None:
 
     try:
         return min((not_after(ssl.PEM_cert_to_DER_cert(pem)) for pem in certificates(text)), default=None)
-    except (ValueError, IndexError):  # this parser is stricter than OpenSSL, so just skip the expiry warning
+    except ValueError, IndexError:  # this parser is stricter than OpenSSL, so just skip the expiry warning
         return None
 
 

@@ -31,7 +31,7 @@ def cause_of_failure(group) -> str | None:
         return group.status().failure
     except errors.MemberFailed as error:  # it has been closed, and is about to be reopened
         return error.cause
-    except (errors.Closed, MemoryError):
+    except errors.Closed, MemoryError:
         return None
 
 

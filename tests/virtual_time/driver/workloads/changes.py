@@ -48,7 +48,7 @@ class Watcher:
             except errors.Compacted:
                 self.previous = None
                 counts["watches that fell behind"] += 1
-            except (errors.Closed, errors.MemberFailed, errors.Overloaded, errors.Timeout, MemoryError):
+            except errors.Closed, errors.MemberFailed, errors.Overloaded, errors.Timeout, MemoryError:
                 time.sleep(0.5)
 
     def await_change(self, changes) -> None:

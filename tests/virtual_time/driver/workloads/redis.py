@@ -159,7 +159,7 @@ class Tracking(Workload):
                     connection.reply()
                 while machine.wants_calls():
                     self.await_invalidation(machine, connection, cached=self.read(connection))
-            except (errors.TenureError, Disconnected, RuntimeError):
+            except errors.TenureError, Disconnected, RuntimeError:
                 time.sleep(0.5)
             connection.close()
 
