@@ -4,8 +4,6 @@ Each round fills a new store with a million distinct random keys and 64-byte val
 keys. Reports the median over all rounds. The baseline is a `std::map` with the same keys.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from statistics import median

@@ -4,8 +4,6 @@ Every store has the same 100,000 keys. Measurements alternate between a shared a
 by default.
 """
 
-from __future__ import annotations
-
 import asyncio
 import compileall
 import contextlib
@@ -18,7 +16,8 @@ import tempfile
 import time
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 import options
 from fence import interleaved
@@ -26,9 +25,6 @@ from fence import interleaved
 import tenure
 from tenure._bench.timing import call_ns
 from tenure.engine._opening import free_addresses
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 QUICK = "--quick" in sys.argv  # read at import time, since spawned processes need the same keys
 KEYS = [b"key:%06d" % number for number in range(13_000 if QUICK else 100_000)]

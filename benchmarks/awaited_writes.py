@@ -11,8 +11,6 @@ Both sides get the same keys and values from the same event loop, and sync each 
 answer. Neither replicates. The member runs in this process, so its writes have no network hop; Redis is on loopback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib.metadata
@@ -21,7 +19,7 @@ import tempfile
 import threading
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable, Iterator
 
 import options
 from machine_read import leading_counter
@@ -30,10 +28,7 @@ import tenure
 from tenure._bench.redis import program, running_stand_alone
 from tenure._bench.timing import median_round
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    Write = Callable[[bytes, bytes], Awaitable[object]]
+type Write = Callable[[bytes, bytes], Awaitable[object]]
 
 GOAL = 2.5
 TASKS = 64

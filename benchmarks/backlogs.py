@@ -4,22 +4,17 @@ One client sends commands to the leader sequentially. Each row compares p99 late
 latency just before the items expired.
 """
 
-from __future__ import annotations
-
 import contextlib
 import statistics
 import tempfile
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import options
 import redis
 from resp import Process
 
 from tenure.engine._network.ports import reserved_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 CHUNK = 5000
 GOAL = 3

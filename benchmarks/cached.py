@@ -4,8 +4,6 @@ Rounds are interleaved and medians are compared. When `get` reads from local mem
 as long as with `cachetools`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -5,8 +5,6 @@ A row's floor is the least that the call must do on the same store: the tiny rea
 dictionary and a synced file. The call and its floor alternate, and the table shows the medians of their rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

@@ -5,8 +5,6 @@ of integers; "python" adds the string interning in `tenure.sim.check`; "file" ad
 medians of interleaved rounds.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import tempfile

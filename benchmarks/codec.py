@@ -3,8 +3,6 @@
 Reports the medians of interleaved rounds.
 """
 
-from __future__ import annotations
-
 from statistics import median
 
 import options

@@ -7,8 +7,6 @@ percentiles are stored in `extra_info`. Per-round timings take many megabytes, s
 No benchmark fails for being slow. A benchmark is skipped if its cluster stalls or loses its leader.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from functools import partial

@@ -3,23 +3,19 @@
 The member runs in a separate process. Measurements are interleaved, and report wall time and client CPU time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys
 import tempfile
 import time
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable
 
 import options
 import redis.asyncio
 
 import tenure
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 MEMBER = """
 import sys, tenure

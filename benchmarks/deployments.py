@@ -1,7 +1,5 @@
 """Opens a store of three members in one of the ways that applications do. The other members run in a child process."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import tempfile

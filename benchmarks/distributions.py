@@ -1,7 +1,5 @@
 """NumPy statistics for the microbenchmarks. Kept out of `tenure bench`, which must run without NumPy."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

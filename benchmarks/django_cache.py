@@ -5,8 +5,6 @@ small pickled value. When `get` reads from local memory, the target latency rati
 0.8 against `LocMemCache`. The first table covers other cache methods, with and without the proxy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -7,8 +7,6 @@ with `npm` and `pip`. An emulator is skipped if installation fails, or with `--q
 majority of disks before it replies.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -21,14 +19,12 @@ import time
 import urllib.request
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Iterator
 
 import options
 
 from tenure.engine._network.ports import free_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 ROOT = Path(__file__).resolve().parents[1]
 PEERS = ROOT / "build" / "peers"

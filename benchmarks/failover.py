@@ -17,8 +17,6 @@ randomly relative to heartbeats.
 Exits with status 1 if a target is missed, except with `--quick`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import random

@@ -4,8 +4,6 @@ Rounds are interleaved so that noise affects all candidates equally, and medians
 0.9 x `time.monotonic_ns()` from Python, and at most 1.15 x one clock read from compiled code.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from statistics import median

@@ -3,8 +3,6 @@
 Each member runs in a separate process. Measurements are interleaved with their baselines. All parts run by default.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import logging
@@ -19,7 +17,8 @@ import time
 import timeit
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 import options
 from attached import report
@@ -28,9 +27,6 @@ from fence import interleaved
 import tenure
 from tenure._bench.processes import Remote, close_all
 from tenure.engine._opening import free_addresses
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 QUICK = "--quick" in sys.argv
 TURNS = 3 if QUICK else 101

@@ -5,8 +5,6 @@ not be representative. Instead, this reports the CPU time of the busiest process
 a real cluster. Variants are interleaved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json
@@ -20,8 +18,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from unittest import mock
+lazy from collections.abc import Callable, Iterator
 
 import options
 import redis
@@ -36,9 +35,6 @@ from tenure.engine import NativeEngine
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import NotLeader
 from tenure.testing import Cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 WRITERS = 16  # threads on each host
 VALUE = b"v" * 64

@@ -5,8 +5,6 @@ Keys are bytes with precomputed hashes. Rounds are interleaved and use different
 A `dict` returns a reference to the value, while the others copy it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

@@ -13,8 +13,6 @@ therefore split in two. Each part runs three local `tenure serve` processes with
 Exits with status 1 if usage grew or the follower did not catch up from a snapshot, except with `--quick`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

@@ -3,24 +3,18 @@
 Run `python benchmarks/machine_read.py`. Rounds are interleaved and medians are compared. The target ratio is 2.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 import timeit
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 import options
 from fence import interleaved
 
 from tenure.coordinator import Coordinator
 from tenure.testing import Cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from tenure.engine import Command
+lazy from tenure.engine import Command
 
 GOAL = 2.0
 CALLS = {"read(function)": "read(function)", "lease_read()": "lease_read()", "bare call": "function(machine)"}

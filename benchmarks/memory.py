@@ -5,8 +5,6 @@ three-member cache, as value sizes drift and one key in fifty stays hot. "Store"
 also includes the interpreter and recent log entries.
 """
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -5,8 +5,6 @@ or a disconnect. A `LeaseReader` stays on one member, and counts a GET only if i
 client may read from that member. Timestamps use the lease clock.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

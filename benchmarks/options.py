@@ -1,7 +1,5 @@
 """The shared `--quick` option, which runs a benchmark at a tiny size as a smoke test."""
 
-from __future__ import annotations
-
 import argparse
 
 

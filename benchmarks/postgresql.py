@@ -4,8 +4,6 @@ Starts its own server behind a proxy that gives a 1 ms round trip. Measurements 
 All parts run by default.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -21,7 +19,7 @@ import timeit
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import options
 import psycopg
@@ -32,11 +30,10 @@ import tenure
 from tenure._bench.processes import Remote, close_all
 
 sys.path.insert(0, str(ROOT := Path(__file__).resolve().parents[1]))  # for importing tests.harness
+lazy from collections.abc import Callable, Iterator
+
 from tests.harness.ports import free_port
 from tests.harness.postgresql_server import Server, new_name, url_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 QUICK = "--quick" in sys.argv
 TURNS = 3 if QUICK else 41

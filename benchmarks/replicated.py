@@ -15,8 +15,6 @@ dataclass argument and result. `--beside FOLDER` compares these times with anoth
 while 64 tasks make calls and one thread reads. It also supports `--beside`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -32,7 +30,7 @@ import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 import options
 
@@ -42,10 +40,7 @@ from tenure.engine import NativeEngine, State
 from tenure.engine._network.ports import free_ports
 from tenure.replicated import Replicated, command
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    Measure = Callable[[int, float], float]  # (callers, seconds) -> rate
+type Measure = Callable[[int, float], float]  # (callers, seconds) -> rate
 
 GOAL = 1.2
 CALLERS = (1, 64)

@@ -6,8 +6,6 @@ hits and misses, to show whether every GET was a lease read.
     python benchmarks/resp.py [--members 3] [--rounds 5] [--fsync] [--io-threads N]
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

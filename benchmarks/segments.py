@@ -5,8 +5,6 @@ baselines call `pwrite` and `fdatasync` once per batch. All three are driven fro
 Use `--directory` to choose the disk.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

@@ -5,14 +5,12 @@ should take at most 1.2 times as long as `json.get` plus the model's own validat
 log entries or threads than as many held locks, and wake no watcher. Rounds are interleaved and medians are compared.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import tempfile
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import options
 import pydantic
@@ -20,9 +18,6 @@ from fence import interleaved
 
 import tenure
 from tenure.errors import Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 USER = {"name": "Ann", "email": "ann@example.com", "visits": 7, "is_admin": False, "tags": ["new", "beta"]}
 

@@ -5,8 +5,6 @@
 `wrk` sends botocore-signed requests over 50 connections, alternating between the two clusters.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import tempfile

@@ -5,8 +5,6 @@ files. The second compares sequential write latency on a large single-member sto
 with none.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import tempfile

@@ -4,8 +4,6 @@ Runs are interleaved, and the pair with the median ratio is shown. The target ra
 after `pip install`. Use `python -X importtime` for a breakdown.
 """
 
-from __future__ import annotations
-
 import os
 import resource
 import subprocess

@@ -4,8 +4,6 @@ Run `make microbenchmarks`. One member runs in this process and two in subproces
 operation or to compare runs; `tenure bench` checks the same operations against their targets.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

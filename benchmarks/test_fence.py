@@ -3,8 +3,6 @@
 The limits on their ratio are in `tests/integration/bench/test_scripts.py`, and only `make bench` enforces them.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

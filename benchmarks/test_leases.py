@@ -4,8 +4,6 @@ Each round is a single call. In the JSON output, `extra_info` holds each case's 
 round-trip time. The leaders run in this process, so the `GetItem` handler shares the GIL with the client.
 """
 
-from __future__ import annotations
-
 import contextlib
 from array import array
 from functools import partial

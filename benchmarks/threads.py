@@ -5,8 +5,6 @@ so it shows the best possible speedup. With the GIL, every ratio is about 1. To 
 the best of many short, interleaved rounds is used.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

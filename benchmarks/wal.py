@@ -4,8 +4,6 @@ The baseline is one `pwrite` of the same size to a preallocated file, plus one `
 in interleaved rounds, and medians are compared. Use `--directory` to choose the disk.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

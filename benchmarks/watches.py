@@ -8,8 +8,6 @@ Each group has three members. This process both writes and watches. It either ru
 process, or connects to it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -22,7 +20,8 @@ import threading
 import time
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 import options
 
@@ -30,9 +29,6 @@ import tenure
 from tenure._api import commands
 from tenure._process.background import background
 from tenure.engine._opening import free_addresses
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 GOAL = 1.2
 LIMIT_S = 30.0

@@ -4,8 +4,6 @@ Needs gunicorn and wrk. Routes are measured alternately, with all instances unde
 plain read costs at most 3% of throughput with `reads="everywhere"`.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -4,23 +4,19 @@ Three members have one worker each, and member 1 is shared, with `keeper=True`. 
 and report the longest gap between replies.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
 import signal
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 import tenure
 from tenure._bench.processes import Remote
 from tenure.engine._network.ports import reserved_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 GOALS = {  # milliseconds, with an election timeout of 1 s
     "worker killed": {"p50": 100.0},

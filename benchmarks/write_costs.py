@@ -16,8 +16,6 @@ slower than the disk, so the counts of bytes do not depend on the machine's load
 workload's peak memory includes its recovery from the previous workload's crash.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import logging
@@ -32,15 +30,12 @@ import threading
 import time
 import warnings
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import options
 
 import tenure
 from tenure._redis.codec import encode
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 BATCH_WORKLOADS = ("pipeline", "mset", "zadd")
 WORKLOADS = ("load", "overwrite", "increment", "setbit", *BATCH_WORKLOADS)

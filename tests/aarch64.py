@@ -7,8 +7,6 @@ starts the emulator, so tests can spawn Python even though the kernel cannot run
 QEMU uses the host's memory ordering, so a run on x86-64 cannot detect missing barriers.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -4,8 +4,6 @@
 same module have no imports between them, so their dependencies are derived from the names they use and define.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Iterable, Iterator, Mapping

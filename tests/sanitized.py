@@ -9,8 +9,6 @@ Descendant processes are also monitored. The run fails if one of them loads an u
 The exit status is 66 in both cases, and otherwise the status of the first failed pytest run.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

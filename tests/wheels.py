@@ -9,8 +9,6 @@ machine's C library.
 All wheels are saved in `dist/`.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import os

@@ -6,8 +6,6 @@ acknowledges writes without syncing them. The results go to peers.json and peers
 Requires Debian 12 or 13 with g++, strace, redis-server and redis-tools. See docs/internals/benchmarking.md.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

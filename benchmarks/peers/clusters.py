@@ -13,8 +13,6 @@ form "VERB COUNT SECONDS" from its standard input, and answers each with one lin
 Some members have more variants of `write` and `read`. Keys are 16 bytes long and unordered. Values are 100 bytes long.
 """
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import select

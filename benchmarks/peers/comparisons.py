@@ -1,7 +1,5 @@
 """The benchmark workloads. Each comparison starts its own clusters and yields result rows."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Plots each system's throughput on a log scale."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from statistics import median
 

@@ -1,7 +1,5 @@
 """Uses strace to check that each system syncs its writes, so that the comparison is fair."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

@@ -1,7 +1,5 @@
 """Prerequisites, build steps, commands and versions of the compared systems."""
 
-from __future__ import annotations
-
 import platform
 import re
 import shutil

@@ -5,8 +5,6 @@ the Redis listen address. The `write` and `read` workloads use threads, and thei
 Each call is spelled out as a user would write it.
 """
 
-from __future__ import annotations
-
 import sys
 from time import perf_counter, sleep
 

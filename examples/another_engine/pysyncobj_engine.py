@@ -4,8 +4,6 @@ The engine is not a `LeaseProvider`, because PySyncObj followers can vote for an
 README.md). Instead, every read commits an empty command to prove that this member is up to date.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import queue
@@ -14,15 +12,13 @@ import time
 from concurrent.futures import Future, wait
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Mapping
 
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, SyncObjConsumer, replicated
 
 from tenure import errors
 from tenure.engine import Command, MemberInfo, Membership, ProposalResult, SnapshotMachine, State, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
 
 logger = logging.getLogger(__name__)
 

@@ -1,21 +1,15 @@
 """Runs tenure's coordinator on a three-member PySyncObj cluster. The arguments are the members' addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import tempfile
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Sequence
 
 from pysyncobj_engine import PySyncObjEngine
 
 from tenure.coordinator import Coordinator
 from tenure.errors import OutcomeUnknown
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from tenure.engine import Command
+lazy from tenure.engine import Command
 
 
 class Register:

@@ -5,8 +5,6 @@ sentence is replaced with everything after the first paragraph of the other docs
 `docs/signatures.py` turns it into a link. The methods are not wrapped, so calls are no slower.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 

@@ -3,8 +3,6 @@
 On systems other than Linux, the wheel contains only the client.
 """
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 from pathlib import Path
 

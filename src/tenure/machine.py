@@ -8,12 +8,10 @@ from __future__ import annotations
 import itertools
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
+lazy from collections.abc import Iterable, Iterator, Sequence
 
 from tenure.errors import InvalidArgument, Refused
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
 
 __all__ = ["Answer", "CheckedMachine", "Command", "HashedMachine", "SnapshotMachine", "StateMachine"]
 

@@ -1,7 +1,5 @@
 """Runs the `quorum` files: `committed` draws each voter's index as a bar, and `vote` prints a vote's result."""
 
-from __future__ import annotations
-
 from tests.conformance.transcript import BadTranscript, Directive
 
 from tenure._dev.raft.node import committed_index, vote_result

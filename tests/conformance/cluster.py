@@ -20,8 +20,6 @@ clock starts at N * 1000 s so that clocks cannot be confused:
     configuration                               every member's, and the index of the entry that made it
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager

@@ -6,8 +6,6 @@ empty output matches `ok`, and the rest must match exactly.
 `--rewrite` replaces the expected output with the actual output; review the diff before committing.
 """
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import re

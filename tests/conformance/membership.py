@@ -4,8 +4,6 @@ A change is a word: a letter (`v` voter, `l` learner, `r` remove, `u` update) an
 [autoleave=true]` and `leave-joint` print the configuration and every member's progress, or why nothing was changed.
 """
 
-from __future__ import annotations
-
 import re
 
 from tests.conformance.transcript import BadTranscript, Directive

@@ -1,7 +1,5 @@
 """Runs the simulator directives `world` and `run`. See `tenure.sim.text`."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from tests.conformance.transcript import BadTranscript, Directive

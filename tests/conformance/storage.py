@@ -1,7 +1,5 @@
 """The durable state of a member of a test cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from tenure._dev.raft.node import Configuration, Entry, HardState, Ready, Snapshot

@@ -1,7 +1,5 @@
 """Runs 27 of etcd/raft's 41 data files against this core. `PASSING` lists them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -3,8 +3,6 @@
 The simulator covers guards that no transcript can show and guards outside the pure core.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs our own data-driven scenarios, which test the lease guarantees."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the data-driven runner: parsing, comparison and rewriting."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

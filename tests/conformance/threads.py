@@ -5,8 +5,6 @@ their responses go through the cluster's queue. The member's own acknowledgement
 write is durable, are printed as messages to itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 

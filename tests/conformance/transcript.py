@@ -9,8 +9,6 @@
 Output that contains blank lines is enclosed in doubled `----` lines. State persists within a file.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ on stdin names the member that should lead (0 for any); the reply is the pid of 
 the member's role. The worker exits at EOF.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import json
@@ -18,13 +16,10 @@ import signal
 import sys
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import tenure
 from tenure.errors import OutcomeUnknown, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 KEYS = ("a", "b", "c")
 MAX_AGES_S = (0.02, 0.3, 0.3, 1.0)

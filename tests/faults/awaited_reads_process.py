@@ -3,8 +3,6 @@
 Arguments: the directory, the member's id, the `reads` setting, the history file, and the members' ports.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

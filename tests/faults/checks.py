@@ -1,25 +1,18 @@
 """Checks the history that a cluster's clients have recorded."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.harness.processes import PACKAGES, TENURE
 from tests.harness.waiting import HANG_S
+lazy from tests.faults.clients import Book
+lazy from tests.harness.process_cluster import ProcessCluster
 
 from tenure.sim.linearizability import Verdict, check
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.faults.clients import Book
-    from tests.harness.process_cluster import ProcessCluster
-
-    from tenure.sim.history import Operation
+lazy from tenure.sim.history import Operation
 
 READS_AT_ONCE = 200
 

@@ -9,22 +9,18 @@ both the engine and the public store API, and cancels some of its asyncio calls.
 is no leader, and even then a rejected write must never take effect.
 """
 
-from __future__ import annotations
-
 import random
 import threading
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.harness.member_connection import Connection, NoAnswerError
 from tests.harness.waiting import HANG_S, wait_until
+lazy from tests.harness.process_cluster import ProcessCluster
 
 from tenure.sim.history import HistoryWriter, Operation
-
-if TYPE_CHECKING:
-    from tests.harness.process_cluster import ProcessCluster
 
 CALL_S = 5.0  # call timeout, unless the client is `impatient`
 IDLE_S = 0.02

@@ -3,18 +3,13 @@
 TENURE_FAULTS_LONG=1 adds rounds, and TENURE_FAULTS_SEED=N sets the seed (see docs/internals/running-tests.md).
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 from tests.faults.clients import Book
 from tests.harness import netns
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 LONG = os.environ.get("TENURE_FAULTS_LONG") == "1"
 LONG_TIMEOUT_S = 1800

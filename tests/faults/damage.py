@@ -1,7 +1,5 @@
 """Helpers that corrupt log files the way disk faults and power cuts do. See `format.hpp` for the layout."""
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An orchestrator-style rolling restart: the next member is stopped as soon as `/health` returns 200."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import http.client
@@ -10,7 +8,7 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.harness.process_cluster import MemberProcess
 from tests.harness.processes import PACKAGES, TENURE
@@ -21,9 +19,6 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Wire
 
 import tenure
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 CONFIG = dataclasses.replace(STABLE, election_timeout_s=1.0)
 FAILOVER_S = 2 * CONFIG.election_timeout_s

@@ -1,7 +1,5 @@
 """The state machine for `test_python_machines.py`."""
 
-from __future__ import annotations
-
 from tenure.errors import Refused
 
 

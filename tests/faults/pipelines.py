@@ -9,22 +9,18 @@ A connection is dropped once a command goes unanswered, and its pending writes a
 commands are left out of the history, so the check fails if one takes effect.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import random
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Sequence
 
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Wire, encode
 
 from tenure.sim.sequential import Asked, explain_history
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
 
 REFUSED = (b"TRYAGAIN", b"CLUSTERDOWN", b"LOADING")
 READS = ("GET", "LRANGE", "LLEN")

@@ -8,8 +8,6 @@ If TENURE_FAULTS_PREVIOUS_PYTHON names an interpreter, the commit is built for t
 interpreter also runs some of the tests' own programs, which `per-file-target-version` in pyproject.toml lists.
 """
 
-from __future__ import annotations
-
 import fcntl
 import io
 import os

@@ -1,17 +1,12 @@
 """A client that polls one member with lease reads during faults, and records each result."""
 
-from __future__ import annotations
-
 import threading
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from tests.harness.member_connection import Connection, NoAnswerError
 from tests.harness.waiting import HANG_S
-
-if TYPE_CHECKING:
-    from tests.faults.clients import Book
+lazy from tests.faults.clients import Book
 
 
 @dataclass(frozen=True)

@@ -5,8 +5,6 @@ python -P tests/faults/record_caches.py RELEASE
 The writer is killed at the end. Its directory has each kind of data twice: in a snapshot, and in the log after it.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import multiprocessing

@@ -13,8 +13,6 @@ it writes a final key, and prints "done" once it has seen every member's final k
     {"gave": token, "at_ns"}                the lock was held until at_ns
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

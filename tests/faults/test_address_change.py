@@ -1,7 +1,5 @@
 """A running member's IP address changes without either side closing its connections."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Concurrent awaited reads on leaders, followers and workers stay linearizable through pauses and kills."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import signal

@@ -1,7 +1,5 @@
 """Consensus keeps running while Python code holds the GIL for seconds or generates heavy garbage."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The soak tests' checker detects a deliberately broken `cached`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Corruption of each kind of file on one member: no acknowledged write is lost, and errors explain the fix."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import errno

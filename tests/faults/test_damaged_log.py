@@ -1,7 +1,5 @@
 """Log corruption while a member is down. Unsynced data may be dropped; losing synced data must be reported."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -4,14 +4,13 @@ Each request touches one partition of three keys of different types. The model a
 values, and `explain_history` searches for an order that produces all the replies.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER
@@ -19,9 +18,6 @@ from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Wire
 
 from tenure.sim.sequential import Asked, explain_history
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 PARTS = 4
 CLIENTS = 6

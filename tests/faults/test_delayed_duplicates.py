@@ -1,13 +1,13 @@
 """Proxies delay duplicates of writes and deliver them out of order, while the leader is killed."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from tests.faults.checks import wrong_with
 from tests.faults.timing import SHORT_PROMISE
@@ -18,10 +18,6 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure.errors import OutcomeUnknown, Refused, Timeout
 from tenure.sim.history import Operation
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 CLIENTS = 4
 KEPT_SHARE = 0.4

@@ -1,13 +1,11 @@
 """A full, failing or stalled disk on one member: clients get typed errors, and the group continues without loss."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import time
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 from tests.faults.checks import check_cluster
@@ -17,9 +15,6 @@ from tests.harness.process_cluster import ProcessCluster
 from tests.harness.small_disk import mounted_tmpfs
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 SMALL = replace(FAILOVER, max_message_bytes=64 << 10, max_frame_bytes=1 << 20, segment_bytes=256 << 10)
 DISK_BYTES = 3 << 20

@@ -1,7 +1,5 @@
 """A short run of `benchmarks/failover.py`, plus failover checks that do not depend on speed."""
 
-from __future__ import annotations
-
 import sys
 import time
 from dataclasses import replace

@@ -4,8 +4,6 @@ Tests rules 9 to 11 of docs/internals/lease-safety.md with real processes. If em
 trusted, each scenario would lose an acknowledged write or create a second group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import time

@@ -1,7 +1,5 @@
 """A leader transfers leadership before a graceful stop, and answers every pending call."""
 
-from __future__ import annotations
-
 import math
 import time
 from itertools import pairwise

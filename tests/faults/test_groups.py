@@ -4,8 +4,6 @@ The history would not be linearizable if a member answered for a key of another 
 its lease, or if a forwarded write were sent twice. G6 is a hazard of design 23.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import itertools

@@ -6,14 +6,13 @@ arrives (H03).
 A scenario is retried if a stall causes an unplanned election. Safety violations are never retried.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import select
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 import pytest
 from tests.faults.checks import check_cluster
@@ -24,9 +23,6 @@ from tests.harness.member_connection import Connection
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less
 from tests.harness.waiting import wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 TIMEOUT_S = SLOW_FAILOVER.election_timeout_s
 

@@ -1,7 +1,5 @@
 """A short run of `benchmarks/long_log.py`: checks for leaks, and for snapshot catch-up under load."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

@@ -1,18 +1,13 @@
 """Reads with `max_age` block rather than exceed the bound on a partitioned, suspended or restarted follower."""
 
-from __future__ import annotations
-
 import math
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.waiting import HANG_S, wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 MAX_AGE_S = 0.5
 HOUR_S = 3600

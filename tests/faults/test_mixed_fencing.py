@@ -1,7 +1,5 @@
 """Required locks, TTLs in transactions and ephemeral keys, during an upgrade from a release that lacks them."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

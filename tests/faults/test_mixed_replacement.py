@@ -1,7 +1,5 @@
 """A lost disk is replaced automatically, whether the leader or the empty process runs an older release."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import struct

@@ -1,10 +1,8 @@
 """Backups, restores and imports between this build and an older one that cannot jump. `make mixed` runs them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.faults.previous import previous_commit, previous_packages
@@ -15,9 +13,6 @@ from tests.harness.waiting import HANG_S
 from tests.integration.migration.servers import tenure as run
 
 import tenure
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SERVE = """
 import sys, tenure

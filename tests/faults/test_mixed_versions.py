@@ -4,8 +4,6 @@ Compiling the older build takes minutes, so these tests need TENURE_FAULTS_LONG 
 (`make mixed`). `test_recorded_formats.py` checks the older formats on every run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

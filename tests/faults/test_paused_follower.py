@@ -6,8 +6,6 @@ received, so only the expiry check prevents a stale read.
 The control test uses a build without that check (see `unguarded.py`) and must find stale reads.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections import Counter

@@ -11,8 +11,6 @@ which see those requests first when they resume.
 The control test uses a build without the expiry check (see `unguarded.py`) and must find stale reads.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time

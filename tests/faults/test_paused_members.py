@@ -1,15 +1,10 @@
 """A member that was paused must not conclude that its peers went silent."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import NO_ELECTIONS
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 LONGER_THAN_SILENCE_S = 7.0
 

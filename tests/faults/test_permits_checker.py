@@ -1,7 +1,5 @@
 """The soak tests' checker detects bugs injected into semaphores and revocation."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

@@ -1,17 +1,13 @@
 """Members on different machines choose the default for `reads` by their platforms (hazard H09)."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import pytest
 from tests.harness import netns
 from tests.harness.platforms import AZURE, KVM, Platform
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.waiting import HANG_S, wait_until
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.uninstrumented  # `unshare` cannot run with a sanitizer's library
 

@@ -4,8 +4,6 @@ States would diverge if the log did not record skipped commands, or if a machine
 killed leader's decision to skip a command were lost, a name that was reported as failed would be present.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading

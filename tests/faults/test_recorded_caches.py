@@ -1,7 +1,5 @@
 """Compatibility with the formats introduced in release 01a181e4. `record_caches.py` wrote the sample."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

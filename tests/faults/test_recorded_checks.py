@@ -4,8 +4,6 @@ Each sample has the log's sync high-water mark, a directory salvaged by `tenure 
 local attributes, and pydantic and attrs objects. The writers were killed. The pickles refer to classes in `__main__`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import sys

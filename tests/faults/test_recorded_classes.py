@@ -4,8 +4,6 @@ The sample has replicated classes, a state machine's initial state, forced revoc
 writers were killed. The pickles refer to classes in `__main__`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import enum

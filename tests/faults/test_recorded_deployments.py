@@ -5,8 +5,6 @@ exceptions, shutdown snapshots and code fingerprints. It also has a recovered gr
 `restore --empty`. The writers were killed. The pickles refer to classes in `__main__`.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import dataclasses

@@ -4,8 +4,6 @@ The sample has a jump of versions, ephemeral keys, records, marks of secrets, ca
 replicated class that stores a constant. The writers were killed. The pickles refer to names in `__main__`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import gzip

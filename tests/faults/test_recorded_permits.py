@@ -4,8 +4,6 @@ The sample has trims logged as ranges, permits, revocations, cached results, evi
 PostgreSQL schema. The writers were killed, so each directory has a snapshot followed by log entries.
 """
 
-from __future__ import annotations
-
 import datetime
 import decimal
 import gzip
@@ -13,7 +11,7 @@ import hashlib
 import json
 import time
 import uuid
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.faults.record_caches import client_of, run_tenure
@@ -25,9 +23,6 @@ from tests.harness.waiting import HANG_S
 import tenure
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 SHORT_BYTES = 500  # CONTENTS.json stores longer values as a size and digest
 STORED = "of the sample"

@@ -8,8 +8,6 @@ Later samples have other contents: see `test_recorded_services.py`, `test_record
 `test_recorded_jumps.py`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
@@ -19,7 +17,8 @@ import textwrap
 import time
 import uuid
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable, Iterator
 
 import boto3
 import pytest
@@ -32,9 +31,6 @@ from tenure.adapters import dynamodb
 from tenure.config import Config
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 SAMPLES = Path(__file__).with_name("recorded_samples")
 CONFIG = Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, stall_limit_s=HANG_S, call_timeout_s=HANG_S)

@@ -5,8 +5,6 @@ expected contents of each, and under "noted" what the writer observed. Each test
 should survive have a TTL of decades; keys that should expire had five seconds.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import math

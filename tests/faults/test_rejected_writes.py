@@ -4,12 +4,10 @@ The clients connect to followers, and time out or are rejected before an electio
 the end each contain one violation that the checkers must detect.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 from tests.faults.checks import check_cluster, wrong_with
@@ -21,9 +19,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.sim.history import Operation
 from tenure.sim.linearizability import Verdict, check
-
-if TYPE_CHECKING:
-    from tenure.sim.sequential import Asked
+lazy from tenure.sim.sequential import Asked
 
 
 def test_rejected_write_never_takes_effect(tmp_path: Path, book: Book, seed: int, long: bool) -> None:

@@ -5,8 +5,6 @@ leader is then isolated and the voter killed, so the lease relies on the voter's
 candidate requests votes continuously.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from dataclasses import replace

@@ -1,12 +1,10 @@
 """A seeded campaign in which members install snapshots while writes and reads are pending on them."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import time
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.faults.checks import check_cluster
@@ -14,11 +12,7 @@ from tests.faults.clients import Load
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S, wait_until
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.faults.clients import Book
+lazy from tests.faults.clients import Book
 
 # What is cut: the links from the victim, the links to it, or both.
 CUTS = {"mute": (0,), "deaf": (1,), "both": (0, 1)}

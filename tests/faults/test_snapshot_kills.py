@@ -1,7 +1,5 @@
 """A process is killed, or loses power, while it takes snapshots. No acknowledged write is lost."""
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """The build without the lease expiry check must never reach users."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -6,13 +6,10 @@ member stops, until the two upgraded members elect a leader. Each round prints t
 Compiling the first release takes minutes, so this runs only with TENURE_FAULTS_LONG or TENURE_FAULTS_ROUNDS.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from tests.faults.checks import check_cluster
@@ -23,11 +20,9 @@ from tests.harness.process_cluster import ProcessCluster
 from tests.harness.processes import PACKAGES
 from tests.harness.timing import settings_of
 from tests.harness.waiting import wait_until
+lazy from tests.faults.clients import Book
 
 from tenure.config import Config
-
-if TYPE_CHECKING:
-    from tests.faults.clients import Book
 
 ROUNDS = int(os.environ.get("TENURE_FAULTS_ROUNDS", "10" if LONG else "0"))
 CONFIG = Config(snapshot_every=500, segment_bytes=4 << 20)

@@ -1,7 +1,5 @@
 """Real processes with wrong wall clocks: no TTL or other duration may be affected."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

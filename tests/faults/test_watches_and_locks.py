@@ -1,7 +1,5 @@
 """Watches, locks and transactions stay consistent while members are killed and paused."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import random

@@ -1,19 +1,14 @@
 """A service of three instances with four gunicorn workers each loses no request to restarts and recycled workers."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.faults.web_service import Instance, web_service
 from tests.harness.waiting import wait_until
 from tests.integration.sharing.workers import keepers
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 class Traffic:

@@ -1,7 +1,5 @@
 """Timing profiles for the fault tests, in addition to `STABLE` and `FAILOVER`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.harness.timing import FAILOVER, STABLE

@@ -4,8 +4,6 @@ It shows that the paused-leader tests can fail. `setup.py` refuses to package or
 lease expiry are recompiled; the rest are copied from the source tree.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

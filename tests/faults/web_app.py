@@ -1,17 +1,12 @@
 """A web service with a flag, a lock, an elected task and a watcher. `web_service.py` runs it under gunicorn."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from wsgiref.types import StartResponse, WSGIEnvironment
 
 import tenure
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from wsgiref.types import StartResponse, WSGIEnvironment
 
 store = tenure.open(
     "data",

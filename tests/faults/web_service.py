@@ -1,20 +1,15 @@
 """Three instances of `web_app.py`, each a gunicorn with four workers that share one member."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 WORKERS = 4
 

@@ -6,8 +6,6 @@ a coverage-guided engine finds in seconds.
 On a finding, prints how to reproduce it and exits with status 1.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

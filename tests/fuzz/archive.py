@@ -1,7 +1,5 @@
 """Packs a directory's log segments into one input for the `log` target, omitting most trailing zeros."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 

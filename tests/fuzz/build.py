@@ -1,7 +1,5 @@
 """Incrementally builds the fuzz targets in `build/fuzz` with clang, coverage and sanitizers. Leaves `src` untouched."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

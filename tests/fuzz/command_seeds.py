@@ -4,8 +4,6 @@ They use the abbreviations of `_dev/fuzz/commands.pyx`. All names are one byte l
 chooses other sizes. Requests are inline, since a mutation of an array mostly breaks its framing.
 """
 
-from __future__ import annotations
-
 import struct
 
 from tenure._dev.redis_driver import RedisDriver

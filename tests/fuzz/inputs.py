@@ -4,8 +4,6 @@
 and extends the local corpus in `build/fuzz/corpus/TARGET`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Parses libFuzzer's output."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import re

@@ -4,8 +4,6 @@ Seeds are the `seed-...` files in `corpus/TARGET/`; other inputs are left alone.
 for the `log` seeds, which contain random salts.
 """
 
-from __future__ import annotations
-
 import random
 import struct
 import tempfile

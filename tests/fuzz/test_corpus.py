@@ -1,7 +1,5 @@
 """Every input in the corpus passes, in the ordinary build too, and the seeds are up to date."""
 
-from __future__ import annotations
-
 import random
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Parsing of libFuzzer's output, corpus merging, and compiler detection."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -3,8 +3,6 @@
 `python -m tests.fuzz` starts it with the required environment. libFuzzer exits the process when it finishes.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

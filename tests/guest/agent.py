@@ -3,8 +3,6 @@
 Each request and each reply is a line of JSON. The guest has only the standard library and tenure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

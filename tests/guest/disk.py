@@ -3,8 +3,6 @@
 Killing QEMU loses only the guest's page cache. This disk also loses or tears the writes that were not flushed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socket

@@ -3,8 +3,6 @@
 The kernel and BusyBox are downloaded once and unpacked in build/guest, so root is not needed.
 """
 
-from __future__ import annotations
-
 import compileall
 import importlib.resources
 import os

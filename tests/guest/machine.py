@@ -3,8 +3,6 @@
 Booting is slow under emulation, so it is done once and saved. Each `Machine` after that starts from the saved memory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import secrets

@@ -4,8 +4,6 @@ The leader runs in the guest, and the other two members in this process. The lea
 is the worst case: it cannot hear of its successor, so only its own clock can end its lease.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

@@ -3,8 +3,6 @@
 The member is its group's only voter, so no other member can restore what it loses.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Iterator

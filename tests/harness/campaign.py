@@ -4,8 +4,6 @@ The first round injects every fault in order, so that short runs cover them all.
 determines the faults and the clients' choices, but not how they interleave.
 """
 
-from __future__ import annotations
-
 import abc
 import argparse
 import contextlib
@@ -20,12 +18,9 @@ import traceback
 from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable, Iterator
 
 from tests.harness.waiting import HANG_S
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
 
 
 @dataclass

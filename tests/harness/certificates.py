@@ -1,7 +1,5 @@
 """Generates test certificates with the `openssl` command."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 from dataclasses import dataclass

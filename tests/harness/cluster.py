@@ -1,15 +1,11 @@
 """The base class of test clusters. See `local_cluster.py` (in-process) and `process_cluster.py` (subprocesses)."""
 
-from __future__ import annotations
-
 import abc
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Collection, Iterable
 
 from tests.harness.waiting import wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
 
 FIRST_PAUSE_S = 0.05  # delay between election attempts
 LAST_PAUSE_S = 3.0

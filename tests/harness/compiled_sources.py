@@ -4,8 +4,6 @@
 text with regular expressions, so it sees every `cimport` and quoted include of a project file.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.machinery
 import re

@@ -4,8 +4,6 @@ Files in a folder share one namespace, so these names reveal clashes and depende
 This uses a simple statement scanner, because Cython's parser would take ten seconds on our sources.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator

@@ -8,8 +8,6 @@ Tests of timing behaviour opt out with `@pytest.mark.undisturbed("the reason")`.
 This is a pytest plugin; `conftest.py` registers it.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Runs DynamoDB operations in-process, with plain JSON requests and responses."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

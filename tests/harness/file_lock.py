@@ -1,14 +1,9 @@
 """A lock between processes, for builds and installations that share a folder."""
 
-from __future__ import annotations
-
 import fcntl
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 
 @contextmanager

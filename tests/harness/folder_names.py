@@ -1,7 +1,5 @@
 """Finds name clashes and dependencies among the files included in one extension module."""
 
-from __future__ import annotations
-
 import builtins
 import functools
 from collections import defaultdict

@@ -1,14 +1,10 @@
 """Parametrizes a test over the blocking and asyncio APIs."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 import pytest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def blocking(target: Any) -> Any:

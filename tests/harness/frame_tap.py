@@ -1,18 +1,14 @@
 """Drops, changes and inserts the frames that pass one direction of a proxy."""
 
-from __future__ import annotations
-
 import collections
 import threading
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable, Iterable
+
+lazy from tests.harness.proxy import Direction
 
 from tenure._dev.raft.node import MESSAGE_TYPE_NAMES
 from tenure._net import frame
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from tests.harness.proxy import Direction
 
 MESSAGE, DATA = frame.TYPES["message"], frame.TYPES["data"]
 DATA_KINDS = {1: "forward", 2: "answer", 3: "give up", 16: "snapshot", 18: "hashes", 19: "identity", 20: "reads"}

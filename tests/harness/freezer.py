@@ -4,8 +4,6 @@ Affects the descendants of PID, and daemons with MARK in their environment. A pr
 PID itself keeps running, because a shell would treat it as a suspended job.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

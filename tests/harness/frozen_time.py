@@ -1,7 +1,5 @@
 """Applies freezegun to tenure, as a user's tests would."""
 
-from __future__ import annotations
-
 import sys
 
 from freezegun import freeze_time

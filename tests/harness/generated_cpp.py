@@ -6,8 +6,6 @@ Tests use this to check that a function runs without the GIL, or allocates only 
     assert python_calls(body) <= {"__Pyx_PyLong_From_int64_t"}
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from pathlib import Path

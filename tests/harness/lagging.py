@@ -1,17 +1,11 @@
 """Keeps a follower's state behind the leader's, as a slow disk would, while its other messages flow."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tests.harness.frame_tap import FrameTap
 from tests.harness.waiting import wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tests.harness.network import Network
+lazy from tests.harness.network import Network
 
 
 class Lag:

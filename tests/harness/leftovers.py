@@ -6,20 +6,16 @@ Session-wide servers are exempt. A shared store left open would restart its keep
 This is a pytest plugin; `conftest.py` registers it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import time
 import weakref
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 import pytest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 SHARED = ("redis-server", "multiprocessing.resource_tracker", "tenure-tests-shared")
 LASTING = ("tenure.django", "tenure._memory", "tenure.testing")  # these stores own no process or port

@@ -1,14 +1,9 @@
 """Removes the directory of a member that is running."""
 
-from __future__ import annotations
-
 import shutil
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.harness.waiting import wait_until
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 def remove_live_directory(directory: Path) -> None:

@@ -1,16 +1,17 @@
 """An in-process cluster that uses real sockets, directories and fsync."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 import warnings
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import os
+lazy from collections.abc import Callable, Iterable
 
 from tests.harness import waiting
 from tests.harness.cluster import Cluster, MemberState
 from tests.harness.timing import STABLE
 from tests.virtual_time.driver.first_group import FirstGroupStore
+lazy from tests.harness.network import Network
 
 import tenure.testing
 from tenure._host.python.host_core import CAMPAIGN
@@ -22,14 +23,7 @@ from tenure.replicated import Replicated
 from tenure.replicated._commands import commands_of
 from tenure.replicated._machine import ReplicatedMachine
 from tenure.store import Store
-
-if TYPE_CHECKING:
-    import os
-    from collections.abc import Callable, Iterable
-
-    from tests.harness.network import Network
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 CLUSTER_ID = "test"
 

@@ -4,8 +4,6 @@ Commands are shell scripts, as an operator would type them. A machine's /etc/ten
 folder. As on Debian, a machine resolves its own name to 127.0.1.1.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -13,16 +11,13 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 from tests.harness import netns
 from tests.harness.names import Names
 from tests.harness.processes import PACKAGES, Process, tail
 from tests.harness.waiting import HANG_S, wait_until
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 SYSTEM_FOLDER = re.compile(r"/etc/tenure|/var/lib/tenure")
 # A service that counts its visits.

@@ -1,7 +1,5 @@
 """A client for `member_process.py`."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -4,8 +4,6 @@ A write runs on a snapshot and then lets other tasks run. It commits only if not
 it runs again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import deque

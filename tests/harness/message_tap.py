@@ -1,15 +1,10 @@
 """Watches the Raft messages on one direction of a proxy, and holds back those of chosen types."""
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING
 
 from tests.harness.frame_tap import FrameTap
-
-if TYPE_CHECKING:
-    from tests.harness.frame_tap import Frame
-    from tests.harness.proxy import Direction
+lazy from tests.harness.frame_tap import Frame
+lazy from tests.harness.proxy import Direction
 
 ROUND = struct.Struct("<64xQ")  # at the same offset in every version of the protocol
 

@@ -4,8 +4,6 @@ That library must be loaded before the process starts. So pytest runs a test mar
 process. There, `Names` sets the addresses of each name. Child processes inherit the names.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -8,8 +8,6 @@ Requires root, `ip`, and kernel support for namespaces and veth (see `available`
 (see `can_slow`).
 """
 
-from __future__ import annotations
-
 import functools
 import itertools
 import os

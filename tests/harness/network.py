@@ -3,16 +3,12 @@
 `netns.py` implements the same interface with network namespaces.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict
-from typing import TYPE_CHECKING, Self
+from typing import Self
+lazy from collections.abc import Mapping
 
 from tests.harness.proxy import Direction, Proxy, port_of
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 class Network:

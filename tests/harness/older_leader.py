@@ -1,13 +1,8 @@
 """Makes a leader answer a cache's marks as release 25a58941 does."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy import pytest
 
 from tenure._api import commands, eviction_marks
-
-if TYPE_CHECKING:
-    import pytest
 
 
 def refuse_marks_for_entries(monkeypatch: pytest.MonkeyPatch) -> None:

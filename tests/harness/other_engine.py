@@ -1,7 +1,5 @@
 """An engine that implements only `LeaseProvider`, as an adapter to another Raft library would."""
 
-from __future__ import annotations
-
 
 class OtherEngine:
     """Hides a member's own lease, and counts its quorum reads."""

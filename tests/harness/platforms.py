@@ -1,11 +1,7 @@
 """Imitates what Linux shows under /sys on various platforms."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from typing import NamedTuple
+lazy from pathlib import Path
 
 
 class Platform(NamedTuple):

@@ -4,8 +4,6 @@ A free port could be taken before its server starts, or while the server is down
 share one counter, over a range below both the ephemeral ports and the ports that tenure picks itself.
 """
 
-from __future__ import annotations
-
 import fcntl
 import functools
 import os

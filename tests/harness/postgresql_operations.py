@@ -3,8 +3,6 @@
 Each kind of restore is a context manager. It saves the store on entry, and puts that state back on exit.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from tests.harness.postgresql_server import new_name

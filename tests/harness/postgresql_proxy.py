@@ -3,19 +3,15 @@
 To avoid sharing the GIL with clients, run it as `python -m tests.harness.postgresql_proxy PORT TARGET DELAY_S`.
 """
 
-from __future__ import annotations
-
 import select
 import socket
 import sys
 import threading
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+lazy from collections.abc import Callable, Iterator
 
 from tests.harness.postgresql_server import url_of
 from tests.harness.proxy import Connection, Proxy, shut_down
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 Fault = Literal["lose", "unheard", "deaf"] | float
 SYNC = b"S\0\0\0\4"

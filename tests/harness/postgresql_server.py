@@ -3,8 +3,6 @@
 Set `TENURE_POSTGRESQL` to the path of `postgres`. The default is the newest installed Debian version.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import functools

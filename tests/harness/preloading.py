@@ -1,7 +1,5 @@
 """Compiles the harness's C files into LD_PRELOAD libraries."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -4,8 +4,6 @@ A cluster owns the processes, their directories and logs, and the network betwee
 thread: a member dies with the thread that started it.
 """
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import json
@@ -16,7 +14,8 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from collections.abc import Iterable, Sequence
 
 from tests.harness import waiting
 from tests.harness.cluster import Cluster, MemberState
@@ -29,10 +28,7 @@ from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wall_clocks import WallClock
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 PROGRAM = Path(__file__).with_name("member_process.py")
 LIFETIME_S = 1800

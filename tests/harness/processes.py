@@ -1,23 +1,19 @@
 """Subprocess helpers for tests."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from tests.harness import waiting
 from tests.harness.threads import threads_of
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 PACKAGES = Path(tenure.__file__).resolve().parents[1]  # lets subprocesses import the same build as the test
 TENURE = [sys.executable, "-m", "tenure.cli"]

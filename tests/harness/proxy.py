@@ -4,16 +4,12 @@ Protocol-aware subclasses override `read_requests` or `read_replies`. Each conne
 process. All settings can be changed at any time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import socket
 import threading
-from typing import TYPE_CHECKING, Self
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+from typing import Self
+lazy from collections.abc import Callable, Iterator
 
 HOST = "127.0.0.1"
 

@@ -1,18 +1,13 @@
 """Raises the fixed timeouts of Redis commands (5 s) and scripts (4 s), so that stalls do not fail tests."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
 from unittest import mock
+lazy from collections.abc import Iterator
 
 from tests.harness.waiting import HANG_S
 
 from tenure._redis.connections import edge
 from tenure._redis.scripting.script_runs import limit_scripts
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _script_limits = [(4000, 1000)]  # a stack, with the defaults at the bottom
 

@@ -1,17 +1,12 @@
 """Real Redis and Valkey servers for tests, on loopback. They are optional for developers and required in CI."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.harness.ports import free_port
 from tests.harness.processes import Process
 from tests.harness.skips import installed
 from tests.harness.waiting import wait_until
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 class RedisServer(Process):

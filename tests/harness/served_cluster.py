@@ -1,10 +1,10 @@
 """A cluster of `tenure serve` processes that share one settings file."""
 
-from __future__ import annotations
-
 import json
 import os
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
+lazy from pathlib import Path
 
 from tests.harness.cluster import MemberState
 from tests.harness.ports import free_port
@@ -15,12 +15,7 @@ from tests.harness.waiting import HANG_S
 
 from tenure.admin import ask_status, client_tls
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from pathlib import Path
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 
 class ServedCluster(MemberProcesses):

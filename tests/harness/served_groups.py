@@ -1,9 +1,9 @@
 """A store with several groups, whose members run `tenure serve` from one settings file."""
 
-from __future__ import annotations
-
 import itertools
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy from collections.abc import Iterable, Mapping, Sequence
+lazy from pathlib import Path
 
 from tests.harness.served_cluster import ServedCluster, toml
 from tests.harness.timing import STABLE, settings_of
@@ -12,12 +12,7 @@ from tests.harness.wire import Wire
 
 import tenure
 from tenure.coordinator.sharded import SLOTS, slot_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-    from pathlib import Path
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 ACCESS_KEY, SECRET_KEY = "AKIATEST", "a-secret-for-the-tests-of-groups"
 

@@ -3,8 +3,6 @@
 Workers and the processes that tests start inherit the changes. This is a pytest plugin; `conftest.py` registers it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

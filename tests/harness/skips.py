@@ -3,8 +3,6 @@
 This is also a pytest plugin; `conftest.py` registers it.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

@@ -1,18 +1,13 @@
 """A real file system that is small enough for a test to fill."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
 import subprocess
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 
 @contextlib.contextmanager

@@ -10,14 +10,9 @@ A test with such bounds must have one of two marks:
 This is a pytest plugin; `conftest.py` registers it.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 _bounds: list[tuple[bool, str]] = []  # (passed, failure message) for the current test
 

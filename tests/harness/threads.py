@@ -1,7 +1,5 @@
 """Lists the threads of a process, including those that compiled code started."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import NamedTuple

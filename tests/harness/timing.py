@@ -1,7 +1,5 @@
 """The timing profiles of test clusters. Derive others with `dataclasses.replace`."""
 
-from __future__ import annotations
-
 import dataclasses
 import warnings
 from typing import Any

@@ -1,17 +1,13 @@
 """Polling helpers, with a generous timeout that is only meant to catch hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
 import os
 import time
 import weakref
-from typing import TYPE_CHECKING, Protocol, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+from typing import Protocol, TypeVar
+lazy from collections.abc import Callable, Iterator
 
 T = TypeVar("T")
 

@@ -1,7 +1,5 @@
 """Adjustable per-member wall clocks; see `wall_clock.c`."""
 
-from __future__ import annotations
-
 import os
 import struct
 from pathlib import Path

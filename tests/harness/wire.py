@@ -1,7 +1,5 @@
 """A minimal RESP client that preserves reply types: `Error` for errors, `Status` for simple strings."""
 
-from __future__ import annotations
-
 import shlex
 import socket
 

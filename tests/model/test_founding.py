@@ -1,19 +1,14 @@
 """Model-checks group founding: the protocol is safe, and each rule is necessary."""
 
-from __future__ import annotations
-
 import gc
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
 from tenure.sim import founding
 from tenure.sim.founding import RULES, SEARCHES, STANDARD_SEARCHES, Bounds, explore, main
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "internals" / "model.md"
 

@@ -1,7 +1,5 @@
 """The PostgreSQL model is safe with all rules enabled, and fails if a rule is disabled."""
 
-from __future__ import annotations
-
 import pytest
 from tests.model.postgresql.rules import NOT_REACHED, RULES
 from tests.model.postgresql.world import first_fault

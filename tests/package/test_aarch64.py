@@ -6,8 +6,6 @@ compiler. `python -m tests.wheels` builds the real wheels.
 CI checks the "exposed" modules, which cover our C++. The release check covers the rest.
 """
 
-from __future__ import annotations
-
 import runpy
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Enforces layering in the compiled core, which import-linter cannot check."""
 
-from __future__ import annotations
-
 import pytest
 from tests.circles import python_imports
 from tests.harness.compiled_sources import (

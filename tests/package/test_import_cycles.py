@@ -1,7 +1,5 @@
 """The lint that finds import cycles."""
 
-from __future__ import annotations
-
 import pytest
 from tests.circles import circles, uses
 

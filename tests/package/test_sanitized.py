@@ -1,7 +1,5 @@
 """`make tsan` and `make asan` detect sanitizer reports and uninstrumented modules in child processes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

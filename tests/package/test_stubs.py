@@ -1,7 +1,5 @@
 """Every compiled function and class has a type stub, and is imported through the stubbed module."""
 
-from __future__ import annotations
-
 import importlib
 
 from tests.circles import python_imports

@@ -1,7 +1,5 @@
 """The per-test, faulthandler and CI timeouts are consistent."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 

@@ -4,8 +4,6 @@ Different parts may run at the same time. Logs and results are kept in build/rel
 what earlier runs found. The exit status is 1 if any step has failed on this tree.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

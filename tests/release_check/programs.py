@@ -5,8 +5,6 @@ Otherwise, micromamba installs it from conda-forge into a separate environment u
 `build/programs`). Programs that must be compiled for this interpreter are installed with pip instead.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

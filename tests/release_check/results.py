@@ -1,7 +1,5 @@
 """Parses a step's result from pytest's output, and stores it next to the log."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

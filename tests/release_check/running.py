@@ -1,23 +1,18 @@
 """Runs one step and saves its log and result."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from tests.harness.file_lock import one_at_a_time
 from tests.harness.tree import ROOT, working_tree
 from tests.release_check.parts import MAKE, PROGRAM, Step
 from tests.release_check.programs import Missing, locate
 from tests.release_check.results import SKIPPED, UNFINISHED, Result, result_of
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 # These variables are unset because they could silently exclude tests.
 NARROWING = ("PYTEST_ADDOPTS", "SANITIZED_TESTS", "TENURE_ONLY", "TENURE_REDIS_SERVERS")

@@ -4,8 +4,6 @@ It needs root. An unprivileged user runs them in a fresh clone of HEAD. The chro
 a failure. It inherits the host's mirror, DNS, proxy and certificate settings, but shares no directories.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

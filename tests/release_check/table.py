@@ -1,7 +1,5 @@
 """Formats the release check's summary table."""
 
-from __future__ import annotations
-
 from tests.release_check.results import FAILED, PASSED, SKIPPED, UNFINISHED, Result
 
 NOT_RUN, OTHER_TREE = "not run", "other tree"

@@ -1,7 +1,5 @@
 """A sample job queue state machine, with its workload, its model and several buggy variants."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from random import Random
 

@@ -1,7 +1,5 @@
 """Follower reads while the leader and one other member are partitioned off (rule 24)."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for group time with wrong wall clocks, full restarts and long outages."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

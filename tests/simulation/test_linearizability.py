@@ -1,7 +1,5 @@
 """Tests the linearizability checker with known anomalies, valid histories and resource limits."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Iterator

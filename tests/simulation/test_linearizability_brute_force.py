@@ -1,8 +1,6 @@
 """Compares the compiled checker with two naive ones: all permutations for short histories, and plain Wing-Gong with
 memoisation for longer ones."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Sequence

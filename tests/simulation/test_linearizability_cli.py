@@ -1,7 +1,5 @@
 """Tests for the output and exit codes of `tenure check-history`."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests the liveness check, which pauses fault injection when progress stops, to detect deadlocks."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 

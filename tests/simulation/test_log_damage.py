@@ -1,7 +1,5 @@
 """Truncates logs, one member at a time. The damage mark must prevent the loss of acknowledged writes."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from tenure.sim.profile import MS, PROFILES, S

@@ -1,7 +1,5 @@
 """Simulates user-defined state machines: correct ones pass, and buggy ones are detected."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import math

@@ -3,8 +3,6 @@
 `docs/internals/design/0022-repetition.md` has the rules. `TENURE_REPETITION_SEEDS=FIRST:END` runs other seeds.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """Tests for the linearizability checker that takes an arbitrary model."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Rule 23: a leader whose backlog keeps growing is replaced.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

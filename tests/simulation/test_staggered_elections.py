@@ -1,7 +1,5 @@
 """Rule 21: after the leader dies, voters campaign one after another. Times are in election timeouts."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from statistics import median

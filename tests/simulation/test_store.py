@@ -4,8 +4,6 @@ Every write is an atomic write over strings, hashes, lists, sets, sorted sets an
 of them. Members' states are compared at every index, and their snapshots byte by byte.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

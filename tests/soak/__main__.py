@@ -16,8 +16,6 @@ shows its growth rate in each quarter of the run.
 Exits with status 1 if a metric grows, a request fails, or the members' final states differ.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import random

@@ -3,8 +3,6 @@
 Additions, such as new names, optional arguments or wider ranges, never count as breaking.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ Runs `tenure serve` with all endpoints, a Redis I/O thread, generated load and a
 appear only then.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

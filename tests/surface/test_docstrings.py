@@ -1,7 +1,5 @@
 """Every public callable must have a docstring that documents exactly its parameters."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

@@ -1,7 +1,5 @@
 """Searches for bugs by running tenure in virtual time. See docs/internals/virtual-time.md."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import dataclasses

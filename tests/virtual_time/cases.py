@@ -1,7 +1,5 @@
 """Describes one simulated run, and its result."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import dataclass, field

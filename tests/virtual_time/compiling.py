@@ -1,7 +1,5 @@
 """Compiles the preloaded library. Several processes may ask for it at once."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds out whether the simulation can run on this machine, with this interpreter."""
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import platform

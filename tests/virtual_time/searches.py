@@ -1,7 +1,5 @@
 """Chooses the cases of a search, and runs them in one or more simulations."""
 
-from __future__ import annotations
-
 import dataclasses
 import fnmatch
 import queue

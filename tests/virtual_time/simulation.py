@@ -1,7 +1,5 @@
 """Runs cases in a sandboxed driver, which forks a fresh process for each of them."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

@@ -1,7 +1,5 @@
 """Adds up results, and explains failures."""
 
-from __future__ import annotations
-
 import collections
 import textwrap
 

@@ -4,16 +4,11 @@ The counters are thread-safe and lock-free, so interrupting an update cannot cau
 forked child. A *role* is a lock used for leader election among processes.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from tenure._api.codec import Tally
 from tenure._process.forks import PerProcess
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = ["Activity", "activity_of", "count"]
 

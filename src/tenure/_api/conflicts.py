@@ -1,16 +1,12 @@
 """Reports a transaction's repeated conflicts, in a warning and in the `Timeout` that ends them."""
 
-from __future__ import annotations
-
 import inspect
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure._process.fork_gate import get_logger
-
-if TYPE_CHECKING:
-    from tenure.errors import Timeout
+lazy from tenure.errors import Timeout
 
 __all__ = ["ALWAYS_CONFLICTED_ERROR", "mention_conflicts", "warn_if_endless"]
 

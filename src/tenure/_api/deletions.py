@@ -1,7 +1,5 @@
 """`Deletions`: keeps the error of a call true if the call deletes its keys in several writes."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from tenure._process.signals import is_from_signal_handler

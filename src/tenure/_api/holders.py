@@ -5,8 +5,6 @@ Processes also use locks to report problems to operators. Such a lock is called 
 exists only so that its name and note appear in the list.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import socket

@@ -4,15 +4,11 @@ An exception finishes a generator. A program that caught a `Timeout` and carried
 as if it were complete. The iterators here continue where they were, and so either succeed or raise again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from itertools import chain
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeAlias, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from typing import Any, Generic, Self, TypeAlias, TypeVar
+lazy from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 __all__ = ["AsyncListing", "AsyncMap", "Bounds", "Pairs", "key_of", "resumable"]
 

@@ -5,16 +5,11 @@ this machine's memory. Reads and writes never depend on a monitor, and its resul
 are thread-safe.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, Protocol, TypeVar
+from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeVar
+lazy from collections.abc import Mapping, Sequence
 
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from tenure._store.views.reading import View
+lazy from tenure._store.views.reading import View
 
 __all__ = ["Metric", "Monitor", "Overview"]
 

@@ -7,16 +7,15 @@ holder id is derived from the lock's name, so all processes with the same proble
 Notices are sent from the background thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
 import logging
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias, get_args
+from typing import Any, Literal, NamedTuple, TypeAlias, get_args
 from weakref import WeakKeyDictionary
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._api.codec import locks
 from tenure._api.holders import MAX_NOTE_BYTES, Held, held_from, holders_command, notice_request, own_note
@@ -27,11 +26,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure._process.restarts import RECENT_S, Supervisor
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = [
     "KINDS",

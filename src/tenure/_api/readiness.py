@@ -3,18 +3,12 @@
 With a valid read lease, the check needs no network call.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure._api import reads
 from tenure._api.commands import deadline_after, seconds_until
 from tenure._process.fork_gate import get_logger
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from tenure._api.groups import Groups
-    from tenure.config import Duration
+lazy from tenure._api.groups import Groups
+lazy from tenure.config import Duration
 
 __all__ = ["is_ready", "is_ready_async"]
 

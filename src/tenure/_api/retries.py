@@ -5,8 +5,6 @@ changed nothing, and replays that answer for any duplicate. The flag is encoded 
 See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """
 
-from __future__ import annotations
-
 import re
 
 from tenure._api.codec import locks

@@ -6,21 +6,16 @@ which lets the leader discard older answers. Any remaining answers are discarded
 (`last_word`), or a few minutes after the session ends.
 """
 
-from __future__ import annotations
-
 import math
 import secrets
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._api.codec import deduplication
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
 from tenure._process.signals import under_lock
 from tenure.errors import OutcomeUnknown
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
 
 __all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
 

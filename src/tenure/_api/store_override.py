@@ -4,17 +4,13 @@ A child process that does not inherit this module's state, such as a spawned poo
 an environment variable.
 """
 
-from __future__ import annotations
-
 import os
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from tenure._process.environment import full_name, variable
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["install", "is_installed", "store"]
 

@@ -1,15 +1,11 @@
 """The `transaction` and `run` methods of `KeyValue` and `AsyncKeyValue`."""
 
-from __future__ import annotations
+from typing import TypeVar
+lazy from collections.abc import Awaitable, Callable
 
-from typing import TYPE_CHECKING, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._api.transaction_runs import Transactions
-    from tenure._api.transactions import Transaction
-    from tenure.config import Duration
+lazy from tenure._api.transaction_runs import Transactions
+lazy from tenure._api.transactions import Transaction
+lazy from tenure.config import Duration
 
 __all__ = ["AsyncTransactionCalls", "TransactionCalls"]
 

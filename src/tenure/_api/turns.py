@@ -4,20 +4,16 @@ A turn only saves attempts, so a transaction is correct without one. The holder 
 for something that a queued caller has, such as a lock. So the queue stops waiting for a holder that has stalled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 from weakref import WeakValueDictionary
+lazy from collections.abc import Awaitable
 
 from tenure._api.commands import seconds_until
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
 
 __all__ = ["TaskTurn", "ThreadTurn", "Turns"]
 

@@ -4,17 +4,13 @@ A key only counts as expired once a write confirms the expiry in the log. Here t
 such a key raises the write's error. All other keys can be read normally.
 """
 
-from __future__ import annotations
-
 import copy
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure._api.codec import UNDECIDED
-
-if TYPE_CHECKING:
-    from tenure._api.views import PinnedState
-    from tenure._store.views.reading import View
-    from tenure.errors import TenureError
+lazy from tenure._api.views import PinnedState
+lazy from tenure._store.views.reading import View
+lazy from tenure.errors import TenureError
 
 __all__ = ["UnconfirmedState"]
 

@@ -1,22 +1,16 @@
 """Measures the cost of encryption by alternating between clusters with and without a secret."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 from tenure._bench import placement
 from tenure._bench.live import LiveCluster
 from tenure._bench.results import finding_from_rounds, ratio_at_most
 from tenure._bench.timing import alternating_rounds
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tenure._bench.results import Finding
+lazy from tenure._bench.results import Finding
 
 __all__ = ["compare"]
 

@@ -5,22 +5,16 @@ its own protocol by a C client with the same number of connections. etcd's v2 ke
 is only used as a fallback. The comparison is skipped unless both etcd and a load generator are installed.
 """
 
-from __future__ import annotations
-
 import shutil
 from functools import partial
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Sequence
 
 from tenure._bench import etcd_cluster, redis
 from tenure._bench.results import Finding, Goal, finding_from_rounds
 from tenure._bench.timing import alternating_rounds
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from tenure._bench.etcd_clients import Clients
-    from tenure._bench.live import LiveCluster
+lazy from tenure._bench.etcd_clients import Clients
+lazy from tenure._bench.live import LiveCluster
 
 __all__ = ["CLIENTS", "H2LOAD", "compare", "rate_and_cost_findings", "reason_to_skip", "reason_to_skip_writes"]
 

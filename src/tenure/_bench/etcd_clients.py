@@ -8,25 +8,20 @@
 Requests to the other interfaces use random keys.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+lazy from pathlib import Path
 
 from tenure._bench.etcd_cluster import sum_metrics
 from tenure._bench.live import KEY_SPACE
 from tenure._bench.redis import LOAD_TIMEOUT_S, Answers, measure_cost
 from tenure._bench.timing import percentile
 from tenure._wire.varints import encode_varint
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tenure._bench.etcd_cluster import Members
-    from tenure._bench.redis import LoadCost
+lazy from tenure._bench.etcd_cluster import Members
+lazy from tenure._bench.redis import LoadCost
 
 __all__ = ["GRPC_KEY", "Clients", "Method"]
 

@@ -1,20 +1,15 @@
 """Starts a three-member cluster using the `etcd` on the PATH, and reads its metrics."""
 
-from __future__ import annotations
-
 import http.client
 import re
 import subprocess
 import time
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 from tenure.engine._network.ports import reserved_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 __all__ = ["Members", "installed_version", "is_leader", "running_cluster", "sum_metrics", "supports_keys_api"]
 

@@ -5,8 +5,6 @@ Both clusters use the same disk, are linearizable, and sync each write on a quor
 Watches are measured from Python, inside the leader's process for tenure and through the JSON gateway for etcd.
 """
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json
@@ -17,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
 
 from tenure._bench import etcd, redis
 from tenure._bench.etcd_clients import Clients
@@ -27,11 +25,7 @@ from tenure._bench.results import Finding
 from tenure._bench.suite import PAYLOAD_BYTES, Report
 from tenure._bench.timing import alternating_rounds, summarize
 from tenure._remote.connection import Connection
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from tenure._bench.etcd_clients import Method
+lazy from tenure._bench.etcd_clients import Method
 
 __all__ = ["Effort", "measure", "run"]
 

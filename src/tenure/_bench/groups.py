@@ -1,19 +1,14 @@
 """Measures the total throughput and idle overhead of many Raft groups running in three processes."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._bench.live import LiveCluster
 from tenure._bench.results import Finding, Goal
 from tenure._bench.suite import CALLERS, PAYLOAD_BYTES, Report
 from tenure._bench.timing import summarize
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["run"]
 

@@ -6,16 +6,11 @@ between the two clusters does not cancel out this effect, because the kernel may
 differently and leave them there for seconds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = ["Placement", "any_core", "available_cores", "separate_cores", "single_core"]
 

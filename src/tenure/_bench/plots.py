@@ -5,25 +5,20 @@ plot below. The baseline without Raft (the skeleton), if measured, is drawn as a
 median is drawn only if at least ten calls were slower than it.
 """
 
-from __future__ import annotations
-
 import html
 import itertools
 import json
 import math
 import platform
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Sequence
+lazy from pathlib import Path
 
 from tenure._bench.results import format_ratio, glossary_for, number
 from tenure._bench.timing import has_enough_samples, percentile
+lazy from tenure._bench.results import Finding, Shape
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-    from pathlib import Path
-
-    from tenure._bench.results import Finding, Shape
-
-    Density = Callable[[Sequence[int], int, int], list[tuple[float, float]]]
+type Density = Callable[[Sequence[int], int, int], list[tuple[float, float]]]
 
 __all__ = [
     "BARE_COLOUR",

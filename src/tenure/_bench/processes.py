@@ -4,17 +4,13 @@
 child is raised in the parent as `RemoteFailure`, with its traceback. The child exits when its parent does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import signal
 import traceback
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from multiprocessing.connection import Connection
+from typing import Any
+lazy from collections.abc import Callable
+lazy from multiprocessing.connection import Connection
 
 __all__ = ["Remote", "RemoteFailure", "close_all"]
 

@@ -3,8 +3,6 @@
 The comparison is skipped unless both a server and `redis-benchmark` (or `valkey-benchmark`) are installed.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 import resource
@@ -16,14 +14,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from statistics import median
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Sequence
+lazy from pathlib import Path
 
 from tenure._bench.results import Finding, Goal, finding_from_rounds
 from tenure._bench.timing import alternating_rounds, processor_seconds
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from pathlib import Path
 
 __all__ = [
     "CLIENTS",

@@ -4,14 +4,12 @@ Reads are compared with a stand-alone Redis or Valkey server. Writes are compare
 the stand-alone server does not write to disk.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from tenure._bench import redis
 from tenure._bench.live import LiveCluster
@@ -19,9 +17,6 @@ from tenure._bench.results import Finding, Goal, finding_from_rounds
 from tenure._bench.suite import PAYLOAD_BYTES, Report
 from tenure._bench.timing import alternating_rounds
 from tenure._remote.connection import Connection
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
 
 __all__ = ["run"]
 

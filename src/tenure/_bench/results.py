@@ -1,16 +1,11 @@
 """Benchmark findings, their goals, and their formatting."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from tenure._bench.timing import median_round
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tenure._bench.timing import Summary
+lazy from tenure._bench.timing import Summary
 
 __all__ = [
     "GET_HEADLINE",

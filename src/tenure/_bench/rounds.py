@@ -8,24 +8,18 @@ The performance goals apply when the leader has its own core (`placement.separat
 apply when all members share one core. Results without pinning are reported, but have no goal.
 """
 
-from __future__ import annotations
-
 import time
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from array import array
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from tenure._bench import placement
 from tenure._bench.results import Finding, Shape, ratio_at_most
 from tenure._bench.timing import Rounds, median_round, percentile, summarize
-
-if TYPE_CHECKING:
-    from array import array
-    from collections.abc import Callable, Iterator, Sequence
-
-    from tenure._bench.live import LiveCluster
-    from tenure._bench.placement import Placement
-    from tenure._bench.skeleton_cluster import BareCluster
+lazy from tenure._bench.live import LiveCluster
+lazy from tenure._bench.placement import Placement
+lazy from tenure._bench.skeleton_cluster import BareCluster
 
 __all__ = ["Compared", "measure_rounds"]
 

@@ -1,19 +1,15 @@
 """Runs the skeleton, a baseline without Raft, as three processes: a leader and two followers."""
 
-from __future__ import annotations
-
 import os
 import socket
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from array import array
 
 from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE, SkeletonHost
 from tenure._bench.timing import time_each_call_ns
-
-if TYPE_CHECKING:
-    from array import array
 
 __all__ = ["BareCluster"]
 

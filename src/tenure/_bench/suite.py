@@ -4,8 +4,6 @@ tenure and each baseline are measured alternately, so that a brief slowdown affe
 round with the median ratio between the two. All child processes are stopped before `run` returns or raises.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import dataclass, field
@@ -13,7 +11,9 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from array import array
+lazy from collections.abc import Callable, Iterator
 
 from tenure._bench import encryption, etcd, lmdb_comparison, load, redis
 from tenure._bench.etcd_clients import Clients
@@ -29,10 +29,6 @@ from tenure._core.applied_index import AppliedIndex
 from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 from tenure._store.machine import KeyValueMachine
-
-if TYPE_CHECKING:
-    from array import array
-    from collections.abc import Callable, Iterator
 
 __all__ = ["FULL_EFFORT", "SHORT_EFFORT", "Effort", "Report", "run"]
 

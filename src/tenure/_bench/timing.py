@@ -1,15 +1,11 @@
 """Timing loops and summary statistics."""
 
-from __future__ import annotations
-
 import time
 from array import array
 from dataclasses import dataclass
 from statistics import median
-from typing import TYPE_CHECKING, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TypeVar
+lazy from collections.abc import Callable, Iterable, Iterator, Sequence
 
 __all__ = [
     "Rounds",

@@ -1,19 +1,14 @@
 """Warns if clients would reject a member's certificate, for example because it does not list the member's host."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
-from typing import TYPE_CHECKING
 
 from tenure._configuration.setting_warnings import report
 from tenure.admin.tls import client_tls, load_certificate
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.addresses import is_unspecified, split
 from tenure.errors import CredentialsError
-
-if TYPE_CHECKING:
-    from tenure._configuration.settings_file import Settings
+lazy from tenure._configuration.settings_file import Settings
 
 __all__ = ["warn_about_certificate", "warn_new_member_about_certificate"]
 

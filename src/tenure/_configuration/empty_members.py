@@ -9,12 +9,11 @@ directory still counts as empty, and the member is closed if an existing group t
 new group has formed or a server opens the directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
+lazy from collections.abc import Callable, Mapping
 
 from tenure._configuration import setting_warnings
 from tenure._configuration.locations import Directory, SettingsFile, has_member_data, location_of
@@ -25,13 +24,9 @@ from tenure._process.threads import daemon_thread
 from tenure.config import refuse
 from tenure.engine._arguments import MemberArguments, known_fields
 from tenure.errors import Closed, InvalidArgument, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from tenure._configuration.locations import Value
-    from tenure.engine._probe import Probe
-    from tenure.store import Store
+lazy from tenure._configuration.locations import Value
+lazy from tenure.engine._probe import Probe
+lazy from tenure.store import Store
 
 __all__ = [
     "START_EMPTY_HELP",

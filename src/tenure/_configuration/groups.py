@@ -1,19 +1,15 @@
 """Handles the members' `group` setting. Each group is a separate cluster that owns a share of the store's keys."""
 
-from __future__ import annotations
-
 import dataclasses
 import uuid
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure.config import refuse
 from tenure.engine._directory.share import MAX_GROUPS, Share
 from tenure.engine._network.addresses import parse_dial_address
+lazy from tenure._configuration.member_table import MemberAddresses
 
-if TYPE_CHECKING:
-    from tenure._configuration.member_table import MemberAddresses
-
-    Members = dict[int, MemberAddresses]
+type Members = dict[int, MemberAddresses]
 
 __all__ = ["Layout", "build_layout", "refuse_groups", "split_by_group"]
 

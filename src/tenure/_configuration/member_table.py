@@ -1,7 +1,5 @@
 """`MemberAddresses`: one member's table in the settings file."""
 
-from __future__ import annotations
-
 import dataclasses
 
 __all__ = ["MemberAddresses"]

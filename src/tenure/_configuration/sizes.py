@@ -1,7 +1,5 @@
 """Parses human-readable sizes in settings files, flags and variables, with SI and Kubernetes units."""
 
-from __future__ import annotations
-
 import re
 from fractions import Fraction
 

@@ -1,22 +1,16 @@
 """Warns about `TENURE_` variables that have no effect on the store being opened, or refuses them."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tenure._configuration import variables
 from tenure._configuration.setting_warnings import report
 from tenure._configuration.variables import full_name, variable
 from tenure.config import checked_config, refuse
 from tenure.engine._network.urls import MembersUrl, without_password
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.engine._arguments import MemberArguments
-    from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
+lazy from tenure.engine._arguments import MemberArguments
+lazy from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
 
 __all__ = [
     "MEMBER_VARIABLES",

@@ -3,10 +3,10 @@
 The variables describe the store in `TENURE_URL`. If that is not set, they apply to any settings file or URL.
 """
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy import uuid
+lazy from collections.abc import Mapping
 
 from tenure._configuration.locations import Directory, SettingsFile, location_of
 from tenure._configuration.setting_warnings import collect_warnings, report
@@ -15,10 +15,6 @@ from tenure._installation import has_compiled_core
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._network.urls import MembersUrl
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    import uuid
-    from collections.abc import Mapping
 
 __all__ = ["addresses_of", "client_password_for", "describe_settings", "is_other_store", "store_in_variable"]
 

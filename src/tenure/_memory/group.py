@@ -1,17 +1,13 @@
 """`Group`: a store without a log, a thread or a socket. The caller's thread evaluates each request under one lock."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import Generic, Protocol, TypeVar
+lazy from collections.abc import Callable, Iterator
 
 from tenure._process.signals import under_lock
 from tenure._process.waiting import Notifier
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 __all__ = ["Group", "M", "Machine"]
 

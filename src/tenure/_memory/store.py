@@ -1,7 +1,5 @@
 """`MemoryStore`: the store that `tenure.open` returns for `memory://`."""
 
-from __future__ import annotations
-
 from tenure._memory.backend import MemoryBackend, PlainGroup
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess

@@ -1,7 +1,5 @@
 """Decodes the requests that `_api/codec_python.py` encodes."""
 
-from __future__ import annotations
-
 from tenure._wire.varints import decode_varint
 
 __all__ = ["OK", "CommandError", "Reader"]

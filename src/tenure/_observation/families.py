@@ -1,11 +1,7 @@
 """`Family`: a metric with its samples, before it is written as text or handed to `prometheus_client`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Mapping, Sequence
 
 __all__ = ["Family", "Sample", "format_metrics", "labelled_metric", "scalar_metric"]
 

@@ -1,17 +1,12 @@
 """Selects one page of a listing, by a prefix that an operator typed and by an offset."""
 
-from __future__ import annotations
-
 import re
 import sys
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import Generic, NamedTuple, TypeVar
+lazy from collections.abc import Callable
 
 from tenure._observation.inspection import display_bytes, prefix_range
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._observation.inspection import Names
+lazy from tenure._observation.inspection import Names
 
 __all__ = ["Listing", "Query", "matching_ranges", "read_page"]
 

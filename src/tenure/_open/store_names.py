@@ -3,17 +3,12 @@
 A program may pass one name to any kind of store, so that it runs unchanged with and without PostgreSQL.
 """
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
 
 from tenure._configuration.locations import Directory, SettingsFile
 from tenure.config import refuse
 from tenure.engine._network.urls import MembersUrl, PostgresqlUrl
-
-if TYPE_CHECKING:
-    from tenure._configuration.locations import Location
+lazy from tenure._configuration.locations import Location
 
 __all__ = ["claim_name"]
 

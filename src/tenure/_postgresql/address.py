@@ -1,12 +1,10 @@
 """`Address`: identifies a store in a PostgreSQL database, and opens connections to that database."""
 
-from __future__ import annotations
-
 import copy
 import os
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote
 
 from tenure._postgresql import errors
@@ -26,8 +24,7 @@ except ImportError as error:
 if not psycopg.Pipeline.is_supported():  # needed to keep stored values out of the server's log
     raise InvalidArgument("a store in PostgreSQL needs libpq 14 or later: pip install 'psycopg[binary]'", field="url")
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+lazy from collections.abc import Callable, Iterator, Mapping, Sequence
 
 __all__ = ["FILE_PARAMETERS", "Address", "schema_of"]
 

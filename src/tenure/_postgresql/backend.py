@@ -5,12 +5,11 @@ barrier: it waits until the copy reflects every acknowledged write. While a key 
 be read without a fence. Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from weakref import WeakSet
+lazy from collections.abc import Sequence
 
 from tenure._api.backend import Backend, Traits
 from tenure._api.codec import encode
@@ -32,13 +31,9 @@ from tenure._store.machine import KeyValueMachine
 from tenure._store.reads.copy_reads import CopyCell
 from tenure.config import check_seconds
 from tenure.errors import Closed, DiskFull, Refused, Unauthorized
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tenure._api.monitor import Metric, Overview
-    from tenure._postgresql.instance import Terms
-    from tenure._store.views.reading import View
+lazy from tenure._api.monitor import Metric, Overview
+lazy from tenure._postgresql.instance import Terms
+lazy from tenure._store.views.reading import View
 
 __all__ = ["InstanceBackend", "traits_of"]
 

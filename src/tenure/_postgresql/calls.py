@@ -5,11 +5,9 @@ log table, and reads use the local copy of the store. A *fence* is a call that o
 Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import math
 import os
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._api.backend import UNKNOWN_OUTCOME_HINT
 from tenure._postgresql.requests import parse_lock_request
@@ -17,12 +15,8 @@ from tenure._postgresql.rows import Status
 from tenure._process.clock import now_s
 from tenure._store import locks
 from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Timeout, TooLarge
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._postgresql.rows import Answer
-    from tenure.errors import TenureError
+lazy from tenure._postgresql.rows import Answer
+lazy from tenure.errors import TenureError
 
 __all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "PendingCalls", "new_id", "timeout_error", "too_large_error"]
 

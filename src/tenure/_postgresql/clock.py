@@ -6,19 +6,15 @@ row if its timestamp is too old. The permitted age is called the *slack*. The *l
 clock. See rules 8 to 10 of docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import collections
 import logging
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure._api import problems
 from tenure._core.clock import now_ns
 from tenure._process.fork_gate import get_logger
-
-if TYPE_CHECKING:
-    from tenure._postgresql.rows import Row
+lazy from tenure._postgresql.rows import Row
 
 __all__ = ["MAX_CLOCK_DRIFT", "GroupTime", "Instant", "now"]
 

@@ -4,25 +4,20 @@ A connection keeps no session state, so it works with a pooler in transaction mo
 no reply arrives, the connection is closed, the outcome is unknown, and `statement_timeout` aborts the statement.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import psycopg
 from psycopg.pq import ConnStatus, DiagnosticField, ExecStatus
+lazy from psycopg.pq.abc import PGresult
 
 from tenure._postgresql.errors import UNREACHABLE_HINT, ServerError, Silence, one_line, statement_error
 from tenure._postgresql.sleep import InterruptibleSleep
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.forks import this_process
-
-if TYPE_CHECKING:
-    from psycopg.pq.abc import PGresult
-
-    from tenure._postgresql.address import Address
+lazy from tenure._postgresql.address import Address
 
 __all__ = ["Connection", "Hidden"]
 

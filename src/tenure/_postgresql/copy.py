@@ -8,11 +8,9 @@ An epoch starts with a row that records a change of server. A `Driver` applies r
 refer to docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterable
 
 from tenure._postgresql.calls import MAX_VALUE_BYTES
 from tenure._postgresql.leases import Leases
@@ -20,12 +18,8 @@ from tenure._postgresql.ledger import Ledger
 from tenure._postgresql.rows import Row, Unknown, chain_hash
 from tenure._store.driver import Driver
 from tenure._store.machine import KeyValueMachine
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterable
-
-    from tenure._postgresql.clock import Instant
-    from tenure._postgresql.rows import Post
+lazy from tenure._postgresql.clock import Instant
+lazy from tenure._postgresql.rows import Post
 
 __all__ = ["Copy"]
 

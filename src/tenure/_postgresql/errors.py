@@ -1,17 +1,11 @@
 """Translates PostgreSQL failures into `ServerError`, whose message gives the cause and suggests a fix."""
 
-from __future__ import annotations
-
 import contextlib
 import re
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Container, Iterator
 
 from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterator
-
-    from tenure.errors import TenureError
+lazy from tenure.errors import TenureError
 
 __all__ = [
     "LOCK_NOT_AVAILABLE",

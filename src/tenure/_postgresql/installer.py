@@ -3,19 +3,14 @@
 See rule 23 of docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import TYPE_CHECKING
 
 from tenure._api import problems
 from tenure._postgresql.errors import NO_PRIMARY_KEY_ERROR, STANDBY_ERROR, ServerError
 from tenure._process.fork_gate import get_logger
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from tenure._postgresql.address import Address
-    from tenure._postgresql.tables import Findings, Tables
+lazy from tenure._postgresql.address import Address
+lazy from tenure._postgresql.tables import Findings, Tables
 
 __all__ = ["CREATED_WARNING", "Installer"]
 

@@ -8,14 +8,13 @@ An *epoch* is the sequence of rows written on one server between restarts or fai
 docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
 import logging
 import math
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import AsyncIterator, Callable
 
 from tenure._api import problems
 from tenure._api.backend import UNKNOWN_OUTCOME_HINT
@@ -40,15 +39,11 @@ from tenure._process.restarts import Supervisor
 from tenure.engine._machines.validation import load_request_languages
 from tenure.engine._notices.memory_limit import default_store_bytes
 from tenure.errors import Closed, NewerFormat, OutcomeUnknown
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    from tenure._postgresql.address import Address
-    from tenure._postgresql.calls import Call
-    from tenure._postgresql.tables import Offer, Reply, Snapshot
-    from tenure._store.machine import KeyValueMachine
-    from tenure.errors import TenureError
+lazy from tenure._postgresql.address import Address
+lazy from tenure._postgresql.calls import Call
+lazy from tenure._postgresql.tables import Offer, Reply, Snapshot
+lazy from tenure._store.machine import KeyValueMachine
+lazy from tenure.errors import TenureError
 
 __all__ = ["Instance", "Terms"]
 

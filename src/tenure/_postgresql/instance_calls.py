@@ -3,20 +3,15 @@
 A signal or a cancellation may interrupt these functions at any point.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
-from typing import TYPE_CHECKING
 
 from tenure._postgresql.calls import Call, timeout_error
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.waiting import Notifier
 from tenure.errors import TenureError, Timeout
-
-if TYPE_CHECKING:
-    from tenure._postgresql.instance import Instance
+lazy from tenure._postgresql.instance import Instance
 
 __all__ = ["CLOSE_TIMEOUT_S", "await_first_copy", "close_instance", "submit_and_wait", "submit_and_wait_async"]
 

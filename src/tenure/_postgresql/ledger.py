@@ -4,8 +4,6 @@ All processes that have applied the same rows have identical ledgers. See `lease
 Rule numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 from tenure._postgresql.rows import Epoch, Prefix, Row, State
 
 __all__ = ["Ledger"]

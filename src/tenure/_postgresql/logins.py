@@ -4,27 +4,21 @@ libpq's messages include the SQLSTATE only in verbose mode, which psycopg cannot
 fails with an unrecognized message, this module retries it once in verbose mode, using libpq directly.
 """
 
-from __future__ import annotations
-
 import ctypes
 import re
 import select
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from psycopg import pq
 from psycopg.conninfo import make_conninfo
+lazy from psycopg.pq.abc import PGconn
 
 from tenure._postgresql.errors import connection_error, invalid_option_error, one_line
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from psycopg.pq.abc import PGconn
-
-    from tenure._postgresql.errors import ServerError
+lazy from tenure._postgresql.errors import ServerError
 
 __all__ = ["diagnose"]
 

@@ -6,12 +6,10 @@ SQL statement at a time, interleaved with the application's requests. Before wri
 docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import AsyncIterator, Iterable
 
 from tenure._api import problems
 from tenure._postgresql import tables as statements
@@ -20,13 +18,9 @@ from tenure._postgresql.errors import ServerError
 from tenure._postgresql.tables import Snapshot
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterable
-
-    from tenure._postgresql.ledger import Ledger
-    from tenure._postgresql.tables import Tables
-    from tenure._store.driver import Driver
+lazy from tenure._postgresql.ledger import Ledger
+lazy from tenure._postgresql.tables import Tables
+lazy from tenure._store.driver import Driver
 
 __all__ = ["Maintenance"]
 

@@ -4,22 +4,16 @@ Reads record their requirements in a shared `CopyCell`: how stale the copy may b
 they want read leases for (see `leases.py`). Polling stops soon after the last such read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._api import problems
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.restarts import Supervisor
 from tenure.errors import Closed, TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._store.reads.copy_reads import CopyCell
+lazy from tenure._store.reads.copy_reads import CopyCell
 
 __all__ = ["Refresher", "watched_age_s"]
 

@@ -1,20 +1,15 @@
 """The metrics of a PostgreSQL store, and its status for the admin page and `tenure status`. Thread-safe."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import math
-from typing import TYPE_CHECKING
 
 from tenure._api.monitor import Metric, Overview
 from tenure._postgresql.leases import EVERY_KEY
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from tenure._postgresql.instance import Instance
-    from tenure._postgresql.ledger import Ledger
+lazy from tenure._postgresql.instance import Instance
+lazy from tenure._postgresql.ledger import Ledger
 
 __all__ = ["COUNTERS", "GAUGES", "build_overview", "collect_metrics"]
 

@@ -9,8 +9,6 @@ also use the row format to store their metadata (`Ledger`). See `leases.py` for 
 numbers refer to docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import enum
 import hashlib
 import struct

@@ -4,17 +4,11 @@ An *epoch* is the sequence of log rows written on one server between restarts or
 in-memory copy of the store from those rows. See rules 17 to 19 and 21 of docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure._postgresql.errors import ServerError
 from tenure._postgresql.rows import Epoch, Row, Server, chain_hash
-
-if TYPE_CHECKING:
-    from tenure._postgresql.copy import Copy
-    from tenure._postgresql.ledger import Ledger
-    from tenure._postgresql.tables import Tables
+lazy from tenure._postgresql.copy import Copy
+lazy from tenure._postgresql.ledger import Ledger
+lazy from tenure._postgresql.tables import Tables
 
 __all__ = ["REPLACED_ERROR", "ServerTracker", "next_epoch"]
 

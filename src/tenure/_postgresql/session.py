@@ -8,14 +8,12 @@ third connection.
 Rule numbers refer to docs/internals/design/0020-postgresql.md. This module implements rule 26.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
 import logging
 import math
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._api import problems
 from tenure._postgresql.connection import Connection, Hidden
@@ -24,13 +22,9 @@ from tenure._process.background import background
 from tenure._process.backoff import Backoff
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
+lazy from tenure._postgresql.address import Address
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._postgresql.address import Address
-
-    Run = Callable[[bytes | Hidden, "GrowingTimeout | None"], Awaitable[list[bytes]]]  # like `Session.row`
+type Run = Callable[[bytes | Hidden, GrowingTimeout | None], Awaitable[list[bytes]]]  # like `Session.row`
 
 __all__ = ["GrowingTimeout", "Session"]
 

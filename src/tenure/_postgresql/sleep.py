@@ -1,7 +1,5 @@
 """`InterruptibleSleep`: a cheap interruptible sleep, for one task that waits thousands of times a second."""
 
-from __future__ import annotations
-
 import asyncio
 
 __all__ = ["InterruptibleSleep"]

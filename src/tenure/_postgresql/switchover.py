@@ -5,22 +5,16 @@ primary that was made read-only. `read-write` is not enough either: reads must c
 writable host may hold a different store. See rule 29 of docs/internals/design/0020-postgresql.md.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._postgresql.errors import ServerError
 from tenure._process.background import background
 from tenure._process.backoff import Backoff
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._postgresql.ledger import Ledger
-    from tenure._postgresql.rows import Server
-    from tenure._postgresql.tables import Tables
+lazy from tenure._postgresql.ledger import Ledger
+lazy from tenure._postgresql.rows import Server
+lazy from tenure._postgresql.tables import Tables
 
 __all__ = ["Switchover", "check_continuation"]
 

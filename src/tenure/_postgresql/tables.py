@@ -8,12 +8,11 @@ docs/internals/design/0020-postgresql.md.
 Only numbers, base64 and the validated name of the schema are interpolated into a statement, and never stored values.
 """
 
-from __future__ import annotations
-
 import copy
 from binascii import a2b_base64, b2a_base64
 from importlib import resources
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 
 from tenure._postgresql.address import schema_of
 from tenure._postgresql.connection import Hidden
@@ -27,13 +26,9 @@ from tenure._postgresql.errors import (
 )
 from tenure._postgresql.rows import Post, Server
 from tenure._postgresql.session import GrowingTimeout, Session
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
-
-    from tenure._postgresql.address import Address
-    from tenure._postgresql.rows import Row
-    from tenure._postgresql.session import Run
+lazy from tenure._postgresql.address import Address
+lazy from tenure._postgresql.rows import Row
+lazy from tenure._postgresql.session import Run
 
 __all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
 

@@ -12,8 +12,6 @@ Some processes, such as the uWSGI master, must not leave threads running. There,
 `need` and `release_need`, and its tasks are paused the rest of the time.
 """
 
-from __future__ import annotations
-
 import _socket
 import asyncio
 import collections
@@ -26,7 +24,9 @@ import selectors
 import socket
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar
+lazy import threading
+lazy from collections.abc import Callable, Coroutine
 
 from tenure._process.clock import monotonic_s, now_s
 from tenure._process.fork_gate import get_logger
@@ -39,10 +39,6 @@ from tenure._process.stacks import stack_of
 from tenure._process.streams import fill_standard_streams
 from tenure._process.threads import OUT_OF_MEMORY_ERROR, Startup, start_like_the_host, start_native_thread
 from tenure._process.waiting import Notifier, new_lock, thread_id
-
-if TYPE_CHECKING:
-    import threading
-    from collections.abc import Callable, Coroutine
 
 __all__ = ["SHORTAGE_ERRORS", "Background", "Overdue", "background", "sleep"]
 

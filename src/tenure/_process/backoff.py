@@ -1,7 +1,5 @@
 """Exponential backoff for anything that is tried again."""
 
-from __future__ import annotations
-
 __all__ = ["Backoff"]
 
 

@@ -4,17 +4,13 @@ The main process can fork at any time, and a child would inherit the locks of an
 declared in the main process therefore run in its children instead, just as they run in the workers under gunicorn.
 """
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from types import FrameType
 
 from tenure._process import exit_hooks
 from tenure._process.stacks import is_called_by, module_of, running_frames
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
 
 __all__ = ["FORK_CALL_SITE", "has_started", "is_child", "may_be_prefork_parent", "prepare_child"]
 

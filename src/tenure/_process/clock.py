@@ -7,8 +7,6 @@ the compiled core's clock, so they are used for the engine's deadlines.
 Use these instead of `time.monotonic`. In users' tests, freezegun replaces that function, but not the core's clock.
 """
 
-from __future__ import annotations
-
 import time
 from functools import partial
 

@@ -4,8 +4,6 @@ Surrounding quotes are stripped because, unlike a shell, `docker run --env-file`
 a `.env` file.
 """
 
-from __future__ import annotations
-
 import os
 
 __all__ = ["PREFIX", "full_name", "unquoted", "variable"]

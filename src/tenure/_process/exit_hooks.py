@@ -19,8 +19,6 @@ threads, which may need a lock that the interrupted code holds, for example in `
 deadlock, the signal is postponed until the main thread is blocked.
 """
 
-from __future__ import annotations
-
 import _signal  # type: ignore[import-not-found]
 import atexit
 import contextlib
@@ -30,7 +28,8 @@ import signal
 import sys
 import threading
 import weakref
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from types import FrameType
 
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
@@ -38,10 +37,6 @@ from tenure._process.forks import PerProcess
 from tenure._process.greenlets import unpatched
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, stack_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
 
 __all__ = [
     "closing",

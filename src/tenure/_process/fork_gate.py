@@ -7,18 +7,13 @@ Every wait has a timeout, since a section may hang or depend on the forking thre
 that never unregister because a signal handler raised or a fork bypassed Python's hooks. Thread-safe.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging  # imported first so that our fork hook runs before logging's, which takes a lock that sections need
 import os
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["delaying_forks", "get_logger"]
 

@@ -9,20 +9,16 @@ uWSGI's master also forks without holding the GIL. If another thread has the GIL
 the master, tenure must therefore leave no thread running after a call returns; see `is_uwsgi_master`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import mmap
 import os
 import sys
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 from weakref import WeakKeyDictionary
+lazy from collections.abc import Callable
 
 from tenure._process.mutex import new_mutex
 from tenure._process.signals import is_from_signal_handler, under_lock
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "UNSET_MARK",

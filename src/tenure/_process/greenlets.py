@@ -1,7 +1,5 @@
 """Support for gevent, which turns threads into greenlets. gevent is only imported if the application uses it."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from importlib import import_module

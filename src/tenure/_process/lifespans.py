@@ -5,23 +5,19 @@ uvicorn offers no hook for either event, so we find its `Server` objects by sear
 and read their state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import sys
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
+lazy from types import FrameType
 
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 from tenure._process.server_detection import is_spawning
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from types import FrameType
 
 __all__ = ["lifespans"]
 

@@ -7,16 +7,11 @@ it. To prevent this, the child keeps these loops alive. The parent holds only we
 Forks that skip Python's fork hooks are not covered. Thread-safe.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 from threading import get_ident
-from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
-
-if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
+lazy from asyncio import AbstractEventLoop
 
 __all__ = ["keep_open_in_children"]
 

@@ -4,8 +4,6 @@ gevent's locks can lose a wake-up between two OS threads, leaving the waiter asl
 treats all of a thread's greenlets as one owner, and blocks them all while one waits.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from typing import Any, cast

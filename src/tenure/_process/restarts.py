@@ -4,19 +4,14 @@ Any call can run out of memory, threads or file descriptors, and nothing else wo
 therefore be safe to repeat from its beginning. State that says "a task is running" belongs outside the supervised call.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
 
 __all__ = ["RECENT_S", "Supervisor"]
 

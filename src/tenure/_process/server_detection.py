@@ -1,13 +1,12 @@
 """Detects which application server tenure runs in, and whether this process is the main one or a worker."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
+lazy from types import FrameType
 
 from tenure._process import celery_pool
 from tenure._process.clock import monotonic_s
@@ -15,10 +14,6 @@ from tenure._process.forks import call_in_uwsgi_workers, is_uwsgi_master
 from tenure._process.greenlets import gevent_monkey
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames, stack_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from types import FrameType
 
 __all__ = [
     "block_fatal_sigpipe",

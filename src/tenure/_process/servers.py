@@ -1,7 +1,5 @@
 """The package, module and function names that tenure looks for on the stack to tell what a server is doing."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["KNOWN"]

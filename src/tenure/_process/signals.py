@@ -1,14 +1,10 @@
 """Helpers that recognise exceptions raised by signal handlers, and keep such exceptions from leaving locks held."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from traceback import walk_tb
-from typing import TYPE_CHECKING, TypeVar
-
-if TYPE_CHECKING:
-    import threading
-    from collections.abc import Callable
+from typing import TypeVar
+lazy import threading
+lazy from collections.abc import Callable
 
 __all__ = ["is_from_signal_handler", "under_lock"]
 

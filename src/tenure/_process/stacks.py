@@ -1,16 +1,11 @@
 """Stack inspection helpers. The stack is the only way to find out what the application server is doing."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import traceback
-from typing import TYPE_CHECKING
+lazy from types import FrameType
 
 from tenure._process.greenlets import application_hub, gevent_monkey
-
-if TYPE_CHECKING:
-    from types import FrameType
 
 __all__ = ["is_called_by", "main_stack", "module_of", "running_frames", "stack_of"]
 

@@ -1,7 +1,5 @@
 """Reads small text files that users name, without running out of memory if they name the wrong file."""
 
-from __future__ import annotations
-
 import errno
 import io
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tells the application's own modules from those of libraries."""
 
-from __future__ import annotations
-
 import sys
 
 __all__ = ["is_user_module"]

@@ -3,19 +3,14 @@
 Redis Cluster clients see each group's leader as the master of its slots, and the other members as replicas.
 """
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
+lazy from collections.abc import Sequence
 
 from tenure._api.groups import SLOTS, slots_of
 from tenure._remote.identities import encode_replaced
 from tenure._wire.varints import encode_varint
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tenure.engine._directory.replaced_file import Replaced
+lazy from tenure.engine._directory.replaced_file import Replaced
 
 __all__ = ["Address", "Listing", "Viewer", "encode_map"]
 

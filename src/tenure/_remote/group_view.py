@@ -5,18 +5,13 @@ A cluster that is known to have been replaced is never chosen. Apart from that, 
 any member of the chosen cluster responds.
 """
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable
 
 from tenure._remote.identities import may_be_replaced
 from tenure._remote.observer import Seen, Sighting
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.engine._directory.replaced_file import Replaced
+lazy from tenure.engine._directory.replaced_file import Replaced
 
 __all__ = ["UNSEEN", "Choice", "GroupView"]
 

@@ -1,12 +1,11 @@
 """`Observer`: monitors one member of a multi-group store over a persistent connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import enum
 import ssl
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable
 
 from tenure._api.codec import ReplyError
 from tenure._remote.attempts import TRY_ELSEWHERE_ERRORS
@@ -23,13 +22,9 @@ from tenure._remote.protocol import (
 from tenure._wire.resp import encode_command
 from tenure.engine._network.member_passwords import current
 from tenure.errors import CredentialsError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._remote.cluster_replies import Address
-    from tenure.engine._directory.replaced_file import Replaced
-    from tenure.engine._directory.share import Share
+lazy from tenure._remote.cluster_replies import Address
+lazy from tenure.engine._directory.replaced_file import Replaced
+lazy from tenure.engine._directory.share import Share
 
 __all__ = ["Contact", "Observer", "Seen", "Sighting"]
 

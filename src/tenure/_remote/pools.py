@@ -3,20 +3,16 @@
 The pools are thread-safe. Every state change is a single operation, so a caller can safely be interrupted at any point.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import weakref
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from tenure._remote.link import Link
-
-if TYPE_CHECKING:
-    from tenure._remote.connection import Connection
-    from tenure._remote.link import Mode
-    from tenure._remote.member import Member
-    from tenure._remote.sockets import Target
+lazy from tenure._remote.connection import Connection
+lazy from tenure._remote.link import Mode
+lazy from tenure._remote.member import Member
+lazy from tenure._remote.sockets import Target
 
 __all__ = ["ConnectionPool", "LinkPool"]
 

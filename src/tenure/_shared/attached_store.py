@@ -5,16 +5,11 @@ unshared store from closing as soon as its last reference is dropped. A shared s
 references, so the cycle does no harm here.
 """
 
-from __future__ import annotations
-
 import weakref
-from typing import TYPE_CHECKING
 
 from tenure._api.json_values import JsonValues
 from tenure.store import Store
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = ["AttachedStore"]
 

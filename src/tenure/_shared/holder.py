@@ -7,15 +7,14 @@ bypass this module; see `channels.py`.
 A running member is never reconfigured. Instead, `Holder.hand_over` closes it and the next holder reopens it.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import errno
 import os
 import socket
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from tenure._core.reserve import must_refuse
 from tenure._process.clock import monotonic_s
@@ -33,13 +32,9 @@ from tenure._shared.tenants import MemberTenant
 from tenure._version import __version__
 from tenure.engine._arguments import differences, known_fields
 from tenure.errors import Closed, InvalidArgument, Refused, TenureError, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure._shared.descriptors import Descriptor
-    from tenure._shared.directory import SharedDirectory
-    from tenure._shared.tenants import Tenant
+lazy from tenure._shared.descriptors import Descriptor
+lazy from tenure._shared.directory import SharedDirectory
+lazy from tenure._shared.tenants import Tenant
 
 __all__ = ["Holder"]
 

@@ -1,17 +1,12 @@
 """Waits for a keeper (see `keeper.py`) to finish exiting, so its directory can be opened without `shared=True`."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
+lazy import os
 
 from tenure._process.clock import monotonic_s
 from tenure._shared.directory import SharedDirectory
 from tenure._shared.messages import receive, send
 from tenure.errors import StorageError
-
-if TYPE_CHECKING:
-    import os
 
 __all__ = ["IS_ENDING_QUERY", "await_ending_keeper"]
 

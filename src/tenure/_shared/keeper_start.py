@@ -5,15 +5,13 @@ then uses it to attach. This keeps passwords off the command line and gives the 
 The keeper inherits the caller's environment and working directory, so relative paths still work.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import socket
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import is_uwsgi_master
@@ -22,13 +20,9 @@ from tenure._shared.descriptors import call_with_forks_blocked, private_pair
 from tenure._shared.keeper import SIGNALS
 from tenure._shared.messages import send
 from tenure._shared.release_on_death import open_parent_pidfd
-
-if TYPE_CHECKING:
-    import socket
-
-    from tenure._shared.descriptors import Descriptor
-    from tenure._shared.directory import SharedDirectory
-    from tenure._shared.succession import Plan
+lazy from tenure._shared.descriptors import Descriptor
+lazy from tenure._shared.directory import SharedDirectory
+lazy from tenure._shared.succession import Plan
 
 __all__ = ["start_keeper"]
 

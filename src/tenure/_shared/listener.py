@@ -1,20 +1,15 @@
 """`HolderListener`: the holder's end of `member.sock`. It gets its connections from `_host/attached/greeter.pyx`."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket
-from typing import TYPE_CHECKING
 
 from tenure._host.attached.greeter import Greeter
 from tenure._process.fork_gate import get_logger
 from tenure._shared.descriptors import hang_up, private, private_pair
 from tenure._shared.messages import receive_descriptors
-
-if TYPE_CHECKING:
-    from tenure._host.attached.exporter import Exporter
-    from tenure._shared.directory import SharedDirectory
+lazy from tenure._host.attached.exporter import Exporter
+lazy from tenure._shared.directory import SharedDirectory
 
 __all__ = ["HolderListener"]
 

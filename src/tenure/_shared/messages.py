@@ -4,8 +4,6 @@ A pickle may contain only plain data, tenure's exceptions and the record types i
 sender cannot make the receiver execute arbitrary code.
 """
 
-from __future__ import annotations
-
 import array
 import enum
 import io
@@ -13,16 +11,14 @@ import pickle
 import socket
 from fractions import Fraction
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from tenure import errors
 from tenure._shared import descriptors
 from tenure._shared.descriptors import Descriptor, private
 from tenure.config import refuse
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = [
     "ERROR_REPLY_CODE",

@@ -6,20 +6,15 @@ the acquisition's random id, so a late request cannot release another owner's lo
 expires with its TTL. See rule 20 and hazards H54, H55 and H58 in docs/internals/design/0013-takeover.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select
-from typing import TYPE_CHECKING
+lazy import socket
+lazy from collections.abc import Callable, Sequence
 
 from tenure._process.threads import daemon_thread
 from tenure._shared.descriptors import Descriptor, private
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    import socket
-    from collections.abc import Callable, Sequence
 
 __all__ = ["RELEASE_ON_DEATH_FEATURE", "DeathWatch", "open_parent_pidfd", "try_open_pidfd", "wait_for_exit"]
 

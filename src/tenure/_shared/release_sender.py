@@ -1,20 +1,15 @@
 """`ReleaseSender`: tells the holder which locks to release if this process dies. See `release_on_death.py`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import socket
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tenure._process.background import background
 from tenure._process.restarts import Supervisor
 from tenure._shared.messages import send
 from tenure._shared.release_on_death import try_open_pidfd
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__ = ["ReleaseSender"]
 

@@ -5,19 +5,15 @@ whether to hand the member over, and what to tell the processes at shutdown. Eve
 processes may run different versions of tenure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeAlias
+from typing import Any, Self, TypeAlias
+lazy from collections.abc import Iterable, Mapping, Sequence
 
 from tenure._version import __version__
 from tenure.engine._arguments import IDENTITY_ARGUMENTS, PROVISIONAL_ARGUMENT, differences, known_fields
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
 
 __all__ = [
     "Build",

@@ -1,11 +1,11 @@
 """`Tenant`: the interface to the store that a holder runs. `MemberTenant` implements it for a Raft member."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import time
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import Any, Protocol, cast
+lazy from collections.abc import Mapping, Sequence
+lazy from pathlib import Path
 
 from tenure._host.attached.exporter import Exporter
 from tenure._host.attached.local_front import LocalFrontEnd
@@ -17,15 +17,10 @@ from tenure.engine._opening import open_engine
 from tenure.engine._runtime.transient_failures import Reopening, transient_failure
 from tenure.engine.protocol import State, Status
 from tenure.errors import Closed, DirectoryLocked, InvalidArgument, TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from pathlib import Path
-
-    from tenure._store.machine import KeyValueMachine
-    from tenure.admin.report import MemberReport
-    from tenure.engine._network.front_ends import HostFacts
-    from tenure.engine.native import NativeEngine
+lazy from tenure._store.machine import KeyValueMachine
+lazy from tenure.admin.report import MemberReport
+lazy from tenure.engine._network.front_ends import HostFacts
+lazy from tenure.engine.native import NativeEngine
 
 __all__ = [
     "END_SESSION_TIMEOUT_S",

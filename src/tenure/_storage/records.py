@@ -1,7 +1,5 @@
 """Python representations of the log's records, for tests and tools."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

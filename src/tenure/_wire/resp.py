@@ -1,11 +1,6 @@
 """Encodes commands and replies in RESP, the Redis wire protocol."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+lazy from collections.abc import Sequence
 
 __all__ = ["encode_command", "encode_reply"]
 

@@ -3,8 +3,6 @@
 `_store/tree/codec.pxd` has the compiled counterpart.
 """
 
-from __future__ import annotations
-
 __all__ = ["VARINT_PATTERN", "append_varint", "decode_varint", "encode_varint", "pad_varint"]
 
 MAX_BYTES = 10  # enough for 64 bits

@@ -7,25 +7,20 @@ Admin addresses are not replicated. `MemberControl` learns them from the setting
 it handles.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections import Counter
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy from collections.abc import Callable, Iterator, Mapping
 
 from tenure._process.fork_gate import get_logger
 from tenure.admin import wire
 from tenure.admin.host_operations import Leaders, take_snapshots
 from tenure.engine.protocol import Change, Members
 from tenure.errors import InvalidArgument, NotLeader, Overloaded, TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from tenure._observation.schema import MemberAddresses
-    from tenure.engine.native import NativeEngine
-    from tenure.engine.protocol import Engine, MemberChange, Membership
+lazy from tenure._observation.schema import MemberAddresses
+lazy from tenure.engine.native import NativeEngine
+lazy from tenure.engine.protocol import Engine, MemberChange, Membership
 
 __all__ = ["MemberControl"]
 

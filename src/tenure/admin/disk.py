@@ -1,14 +1,10 @@
 """Measures the size of a member's files and the free space on their file system."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from tenure._observation.schema import Disk
+lazy from tenure._observation.schema import Disk
 
 __all__: list[str] = []
 

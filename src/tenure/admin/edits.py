@@ -4,9 +4,7 @@ An action never overwrites data that has changed since the page listed it. Actio
 but without values that could be secret. All functions are thread-safe.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
@@ -29,11 +27,7 @@ from tenure.admin.contents import (
     text_field,
 )
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure._api.groups import Groups
+lazy from tenure._api.groups import Groups
 
 __all__: list[str] = []
 

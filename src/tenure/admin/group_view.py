@@ -4,12 +4,11 @@ Other members are asked for /status only while the page is open. At most one req
 all viewers share the response. A member that hangs delays the page by less than a second.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import threading
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy from collections.abc import Callable
 
 from tenure._process.clock import monotonic_s
 from tenure._process.threads import daemon_thread
@@ -18,13 +17,9 @@ from tenure.admin.messages import format_headline, job_lines, notice_lines, prob
 from tenure.admin.report import status_for
 from tenure.admin.tls import client_tls
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._observation.schema import Lapse, ObservedMember
-    from tenure.admin.control import MemberControl
-    from tenure.admin.report import MemberReport
+lazy from tenure._observation.schema import Lapse, ObservedMember
+lazy from tenure.admin.control import MemberControl
+lazy from tenure.admin.report import MemberReport
 
 __all__: list[str] = []
 

@@ -4,20 +4,15 @@ Only a group's leader can transfer leadership, so a host handles only the groups
 transfer, the host raises `NotLeader`, naming the leader of one of them. The client repeats its request there.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
+lazy from collections.abc import Callable, Iterable, Mapping
 
 from tenure._api.commands import deadline_after, seconds_until
 from tenure.errors import InvalidArgument, NotLeader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from tenure.engine.native import NativeEngine
+lazy from tenure.engine.native import NativeEngine
 
 __all__ = ["Leaders", "take_snapshots"]
 

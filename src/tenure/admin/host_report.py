@@ -4,19 +4,14 @@ A report's top-level term, leader, indexes and lease describe the first group. T
 every group.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable, Sequence
 
 from tenure.admin.member_metrics import COUNTER_HELP
 from tenure.engine.protocol import Notice, State
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from tenure._observation.schema import GroupState, Histogram, ObservedMember
-    from tenure.engine.group import GroupEngine
-    from tenure.engine.protocol import Status
+lazy from tenure._observation.schema import GroupState, Histogram, ObservedMember
+lazy from tenure.engine.group import GroupEngine
+lazy from tenure.engine.protocol import Status
 
 __all__ = ["groups_json", "leaderless_notices", "merge_histories", "sum_read_counts"]
 

@@ -1,20 +1,15 @@
 """Builds the invitation: the cluster details that a new host needs to join. Callers add the current membership."""
 
-from __future__ import annotations
-
 import dataclasses
 from fractions import Fraction
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import os
 
 from tenure.config import CREDENTIAL_FILES
 from tenure.engine._arguments import sendable_reads
 from tenure.engine._directory import members_file
 from tenure.errors import Refused
-
-if TYPE_CHECKING:
-    import os
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 __all__ = ["GROUP_GUARD_SETTING", "LOCAL_ONLY_SETTINGS", "build_invitation"]
 

@@ -4,19 +4,14 @@ Each kind has a single writer thread, and any thread may read. Recording writes 
 concurrent summary can be off by one sample.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time
 from array import array
 from bisect import bisect_left
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._observation.schema import Histogram
+lazy from tenure._observation.schema import Histogram
 
 __all__ = ["Latencies", "LatencyRing", "measure_timer_cost_ns"]
 

@@ -3,19 +3,14 @@
 Metric names are part of the interface: new ones may be added, but existing ones never change.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate
 from operator import itemgetter
-from typing import TYPE_CHECKING, Literal, cast
+from typing import Literal, cast
+lazy from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from tenure._observation.families import Family, Sample, labelled_metric, scalar_metric
 from tenure.engine.protocol import State
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-
-    from tenure._observation.schema import GroupState, Histogram, MemberStatus
+lazy from tenure._observation.schema import GroupState, Histogram, MemberStatus
 
 __all__ = ["COUNTER_HELP", "STORE_HELP", "member_metrics"]
 

@@ -1,15 +1,9 @@
 """Turns members' reports into readable messages for `tenure status` and the admin page."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection, Iterable, Mapping
 
 from tenure.engine._network.peer_errors import PEER_ERRORS
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from tenure._observation.schema import AnyMemberStatus, ServiceSummary
+lazy from tenure._observation.schema import AnyMemberStatus, ServiceSummary
 
 __all__: list[str] = []
 

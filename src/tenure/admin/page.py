@@ -5,13 +5,12 @@ local clients can read the data unless it needs a password, and nobody can chang
 always rejected, even from a local browser. See docs/internals/design/0015-admin-page.md.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from functools import partial
 from importlib import resources
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+lazy from collections.abc import Callable, Mapping
+lazy from email.message import Message
 
 from tenure._observation.store_report import StoreReport
 from tenure.admin import contents, edits, values
@@ -19,14 +18,9 @@ from tenure.admin.group_view import GroupView
 from tenure.admin.setting_edits import SettingEditor
 from tenure.admin.store_view import store_view
 from tenure.admin.wire import HttpRefusal
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from email.message import Message
-
-    from tenure._api.groups import Groups
-    from tenure.admin.control import MemberControl
-    from tenure.admin.report import MemberReport
+lazy from tenure._api.groups import Groups
+lazy from tenure.admin.control import MemberControl
+lazy from tenure.admin.report import MemberReport
 
 __all__: list[str] = []
 

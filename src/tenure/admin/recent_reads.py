@@ -1,14 +1,8 @@
 """Works out how many of a member's reads were served under a lease in the last minute, from its running totals."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure._process.clock import monotonic_s
 from tenure.admin.host_report import sum_read_counts
-
-if TYPE_CHECKING:
-    from tenure.engine.native import NativeEngine
+lazy from tenure.engine.native import NativeEngine
 
 __all__ = ["RecentReads"]
 

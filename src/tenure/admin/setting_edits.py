@@ -4,10 +4,9 @@ An edit is refused unless it fits the field's type. Only the service can run its
 is kept in case the service rejects the new one. It is kept in this process's memory, because it may be a secret.
 """
 
-from __future__ import annotations
-
 import threading
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Mapping
 
 from tenure._api import reads
 from tenure._api.codec import encode, locks, transaction
@@ -23,12 +22,8 @@ from tenure.admin import wire
 from tenure.admin.contents import INSPECT_TIMEOUT_S, hex_field, inspect_groups, text_field
 from tenure.admin.edits import logger
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure._api.groups import Groups
-    from tenure._api.settings.catalog import Field
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.settings.catalog import Field
 
 __all__: list[str] = []
 

@@ -1,15 +1,9 @@
 """Provides the admin page's data and the metrics when the store has no member in this process."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure._observation.families import format_metrics
 from tenure._observation.metrics import process_metrics, service_metrics, store_metrics, up_metric
 from tenure.admin.messages import format_headline, job_lines, problem_lines
-
-if TYPE_CHECKING:
-    from tenure._observation.store_report import StoreReport
+lazy from tenure._observation.store_report import StoreReport
 
 __all__: list[str] = []
 

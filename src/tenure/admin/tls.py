@@ -1,19 +1,13 @@
 """HTTPS for the admin endpoint: the server's certificate, and the CA that clients trust."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import threading
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure.errors import CredentialsError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 __all__ = ["ServerCertificate", "client_tls"]
 

@@ -10,21 +10,16 @@ few are specific to HTTP, such as `not_found`, `method_not_allowed`, `forbidden`
 `unsupported`.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from tenure import errors
 from tenure.engine._network.addresses import split
 from tenure.engine.protocol import Change, MemberChange
 from tenure.errors import InvalidArgument, Refused, TenureError, TooLarge
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure.engine.protocol import Membership
+lazy from tenure.engine.protocol import Membership
 
 __all__ = [
     "DEFAULT_TIMEOUT_S",

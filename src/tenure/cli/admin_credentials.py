@@ -7,12 +7,11 @@ gets the same credentials as the member that referred to it.
 A member's own refusals are worded for any HTTP client, so this module also words them for the command line.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import ssl
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 import click
 
@@ -24,11 +23,7 @@ from tenure.cli.listed_addresses import is_listed, listed_addresses, settings_in
 from tenure.cli.named_settings import CommandSettings
 from tenure.cli.tokens import token_to_send
 from tenure.errors import CredentialsError, ProtocolError, TenureError, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tenure.admin.client import CredentialsAt
+lazy from tenure.admin.client import CredentialsAt
 
 __all__ = ["CommandClient", "ListedMembers", "command_credentials", "listed_members", "tls_in_settings"]
 

@@ -4,8 +4,6 @@ The exit code is 0 if every measurement completed, and 1 if one failed or a read
 with `--strict`: the command then also fails if a result is worse than its acceptable limit.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal
@@ -13,20 +11,16 @@ import sys
 import tempfile
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn, TypeVar
+from typing import NoReturn, TypeVar
+lazy from collections.abc import Callable, Iterable
 
 import click
+lazy from rich.console import Console
+lazy from rich.table import Table
 
 from tenure.cli.directory_type import Directory
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from rich.console import Console
-    from rich.table import Table
-
-    from tenure._bench.results import Finding
-    from tenure._bench.suite import Report
+lazy from tenure._bench.results import Finding
+lazy from tenure._bench.suite import Report
 
 __all__ = ["bench"]
 

@@ -1,7 +1,5 @@
 """The options and checks that `tenure init` and `tenure certificate` share."""
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import re

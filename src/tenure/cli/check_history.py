@@ -4,8 +4,6 @@ Scripts rely on the exit codes. An internal error or an interrupt must not look 
 code instead of the usual 1.
 """
 
-from __future__ import annotations
-
 import io
 import sys
 import traceback

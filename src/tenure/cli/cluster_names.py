@@ -4,11 +4,11 @@ Two clusters can use the same ports at different times, and an address in a vari
 that does not report its cluster's name passes the check.
 """
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy import uuid
+lazy from collections.abc import Callable, Sequence
 
 from tenure._configuration.locations import location_of
 from tenure._configuration.setting_warnings import collect_warnings
@@ -20,12 +20,7 @@ from tenure.engine._directory.cluster_name import called, cluster_uuid
 from tenure.engine._directory.share import store_name
 from tenure.engine._network.urls import MembersUrl, PostgresqlUrl
 from tenure.errors import TenureError, Timeout, Unauthorized
-
-if TYPE_CHECKING:
-    import uuid
-    from collections.abc import Callable, Sequence
-
-    from tenure.store import Store
+lazy from tenure.store import Store
 
 __all__ = ["Expected", "ask_cluster_name", "cluster_name_of", "expected_by_file", "expected_by_variable"]
 

@@ -1,13 +1,8 @@
 """Writes credential files for `tenure secret`, `tenure init` and `tenure certificate`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pathlib import Path
+lazy from pathlib import Path
 
 __all__ = ["create_private", "replace_atomically"]
 

@@ -5,13 +5,13 @@ command runs the member itself. In that case, a service that starts meanwhile wi
 command's member until that is reopened for it, so the member's arguments must be safe for the service too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import uuid
 from functools import partial
-from typing import IO, TYPE_CHECKING, TypeVar
+from typing import IO, TypeVar
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 from tenure._open import open_member
 from tenure._shared.store import SharedStore
@@ -24,14 +24,9 @@ from tenure.engine._membership.changes import check_share
 from tenure.engine._network.urls import without_password
 from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    from tenure._api.keyvalue import KeyValue
-    from tenure.engine.native import NativeEngine
-    from tenure.store import Store
+lazy from tenure._api.keyvalue import KeyValue
+lazy from tenure.engine.native import NativeEngine
+lazy from tenure.store import Store
 
 __all__ = ["NO_MAJORITY_HINT", "open_directory", "write_backup"]
 

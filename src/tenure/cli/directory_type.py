@@ -1,16 +1,12 @@
 """A click type for directory arguments. Needed because shells do not expand the `~` in `--option=~/data`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 import click
 
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 __all__: list[str] = []
 

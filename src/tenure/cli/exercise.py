@@ -4,24 +4,18 @@ The load only runs while the member is the leader. Most calls are lease reads; t
 increments. A read that misses an acknowledged increment indicates a bug in tenure and is counted in `stale`.
 """
 
-from __future__ import annotations
-
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._core.clock import now_ns
 from tenure._process.threads import daemon_thread
 from tenure.admin.latency import Latencies, measure_timer_cost_ns
 from tenure.engine.protocol import State
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._observation.schema import MemberDetails
-    from tenure._store.machine import KeyValueMachine
-    from tenure.coordinator import Coordinator
+lazy from tenure._observation.schema import MemberDetails
+lazy from tenure._store.machine import KeyValueMachine
+lazy from tenure.coordinator import Coordinator
 
 __all__ = ["COUNTER_KEY", "Exerciser"]
 

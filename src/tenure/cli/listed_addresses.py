@@ -1,17 +1,13 @@
 """Finds the settings file whose credentials apply to addresses that the user has typed."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable
 
 from tenure._configuration.locations import SettingsFile, location_of
 from tenure._configuration.setting_warnings import collect_warnings
 from tenure._configuration.variables import variable
 from tenure._installation import has_compiled_core
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 __all__ = ["fix_for_settings", "is_listed", "listed_addresses", "settings_in_variable"]
 

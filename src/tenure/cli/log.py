@@ -10,8 +10,6 @@ Both commands are read-only, and the member must be stopped. Scripts rely on the
     70  an internal error
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import json
@@ -22,19 +20,16 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from enum import IntEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 import click
 
 from tenure.cli.directory_type import Directory
 from tenure.cli.standard_streams import OutputError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure._storage.inspection import LogReader
-    from tenure._storage.records import Batch, Record, RecoveredGroup, Segment
-    from tenure.errors import CorruptLog
+lazy from tenure._storage.inspection import LogReader
+lazy from tenure._storage.records import Batch, Record, RecoveredGroup, Segment
+lazy from tenure.errors import CorruptLog
 
 __all__ = ["log"]
 

@@ -1,18 +1,13 @@
 """`tenure members`: lists and changes the members of a running cluster."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 import click
+lazy from rich.table import Table
 
 from tenure.cli.admin_options import call_or_exit, console_for_tables, echo_json
 from tenure.cli.cluster_options import cluster_options, resolve_endpoints
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rich.table import Table
 
 __all__ = ["members"]
 

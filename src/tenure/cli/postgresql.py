@@ -1,7 +1,5 @@
 """`tenure postgresql`: operator commands for PostgreSQL stores. Also implements `tenure status` for such stores."""
 
-from __future__ import annotations
-
 import sys
 
 import click

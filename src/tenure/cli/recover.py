@@ -5,21 +5,17 @@ If the member's directory is damaged, the command uses the intact parts and repo
 Exit codes: 0 success, 1 the directory cannot be used, 2 invalid arguments or no confirmation.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import shlex
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 import click
 
 from tenure.cli.directory_type import Directory
-
-if TYPE_CHECKING:
-    from tenure.engine._directory.recovery import Survivor
+lazy from tenure.engine._directory.recovery import Survivor
 
 __all__ = ["recover"]
 

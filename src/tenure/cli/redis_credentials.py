@@ -1,7 +1,5 @@
 """Takes the credentials for the members' Redis addresses from a settings file."""
 
-from __future__ import annotations
-
 import dataclasses
 import socket
 import time

@@ -1,7 +1,5 @@
 """`tenure run-schedules`: imports a service's modules and runs the schedules that they declare."""
 
-from __future__ import annotations
-
 import importlib
 import logging
 import sys

@@ -1,9 +1,7 @@
 """The parts of `tenure serve` that are only needed when the member belongs to one group of a multi-group store."""
 
-from __future__ import annotations
-
 import os
-from typing import TYPE_CHECKING
+lazy import ssl
 
 from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
@@ -12,15 +10,11 @@ from tenure._remote.store import make_tls_context
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.addresses import parse_dial_address
-
-if TYPE_CHECKING:
-    import ssl
-
-    from tenure._configuration.groups import Layout
-    from tenure._configuration.settings_file import Settings
-    from tenure._observation import schema
-    from tenure.adapters.dynamodb.routing import Router
-    from tenure.config import Config
+lazy from tenure._configuration.groups import Layout
+lazy from tenure._configuration.settings_file import Settings
+lazy from tenure._observation import schema
+lazy from tenure.adapters.dynamodb.routing import Router
+lazy from tenure.config import Config
 
 __all__ = ["ServedGroup", "check_start"]
 

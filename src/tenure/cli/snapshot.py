@@ -6,10 +6,10 @@ Exit codes with a settings file: 0 every member has a snapshot; 1 a member faile
 arguments.
 """
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import click
 
@@ -18,13 +18,8 @@ from tenure.cli.cluster_options import STATUS_TIMEOUT_S, cluster_options, resolv
 from tenure.cli.status import error_line, fetch_all_reports
 from tenure.cli.status_of_groups import reports_by_group, unqueried_leaders
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tenure.cli.cluster_options import Endpoints
-    from tenure.cli.status_of_groups import Reports
+lazy from tenure.cli.cluster_options import Endpoints
+lazy from tenure.cli.status_of_groups import Reports
 
 __all__ = ["snapshot"]
 

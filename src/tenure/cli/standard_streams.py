@@ -5,8 +5,6 @@ take a non-blocking input that has no data yet for an empty one. Standard error 
 written, it is dropped, so that the exit code still reports the result. Imports only the standard library.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import io

@@ -4,16 +4,12 @@ Each member's report has a `layout` field, which identifies the member's own gro
 and configured admin addresses. Each group is a separate cluster, so member ids are only meaningful within a group.
 """
 
-from __future__ import annotations
+from typing import TypeAlias
+lazy from collections.abc import Iterator
 
-from typing import TYPE_CHECKING, TypeAlias
+lazy from rich.table import Table
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from rich.table import Table
-
-    from tenure._observation.schema import GroupLayout, ObservedMember
+lazy from tenure._observation.schema import GroupLayout, ObservedMember
 
 __all__ = [
     "Group",

@@ -8,9 +8,7 @@
 The variables are skipped if they belong to another store than that settings file.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import click
 
@@ -18,11 +16,7 @@ from tenure._configuration.variables import admin_token_variable, full_name, var
 from tenure._process.text_files import read_text
 from tenure.engine._network.password_files import check_token, parse_token
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tenure.cli.named_settings import CommandSettings
+lazy from tenure.cli.named_settings import CommandSettings
 
 __all__ = ["find_token", "token_to_send"]
 

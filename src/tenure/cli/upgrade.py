@@ -3,17 +3,12 @@
 Exit codes: 0 all directories have the current format, 1 at least one does not, 2 invalid arguments.
 """
 
-from __future__ import annotations
-
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
 from tenure.cli.directory_type import Directory
-
-if TYPE_CHECKING:
-    from tenure.engine._directory.first_store import Upgraded
+lazy from tenure.engine._directory.first_store import Upgraded
 
 __all__ = ["upgrade"]
 

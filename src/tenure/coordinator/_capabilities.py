@@ -4,11 +4,9 @@ An engine may be one of tenure's own, a wrapper around one, or an adapter to ano
 an engine's attributes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from tenure._core.fence import Fence, FencedRead
 from tenure._core.read_source import ReadHandle, ReadSource
@@ -19,13 +17,11 @@ from tenure.engine._runtime.lifecycle import Lifecycle
 from tenure.engine.group import GroupEngine
 from tenure.engine.protocol import LeaseProvider, LeaseReader
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from tenure.config import Duration
-    from tenure.engine._machines.guarded_machine import GuardedMachine
-    from tenure.engine.aio import AsyncEngine
-    from tenure.engine.group import LeaseRead
-    from tenure.engine.protocol import Engine
+lazy from tenure.config import Duration
+lazy from tenure.engine._machines.guarded_machine import GuardedMachine
+lazy from tenure.engine.aio import AsyncEngine
+lazy from tenure.engine.group import LeaseRead
+lazy from tenure.engine.protocol import Engine
 
 logger = get_logger("tenure.coordinator")
 

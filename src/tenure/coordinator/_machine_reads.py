@@ -7,10 +7,9 @@ need a new index after waiting for a command or a rollback.
 `MachineReads` holds no reference to its coordinator, so that an unreferenced engine gets closed.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
+lazy from collections.abc import Callable
 
 from tenure._api.commands import max_age_s
 from tenure._core.state_lock import BUSY
@@ -19,13 +18,9 @@ from tenure._process.fork_gate import get_logger
 from tenure.config import as_seconds
 from tenure.coordinator._capabilities import async_api_of
 from tenure.errors import Closed, InvalidArgument, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure.config import Duration
-    from tenure.engine._machines.guarded_machine import GuardedMachine
-    from tenure.engine.protocol import Engine
+lazy from tenure.config import Duration
+lazy from tenure.engine._machines.guarded_machine import GuardedMachine
+lazy from tenure.engine.protocol import Engine
 
 __all__ = ["MachineReads"]
 

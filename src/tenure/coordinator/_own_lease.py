@@ -10,10 +10,9 @@ read therefore extends the lease only in a term with no reported loss. Commits n
 must not commit anything while the target can still take over.
 """
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import Any, NamedTuple, cast
+lazy from collections.abc import Callable, Iterator
 
 from tenure._core.clock import granularity_ns, now_ns
 from tenure._core.lease import Lease
@@ -21,13 +20,9 @@ from tenure.config import timeout_seconds
 from tenure.coordinator._capabilities import async_api_of
 from tenure.engine.protocol import State
 from tenure.errors import Closed, MemberFailed, NotLeader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from tenure.config import Duration
-    from tenure.engine.aio import AsyncEngine
-    from tenure.engine.protocol import Engine, LeaseProvider, ProposalResult
+lazy from tenure.config import Duration
+lazy from tenure.engine.aio import AsyncEngine
+lazy from tenure.engine.protocol import Engine, LeaseProvider, ProposalResult
 
 __all__ = ["OwnLease"]
 

@@ -1,7 +1,5 @@
 """`ReadCounts`: the result of a coordinator's `read_counts`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 __all__ = ["ReadCounts"]

@@ -1,22 +1,17 @@
 """`AsyncShardedCoordinator`: the asyncio version of `ShardedCoordinator`."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
+lazy from collections.abc import Coroutine, Iterable
 
 from tenure._process.shielding import shielded_in_thread
 from tenure.config import timeout_seconds
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine, Iterable
-
-    from tenure._api.commands import Key
-    from tenure.config import Duration
-    from tenure.coordinator._read_counts import ReadCounts
-    from tenure.coordinator.coordinator import Coordinator
-    from tenure.engine.protocol import ProposalResult
+lazy from tenure._api.commands import Key
+lazy from tenure.config import Duration
+lazy from tenure.coordinator._read_counts import ReadCounts
+lazy from tenure.coordinator.coordinator import Coordinator
+lazy from tenure.engine.protocol import ProposalResult
 
 __all__ = ["AsyncShardedCoordinator"]
 

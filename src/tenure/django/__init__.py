@@ -1,7 +1,5 @@
 """tenure as a Django app: add "tenure.django" to `INSTALLED_APPS`, and set `TENURE_URL`. See docs/django.md."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -4,21 +4,16 @@ Such a leader evicts all keys of a marked database, and the default database is 
 broker.
 """
 
-from __future__ import annotations
-
 import math
 from itertools import islice
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from django.core.exceptions import ImproperlyConfigured
 
 from tenure._api.eviction_marks import CACHE_ENTRY_PATTERN
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
-    from tenure._api.databases import Database
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.databases import Database
 
 __all__ = ["check_default_database", "is_checked"]
 

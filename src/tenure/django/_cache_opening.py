@@ -1,9 +1,7 @@
 """Opens a cache's store. With "fail_open", an unreachable store is retried in the background. Thread-safe."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure._api.caching.circuit_breaker import REQUEST_SKIPPED_ERROR, is_outage, logger
 from tenure._process.background import background
@@ -11,9 +9,7 @@ from tenure._process.forks import PerProcess
 from tenure._process.server_detection import may_keep_threads
 from tenure.django._stores import opened, store_of
 from tenure.errors import TenureError, Timeout
-
-if TYPE_CHECKING:
-    from tenure.store import Store
+lazy from tenure.store import Store
 
 __all__ = ["store_for_cache"]
 

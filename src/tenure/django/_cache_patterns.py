@@ -1,7 +1,5 @@
 """Redis's glob patterns, for `cache.delete_pattern`."""
 
-from __future__ import annotations
-
 import re
 
 __all__ = ["compile_pattern", "escape"]

@@ -1,7 +1,5 @@
 """Distinguishes short-lived management commands from those that may run as a service."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from django.core import management

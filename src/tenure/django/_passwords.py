@@ -1,7 +1,5 @@
 """Keeps passwords in URLs out of Django's error pages and emails."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.conf import settings

@@ -1,19 +1,14 @@
 """Determines why this process is loading Django, by inspecting the callers of `django.setup()`."""
 
-from __future__ import annotations
-
 import enum
 import os
 import sys
-from typing import TYPE_CHECKING
+lazy from types import FrameType
 
 from tenure._api.schedules.participation import read_schedules_variable
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, stack_of
 from tenure.django._commands import is_short_command
-
-if TYPE_CHECKING:
-    from types import FrameType
 
 __all__ = ["Role", "role_of_process"]
 

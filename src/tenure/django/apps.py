@@ -4,10 +4,9 @@ In server processes, the app starts the member and runs the scheduled jobs. It a
 connections.
 """
 
-from __future__ import annotations
-
 import inspect
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable
 
 from asgiref.sync import sync_to_async
 from django.apps import AppConfig
@@ -22,11 +21,7 @@ from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
 from tenure.django._stores import is_shell_without_data, record_role, store_of
 from tenure.testing._isolation import isolate
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._api.schedules.jobs import Run
+lazy from tenure._api.schedules.jobs import Run
 
 __all__ = ["TenureConfig"]
 

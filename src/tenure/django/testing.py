@@ -1,7 +1,5 @@
 """`Runner`: a Django test runner that gives each test a fresh sandbox."""
 
-from __future__ import annotations
-
 import unittest
 from typing import Any
 

@@ -1,21 +1,17 @@
 """The arguments of `tenure.open`, in a form that can be exchanged and compared between processes sharing a member."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import operator
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, SupportsIndex
+from typing import Any, Self, SupportsIndex
+lazy import uuid
 
 from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 from tenure.engine._network.member_passwords import FromFile
-
-if TYPE_CHECKING:
-    import uuid
 
 __all__ = [
     "IDENTITY_ARGUMENTS",

@@ -5,14 +5,12 @@ Instead, a temporary host connects with an id that no group uses. Each peer reje
 says whether that peer belongs to a group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import logging
 
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
@@ -23,11 +21,7 @@ from tenure.engine._directory.cluster_name import UNNAMED
 from tenure.engine._directory.members_file import make_parents
 from tenure.engine._membership.status import PROBE_ID
 from tenure.engine.native import NativeEngine
-
-if TYPE_CHECKING:
-    import logging
-
-    from tenure.engine._arguments import MemberArguments
+lazy from tenure.engine._arguments import MemberArguments
 
 __all__ = ["Probe"]
 

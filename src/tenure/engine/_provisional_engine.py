@@ -1,13 +1,9 @@
 """The engine with which a command runs the member of a stopped store."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure.engine.native import NativeEngine
-
-if TYPE_CHECKING:
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 __all__ = ["ProvisionalEngine"]
 

@@ -1,14 +1,10 @@
 """The engine for a cluster that is one group of a larger store. Only `tenure serve` creates it."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure.engine.native import NativeEngine
-
-if TYPE_CHECKING:
-    from tenure._store.machine import KeyValueMachine
-    from tenure.engine._directory.share import Share
+lazy from tenure._store.machine import KeyValueMachine
+lazy from tenure.engine._directory.share import Share
 
 __all__ = ["ShareEngine"]
 

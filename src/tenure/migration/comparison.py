@@ -7,14 +7,12 @@ writing, a difference may just be replication lag, so suspects are rechecked at 
 If there is no way to tell which keys changed, all results are discarded and a new sweep is needed.
 """
 
-from __future__ import annotations
-
 import collections
 import functools
 import itertools
 import math
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from tenure.migration.connection import Interrupted, call_with_retries
 from tenure.migration.copying import is_expiring, matches
@@ -25,18 +23,14 @@ from tenure.migration.target_watch import TargetWatch
 from tenure.migration.unfinished import CHECKPOINT_KEY
 from tenure.migration.values import size_bytes
 from tenure.migration.written_keys import WrittenKeys
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from tenure.migration.connection import Command
-    from tenure.migration.copying import Copier
-    from tenure.migration.early_ttls import EarlyTtls
-    from tenure.migration.parts import Address
-    from tenure.migration.replay import Replay
-    from tenure.migration.report import Progress
-    from tenure.migration.server import Server
-    from tenure.migration.values import Entry
+lazy from tenure.migration.connection import Command
+lazy from tenure.migration.copying import Copier
+lazy from tenure.migration.early_ttls import EarlyTtls
+lazy from tenure.migration.parts import Address
+lazy from tenure.migration.replay import Replay
+lazy from tenure.migration.report import Progress
+lazy from tenure.migration.server import Server
+lazy from tenure.migration.values import Entry
 
 # A key is examined once it has been unchanged for this long. Keys that keep changing are left for the switchover.
 MIN_UNCHANGED_S = 1.0

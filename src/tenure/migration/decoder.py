@@ -4,21 +4,15 @@ Any RDB version is accepted, since new versions only add value types. Redis and 
 but assign higher codes independently. Invalid input raises `ValueError`.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import struct
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from tenure._redis.encodings.listpacks import elements_of
 from tenure._redis.encodings.rdb import decompress
 from tenure.migration.values import RAW_ID, Collection, Consumer, ConsumerGroup, Stream, Unsupported, now_ms
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from tenure.migration.values import Kind, StreamId, Value
+lazy from tenure.migration.values import Kind, StreamId, Value
 
 FIRST_VALKEY_VERSION = 80
 LAST_SHARED_TYPE = 21

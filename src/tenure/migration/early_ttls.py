@@ -6,21 +6,15 @@ early and held again shortly before they expire. This is safe because a TTL only
 expiry time, when a renewal may be in flight.
 """
 
-from __future__ import annotations
-
 import heapq
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tenure.migration import held_ttls
 from tenure.migration.copying import TTL_TOLERANCE_MS
 from tenure.migration.parts import batches_by_database
 from tenure.migration.values import now_ms
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.migration.parts import Address
-    from tenure.migration.server import Server
+lazy from tenure.migration.parts import Address
+lazy from tenure.migration.server import Server
 
 # A TTL is held again this long before it expires. The margin exceeds the time an import waits for an offline server.
 MARGIN_MS = 120_000

@@ -1,8 +1,7 @@
 """Creates an empty store whose versions continue from another store's, so that fencing tokens keep increasing."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
+lazy from pathlib import Path
 
 from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
@@ -11,12 +10,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.members_file import Roster
 from tenure.migration.backup import new_member_directory
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from pathlib import Path
-
-    from tenure.engine._directory.share import Share
+lazy from tenure.engine._directory.share import Share
 
 __all__ = ["create_empty_store"]
 

@@ -3,8 +3,6 @@
 Only hashes with field TTLs use a newer type, which requires tenure or Redis 7.4+.
 """
 
-from __future__ import annotations
-
 import struct
 
 from tenure.migration.values import Collection, ConsumerGroup, Stream

@@ -1,18 +1,14 @@
 """Writes output files atomically and durably."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
+lazy from collections.abc import Iterator
 
 from tenure.engine._directory.members_file import sync_directory
 from tenure.migration.report import MigrationError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @contextlib.contextmanager

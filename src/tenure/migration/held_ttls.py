@@ -9,12 +9,7 @@ Hash field TTLs are not held, since finding them again would mean reading every 
 is no longer assumed to be an exact copy, and hashes that differ are copied again at the switchover.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from tenure.migration.connection import Command
+lazy from tenure.migration.connection import Command
 
 HOLD_OFFSET_MS = 987 * 10**12
 EXPIRING_HASH_TYPES = (b"\x16", b"\x18", b"\x19")  # the first byte of a RESTORE payload

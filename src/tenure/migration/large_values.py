@@ -3,25 +3,19 @@
 The value is built in parts under a temporary key and then renamed, so clients never see a partial value.
 """
 
-from __future__ import annotations
-
 import binascii
 import dataclasses
 import itertools
 import re
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from tenure._redis.encodings.rdb import sealed
 from tenure.migration.connection import ErrorReply
 from tenure.migration.encoder import encode
 from tenure.migration.parts import split_into_parts
 from tenure.migration.values import Collection, Stream, field_expiries
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from tenure.migration.connection import Command
-    from tenure.migration.server import Server
+lazy from tenure.migration.connection import Command
+lazy from tenure.migration.server import Server
 
 ADD_COMMANDS = {"list": b"RPUSH", "set": b"SADD", "hash": b"HSET", "zset": b"ZADD"}
 HASH_TAG = re.compile(rb"[^{]*\{[^}]+\}")

@@ -1,14 +1,9 @@
 """Recognizes file formats that users may mistake for an RDB dump, and explains how to import their data."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tenure.migration.connection import display_name
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 HEAD_BYTES = 512
 LOAD_AOF_HINT = (

@@ -1,12 +1,8 @@
 """Splits a sequence into parts that are small enough for one command or one pipeline."""
 
-from __future__ import annotations
-
 import collections
-from typing import TYPE_CHECKING, TypeVar
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+from typing import TypeVar
+lazy from collections.abc import Callable, Iterable, Iterator
 
 T = TypeVar("T")
 Address = tuple[int, bytes]  # (database, key)

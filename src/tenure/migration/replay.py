@@ -6,10 +6,8 @@ effect, even after a lost reply or a crash. A batch that is too large for the ta
 one of the source's transactions, which is safe because no client uses the target yet.
 """
 
-from __future__ import annotations
-
 import functools
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure.migration.connection import ErrorReply, Interrupted, call_with_retries
 from tenure.migration.copying import FATAL_ERROR_PREFIXES, TTL_TOLERANCE_MS
@@ -21,12 +19,10 @@ from tenure.migration.rewrites import to_client_command
 from tenure.migration.server import NO_TTL
 from tenure.migration.unfinished import CHECKPOINT_KEY
 from tenure.migration.values import now_ms
-
-if TYPE_CHECKING:
-    from tenure.migration.connection import Command
-    from tenure.migration.parts import Address
-    from tenure.migration.report import Progress
-    from tenure.migration.server import Server
+lazy from tenure.migration.connection import Command
+lazy from tenure.migration.parts import Address
+lazy from tenure.migration.report import Progress
+lazy from tenure.migration.server import Server
 
 NON_WRITE_COMMANDS = frozenset({b"REPLCONF", b"PUBLISH", b"SPUBLISH"})
 DELETIONS = frozenset({b"DEL", b"UNLINK"})  # a source also sends these for each key that expires

@@ -4,22 +4,18 @@ A server drops a replica that reads too slowly or stops acknowledging. To preven
 writes to a temporary file and sends acknowledgements, even while the target is loading the dump or electing a leader.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile
 import threading
 import time
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 from tenure._process.threads import daemon_thread
 from tenure._wire.resp import encode_command
 from tenure.migration.connection import REPLY_TIMEOUT_S, TRANSIENT_ERROR_PREFIXES, Connection, Interrupted
 from tenure.migration.report import MigrationError
-
-if TYPE_CHECKING:
-    from tenure.migration.report import Progress
+lazy from tenure.migration.report import Progress
 
 CHUNK_BYTES = 1 << 16
 ACK_INTERVAL_S = 0.1

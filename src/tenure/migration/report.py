@@ -1,7 +1,5 @@
 """The progress, result and error types of a migration."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Protocol
 

@@ -4,12 +4,7 @@ Commands that are replicated as the client sent them are left alone. If tenure d
 operator needs to find out before switching over.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from tenure.migration.connection import Command
+lazy from tenure.migration.connection import Command
 
 TRIM_STRATEGIES = (b"MAXLEN", b"MINID")
 

@@ -5,19 +5,13 @@ records are skipped too, because their keys do not show which group they belong 
 results only prints a note. Any other skipped key is reported as not copied, unless the operator excluded its database.
 """
 
-from __future__ import annotations
-
 import dataclasses
-from typing import TYPE_CHECKING
+lazy from collections.abc import Collection
 
 from tenure._api.caching.keys import PREFIX as CACHED
 from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 from tenure.migration.values import key_label
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from tenure.migration.report import Progress, Report
+lazy from tenure.migration.report import Progress, Report
 
 __all__ = ["SKIP_DATABASE_HINT", "LeftOut"]
 

@@ -3,8 +3,6 @@
 Clients must not write to the target of an import. If one does anyway, the changed keys must be compared again.
 """
 
-from __future__ import annotations
-
 from tenure.migration.connection import Connection, Interrupted
 from tenure.migration.large_values import first_error
 from tenure.migration.report import MigrationError

@@ -4,15 +4,9 @@ Such a store contains the import's checkpoint key. It may be missing data, and s
 module is also loaded by cluster members, so it must not depend on a Redis client.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure._store.machine import KeyValueMachine
 from tenure._store.views.held_state import Snapshot
-
-if TYPE_CHECKING:
-    from tenure._store.views.reading import View
+lazy from tenure._store.views.reading import View
 
 __all__: list[str] = []
 

@@ -1,18 +1,14 @@
 """Redis keys and values, independent of the server and the encoding that they came from."""
 
-from __future__ import annotations
-
 import itertools
 import struct
 import time
 from dataclasses import dataclass
 from dataclasses import field as dataclass_field
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
+lazy from collections.abc import Callable, Iterator
 
 from tenure._redis.encodings.listpacks import elements_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 StreamId = tuple[int, int]
 Kind = Literal["list", "set", "hash", "zset"]

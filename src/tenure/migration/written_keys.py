@@ -1,15 +1,9 @@
 """Finds the keys that a replicated command may have changed. The result can include keys that did not change."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure.migration.connection import ErrorReply, Interrupted
 from tenure.migration.replay import NON_WRITE_COMMANDS
-
-if TYPE_CHECKING:
-    from tenure.migration.connection import Command
-    from tenure.migration.server import Server
+lazy from tenure.migration.connection import Command
+lazy from tenure.migration.server import Server
 
 KEYLESS_COMMANDS = (*NON_WRITE_COMMANDS, b"PING", b"SELECT", b"MULTI", b"EXEC", b"FUNCTION", b"SCRIPT")
 ALL_ARGUMENTS = slice(1, None)

@@ -1,7 +1,5 @@
 """Replicate your own class: `Replicated` runs a member, and `command` marks the methods that change the state."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from tenure._installation import require_compiled_core

@@ -10,18 +10,13 @@ evicted, so the request is new. With a lower `after_index`, the request may alre
 old. Slots are evicted by count and never by size, because pickle sizes may differ between members.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections import OrderedDict
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure.replicated._appendix import PICKLE_PROTOCOL
 from tenure.replicated._checks import answer_checksum, has_answer_mismatch, is_checksum_mismatch
 from tenure.replicated._outcomes import FORGOTTEN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["FORGOTTEN", "AnswerTable"]
 

@@ -6,8 +6,6 @@
 format is compatible with older releases, which only require each caller's request numbers to increase.
 """
 
-from __future__ import annotations
-
 import itertools
 import pickletools
 from zlib import crc32

@@ -9,15 +9,14 @@ Class attributes cannot be replicated if several members in one process share th
 of other classes are never replicated, since code outside commands may also modify them. We only log such changes.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import logging
 import threading
 import time
 import weakref
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
+lazy from collections.abc import Callable, Iterable
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
@@ -27,11 +26,7 @@ from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
 from tenure.replicated._mutating_reads import BUILTIN_LEN_METHODS, CONTAINERS
 from tenure.replicated._pickling import Writer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from tenure.engine._machines.fingerprint import ReachableCode
+lazy from tenure.engine._machines.fingerprint import ReachableCode
 
 __all__ = ["ClassAttributes", "Stored"]
 

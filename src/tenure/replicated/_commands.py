@@ -6,13 +6,11 @@ Signatures are represented as plain tuples, because they are exchanged between m
 from __future__ import annotations
 
 import inspect
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, overload
+from typing import Any, TypeAlias, TypeVar, overload
+lazy from collections.abc import Callable, Iterable
 
 from tenure._process.signatures import unevaluated_signature
 from tenure.config import refuse
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 __all__ = ["NEVER_DECLARED", "Declared", "Parameters", "command", "commands_of", "declared_by", "mismatch", "name_in"]
 

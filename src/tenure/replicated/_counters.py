@@ -3,19 +3,15 @@
 Such counters are not saved in snapshots, so they would produce duplicate numbers after a restart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import types
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable, Iterator
 
 from tenure._process.user_code import is_user_module
 from tenure.engine._machines.fingerprint import counter_of
 from tenure.replicated._fields import fields_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 __all__ = ["FieldCounter", "field_counters"]
 

@@ -5,19 +5,15 @@ CPU caches. The fast path must not block on an import, so this module overrides 
 works because pickle uses the calling module's `__import__`.
 """
 
-from __future__ import annotations
-
 import builtins
 import pickle
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
 
 from tenure.replicated._appendix import ALL_LAYOUTS_KEY, END_MARKER, FIELDS_KEY, TRAILER_BYTES, unpickle_appendix
 from tenure.replicated._fields import layout_of
 from tenure.replicated._unpickling import LARGE_PICKLE_BYTES, STACK_GLOBAL_OPCODE, Reader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["loads"]
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
+lazy from collections.abc import Callable
 
 from tenure.config import refuse
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["local", "local_names"]
 

@@ -4,8 +4,6 @@ A mismatch stops the member only if changed code has replayed the call, since th
 the acknowledged state. Otherwise the member cannot know whether its own result or the caller's is right.
 """
 
-from __future__ import annotations
-
 from tenure._process.fork_gate import get_logger
 from tenure.engine._machines.object_machine import ChangedAnswer
 from tenure.engine.protocol import Notice

@@ -4,13 +4,12 @@ Each member announces the fields of its classes that have no room for other attr
 field that only has its default loses nothing, since a member sets the default once its code has the field.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copyreg
 import io
 import pickle
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
+lazy from collections.abc import Iterable, Mapping
 
 from tenure._process.user_code import is_user_module
 from tenure.replicated._appendix import PICKLE_PROTOCOL
@@ -18,11 +17,7 @@ from tenure.replicated._constants import namespaces_of
 from tenure.replicated._conversion import default_of
 from tenure.replicated._fields import fields_of, keeps_other_names, layout_of, name_of
 from tenure.replicated._pickling import Reducers, reduce_as_usual
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from tenure.replicated._fields import ClassName, Field
+lazy from tenure.replicated._fields import ClassName, Field
 
 __all__ = ["FieldNames", "dropped_values", "fixed_fields"]
 

@@ -5,22 +5,18 @@ the same reason, a class with a finalizer, or whose `__new__` may return a live 
 subclass that has neither.
 """
 
-from __future__ import annotations
-
 import abc
 import contextlib
 import copyreg
 import functools
 import sys
 import types
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable
 
 from tenure._process.signatures import unevaluated_signature
 from tenure._process.user_code import is_user_module
 from tenure.replicated._unpickling import Reader
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 __all__ = ["SnapshotLoadTester"]
 

@@ -1,11 +1,11 @@
 """`workload`: runs a replicated class in the simulator and checks the results against an unreplicated instance."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import pickle
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import random
+lazy from collections.abc import Callable, Iterable, Sequence
 
 from tenure.config import refuse
 from tenure.errors import Refused
@@ -14,12 +14,7 @@ from tenure.replicated._appendix import PICKLE_PROTOCOL
 from tenure.replicated._commands import declared_by, name_in
 from tenure.replicated._machine import CallEncoder, ReplicatedMachine
 from tenure.replicated._outcomes import decode_result
-
-if TYPE_CHECKING:
-    import random
-    from collections.abc import Callable, Iterable, Sequence
-
-    from tenure.sim import Read, Workload, Write
+lazy from tenure.sim import Read, Workload, Write
 
 __all__ = ["workload"]
 

@@ -4,15 +4,13 @@
 printed as a scenario. `--profile random` draws a different profile for every seed. `guards` prints the guard table.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import json
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure.sim.coverage import GRANT_TARGETS, TARGETS, Coverage
 from tenure.sim.guards import WITH_GUARD_SEEDS, Row, render_row, summary, table
@@ -20,9 +18,6 @@ from tenure.sim.hunting import record_and_shrink
 from tenure.sim.profile import PROFILES, Profile, random_profile, with_grants
 from tenure.sim.simulation import GUARDS, PLANTED_BUGS, Simulation, SimulationReport
 from tenure.sim.text import named
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 RANDOM = "random"
 RANDOM_GRANTS = "random-grants"

@@ -8,15 +8,10 @@ A run without violations proves little unless it reached the hard cases. `TARGET
 reach.
 """
 
-from __future__ import annotations
-
 import collections
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure.sim.simulation import SimulationReport
+lazy from tenure.sim.simulation import SimulationReport
 
 __all__ = ["COUNTER_BY_LABEL", "GRANT_TARGETS", "TARGETS", "Coverage"]
 

@@ -1,7 +1,5 @@
 """Scenarios in which an election goes wrong, or never ends, because of what a member has or has not stored."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from tenure.sim.profile import MS, US, Profile, S

@@ -14,16 +14,12 @@ more behaviours than the code. A promotion takes effect when it is stored, and t
 single step. A member with a *slow disk* syncs in a step of its own, so it can send messages and crash before that.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import sys
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
+from typing import NamedTuple
+lazy from collections.abc import Iterator
 
 __all__ = ["RULES", "Found", "Member", "State", "explore", "main"]
 

@@ -3,8 +3,6 @@
 Hazard ids such as H48 refer to docs/internals/lease-safety.md.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tenure.sim.profile import MS, PROFILES, Profile, S

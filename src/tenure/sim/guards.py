@@ -12,19 +12,14 @@ of the expected invariants must fail within `Scenario.seeds` runs. Third, if `Sc
 the guard and the invariant checks off must produce a non-linearizable client history.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable, Sequence
 
 from tenure.sim.grant_scenarios import FROZEN_HOLDER
 from tenure.sim.scenarios import FROZEN_LEADER, SCENARIOS, Scenario
 from tenure.sim.simulation import InvariantViolation, Simulation, StaleHistory
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
 
 __all__ = [
     "HAZARDS",

@@ -29,21 +29,17 @@ The functions here and `HistoryWriter` are thread-safe. Input is validated stric
 deviation from this format raises `HistoryError` with the line number. This module does not check linearizability.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import os
 import threading
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Literal, TypeAlias
+from typing import IO, Any, Literal, TypeAlias
+lazy from collections.abc import Iterable, Iterator
+lazy from types import TracebackType
 
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from types import TracebackType
 
 __all__ = [
     "INCR_ERROR",

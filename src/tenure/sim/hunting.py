@@ -4,21 +4,15 @@ failure = hunt(range(1, 100), PROFILES["swarm"], operations=2_000, workload=work
 assert failure is None, failure.scenario()
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tenure.sim.shrinking import shrink
 from tenure.sim.simulation import Simulation, SimulationReport
 from tenure.sim.text import outcome, render
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.sim.machines import Workload
-    from tenure.sim.profile import Profile
-    from tenure.sim.schedule import Schedule
+lazy from tenure.sim.machines import Workload
+lazy from tenure.sim.profile import Profile
+lazy from tenure.sim.schedule import Schedule
 
 __all__ = ["Failure", "hunt", "record_and_shrink"]
 

@@ -5,19 +5,15 @@ the result. It is thread-safe and stateless, and releases the GIL during the sea
 reported as UNDECIDED, never as linearizable.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 from array import array
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable, Sequence
 
 from tenure._dev.proof import linearizability as compiled
 from tenure.sim.history import INCR_ERROR, INT64_MAX, INT64_MIN, HistoryError, Operation, validation_error
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
 __all__ = ["MAX_BYTES", "MAX_STEPS", "Report", "Verdict", "Violation", "check"]
 

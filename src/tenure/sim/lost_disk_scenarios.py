@@ -1,7 +1,5 @@
 """Scenarios in which a member loses its disk, or part of its log, at a bad moment (lease rules 10, 11 and 27)."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from tenure.sim.profile import MS, Profile, S

@@ -13,24 +13,19 @@ are only called from the thread that runs the simulation. If the machine is dete
 the same run. `requests` is called more than once per request, and must return the same value each time.
 """
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import hashlib
 import random
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
+lazy from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
 from tenure.errors import Refused
 from tenure.machine import CheckedMachine, Command, StateMachine, refusal_to_bytes
 from tenure.sim.sequential import Asked, SequentialModel, Stuck, explain_history
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-
-    from tenure.machine import Answer
-    from tenure.sim.profile import Profile
+lazy from tenure.machine import Answer
+lazy from tenure.sim.profile import Profile
 
 __all__ = ["Bridge", "MachineViolation", "Read", "Workload", "Write", "canonical_state"]
 

@@ -6,21 +6,16 @@ shortest trace to that failure. The transition rules are in `tenure._dev.proof.m
 `docs/internals/model.md` for an explanation of the model and its results.
 """
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import sys
 import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from tenure._dev.proof.model_search import CHANGES, Search
 from tenure._dev.proof.model_search import INVARIANTS as _INVARIANTS
 from tenure.sim.model_trace import Trace, format_trace
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 __all__ = [
     "GAPS",

@@ -4,8 +4,6 @@ Members are named A to D. A log entry is shown as its term. A membership change 
 `{voters}|{outgoing voters}`.
 """
 
-from __future__ import annotations
-
 from typing import TypedDict
 
 from tenure._dev.proof.model_search import CHANGES

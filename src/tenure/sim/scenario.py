@@ -1,7 +1,5 @@
 """`Scenario` and its helpers. A scenario is a simulation that is designed to fail when one guard is disabled."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from tenure.sim.profile import MS, Profile, S

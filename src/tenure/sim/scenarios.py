@@ -6,8 +6,6 @@ member from campaigning. Lease safety does not depend on either feature. Every s
 none of them sets `Scenario.partners`. Hazard ids such as H09 refer to docs/internals/lease-safety.md.
 """
 
-from __future__ import annotations
-
 import dataclasses
 
 from tenure.sim.election_scenarios import election_scenarios

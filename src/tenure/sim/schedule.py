@@ -8,20 +8,15 @@ from separate random streams, so removing one decision does not affect the other
 Members are numbered from 1. Times are in nanoseconds on the simulator's global clock, which starts at `START_NS`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
+lazy from collections.abc import Iterable
 
 from tenure._dev.proof.simulator import MESSAGES, OPERATIONS, VIAS
 from tenure.sim.profile import FAULTS, MS, Profile
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.sim.machines import Workload
+lazy from tenure.sim.machines import Workload
 
 __all__ = ["ABSENT", "START_NS", "Call", "Fate", "Fault", "Schedule"]
 

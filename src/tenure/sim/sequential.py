@@ -11,13 +11,9 @@ A client that pipelines requests expects them to take effect in the order sent, 
 `Asked.turn` records that order.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import Any, Protocol
+lazy from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 __all__ = ["Asked", "SequentialModel", "Stuck", "explain_history"]
 

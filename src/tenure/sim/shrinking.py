@@ -13,22 +13,18 @@ run fails a liveness check even with the guards on, client calls are not removed
 that check trivially. Every candidate is replayed, so the result is guaranteed to fail.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import itertools
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
+lazy from collections.abc import Callable, Iterator, Sequence
 
 from tenure.sim.machines import NOT_LINEARIZABLE, UNDECIDED
 from tenure.sim.profile import MS, US, Profile
 from tenure.sim.schedule import START_NS, Call, Fate, Fault, Schedule
 from tenure.sim.simulation import Simulation, SimulationReport, StaleHistory
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
 
 __all__ = ["Shrinking", "minimize", "shrink", "signature"]
 

@@ -9,22 +9,17 @@ Pass a `workload` to run your own state machine instead of the built-in register
 linearizability checker. A Simulation is not thread-safe, but separate simulations can run in parallel.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
+lazy from collections.abc import Iterable, Sequence
 
 from tenure._dev.proof.simulator import Simulator
 from tenure.sim.history import Operation, OpName, StatusName, Value
 from tenure.sim.machines import Bridge, MachineViolation
 from tenure.sim.schedule import Call, Fate, Fault, Schedule
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from tenure.sim.machines import Workload
-    from tenure.sim.profile import Profile
+lazy from tenure.sim.machines import Workload
+lazy from tenure.sim.profile import Profile
 
 __all__ = ["GUARDS", "InvariantViolation", "Simulation", "SimulationReport", "StaleHistory"]
 

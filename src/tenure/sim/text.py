@@ -27,12 +27,11 @@ from their defaults. It is followed by one line per decision, in any order:
 - `drop`, `duplicate` and `hold ... lasts=` affect the next message of the given type on the given link.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import importlib
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable, Mapping
 
 from tenure.sim.machines import NOT_LINEARIZABLE, UNDECIDED
 from tenure.sim.profile import FAULTS, Profile
@@ -50,11 +49,7 @@ from tenure.sim.schedule import (
     Fault,
     Schedule,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from tenure.sim.simulation import SimulationReport
+lazy from tenure.sim.simulation import SimulationReport
 
 __all__ = ["BadScenario", "outcome", "read_world", "render"]
 

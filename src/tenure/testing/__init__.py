@@ -1,15 +1,11 @@
 """Testing tools: an in-memory store (`sandbox`), an in-process `Cluster`, and pytest fixtures for both."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from tenure.testing._isolation import sandbox
-
-if TYPE_CHECKING:
-    from tenure.testing._sandbox import Sandbox
-    from tenure.testing.cluster import Cluster
+lazy from tenure.testing._sandbox import Sandbox
+lazy from tenure.testing.cluster import Cluster
 
 __all__ = ["Cluster", "Sandbox", "sandbox"]
 

@@ -1,9 +1,6 @@
 """A sandbox backend that runs the compiled store on a clock that tests can advance."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 from tenure._core.clock import now_ns
 from tenure._memory.backend import GroupBackend
@@ -13,9 +10,7 @@ from tenure._store.driver import KINDS
 from tenure._store.host_driver import HostDriver
 from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
-
-if TYPE_CHECKING:
-    from tenure._store.views.reading import View
+lazy from tenure._store.views.reading import View
 
 __all__ = ["CompiledBackend", "CompiledMachine"]
 

@@ -1,15 +1,10 @@
 """Manages the process-wide sandbox. It is created lazily, so that tests without a store load no compiled code."""
 
-from __future__ import annotations
-
 import sys
 import threading
-from typing import TYPE_CHECKING
 
 from tenure._api import store_override
-
-if TYPE_CHECKING:
-    from tenure.testing._sandbox import Sandbox
+lazy from tenure.testing._sandbox import Sandbox
 
 __all__ = ["begin_test", "end_test", "isolate", "sandbox"]
 

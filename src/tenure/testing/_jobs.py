@@ -1,13 +1,12 @@
 """The sandbox's scheduler. Jobs only run when a test triggers them, and finish before the triggering call returns."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Callable
 
 from tenure._api import commands
 from tenure._api.schedules.jobs import Run, logger
@@ -18,12 +17,8 @@ from tenure._process.server_detection import importing_frame
 from tenure._process.waiting import Flag
 from tenure.errors import InvalidArgument, Timeout
 from tenure.machine import text_of
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from tenure._api.backend import Backend
-    from tenure._api.schedules.plans import Plan
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.schedules.plans import Plan
 
 __all__ = ["Declared", "DrivenScheduler"]
 

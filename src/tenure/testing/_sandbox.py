@@ -1,11 +1,10 @@
 """`Sandbox`: an in-memory replacement for the application's store, with controls for tests."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 from tenure._api import commands, reads
 from tenure._api.caching.ownership import forget_owners
@@ -25,15 +24,11 @@ from tenure.config import as_seconds, refuse
 from tenure.testing._jobs import DrivenScheduler
 from tenure.testing._overrides import SETTINGS_TIMEOUT_S, override
 from tenure.testing._store import SandboxStore
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure._api.locks.acquisitions import Acquisition
-    from tenure._api.settings.live import LiveSettings, State
-    from tenure._memory.backend import GroupBackend
-    from tenure.config import Duration
-    from tenure.store import Store
+lazy from tenure._api.locks.acquisitions import Acquisition
+lazy from tenure._api.settings.live import LiveSettings, State
+lazy from tenure._memory.backend import GroupBackend
+lazy from tenure.config import Duration
+lazy from tenure.store import Store
 
 __all__ = ["Sandbox"]
 

@@ -1,14 +1,10 @@
 """`ShardedStore`: the store of a `Cluster`'s member that runs several groups."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
 from tenure.store import Store
-
-if TYPE_CHECKING:
-    from tenure.engine.native import NativeEngine
+lazy from tenure.engine.native import NativeEngine
 
 __all__ = ["ShardedStore"]
 

@@ -1,23 +1,18 @@
 """The store that `tenure.open` returns in a sandbox. Its services use the sandbox's clock."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, ParamSpec, TypeVar
+from typing import ParamSpec, TypeVar
+lazy from collections.abc import Callable
 
 from tenure._api.schedules.scheduler import Schedule
 from tenure._api.services.registry import Services
 from tenure._process.forks import PerProcess
 from tenure.store import WithoutMember
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._api.backend import Backend
-    from tenure._api.commands import Key
-    from tenure._api.groups import Groups
-    from tenure._api.locks.blocks import Caller
-    from tenure._api.schedules.plans import Plan
-    from tenure.testing._jobs import DrivenScheduler
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.commands import Key
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.locks.blocks import Caller
+lazy from tenure._api.schedules.plans import Plan
+lazy from tenure.testing._jobs import DrivenScheduler
 
 __all__ = ["SandboxStore"]
 

@@ -5,14 +5,14 @@ the others, without waiting for an election timeout. A leader that is stopped gr
 immediately. If the leader is stopped abruptly, the others wait for its lease to expire before electing a new one.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
+lazy import os
+lazy from collections.abc import Callable, Iterator, Mapping
 
 from tenure._host.python.host_core import CAMPAIGN, CUT_OFF
 from tenure._process.clock import monotonic_ns, monotonic_s
@@ -28,12 +28,7 @@ from tenure.replicated._commands import commands_of
 from tenure.replicated._machine import ReplicatedMachine
 from tenure.store import Store
 from tenure.testing._sharded import ShardedStore
-
-if TYPE_CHECKING:
-    import os
-    from collections.abc import Callable, Iterator, Mapping
-
-    from tenure.config import Config, Duration
+lazy from tenure.config import Config, Duration
 
 __all__ = ["Cluster"]
 

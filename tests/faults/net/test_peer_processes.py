@@ -1,7 +1,5 @@
 """Peer connections when the remote process is killed, paused or restarted."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The write-ahead log under simulated power loss in a subprocess, and on a full file system."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

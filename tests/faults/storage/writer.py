@@ -3,8 +3,6 @@
 It prints "stalled" when an injected sync stall begins.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

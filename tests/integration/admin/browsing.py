@@ -1,7 +1,5 @@
 """Helpers for operating the admin page in a browser. TENURE_PICTURES=FOLDER saves screenshots there."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """Real members with admin endpoints, and the system's Chromium."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

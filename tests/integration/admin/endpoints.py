@@ -1,7 +1,5 @@
 """An HTTP client helper for admin endpoints."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

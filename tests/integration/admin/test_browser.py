@@ -1,7 +1,5 @@
 """The admin page in a browser: its views, its access control, and its use by keyboard and on a phone."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

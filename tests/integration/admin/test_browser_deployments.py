@@ -1,7 +1,5 @@
 """The admin page in a browser over HTTPS, behind a proxy, with several groups and on PostgreSQL, and in outages."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """The admin page's listings in a browser: every row can be reached, read in full, and operated by keyboard."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Editing settings in a browser: secrets, types, quotes, and undoing a value that the service rejects."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

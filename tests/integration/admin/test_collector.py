@@ -1,7 +1,5 @@
 """The `prometheus_client` collector, tested with each kind of store."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """The admin endpoint, collector, backups and lease read counters of a `Coordinator`."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

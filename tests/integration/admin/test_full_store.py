@@ -1,7 +1,5 @@
 """A full store is reported in the log, status, admin page, metrics and INFO."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import time

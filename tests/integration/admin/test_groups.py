@@ -1,7 +1,5 @@
 """Admin commands, metrics and the admin page on a host with several groups."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

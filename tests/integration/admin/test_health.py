@@ -1,7 +1,5 @@
 """`/health` and `/health/leader`, as a load balancer uses them."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """The lifecycle of the endpoint started by `tenure.open(admin=...)`."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

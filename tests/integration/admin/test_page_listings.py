@@ -1,7 +1,5 @@
 """The routes through which the admin page reaches every row and every part of a value, and undoes an edit."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import make_dataclass
 

@@ -1,7 +1,5 @@
 """The HTTP routes used by the admin page, and their access control."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

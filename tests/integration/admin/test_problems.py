@@ -1,7 +1,5 @@
 """Problems reported by processes appear in `tenure status`, /status, /metrics and the admin page."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -1,7 +1,5 @@
 """The lasting marks that hide secret settings on the admin page."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

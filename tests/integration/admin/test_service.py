@@ -1,7 +1,5 @@
 """Jobs, settings, rate limits and locks on the admin page and in /metrics, for members and other stores."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import json

@@ -1,7 +1,5 @@
 """A short run of `tenure bench` reports its results and draws its charts. Absolute speed is not checked."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Benchmark components: percentiles, remote objects, the baseline cluster and load generators."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

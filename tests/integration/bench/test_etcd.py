@@ -1,7 +1,5 @@
 """The etcd comparison benchmarks: load generation, version differences and missing programs."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

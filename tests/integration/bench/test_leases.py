@@ -1,7 +1,5 @@
 """`tenure bench --leases` runs, counts quorum rounds, and fails on a stale read. Speed is not checked."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """The parts of `make peers` that need no other server. The release check runs the full comparison."""
 
-from __future__ import annotations
-
 import pytest
 from benchmarks.peers import comparisons, syncs
 

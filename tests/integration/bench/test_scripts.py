@@ -1,7 +1,5 @@
 """Everything in `benchmarks/` still runs. Only `make bench` checks speed."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

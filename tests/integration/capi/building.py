@@ -1,7 +1,5 @@
 """Builds a third-party extension against tenure's C interface."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`examples/key_server.c`, built and run as `docs/c-interface.md` says, against three live members."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

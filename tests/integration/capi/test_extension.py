@@ -1,7 +1,5 @@
 """A small third-party Cython package is compiled against tenure and checks a fence without the GIL."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import textwrap

@@ -1,7 +1,5 @@
 """Key reads through the C interface: when they are served from memory and when they return ASK."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

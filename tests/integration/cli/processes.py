@@ -1,7 +1,5 @@
 """Runs `tenure` commands as real processes. Every wait has a timeout."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

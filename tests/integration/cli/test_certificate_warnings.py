@@ -1,7 +1,5 @@
 """Members and `tenure serve --check` warn about a certificate before clients reject it."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Commands refuse a member of another cluster than the one that the user has named, and keep its credentials apart."""
 
-from __future__ import annotations
-
 import subprocess
 import uuid
 from pathlib import Path

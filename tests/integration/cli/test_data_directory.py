@@ -1,7 +1,5 @@
 """Key commands on a data directory that is shared, stopped, exclusively locked or mistyped."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -1,7 +1,5 @@
 """`tenure demo`: plain and terminal output."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import io

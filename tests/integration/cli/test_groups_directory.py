@@ -1,7 +1,5 @@
 """Commands on a stopped member's directory that has several groups or was just restored."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 

@@ -1,7 +1,5 @@
 """`tenure init` and `tenure certificate`: the files that they write, and the input that they refuse."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shlex

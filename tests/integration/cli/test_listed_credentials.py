@@ -1,7 +1,5 @@
 """Commands on a cluster from `tenure init`: which addresses get the settings file's credentials."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import gzip

@@ -1,7 +1,5 @@
 """Membership changes through the CLI, with real processes: join, promote, remove and rejoin."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

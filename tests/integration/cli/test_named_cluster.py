@@ -1,7 +1,5 @@
 """Commands that name one cluster's settings file, on a machine whose variables describe another cluster."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

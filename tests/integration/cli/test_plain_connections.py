@@ -1,7 +1,5 @@
 """Clients without TLS send a credential to another machine only if it accepts plain connections."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Three members that behave like StatefulSet pods: fixed names, changing addresses, no DNS record while down."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """The Python call printed by `tenure recover` opens the recovered directory."""
 
-from __future__ import annotations
-
 import pytest
 from click.testing import CliRunner
 from tests.harness.ports import free_addresses

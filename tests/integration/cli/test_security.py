@@ -1,7 +1,5 @@
 """A secured cluster that reads its secret, certificates, password and token from files."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import stat

@@ -1,7 +1,5 @@
 """`tenure serve` and `tenure status` as real processes, controlled by files, flags and signals."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """`tenure snapshot` with a settings file snapshots every member and reports any failures."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """The exit code of `tenure status`, and the notes that it prints below its table."""
 
-from __future__ import annotations
-
 import contextlib
 
 from click.testing import CliRunner

@@ -1,7 +1,5 @@
 """An address that is not text is refused with the name of its argument."""
 
-from __future__ import annotations
-
 import pytest
 
 import tenure

@@ -1,7 +1,5 @@
 """A member uses or refuses each credential, reloads its files, and gives its data to nobody who lacks one."""
 
-from __future__ import annotations
-
 import contextlib
 import uuid
 from functools import partial

@@ -1,7 +1,5 @@
 """What a member reports when it first starts on a real network: missing credentials, and addresses that cannot work."""
 
-from __future__ import annotations
-
 import logging
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`tenure.open` reaches the store that the program names, and founds none by mistake."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import pickle

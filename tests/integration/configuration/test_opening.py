@@ -1,7 +1,5 @@
 """`tenure.open` and the CLI with each kind of store location."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

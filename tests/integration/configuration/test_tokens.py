@@ -1,7 +1,5 @@
 """Where `tenure page` and the admin commands find the admin token."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """URL parsing: equivalent spellings, and errors that give the cause without revealing the password."""
 
-from __future__ import annotations
-
 import contextlib
 import traceback
 from pathlib import Path

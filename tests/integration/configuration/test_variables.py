@@ -1,7 +1,5 @@
 """Every environment variable either takes effect or causes a warning."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ a read places the reader between two writers (as in Kingsbury and Alvaro, "Elle"
 serializable if and only if the precedence graph has no cycle.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field
 from itertools import pairwise

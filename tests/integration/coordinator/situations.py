@@ -1,7 +1,5 @@
 """Helpers shared by the coordinator tests."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor

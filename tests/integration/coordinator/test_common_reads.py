@@ -1,7 +1,5 @@
 """`Coordinator` and `ShardedCoordinator` offer the same reads, blocking and awaited, on any engine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

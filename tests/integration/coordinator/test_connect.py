@@ -1,7 +1,5 @@
 """The store API through `tenure.connect`, over real sockets and across member failures."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

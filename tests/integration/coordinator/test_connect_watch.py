@@ -1,7 +1,5 @@
 """A `tenure.connect` watcher reports the same changes as a local watcher."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

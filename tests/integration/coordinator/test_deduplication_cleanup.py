@@ -1,7 +1,5 @@
 """Results kept for deduplication are freed after their client exits."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """S19: a delayed duplicate of a retried `tenure.connect` request cannot change the outcome the caller saw."""
 
-from __future__ import annotations
-
 import functools
 import time
 

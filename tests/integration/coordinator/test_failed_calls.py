@@ -1,7 +1,5 @@
 """A failed write frees its value as soon as the program has handled the error, without the garbage collector."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """The first read on a restarted member sees every write that was acknowledged before the member started."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math

@@ -1,7 +1,5 @@
 """Forked children can use an inherited `tenure.connect` store without affecting the parent."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Forks that bypass Python's fork hooks, as in uWSGI and C extensions."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

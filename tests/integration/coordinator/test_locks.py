@@ -1,7 +1,5 @@
 """Locks: local expiry, shared lock objects and abandoned waits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,7 +1,5 @@
 """Reads with `max_age` through a follower. `tests/faults/test_max_age.py` tests the bound under faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

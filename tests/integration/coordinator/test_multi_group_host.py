@@ -1,7 +1,5 @@
 """A store sharded over one host's groups: key routing, listings, and clients limited to the first group."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import logging

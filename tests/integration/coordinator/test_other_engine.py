@@ -1,7 +1,5 @@
 """The coordinator manages the lease for an engine that implements only `LeaseProvider`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from concurrent.futures import ThreadPoolExecutor

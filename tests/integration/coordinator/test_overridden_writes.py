@@ -1,7 +1,5 @@
 """Store writes go through overridden or patched methods."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import cached_property
 from unittest import mock

@@ -1,7 +1,5 @@
 """Type-checks lease reads and the manual's fenced read with mypy and pyright."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.tree import ROOT
 from tests.harness.type_checkers import CHECKERS, expect_only_marked_errors

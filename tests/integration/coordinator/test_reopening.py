@@ -1,7 +1,5 @@
 """After a transient failure, a member is reopened automatically and its store stays usable."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Local and remote transactions stay strictly serializable across leader changes and restarts."""
 
-from __future__ import annotations
-
 import math
 import random
 import threading

@@ -1,10 +1,8 @@
 """Keys are spread over several groups, as with Redis Cluster. A failure of one group does not affect the others."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 from unittest import mock
+lazy from collections.abc import Iterator
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
@@ -12,9 +10,6 @@ from tests.harness.local_cluster import LocalCluster
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import slot_of
 from tenure.errors import Closed, InvalidArgument, NotLeader, OutcomeUnknown, SpansGroups, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 
 @pytest.fixture(scope="module")

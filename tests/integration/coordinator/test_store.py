@@ -1,7 +1,5 @@
 """Basic use of `tenure.open`, and its error messages."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Watchers and locks on three real members, across leader changes and restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """`tenure.connect` in an installation that has only the Python files."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The alert rules pass `promtool`, each has a test case, and they use only existing metrics."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Runs the Grafana dashboard's queries in a real Prometheus that scrapes real members and workers."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

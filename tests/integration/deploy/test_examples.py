@@ -3,8 +3,6 @@
 No containers are used. Each member gets its own loopback address, and the test supplies the host names.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

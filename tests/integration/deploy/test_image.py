@@ -1,7 +1,5 @@
 """Runs the steps of `deploy/Dockerfile` without Docker, mapping image paths to a temporary directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A service on three machines: `tenure init`, a first start, a renewal under load, and a machine's replacement."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

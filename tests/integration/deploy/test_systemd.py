@@ -1,7 +1,5 @@
 """systemd accepts the unit in `deploy/`, and its command starts a member. No test runs it under systemd itself."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

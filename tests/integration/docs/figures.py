@@ -4,8 +4,6 @@
 is made from those rows, by `make reference`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -14,15 +12,13 @@ import re
 import shutil
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator, Sequence
 
 from tenure._bench.plots import format_duration
 from tenure._bench.results import GET_HEADLINE, HEADLINE, format_ratio, number, times
 
 from .documents import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 Rows = dict[str, list[str]]  # first cell -> remaining cells
 

@@ -3,8 +3,6 @@
 The generated part of a page runs from `MARK` to `END`, or to the end of the file. The rest is left unchanged.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import inspect
@@ -13,7 +11,8 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter, defaultdict
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable, Iterator, Sequence
 
 import click
 from tests.harness.ports import free_addresses
@@ -36,9 +35,6 @@ from tenure.config import Config
 
 from .documents import ROOT
 from .figures import headline_rows
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
 
 MARK = "<!-- made by `make reference` -->\n"
 END = "<!-- until here -->\n"

@@ -1,11 +1,10 @@
 """The benchmark tables have consistent ratios, and new results update the right rows."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from benchmarks.peers import comparisons
@@ -14,10 +13,6 @@ from tenure._bench.results import GET_HEADLINE, HEADLINE, finding_from_rounds
 
 from . import figures
 from .documents import ROOT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 FIGURE = re.compile(r"(1/)?([\d,]+(?:\.(\d+))?)(?: (ns|µs|ms|s)\b)?")
 SECONDS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0, None: 1.0}

@@ -1,7 +1,5 @@
 """The excerpts in `hot-path.md` match the source."""
 
-from __future__ import annotations
-
 import re
 
 from .documents import ROOT, parsed

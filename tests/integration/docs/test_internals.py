@@ -1,7 +1,5 @@
 """The source map in `index.md`, and the files and tests that the internals cite, are up to date."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

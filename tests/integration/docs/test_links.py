@@ -1,17 +1,12 @@
 """Every page and heading referenced from the manual or the code exists."""
 
-from __future__ import annotations
-
 import re
 import subprocess
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 
 from .documents import ROOT, releases
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
 LINK = re.compile(r"\]\((?!https?:)([^)#]*)(?:#([^)]*))?\)")

@@ -1,7 +1,5 @@
 """Follows "Going to production" on three machines and an operator's computer."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The manual's generated tables match the code."""
 
-from __future__ import annotations
-
 import dataclasses
 import re
 

@@ -1,7 +1,5 @@
 """The site builds as with `make docs`, and its API reference covers every public name."""
 
-from __future__ import annotations
-
 import functools
 import html
 import http.server

@@ -1,7 +1,5 @@
 """Runs recipes from `docs/recipes.md` on three simulated machines, each with a directory and a member."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The default state machine for engine tests."""
 
-from __future__ import annotations
-
 import threading
 
 from tests.harness.waiting import HANG_S

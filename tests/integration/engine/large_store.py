@@ -1,7 +1,5 @@
 """A member with a store that is large enough to postpone its snapshots."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from tests.harness.timing import SHORT_PROMISES, without_sync

@@ -1,7 +1,5 @@
 """A typical user-defined state machine, with some deliberately faulty commands."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import threading

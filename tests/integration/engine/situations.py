@@ -1,7 +1,5 @@
 """Helpers shared by the engine tests."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import time

@@ -1,7 +1,5 @@
 """Listen addresses, advertised addresses, and members that change address."""
 
-from __future__ import annotations
-
 import socket
 import time
 from functools import partial

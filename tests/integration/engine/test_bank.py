@@ -1,7 +1,5 @@
 """A bank is read on all members while commands fail, snapshots are installed and leaders are killed."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

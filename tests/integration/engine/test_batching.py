@@ -1,9 +1,6 @@
 """Under load, requests are batched into few log entries without starvation."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from tests.harness.speed import fast_enough
@@ -14,9 +11,7 @@ from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import PROPOSE
 from tenure._redis.codec import encode
 from tenure._store.machine import KeyValueMachine
-
-if TYPE_CHECKING:
-    from tenure.engine import NativeEngine
+lazy from tenure.engine import NativeEngine
 
 REQUEST = encode((b"SET", b"k", b"x"))
 

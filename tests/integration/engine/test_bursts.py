@@ -1,7 +1,5 @@
 """The leader keeps leading during a burst of slow requests."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Options, timeouts and errors of engine calls, in both the blocking and the asyncio API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

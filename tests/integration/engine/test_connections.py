@@ -1,7 +1,5 @@
 """Socket options of the connections between members."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

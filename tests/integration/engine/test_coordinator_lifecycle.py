@@ -1,7 +1,5 @@
 """A coordinator's leadership callbacks and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

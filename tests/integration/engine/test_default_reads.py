@@ -1,7 +1,5 @@
 """Leases are off by default on hypervisors that stop clocks. `faults/test_platforms.py` uses several machines."""
 
-from __future__ import annotations
-
 import logging
 import uuid
 from dataclasses import replace

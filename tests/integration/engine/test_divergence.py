@@ -1,7 +1,5 @@
 """A member whose state diverges from the leader's stops and reports the error."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

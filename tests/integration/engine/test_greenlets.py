@@ -1,7 +1,5 @@
 """Engines work under gevent's monkey patching; eventlet is rejected."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

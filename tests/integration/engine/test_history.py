@@ -1,7 +1,5 @@
 """A member's latency histograms and its history of lease lapses."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A hung `apply` call is reported, and leadership moves to another member."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

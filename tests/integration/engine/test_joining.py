@@ -1,7 +1,5 @@
 """A joining host's identity is checked first, to protect hosts that belong to another group."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Transfers of leadership that succeed or fail. The caller learns the result quickly."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 

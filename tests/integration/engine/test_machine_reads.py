@@ -1,7 +1,5 @@
 """`Coordinator.read` always sees an up-to-date state between two commands."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

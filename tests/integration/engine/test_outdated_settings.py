@@ -1,7 +1,5 @@
 """A member that loses its disk can rejoin, even if its settings list only former members."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

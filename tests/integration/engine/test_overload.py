@@ -1,7 +1,5 @@
 """The host's queues: a long queue keeps its order, and a full one refuses work that then never happens."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import replace

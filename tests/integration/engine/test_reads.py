@@ -1,7 +1,5 @@
 """Timeouts, retries and errors of quorum reads."""
 
-from __future__ import annotations
-
 import math
 import os
 import threading

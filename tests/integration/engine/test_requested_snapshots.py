@@ -1,7 +1,5 @@
 """On-demand snapshots: `take_snapshot`, and rewriting a damaged file for a backup."""
 
-from __future__ import annotations
-
 import math
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait

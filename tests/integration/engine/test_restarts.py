@@ -1,7 +1,5 @@
 """Custom state machines across restarts: failing commands left in the log, and members that join later."""
 
-from __future__ import annotations
-
 import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor

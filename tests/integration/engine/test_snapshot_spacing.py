@@ -1,7 +1,5 @@
 """A large store takes a snapshot once its log is an eighth of its size, unless that log would be slow to replay."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Snapshot transfer to a lagging member, over slow or broken links and across restarts."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import shutil

@@ -1,7 +1,5 @@
 """The initial state onto which the log is replayed, including when a machine object is reused."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.ports import free_addresses
 

@@ -1,7 +1,5 @@
 """What an engine reports about itself: its indexes, its lease, its health and its group."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from unittest import mock

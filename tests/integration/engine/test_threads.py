@@ -3,8 +3,6 @@
 The tests assert only that every call returns or raises an expected error. Data races are left to the sanitizers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -1,7 +1,5 @@
 """A call that times out says what it was waiting for, in threads and in asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import make_dataclass
 

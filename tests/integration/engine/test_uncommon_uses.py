@@ -1,7 +1,5 @@
 """Less common ways to use state machines, engines and the simulator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """Mixed versions: a new log format is used only once all members support it; an unknown one stops a member."""
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 import time

@@ -1,7 +1,5 @@
 """One caller's writes are applied in submission order, even while a new leader defers them."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs web service instances as real processes, each with its own environment."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

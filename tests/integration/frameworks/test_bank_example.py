@@ -1,7 +1,5 @@
 """`examples/bank`, started as its README says: three processes, one of which is killed."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Celery's broker and result backend share one database with Django's cache and `cached`, and the store is full."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import subprocess

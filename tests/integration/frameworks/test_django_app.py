@@ -1,7 +1,5 @@
 """`tenure.django` in a real project, under various servers and commands."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`TenureCache` on each kind of store, compared with Django's `RedisCache` on a real redis-server."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json

@@ -1,7 +1,5 @@
 """`TenureCache` with "fail_open" and "compute_once", and the calls that it shares with django-redis."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

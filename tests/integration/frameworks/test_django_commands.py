@@ -1,7 +1,5 @@
 """Lazy opening of the store by management commands, scripts and test runners, and the system checks."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

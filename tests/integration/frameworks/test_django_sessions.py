@@ -1,7 +1,5 @@
 """Moving sessions out of the default cache, as the system checks suggest, makes that cache evictable again."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The services in `examples/`: their own tests, and a rolling restart under load on each kind of store."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`examples/another_engine`: the coordinator on a real PySyncObj cluster. Elections can occur at any time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

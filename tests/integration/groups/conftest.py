@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from tests.harness.served_groups import ACCESS_KEY, SECRET_KEY, ServedGroups
 

@@ -1,7 +1,5 @@
 """`tenure.connect` with several groups. Design 23 defines hazards G1 and G3."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

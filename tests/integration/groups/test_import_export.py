@@ -1,7 +1,5 @@
 """Import and export with several groups never drop a key silently (hazard G9 of design 23)."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

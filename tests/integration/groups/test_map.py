@@ -1,7 +1,5 @@
 """The group map under faults and misconfiguration (hazards G2, G5 and G10 of design 23)."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Two clusters claim the same group after `tenure recover` or a restore (hazard G13 of design 23)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

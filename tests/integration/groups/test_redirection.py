@@ -1,7 +1,5 @@
 """A member that cannot serve redirects its clients without reordering commands (hazard G12 of design 23)."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

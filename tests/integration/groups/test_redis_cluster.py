@@ -1,7 +1,5 @@
 """Compares a multi-group store with a real Redis Cluster (hazard G1 of design 23)."""
 
-from __future__ import annotations
-
 import pytest
 import redis
 from tests.harness.ports import free_port

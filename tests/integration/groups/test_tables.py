@@ -1,7 +1,5 @@
 """DynamoDB clients of a multi-group store (hazards G2 and G7 of design 23)."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from concurrent.futures import ThreadPoolExecutor

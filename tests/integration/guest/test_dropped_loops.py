@@ -1,7 +1,5 @@
 """A store must not keep alive an event loop that the program dropped without closing it."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import gc

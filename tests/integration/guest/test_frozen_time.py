@@ -1,7 +1,5 @@
 """Deadlines, leases and renewals use the real clock when freezegun freezes time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Takes a server through startup, worker recycling, reload and shutdown, checking every response."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

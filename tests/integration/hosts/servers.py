@@ -1,7 +1,5 @@
 """Starts, queries, reloads and stops the servers listed in `table.py`."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """The application servers under test. To add one, add a row to `HOSTS`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

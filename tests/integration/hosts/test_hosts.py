@@ -1,7 +1,5 @@
 """Runs one application with every kind of store in every real server from `table.py`."""
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
 from itertools import product

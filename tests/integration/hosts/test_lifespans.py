@@ -1,7 +1,5 @@
 """Scheduled jobs that depend on an ASGI lifespan, under each way of starting and stopping uvicorn."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections import Counter

@@ -1,7 +1,5 @@
 """Job threads must not receive pending signals, or they would run uWSGI's worker shutdown."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

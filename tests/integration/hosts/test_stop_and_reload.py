@@ -1,7 +1,5 @@
 """Checks "Stops and reloads" in docs/workers.md by reloading and stopping each server during a job."""
 
-from __future__ import annotations
-
 import json
 import signal
 import time

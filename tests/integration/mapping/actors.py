@@ -1,7 +1,5 @@
 """A member that exports its store, a reader, and remote-controlled processes that run either."""
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import os

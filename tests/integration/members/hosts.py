@@ -1,19 +1,15 @@
 """A cluster, and further hosts that use its members' ids."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.harness.local_cluster import CLUSTER_ID
 from tests.harness.ports import free_addresses, free_port
 from tests.harness.waiting import wait_until
+lazy from tests.harness.local_cluster import LocalCluster
 
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
-
-if TYPE_CHECKING:
-    from tests.harness.local_cluster import LocalCluster
 
 RESERVED = "silent for two minutes"
 

@@ -1,7 +1,5 @@
 """Creates, mutates and compares keys of every Redis type and encoding."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import threading

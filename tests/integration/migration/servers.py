@@ -4,8 +4,6 @@ The machine's `redis-server` is always used. TENURE_REDIS_SERVERS names further 
 `make release-check` uses it for Redis 8 and Valkey.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

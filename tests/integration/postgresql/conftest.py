@@ -1,7 +1,5 @@
 """`site` is an empty store on the shared server. `broken` runs a hazard test with and without its safeguard."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Dumps a sample store. Run `python -m tests.integration.postgresql.record_formats NAME` for each release."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import sys

@@ -7,8 +7,6 @@ round, a random choice of faults overlaps: a reply is lost, the server crashes, 
 end, each key is compared with what its caller was told. The seed fixes the faults, but not their timing.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools

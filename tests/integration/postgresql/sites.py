@@ -1,7 +1,5 @@
 """Helpers to open and tamper with a PostgreSQL-backed store."""
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -1,7 +1,5 @@
 """The database's clock jumps, or an instance's lease clock stops. `conftest.py` explains `broken`."""
 
-from __future__ import annotations
-
 import itertools
 import time
 

@@ -1,7 +1,5 @@
 """CLI commands with a PostgreSQL URL, and migration between a directory, a cluster and PostgreSQL."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

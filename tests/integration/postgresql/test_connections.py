@@ -1,7 +1,5 @@
 """PostgreSQL connection handling: timeouts, credentials, and keeping values out of the server's log."""
 
-from __future__ import annotations
-
 import base64
 import os
 from concurrent.futures import ThreadPoolExecutor

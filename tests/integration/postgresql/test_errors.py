@@ -1,7 +1,5 @@
 """Errors give a cause and a fix, but no password. The store recovers once the cause is gone."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -1,7 +1,5 @@
 """Stored data stays readable by later versions, and two releases can share a store."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Log trimming keeps the tables small without breaking instances. `conftest.py` explains `broken`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """Consistency and statement counts with several instances of one store."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A store in PostgreSQL refuses to outgrow the memory of its instances, and counts only live keys."""
 
-from __future__ import annotations
-
 import time
 from dataclasses import replace
 

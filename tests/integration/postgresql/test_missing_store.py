@@ -1,7 +1,5 @@
 """Commands on a store that does not exist in the database."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness import postgresql_server
 from tests.harness.postgresql_server import url_of

@@ -1,7 +1,5 @@
 """`poll_interval` controls how often an idle process queries the database."""
 
-from __future__ import annotations
-
 import dataclasses
 import time
 

@@ -1,7 +1,5 @@
 """Reads work with a read-only database, a read-only role or a full disk."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

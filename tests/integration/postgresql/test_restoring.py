@@ -1,7 +1,5 @@
 """Restoring, copying and moving the database while instances are running, as described in the manual."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

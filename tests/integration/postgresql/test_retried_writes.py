@@ -1,7 +1,5 @@
 """A write that is resent to the next holder of a shared copy takes effect once, even in a new epoch."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from pathlib import Path

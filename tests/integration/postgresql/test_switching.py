@@ -1,7 +1,5 @@
 """An instance switches promptly, but only to a suitable server. Tokens keep increasing after a rollback."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

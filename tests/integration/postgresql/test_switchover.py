@@ -1,7 +1,5 @@
 """With several hosts, an instance leaves a read-only server only for one that continues its log."""
 
-from __future__ import annotations
-
 import socket
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Upgrading the SQL functions of a store from release 01a181e4. `tests/faults` runs both releases together."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

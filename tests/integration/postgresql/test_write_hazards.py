@@ -1,7 +1,5 @@
 """Hazards of appends, posts and leases. `conftest.py` explains `broken`."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

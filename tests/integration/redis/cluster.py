@@ -1,28 +1,22 @@
 """Wraps `LocalCluster` for the Redis tests, exposing each member's port, counters and internal limits."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import redis
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE, without_sync
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Wire
+lazy from tests.harness.network import Network
 
 from tenure._redis.connections.edge import RedisFrontEnd
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
-    from tenure.config import Config
-    from tenure.engine._network.front_ends import HostFacts
+lazy from tenure.config import Config
+lazy from tenure.engine._network.front_ends import HostFacts
 
 ENDLESS_S = 3600  # long enough that a test fails before this timeout fires
 CAMPAIGN_AGAIN_S = 0.1

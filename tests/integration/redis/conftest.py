@@ -1,6 +1,5 @@
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.network import Network
@@ -9,10 +8,6 @@ from tests.harness.redis_server import RedisServer
 from tests.harness.timing import SHORT_PROMISES
 
 from .cluster import Member, Members, cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -1,11 +1,9 @@
 """Administrative commands such as MONITOR, CLIENT PAUSE and CLIENT REPLY."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 import redis
@@ -13,11 +11,7 @@ from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import ENDLESS_S, client_at, cluster
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from .cluster import Member
+lazy from .cluster import Member
 
 LINE = re.compile(rb'^\d{10}\.\d{6} \[(\d+) 127\.0\.0\.1:\d+\] (".*")$')
 

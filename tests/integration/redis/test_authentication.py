@@ -1,7 +1,5 @@
 """Authentication uses the group's current ACL, even on a partitioned, restarted or new member."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

@@ -1,7 +1,5 @@
 """Batching requests into log entries never splits a request or makes another one fail."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.wire import Error, Status, Wire, encode
 

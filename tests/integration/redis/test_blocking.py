@@ -1,11 +1,9 @@
 """Blocking commands are served in order on any member, and survive leader changes. Disconnects lose no element."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
@@ -14,11 +12,7 @@ from tests.harness.wire import Error, Status, Wire, encode
 from tenure._host.python.host_core import TRANSFER
 
 from .cluster import client_at
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .cluster import Members
+lazy from .cluster import Members
 
 WAITING = [  # the blocking command, the command that unblocks it, the reply
     (("BLPOP", "k", "other", 0), ("RPUSH", "k", 1, 2), [b"k", b"1"]),

@@ -3,17 +3,13 @@
 `tests/simulation/test_retries.py` checks these rules in simulation. These tests check them on real hosts.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-if TYPE_CHECKING:
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 MIB = 1 << 20
 

@@ -1,7 +1,5 @@
 """A short run of `python -m tests.soak.cache`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,22 +1,16 @@
 """Common client behavior: very long pipelines, unread replies, and server introspection."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import client_at, cluster
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 
 def test_large_pipeline_completes_without_deadlock(shared: Members) -> None:

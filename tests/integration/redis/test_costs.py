@@ -1,17 +1,13 @@
 """A member stays responsive when clients send huge counts, patterns or key lists."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from tests.harness.speed import took_less
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
-if TYPE_CHECKING:
-    from .cluster import Member
+lazy from .cluster import Member
 
 TOO_LARGE = Error(b"ERR the reply would be too large: ask for less at once")
 

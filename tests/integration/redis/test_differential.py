@@ -1,18 +1,14 @@
 """Differential tests: a member must give the same replies as redis-server."""
 
-from __future__ import annotations
-
 import itertools
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from tests.harness.wire import Error, Wire, encode
 
-if TYPE_CHECKING:
-    from .cluster import Members
+lazy from .cluster import Members
 
 KEYS = [b"a", b"b", b"c", b"", b"\x00\r\n"]
 keys = st.sampled_from(KEYS)

@@ -1,7 +1,5 @@
 """Broken, silent and slow links between members. `tests.soak.links` injects the same faults under load."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import replace
 

@@ -1,9 +1,8 @@
 """Each command emits the same keyspace events as in redis-server, in the same order."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_port
@@ -12,11 +11,7 @@ from tests.harness.wire import Wire, parse
 
 import tenure
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from .cluster import Members
+lazy from .cluster import Members
 
 END = [b"pmessage", b"*", b"end", b""]
 FAMILIES = {

@@ -1,15 +1,14 @@
 """Replies stay accurate and in order when the leader fails with requests in flight."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
+lazy from tests.harness.network import Network
 
 from tenure._host.python.completions import CompletionInbox
 from tenure._host.python.host_core import DELIVER
@@ -18,13 +17,7 @@ from tenure._redis.codec import encode as command
 from tenure._store import deduplication
 
 from .cluster import cluster
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 SESSION = 7
 LIMIT_NS = 6_000_000_000  # long enough to stop the leader first, even on a slow machine

@@ -1,28 +1,21 @@
 """During leader changes and on slow links, clients get the right replies and expired keys stay expired."""
 
-from __future__ import annotations
-
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Status, Wire, encode
+lazy from tests.harness.network import Network
 
 from tenure._host.python.host_core import CHANGE, HostCore
 from tenure.engine._runtime.outcome import OK
 
 from .cluster import cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 ADD_LEARNER = 3  # from `_raft/types.pxd`
 

@@ -1,7 +1,5 @@
 """Reads with `max_age` see what their follower has answered to Redis clients (design 0014)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

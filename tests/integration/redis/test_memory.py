@@ -6,8 +6,6 @@ passes once several consecutive windows are level. It runs in a subprocess with 
 cached blocks count as in use.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """Commands and options added in Redis 7.2 and 7.4, tested over sockets."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """When a log entry is too large, only the request that caused it fails."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.wire import Error, Wire, encode
 

@@ -1,20 +1,15 @@
 """Failover of a three-process cluster under load from Redis clients."""
 
-from __future__ import annotations
-
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 TIME_LIMIT_S = 5  # the members' command timeout
 CLIENTS = 8

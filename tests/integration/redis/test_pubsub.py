@@ -1,9 +1,7 @@
 """Publish and subscribe across all members, and keyspace events."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 import redis
@@ -11,11 +9,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire
 
 from .cluster import client_at
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .cluster import Members
+lazy from .cluster import Members
 
 
 def heard(subscriber: redis.client.PubSub, count: int) -> list[tuple[str, bytes | None, bytes, bytes]]:

@@ -1,7 +1,5 @@
 """On a follower, a pipelined read never returns an older state than an earlier read that the leader has answered."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 

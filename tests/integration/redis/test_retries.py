@@ -1,14 +1,14 @@
 """S19: when a follower retries a request after a reset, the original and the retry have a single outcome."""
 
-from __future__ import annotations
-
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
+lazy from tests.harness.network import Network
 
 from tenure._api.retries import mark_as_retry
 from tenure._host.python.host_core import DELIVER
@@ -16,14 +16,7 @@ from tenure._redis.codec import encode as command
 from tenure._store import deduplication, locks, transaction
 
 from .cluster import ENDLESS_S, cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
-    from .cluster import Member
+lazy from .cluster import Member
 
 OWN_DATABASE = 16
 REPEATABLE, NUMBERED = 1, 2  # arguments of DELIVER

@@ -1,10 +1,9 @@
 """Lua scripts and functions on any member, and the effect of long-running ones on other clients."""
 
-from __future__ import annotations
-
 import contextlib
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 import pytest
 import redis
@@ -14,16 +13,10 @@ from tests.harness.redis_limits import long_time_limits
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
+lazy from tests.harness.network import Network
 
 from .cluster import client_at, cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 ADD = "redis.call('INCRBY', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])"
 ENDLESS = "redis.call('SET', 'half', 'done') while true do end"

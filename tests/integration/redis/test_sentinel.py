@@ -1,12 +1,11 @@
 """Sentinel-aware clients can discover the leader through any member, and follow it after a failover."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 import pytest
 import redis
@@ -22,11 +21,7 @@ import tenure
 from tenure.engine._notices.memory_limit import default_store_bytes
 
 from .cluster import client_at, cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 PROGRAMS = Path(__file__).parent / "programs"
 HOST = b"127.0.0.1"

@@ -1,7 +1,5 @@
 """During shutdown, a member closes connections instead of sending errors, which would crash job queue workers."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from concurrent.futures import ThreadPoolExecutor

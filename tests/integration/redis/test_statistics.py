@@ -1,18 +1,14 @@
 """What INFO and CLIENT INFO report, compared with redis-server."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import redis
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
 
 from .cluster import client_at
-
-if TYPE_CHECKING:
-    from .cluster import Member
+lazy from .cluster import Member
 
 LOAD = """
     SET a x; GET a; GET b; GET; INCR a; LLEN a; NOSUCH; MGET a b c; GETDEL b; XINFO STREAM b; SELECT 99; EXEC;

@@ -1,7 +1,5 @@
 """Correctness and cost of tracking a client's subscriptions."""
 
-from __future__ import annotations
-
 import random
 import time
 

@@ -1,7 +1,5 @@
 """Waits that do not block their connection: TENURE.QUEUE, TENURE.POLL and TENURE.CANCEL, over real sockets."""
 
-from __future__ import annotations
-
 import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

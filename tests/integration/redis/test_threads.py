@@ -1,12 +1,11 @@
 """I/O threads: distribution of clients, consistency across threads, and shutdown."""
 
-from __future__ import annotations
-
 import operator
 import os
 import socket
 import threading
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from tests.harness.local_cluster import CLUSTER_ID
@@ -14,6 +13,7 @@ from tests.harness.ports import free_port
 from tests.harness.threads import threads_of
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
+lazy from tests.harness.network import Network
 
 from tenure._store.machine import KeyValueMachine
 from tenure.engine import NativeEngine
@@ -21,13 +21,6 @@ from tenure.engine._network.redis_clients import MAX_IO_THREADS
 from tenure.errors import InvalidArgument
 
 from .cluster import ENDLESS_S, Member, cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
 
 REFUSALS = (b"UNKNOWN", b"CLUSTERDOWN", b"TRYAGAIN")
 

@@ -1,7 +1,5 @@
 """Members that share a secret, and Redis clients with TLS: redis-py with `rediss://`, redis-cli with `--tls`."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

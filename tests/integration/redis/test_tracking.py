@@ -1,26 +1,19 @@
 """Clients that cache what they read, and get invalidations when it changes (CLIENT TRACKING)."""
 
-from __future__ import annotations
-
 import random
 import threading
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 import pytest
 from redis.cache import CacheConfig
 from redis.connection import CacheProxyConnection
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Status, Wire, parse
+lazy from tests.harness.network import Network
 
 from .cluster import client_at, cluster
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
-
-    from tests.harness.network import Network
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 
 @pytest.fixture(params=["leader", "follower"])

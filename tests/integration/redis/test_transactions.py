@@ -1,10 +1,7 @@
 """MULTI, EXEC, DISCARD and WATCH, and 16 databases: on the leader and on a follower, against redis-server."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
-from typing import TYPE_CHECKING
 
 import pytest
 import redis
@@ -13,9 +10,7 @@ from tests.harness.waiting import HANG_S
 from tests.harness.wire import Error, Status, Wire, encode, parse
 
 from .cluster import ENDLESS_S, client_at
-
-if TYPE_CHECKING:
-    from .cluster import Members
+lazy from .cluster import Members
 
 CONVERSATIONS = [
     [("MULTI",), ("SET", "a", 1), ("INCR", "a"), ("GET", "a"), ("EXEC",), ("GET", "a")],

@@ -1,20 +1,14 @@
 """ACL users are replicated to every member, and permissions are enforced as in Redis."""
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Status, Wire, encode
 
 from .cluster import client_at
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from .cluster import Member, Members
+lazy from .cluster import Member, Members
 
 RULES = (
     "on",

@@ -1,7 +1,5 @@
 """Two versions of a typical replicated class."""
 
-from __future__ import annotations
-
 import threading
 
 from tenure.errors import Refused

@@ -1,7 +1,5 @@
 """State that commands store in class attributes or module globals."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE

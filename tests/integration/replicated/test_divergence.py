@@ -1,7 +1,5 @@
 """Detection of commands whose results differ between members or on replay."""
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.request

@@ -1,7 +1,5 @@
 """Declared exceptions are returned to the caller. Others roll the command back without stopping the group."""
 
-from __future__ import annotations
-
 import dataclasses
 import json  # noqa: F401 - used through exec
 import signal

@@ -1,7 +1,5 @@
 """A group elects a leader even if a command that raised keeps its members from applying a change of members."""
 
-from __future__ import annotations
-
 import dataclasses
 import threading
 from concurrent.futures import ThreadPoolExecutor

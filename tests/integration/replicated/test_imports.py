@@ -1,7 +1,5 @@
 """Modules that open a member at import time, as WSGI applications do."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

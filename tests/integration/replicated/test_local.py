@@ -1,7 +1,5 @@
 """Class attributes marked with `@local`."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE

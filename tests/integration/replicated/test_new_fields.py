@@ -1,7 +1,5 @@
 """A deployment changes the fields of stored objects."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """How a `Replicated` is opened, operated and closed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

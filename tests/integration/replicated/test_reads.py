@@ -1,7 +1,5 @@
 """`wait_for`, and reads that accidentally modify the state."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

@@ -1,7 +1,5 @@
 """Snapshots of a replicated class: verification by test-loading, frequency, and the snapshot taken at shutdown."""
 
-from __future__ import annotations
-
 import abc
 import gc
 import inspect

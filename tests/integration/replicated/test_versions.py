@@ -1,7 +1,5 @@
 """Members that run different versions of a class."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 

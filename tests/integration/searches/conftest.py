@@ -4,8 +4,6 @@ By default a test tries a few fixed seeds. `TENURE_SEARCH_SEED` selects the firs
 each test tries further seeds for that long.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

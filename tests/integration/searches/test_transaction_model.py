@@ -5,8 +5,6 @@ on a state, and one state must satisfy all of them: the one at which the reader 
 one. If a transaction commits writes, the newest state must satisfy them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -4,8 +4,6 @@ The test lists the store after each command. Replaying the watch's changes up to
 listing. All watches must report the same changes, whether they ran all along, started late, or resumed from a cursor.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,13 +1,12 @@
 """Runs a scheduled job in the calling thread, with the usual locking and record-keeping."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Awaitable, Iterator
 
 from tenure._api import reads
 from tenure._api.locks import Lock
@@ -17,11 +16,7 @@ from tenure._api.schedules.timetables import date_of
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.waiting import Flag
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Iterator
-
-    from tenure._api.schedules.scheduler import Schedule
+lazy from tenure._api.schedules.scheduler import Schedule
 
 
 def run_here(schedule: Schedule[Any, Any]) -> Any:

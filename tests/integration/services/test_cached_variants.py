@@ -1,7 +1,5 @@
 """Calls with one key that must not share a result: arguments with extra state, and functions with one name."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import dataclasses

@@ -328,7 +328,7 @@ def test_optional_parameter_receives_the_run_only_if_name_or_annotation_matches(
     def by_annotation(size=5, this: tenure.Run | None = None):
         return size, this
 
-    def by_text(*, this: "tenure.Run | None" = None):
+    def by_text(*, this: tenure.Run | None = None):
         return this
 
     assert adapt_job_function(lambda run=None: run)("run") == "run"

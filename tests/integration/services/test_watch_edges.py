@@ -1,7 +1,5 @@
 """A watch reports every change from its creation, or raises."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

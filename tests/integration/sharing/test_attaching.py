@@ -1,7 +1,5 @@
 """`tenure.open(..., shared=True)` gives every process the same store."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

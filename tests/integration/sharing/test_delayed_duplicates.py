@@ -1,7 +1,5 @@
 """S19: when an attached process retries a request, the original and the retry have a single outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """File descriptor exhaustion: connections leave a reserve for the member, which recovers once some are free."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import signal

@@ -1,7 +1,5 @@
 """File ownership when root writes to the directory of a service that runs as another user."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """gunicorn's reload starts new workers while the old ones finish their requests."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import signal

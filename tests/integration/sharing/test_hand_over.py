@@ -1,7 +1,5 @@
 """A shared member restarts when its settings or installation change, or its keeper's service stops."""
 
-from __future__ import annotations
-
 import enum
 import os
 import pickle

@@ -3,8 +3,6 @@
 Workers started without `SERVER` have pytest as their parent, so the keeper lingers for 30 s after the test.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -1,7 +1,5 @@
 """A keeper process runs the member from the start, and outlives workers while their server runs (rules 18, 19)."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import signal

@@ -1,7 +1,5 @@
 """Attached processes read the member's shared memory, and remap it after a takeover."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

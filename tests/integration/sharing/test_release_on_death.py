@@ -1,7 +1,5 @@
 """`release_on_death` releases the locks of a process that has died, and no others (rule 20)."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

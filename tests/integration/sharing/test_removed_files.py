@@ -1,7 +1,5 @@
 """A running member's files are removed, for example by an operator, a deployment or a temp file cleaner."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

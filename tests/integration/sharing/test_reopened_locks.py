@@ -1,7 +1,5 @@
 """Locks on a member that fails, and that is then reopened or stays down."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """When the process that runs a shared member exits, a keeper process takes over without losing calls."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A member that moves to a process whose time namespace shifts the lease clock."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

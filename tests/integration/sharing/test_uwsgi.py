@@ -1,7 +1,5 @@
 """Tests under uWSGI, which imports the application once and forks workers without Python's fork hooks or the GIL."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Store API calls with random sizes. Each function updates `model`, a dict of the expected contents."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import json

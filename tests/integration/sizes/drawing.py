@@ -1,7 +1,5 @@
 """Generates random lengths and counts near the size thresholds found in the source code."""
 
-from __future__ import annotations
-
 import bisect
 import functools
 import random

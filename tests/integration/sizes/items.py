@@ -1,7 +1,5 @@
 """DynamoDB writes with random sizes, compared with the same adapter backed by an in-memory dict."""
 
-from __future__ import annotations
-
 import base64
 
 from tests.harness.dynamo import Refusal

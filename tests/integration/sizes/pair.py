@@ -1,7 +1,5 @@
 """Sends each request to a member and to redis-server, and compares the replies and the keys."""
 
-from __future__ import annotations
-
 import random
 import reprlib
 

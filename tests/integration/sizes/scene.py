@@ -1,7 +1,5 @@
 """Expands one template into requests, and creates the keys that they need."""
 
-from __future__ import annotations
-
 import functools
 import re
 

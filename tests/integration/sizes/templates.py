@@ -13,8 +13,6 @@ The reply must equal redis-server's, unless the request begins with a marker:
     !   skip redis-server, which lacks the command or behaves differently
 """
 
-from __future__ import annotations
-
 EXPIRY = "EX ttl|PX ttl|EXAT date|PXAT date_ms"
 SIDE = "(LEFT|RIGHT)"
 AROUND = "(100|20000) KM"

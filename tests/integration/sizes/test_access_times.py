@@ -1,7 +1,5 @@
 """Each command updates the access time of the same keys as in redis-server."""
 
-from __future__ import annotations
-
 import dataclasses
 
 from tests.harness.local_cluster import LocalCluster

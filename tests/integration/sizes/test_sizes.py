@@ -1,7 +1,5 @@
 """Every command, call and write works with every size. docs/internals/testing.md describes the method."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

@@ -4,8 +4,6 @@ Each scenario starts with an empty database 0. Afterwards its keys are compared 
 they use up memory, may be evicted, and must survive the restart at the end of the round.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socket

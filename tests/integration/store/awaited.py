@@ -1,7 +1,5 @@
 """`Awaited`: makes `store.aio` look like the blocking store, so that one test serves both."""
 
-from __future__ import annotations
-
 import inspect
 
 from tenure import AsyncRecords

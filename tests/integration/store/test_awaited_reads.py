@@ -1,7 +1,5 @@
 """The compiled fast path of awaited reads without a lease behaves like the general path, on members and in workers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -4,8 +4,6 @@
 are marked `system`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

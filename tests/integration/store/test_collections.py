@@ -1,7 +1,5 @@
 """How the store API reads collections created by Redis clients."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S

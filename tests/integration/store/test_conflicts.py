@@ -1,7 +1,5 @@
 """`run` reports a transaction that keeps conflicting."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from functools import partial

@@ -1,7 +1,5 @@
 """Every public duration parameter accepts a `timedelta`, and `math.inf` where it makes sense."""
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import dataclasses

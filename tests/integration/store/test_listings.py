@@ -1,7 +1,5 @@
 """Listings return what a sorted dictionary would, and copy little more than they return."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import tracemalloc

@@ -1,7 +1,5 @@
 """Which reads add a log entry while a key is overdue: expired by the clock, but not yet according to the log."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

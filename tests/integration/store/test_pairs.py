@@ -1,7 +1,5 @@
 """`set_many` takes a mapping or any iterable of pairs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3

@@ -1,7 +1,5 @@
 """A transaction commits all that it did or raises, and `run` calls its function as the caller would."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

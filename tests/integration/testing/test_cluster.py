@@ -1,7 +1,5 @@
 """The test cluster and pytest fixtures in `tenure.testing`."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import subprocess

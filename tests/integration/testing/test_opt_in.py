@@ -1,7 +1,5 @@
 """Enabling the sandbox for a project's tests, checked by running pytest."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The sandbox's test controls. `store/test_calls.py` checks that its store behaves like a real one."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import multiprocessing

@@ -1,7 +1,5 @@
 """Runs the model with all rules, then with each disabled: `python -m tests.model.postgresql`."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -1,7 +1,5 @@
 """Observes real time and every commit, and raises on the first violated guarantee."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 

@@ -1,14 +1,10 @@
 """An instance's two clocks, and its estimate of the group's time."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from .rows import Reading, Row
 from .rules import DRIFT, RECENT, STEP
-
-if TYPE_CHECKING:
-    from .world import World
+lazy from .world import World
 
 
 class Instant(NamedTuple):

@@ -1,14 +1,8 @@
 """A minimal model of PostgreSQL: statements are atomic, and the primary key resolves races."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from .rows import Identity, Post, Reading, Reply, Row, Statement
 from .rules import POST
-
-if TYPE_CHECKING:
-    from .world import World
+lazy from .world import World
 
 
 class Database:

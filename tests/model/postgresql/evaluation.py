@@ -1,14 +1,9 @@
 """State transitions for epochs, expiry and requests. The functions return the updated row."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from .rows import Answer, Identity, Kind, Post, Prefix, Row
 from .rules import STEP, TTL
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def end_of_ttl(row: Row, on: Callable[[str], bool]) -> float:

@@ -1,18 +1,14 @@
 """Models an instance: its callers, its replica and its single in-flight statement."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from . import evaluation
 from .checker import Call
 from .clocks import Clocks, GroupTime, Instant
 from .rows import Answer, Kind, Post, Prefix, Reply, Row, Statement
 from .rules import DRIFT, LEASE, MAX_SLACK, POST, SLACK, STEP, TIMEOUT, TTL
-
-if TYPE_CHECKING:
-    from .world import World
+lazy from .world import World
 
 
 @dataclass

@@ -1,7 +1,5 @@
 """Messages between instances and the database. Each row holds the full state, so a snapshot is just a row."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The model's constants, in seconds, and the rules that can be switched off."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 DRIFT = 1 / 8  # maximum drift of a lease clock

@@ -1,22 +1,17 @@
 """Simulates three instances and a database, with seeded random calls and faults."""
 
-from __future__ import annotations
-
 import heapq
 import itertools
 import math
 import random
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from .checker import Checker, Fault
 from .database import Database
 from .instance import Instance
 from .rows import Kind, Statement
 from .rules import MAX_SLACK, TTL
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 LENGTH = 30.0
 STEPS = (0.2, 0.4, 1.0, 2 * TTL, 3600.0)

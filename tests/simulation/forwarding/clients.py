@@ -1,7 +1,5 @@
 """Simulated clients and their invariants. Each assertion names the rule that it checks."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import struct

@@ -4,8 +4,6 @@ Like TCP, a connection delivers a prefix of what was sent, in order, and the sen
 leader may keep evaluating commands for a while, but its proposals never commit.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections import Counter, deque

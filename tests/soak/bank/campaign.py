@@ -4,8 +4,6 @@ The upgrade adds a command and declares an exception. Every member continuously 
 and reads the total balance. Faults are scheduled by transfer count rather than by time.
 """
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import dataclasses

@@ -8,8 +8,6 @@ follower. The cluster also stores flags and a lock. The exit status is 1 unless
     and the hit rate is at most 3 points below that of redis-server.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import itertools
@@ -19,7 +17,7 @@ import tempfile
 import time
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import redis
 from tests.harness.served_cluster import ServedCluster
@@ -29,9 +27,6 @@ from tests.integration.migration.servers import redis_server
 import tenure
 
 from .site import Site, configure
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 ENTRY_BYTES = 3800  # size of a page or session; about 4 KiB per entry on both servers
 FLAGS = {f"flag:{n}": b"on" for n in range(100)}

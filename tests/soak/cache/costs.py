@@ -4,8 +4,6 @@ Reports the median CPU time ratio over interleaved rounds, counting the members 
 a key, so on the full store it also evicts one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import statistics
@@ -13,13 +11,10 @@ import subprocess
 import time
 import timeit
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 LIMIT = 16 << 20
 KEYS = 20_000  # number of keys read

@@ -1,7 +1,5 @@
 """A Django site that caches pages and keeps sessions, with Django's own Redis backend."""
 
-from __future__ import annotations
-
 import django
 import redis
 from django.conf import settings

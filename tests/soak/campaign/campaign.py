@@ -13,8 +13,6 @@ have two holders or stay free while clients wait. Keys must expire on time, and 
 An inconclusive linearizability check also counts as a failure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import random
@@ -22,7 +20,8 @@ import sys
 import time
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 from tests.faults.checks import read_all, wrong_with
 from tests.faults.clients import Book, Load
@@ -47,9 +46,6 @@ from tests.soak.campaign.checks import (
 from tests.soak.campaign.workers import HOLD_S, LONG, SHORT, TTL_S
 
 from tenure.sim.history import read_history
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 WORKERS = 4
 OFFSETS_S = (-3600.0, -60.0, -3.0, 3.0, 15.0, 600.0, 3600.0)

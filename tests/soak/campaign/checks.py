@@ -4,8 +4,6 @@ Timestamps come from `time.monotonic_ns`, which tests never adjust. The group ma
 clock rates may be off by an eighth, so a duration d may last from 7/9 d to 9/7 d.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Compares a randomly generated replicated class with an unreplicated instance, after each call and fault."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -9,7 +7,7 @@ import random
 import shutil
 import subprocess
 import sys
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.faults.previous import full_name, previous_packages
 from tests.harness.ports import free_addresses
@@ -19,9 +17,6 @@ from tests.harness.timing import FAILOVER, settings_of
 from tests.harness.tree import ROOT
 from tests.harness.waiting import wait_until
 from tests.soak.classes.programs import draw, draw_call
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 PLAIN = 0
 

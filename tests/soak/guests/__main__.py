@@ -1,7 +1,5 @@
 """`python -m tests.soak.guests`; see `campaign.py`."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -6,8 +6,6 @@ A member counts as following if it was up to date before the write, and has the 
 process, term and leader after it. All processes share one monotonic clock.
 """
 
-from __future__ import annotations
-
 import collections
 import itertools
 import math

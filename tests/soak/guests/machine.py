@@ -1,7 +1,5 @@
 """A simulated machine: four gunicorn workers that share a member."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

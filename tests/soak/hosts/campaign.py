@@ -8,12 +8,11 @@ All three members must recover from each fault without intervention. The history
 two holders, and the members' states must match.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 from tests.faults.checks import wrong_with
 from tests.harness.campaign import Campaign
@@ -31,10 +30,6 @@ import tenure
 from tenure.engine._membership.replacement import MAX_A_DAY
 from tenure.errors import TenureError
 from tenure.sim.history import read_history
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 KEPT_SHARE = 0.15
 HEAL_S = 2 * HANG_S

@@ -1,7 +1,5 @@
 """A simulated machine with a small disk and workers that share a member."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -10,15 +8,13 @@ import signal
 import subprocess
 import sys
 import urllib.request
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from tests.harness.processes import PACKAGES, Process
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import keepers
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 DISK_BYTES = 32 << 20
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -5,21 +5,17 @@ A job pushed one second after a link closes, or ten seconds after it is blackhol
 A large value on a slow link must not cause an election.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import random
 import select
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Wire, encode
 from tests.soak.resets.campaign import BrokenConnections
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 MIB = 1 << 20
 DIRECTIONS = ("to the leader", "from the leader", "both ways")

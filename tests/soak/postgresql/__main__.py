@@ -6,8 +6,6 @@ makes it read-only, and rotates the password. An application uses the same serve
 instance. The history must be linearizable, lock tokens must be unique, and no application query may fail.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A simulated application that shares the database. tenure must never cause its queries to fail."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 

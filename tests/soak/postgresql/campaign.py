@@ -1,7 +1,5 @@
 """Runs the PostgreSQL campaign's instances and servers, and injects faults."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import sys

@@ -1,7 +1,5 @@
 """Checks the instances' recorded histories."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import itertools

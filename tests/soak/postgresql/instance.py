@@ -1,7 +1,5 @@
 """A workload process. Logs each call before and after it runs, so that a kill loses no history."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Checks that stored values, which are sent as base64, do not leak into the server's log or statistics."""
 
-from __future__ import annotations
-
 import base64
 import re
 

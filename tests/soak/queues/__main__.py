@@ -15,8 +15,6 @@ library, an in-flight job may then run late, twice or never, so the results are 
 The first run installs the libraries into `build/queues`.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,19 +1,14 @@
 """Runs the queue libraries and repeatedly kills the leader."""
 
-from __future__ import annotations
-
 import contextlib
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 from tests.harness.campaign import Campaign
 from tests.harness.waiting import HANG_S, wait_until
 from tests.soak.queues.libraries import Library
 from tests.soak.queues.servers import DOWN_S, server
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 
 class Queues(Campaign):

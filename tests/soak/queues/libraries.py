@@ -1,7 +1,5 @@
 """Runs a worker process and a producer process for each queue library."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import subprocess

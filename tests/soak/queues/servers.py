@@ -1,20 +1,16 @@
 """The servers under test: a tenure cluster or a single Redis."""
 
-from __future__ import annotations
-
 import contextlib
 import time
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+lazy from collections.abc import Iterator
+lazy from pathlib import Path
 
 from tests.faults.timing import SLOW_FAILOVER
 from tests.harness.ports import free_ports
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.processes import Process
 from tests.harness.proxy import Proxy, port_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from pathlib import Path
 
 DOWN_S = 2.0
 

@@ -5,14 +5,13 @@ connection's order. Each job must be in exactly one list. A worker that was bloc
 disconnected must not consume a job.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random
 import time
 from collections import Counter
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator, Mapping
+lazy from pathlib import Path
 
 from tests.faults.pipelines import REFUSED, Pipelines, check_pipelines
 from tests.faults.timing import SLOW_FAILOVER
@@ -20,10 +19,6 @@ from tests.harness.campaign import Campaign
 from tests.harness.process_cluster import LIFETIME_S, ProcessCluster
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Error, Wire, encode
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-    from pathlib import Path
 
 PAUSE_S = 0.01
 

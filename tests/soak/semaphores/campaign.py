@@ -4,14 +4,13 @@ Three are members with `reads="everywhere"`, and two are remote clients. One of 
 Holder limits must never be exceeded, lock tokens must increase, and no process may starve.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
 import sys
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 from tests.harness.campaign import Campaign
 from tests.harness.ports import free_ports
@@ -20,10 +19,6 @@ from tests.harness.processes import PACKAGES, Process
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S, wait_until
 from tests.soak.permits import TTL_S, check_permits
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 MEMBERS, EVERYONE, FORMER = (1, 2, 3), (1, 2, 3, 4, 5), (3, 5)
 

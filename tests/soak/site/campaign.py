@@ -4,8 +4,6 @@ No member may be replaced. A request may fail only if a worker of its machine wa
 that outlasts the workers must begin and finish once, under `manage.py run_schedules`.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import http.client

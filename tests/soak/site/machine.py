@@ -1,7 +1,5 @@
 """A simulated machine that runs the Django example under gunicorn, plus `manage.py run_schedules`."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import signal

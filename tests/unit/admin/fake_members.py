@@ -1,7 +1,5 @@
 """A fake engine for the admin endpoint tests."""
 
-from __future__ import annotations
-
 import threading
 
 from tests.harness.waiting import HANG_S

@@ -1,7 +1,5 @@
 """Tests for the admin endpoint's status, health and metrics, and its handling of bad clients."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """`AdminClient.post` retries during an election, and skips unreachable members."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 

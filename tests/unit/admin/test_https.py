@@ -1,7 +1,5 @@
 """Tests for the admin endpoint over HTTPS."""
 
-from __future__ import annotations
-
 import os
 import socket
 

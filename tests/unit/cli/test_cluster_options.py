@@ -1,7 +1,5 @@
 """Tests for how the CLI finds admin endpoints from options and environment variables."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """Tests for the settings, URLs and slots of a store whose groups run in separate processes."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

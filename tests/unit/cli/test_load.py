@@ -1,7 +1,5 @@
 """Tests for stale read detection in the demo's load generators."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Tests for `tenure log` on intact, torn and corrupt data directories."""
 
-from __future__ import annotations
-
 import json
 import os
 import struct

@@ -1,7 +1,5 @@
 """The error for a missing setting suggests only options available to the caller."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the admin commands against an endpoint backed by a fake member."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

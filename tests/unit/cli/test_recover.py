@@ -1,7 +1,5 @@
 """`tenure recover`: nothing happens until the operator has typed the confirmation."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import uuid

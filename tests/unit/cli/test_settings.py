@@ -1,7 +1,5 @@
 """The settings of `tenure serve`, from a file and from flags."""
 
-from __future__ import annotations
-
 import tomllib
 import uuid
 from fractions import Fraction

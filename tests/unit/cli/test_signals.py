@@ -1,7 +1,5 @@
 """Tests signal handling in `tenure serve`. Each test uses a subprocess, since it installs handlers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

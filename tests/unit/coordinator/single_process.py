@@ -3,8 +3,6 @@
 They keep a log, a term and a role. Tests control leadership changes and can run hooks during a proposal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import MappingProxyType
 

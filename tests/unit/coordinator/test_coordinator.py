@@ -1,7 +1,5 @@
 """Tests for how `Coordinator` acquires, extends and revokes leases with each kind of engine."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import threading

@@ -1,7 +1,5 @@
 """Tests that `Coordinator` forwards commands, timeouts and options to each kind of engine."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from datetime import timedelta

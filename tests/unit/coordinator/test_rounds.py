@@ -1,7 +1,5 @@
 """Concurrent reads over another engine share its quorum reads, and the coordinator counts hits and misses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

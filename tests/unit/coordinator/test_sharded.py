@@ -1,7 +1,5 @@
 """`ShardedCoordinator` passes each call, with its options, to the group that owns the key."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import threading

@@ -4,8 +4,6 @@ If a new Python changes that opcode, locks still seem to work, but are renewed f
 `__exit__`. If these tests fail, add the new opcode to `EXIT_LOOKUP_OPCODES`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import weakref

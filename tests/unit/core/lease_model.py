@@ -4,8 +4,6 @@
 A word is (generation, expiry). There are only a few generations, so that wraparound is covered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The lease clock: suspend-aware, monotonic, 0 on failure."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

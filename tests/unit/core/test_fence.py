@@ -1,7 +1,5 @@
 """`Fence` returns the applied index if the lease is valid, and None otherwise."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.waiting import collect_garbage
 

@@ -1,7 +1,5 @@
 """`FencedRead` uses the lease if it is valid, and otherwise calls a fallback."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._core import clock

@@ -1,7 +1,5 @@
 """Single-threaded tests of the lease word: packing, rounding, wraparound, closing and clock failure."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import pickle

@@ -1,7 +1,5 @@
 """Model-checks all interleavings of three threads that share a lease word."""
 
-from __future__ import annotations
-
 from itertools import combinations_with_replacement
 
 import pytest

@@ -1,7 +1,5 @@
 """A folder's files compile into one extension module, so their top-level names must not clash."""
 
-from __future__ import annotations
-
 import pytest
 from tests.harness.compiled_sources import SOURCES, module_name, parts_of
 from tests.harness.folder_names import clashes, needs_among

@@ -1,7 +1,5 @@
 """Single-threaded tests of the bounded queue."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

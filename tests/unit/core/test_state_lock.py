@@ -1,7 +1,5 @@
 """Tests the `StateLock` handoff from readers to the apply thread."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """The GetItem fast path must accept only signatures that the general path accepts."""
 
-from __future__ import annotations
-
 import hmac
 import re
 import time

@@ -1,7 +1,5 @@
 """Tests which code changes affect a state machine's fingerprint."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

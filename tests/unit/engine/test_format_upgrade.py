@@ -1,7 +1,5 @@
 """Tests for upgrading data directories from the first storage format."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

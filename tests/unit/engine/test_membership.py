@@ -1,7 +1,5 @@
 """Tests how the outcome of a membership change is reported."""
 
-from __future__ import annotations
-
 import uuid
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for operator notices about versions and clocks."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path

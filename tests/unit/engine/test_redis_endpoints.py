@@ -1,7 +1,5 @@
 """Tests for the advertised and listen addresses of the Redis endpoint."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure.engine._network.redis_clients import redis_endpoints

@@ -1,7 +1,5 @@
 """Helpers for the transport tests: connected endpoints and raw-socket peers."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import socket

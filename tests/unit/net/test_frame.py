@@ -1,7 +1,5 @@
 """Tests for building and parsing frames."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

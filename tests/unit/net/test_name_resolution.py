@@ -1,7 +1,5 @@
 """Peer host names are resolved in a background thread on every connection attempt."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the TCP transport: delivery, ordering, limits, reconnection and receive timestamps."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

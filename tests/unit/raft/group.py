@@ -1,7 +1,5 @@
 """A group of Raft cores whose test decides which messages arrive, and who is paused, restarted or wiped."""
 
-from __future__ import annotations
-
 import itertools
 
 from tenure._core.lease import Lease

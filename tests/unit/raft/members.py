@@ -1,7 +1,5 @@
 """Helpers for driving a single Raft node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tenure._dev.raft.node import Configuration, Entry, HardState, Message, RawNode, Ready, Snapshot

@@ -9,8 +9,6 @@ every event:
     the lease holder has applied every entry that any member has applied
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import dataclass, field

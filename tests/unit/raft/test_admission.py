@@ -1,7 +1,5 @@
 """The checks that precede Raft's own rules (lease rules 9 to 11), one message at a time."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev.raft.node import Configuration, HardState, Message, RawNode, Snapshot

@@ -1,7 +1,5 @@
 """Rule 23: a leader steps down if the newest message acknowledged by a quorum is too old."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev.raft.node import Message

@@ -1,7 +1,5 @@
 """Tests membership changes against a set-based model, and tests their encoding."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

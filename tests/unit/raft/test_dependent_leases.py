@@ -1,7 +1,5 @@
 """`lease_withdraw` must revoke dependent leases in the same step in which the member loses leadership."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

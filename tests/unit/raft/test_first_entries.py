@@ -1,7 +1,5 @@
 """Which leader may give a blank learner its first entries (lease rule 10)."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev.raft.node import Configuration, Message, RawNode, Snapshot

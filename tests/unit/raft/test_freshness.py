@@ -1,7 +1,5 @@
 """Rule 12: a member uses its own clock to bound how stale its state is."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A follower must stop if its leader lacks a committed entry, but never on a valid message."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure import errors

@@ -1,7 +1,5 @@
 """Rule 22: a partly received frame only postpones elections and step-down, and for a limited time."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev.raft.node import Message

@@ -1,7 +1,5 @@
 """While probing a follower, the leader sends one append at a time and avoids needless resends."""
 
-from __future__ import annotations
-
 from tenure._dev.raft.node import Message, RawNode
 
 from .members import MS, NOW, elect, flush, member

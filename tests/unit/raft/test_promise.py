@@ -1,7 +1,5 @@
 """Tests for followers' promises not to vote, and for the lease that the leader derives from them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

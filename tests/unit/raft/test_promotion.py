@@ -1,7 +1,5 @@
 """Only a learner that has caught up becomes a voter, and only a voter supports a leader (lease rules 10 and 27)."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure import errors

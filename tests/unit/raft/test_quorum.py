@@ -1,7 +1,5 @@
 """Compares quorum calculations with brute-force definitions."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from hypothesis import given

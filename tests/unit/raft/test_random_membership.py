@@ -1,7 +1,5 @@
 """Random membership changes under faults must preserve all invariants, and the group must recover."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

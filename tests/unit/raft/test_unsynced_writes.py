@@ -1,7 +1,5 @@
 """A message says nothing that a crash could take back (lease rule 26)."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """A member that began blank helps to elect no leader that lacks what was committed then (lease rule 10, H67)."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,19 +1,14 @@
 """Sends the same requests to a real redis-server and to our commands, and compares the replies byte for byte."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time
-from typing import TYPE_CHECKING
+lazy from pathlib import Path
 
 from tests.harness.redis_server import RedisServer
 from tests.harness.waiting import HANG_S
 
 from tenure._dev.redis_driver import RedisDriver
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 
 class RealServer(RedisServer):

@@ -1,14 +1,10 @@
 """Compares bitmap commands with Redis."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 KEYS = [b"a", b"b", b"c", b"none"]
 NUMBERS = [

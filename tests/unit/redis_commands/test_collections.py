@@ -1,16 +1,12 @@
 """Compares list, hash and set commands with Redis, on small and large collections."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
 from tenure._dev.redis_driver import RedisDriver
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 KEYS = [b"a", b"b", b"c"]
 NUMBERS = [b"0", b"1", b"-1", b"5", b"x", b"", b"1.5", b"9223372036854775807", b"-9223372036854775808", b"nan"]

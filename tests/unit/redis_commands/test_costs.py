@@ -1,10 +1,7 @@
 """A command's running time must be bounded by the data that it reads and writes."""
 
-from __future__ import annotations
-
 import random
 import time
-from typing import TYPE_CHECKING
 
 import pytest
 from tests.harness.speed import took_less
@@ -12,9 +9,7 @@ from tests.harness.speed import took_less
 from tenure._dev.redis_driver import RedisDriver
 
 from .comparison import split
-
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 TOO_LARGE = b"-ERR the reply would be too large: ask for less at once\r\n"
 LATE = b"-ERR Script ran for too long and was ended. Nothing of it stays.\r\n"

@@ -1,18 +1,13 @@
 """DUMP and RESTORE must be compatible with Redis in both directions."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
 from tenure._redis.encodings.rdb import sealed
 
 from .test_streams import INSTANTS
-
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 WORDS = [
     b"",

@@ -1,13 +1,8 @@
 """Compares FUNCTION and FCALL with Redis."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 LIBRARY = b"""#!lua name=mine
 local calls = 0

@@ -1,14 +1,10 @@
 """The GEO commands, compared with a real server."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 NAMES = [b"p%d" % i for i in range(300)]
 UNITS = [b"m", b"km", b"KM", b"ft", b"mi"]

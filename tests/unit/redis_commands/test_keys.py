@@ -1,14 +1,10 @@
 """Keys, their expiry and renaming, compared with a real server."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 KEYS = [b"a", b"b", b"c", b""]
 TTLS = [b"1000", b"100000", b"100000", b"0", b"-1", b"-100", b"x", b"1.0", b"9223372036854775807", b"9223372036854775"]

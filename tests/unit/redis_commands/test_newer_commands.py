@@ -1,12 +1,10 @@
 """Tests for commands and options added after Redis 7.0, compared with Redis 8."""
 
-from __future__ import annotations
-
 import os
 import random
 import re
 import subprocess
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 import pytest
 
@@ -15,9 +13,6 @@ from tenure._redis.codec import decode
 
 from .comparison import Comparison, RealServer
 from .test_table import declared, parsed, rows
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 KEYS = [b"a", b"b", b"c"]
 FAR_S = 4_000_000_000

@@ -3,8 +3,6 @@
 A wrong flag would let one client fill a member's memory with replies. A missing one makes pipelines slow.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import defaultdict

@@ -1,19 +1,14 @@
 """Tests for SCAN guarantees under concurrent changes, and for glob patterns."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.encodings.scan_cursors import forget_cursors
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 PATTERNS = [
     b"*",

@@ -1,7 +1,5 @@
 """The time limit and the stack limit hold inside every function that calls back into Lua."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

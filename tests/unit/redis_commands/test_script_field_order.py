@@ -1,7 +1,5 @@
 """`cjson` and `cmsgpack` encode the fields of a table in sorted order, whatever LuaJIT's own order is."""
 
-from __future__ import annotations
-
 import json
 import random
 

@@ -1,21 +1,16 @@
 """Compares the Lua libraries cjson, cmsgpack and struct with Redis."""
 
-from __future__ import annotations
-
 import json
 import random
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 from tests.harness.waiting import SLOWDOWN
 
 from tenure._redis.scripting.script_runs import limit_scripts
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
-
 from .test_scripts import SHOW
+lazy from .comparison import Comparison
 
 ADDRESS = re.compile(rb"0x[0-9a-f]+")
 # LuaJIT's type errors are more detailed.

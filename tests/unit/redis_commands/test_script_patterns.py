@@ -1,19 +1,14 @@
 """Compares Lua string patterns with Redis."""
 
-from __future__ import annotations
-
 import random
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
 from tenure._dev.redis_driver import RedisDriver
 
 from .test_scripts import SHOW
-
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 # LuaJIT and Lua 5.1 word the errors for invalid patterns differently.
 MALFORMED = re.compile(rb"-ERR .*")

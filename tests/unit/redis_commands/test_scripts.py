@@ -1,15 +1,11 @@
 """Compares the environment, results and errors of Lua scripts with Redis."""
 
-from __future__ import annotations
-
 import hashlib
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 # Addresses differ between LuaJIT and Lua 5.1.
 ADDRESS = re.compile(rb"0x[0-9a-f]+")

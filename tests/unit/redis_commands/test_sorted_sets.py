@@ -1,14 +1,10 @@
 """Compares sorted set commands with Redis, on small and large sets."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 KEYS = [b"a", b"b", b"c"]
 SCORES = [b"0", b"1", b"-1", b"2.5", b"1e20", b"0.1", b"inf", b"-inf", b"-3", b"7", b"x", b"", b"nan", b"1e400", b" 1"]

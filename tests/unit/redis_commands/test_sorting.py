@@ -1,14 +1,10 @@
 """Compares SORT, LCS and OBJECT with Redis."""
 
-from __future__ import annotations
-
 import random
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 SOURCES = [b"list", b"set", b"scores", b"none", b"w_1", b"words"]
 

@@ -1,15 +1,11 @@
 """Compares streams and consumer groups with Redis."""
 
-from __future__ import annotations
-
 import random
 import re
-from typing import TYPE_CHECKING
 
 import pytest
 
-if TYPE_CHECKING:
-    from .comparison import Comparison
+lazy from .comparison import Comparison
 
 KEYS = [b"a", b"a", b"b", b"none"]
 GROUPS = [b"g", b"g", b"h", b"nobody"]

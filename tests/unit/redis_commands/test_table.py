@@ -1,17 +1,14 @@
 """The command table. Its metadata is compared with Redis, since clients use it for routing and retries."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tests.harness.waiting import HANG_S
 
 from tenure._redis.table import commands
 
-if TYPE_CHECKING:
-    from .comparison import RealServer
+lazy from .comparison import RealServer
 
 COMPARED = {"write", "readonly", "denyoom", "fast", "movablekeys", "blocking"}
 # In tenure, published messages go through the log, and TIME is a linearizable read.

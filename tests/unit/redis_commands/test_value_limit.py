@@ -1,7 +1,5 @@
 """No command may create a string or collection element that exceeds the size limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev.redis_driver import RedisDriver

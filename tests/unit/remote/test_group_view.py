@@ -1,7 +1,5 @@
 """Tests which members of a group the cluster map lists."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._remote.group_view import GroupView

@@ -1,7 +1,5 @@
 """Tests for loading dataclass, pydantic and attrs objects stored by another version of their class."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import itertools

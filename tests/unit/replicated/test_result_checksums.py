@@ -1,7 +1,5 @@
 """Tests the checksum that detects when a member's result differs from the caller's."""
 
-from __future__ import annotations
-
 import pickle
 import struct
 from decimal import Decimal

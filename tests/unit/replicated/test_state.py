@@ -1,7 +1,5 @@
 """Tests `ReplicatedMachine` without an engine: initial values, snapshots and deduplication."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import sys

@@ -1,7 +1,5 @@
 """Checks the Python varint and RESP encoders against known bytes and the compiled codec."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as some

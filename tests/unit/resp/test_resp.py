@@ -1,7 +1,5 @@
 """Tests for parsing RESP requests and encoding replies."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -1,7 +1,5 @@
 """Fixtures for a write-ahead log in a temporary directory."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev import file_faults

@@ -1,7 +1,5 @@
 """Tests for the identity, format and locking of a data directory."""
 
-from __future__ import annotations
-
 import os
 import struct
 import subprocess

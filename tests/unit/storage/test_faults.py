@@ -1,7 +1,5 @@
 """Injects failed, stalled and short file operations. No acknowledged write may be lost."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

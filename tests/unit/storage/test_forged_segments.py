@@ -1,7 +1,5 @@
 """Recovery checks that only matter when the checksums are valid, such as after a misplaced write or a writer's bug."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """Recovery reads ahead, and still finds the same entries and reports the same errors."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

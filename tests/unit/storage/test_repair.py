@@ -1,7 +1,5 @@
 """Repairs during recovery must be durable, must report every failure, and must not run on a read-only log."""
 
-from __future__ import annotations
-
 import errno
 import os
 import platform

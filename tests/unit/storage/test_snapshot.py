@@ -1,7 +1,5 @@
 """Tests for snapshot files, including corrupt, truncated, foreign and unfinished ones."""
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

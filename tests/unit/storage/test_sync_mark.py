@@ -1,7 +1,5 @@
 """The sync mark (the `reached` file) distinguishes corruption at the end of the log from a torn write."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

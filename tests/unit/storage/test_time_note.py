@@ -1,7 +1,5 @@
 """Tests for the `time` file, which saves each group's time offset across restarts."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

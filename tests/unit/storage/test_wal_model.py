@@ -1,7 +1,5 @@
 """Tests the log against a model, with random multi-group batches, reopens and power losses."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from pathlib import Path

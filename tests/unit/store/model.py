@@ -1,7 +1,5 @@
 """A dict-based model of the store."""
 
-from __future__ import annotations
-
 import random
 
 from tenure._store.store_driver import StoreDriver

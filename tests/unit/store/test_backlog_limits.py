@@ -1,7 +1,5 @@
 """A backlog of expired items must not fail commands or produce oversized log entries."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._redis.codec import encode

@@ -1,7 +1,5 @@
 """Applying a backlog of entries as one batch must give the same state and the same watch events."""
 
-from __future__ import annotations
-
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor

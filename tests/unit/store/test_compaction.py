@@ -1,7 +1,5 @@
 """A store over its limit releases free pages and moves live values, without affecting readers or rollbacks."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 

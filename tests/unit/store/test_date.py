@@ -1,7 +1,5 @@
 """The group's date: Unix time as clients see it. It is separate from the group's time, which measures TTLs."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._redis.codec import decode, encode

@@ -1,7 +1,5 @@
 """A dump holds the state at the time it began, regardless of later writes."""
 
-from __future__ import annotations
-
 import random
 import threading
 

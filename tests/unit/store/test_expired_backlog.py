@@ -1,7 +1,5 @@
 """Tests commands and transactions while many expired keys or fields await removal."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Writes can use the memory of expired keys, even if many are still awaiting removal."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._redis.codec import ReplyError, encode

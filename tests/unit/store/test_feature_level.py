@@ -1,7 +1,5 @@
 """Tests for a group's feature level, which limits the kinds of effect that its leader may write."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._redis.codec import encode

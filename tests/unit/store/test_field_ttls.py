@@ -1,7 +1,5 @@
 """Tests for TTLs on hash fields."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Rule 15: under a grant, a read is served locally unless an unapplied entry could change its result."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for the compiled lease read path, and for when it falls back to the general path."""
 
-from __future__ import annotations
-
 import enum
 import os
 import sys

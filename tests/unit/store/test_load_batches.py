@@ -1,7 +1,5 @@
 """A load gathers keys in batches, and appends a sorted batch as one leaf. The loaded state must not depend on that."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

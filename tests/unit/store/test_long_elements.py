@@ -1,7 +1,5 @@
 """Removing elements whose names or keys are long."""
 
-from __future__ import annotations
-
 import pytest
 
 from tenure._dev.redis_driver import RedisDriver

@@ -1,7 +1,5 @@
 """Tests for reading a `KeyValueMachine` from Python."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import threading

@@ -1,7 +1,5 @@
 """Tests for the store's memory use: per-key overhead, leaks and limits."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Removing many elements of a collection at once, and inserting many at one position of a list."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,19 +1,14 @@
 """Memory that no reader can reach is freed incrementally and completely."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections import deque
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 import pytest
 from tests.harness.speed import took_less
 
 from tenure._dev.tree_stress import NumberQueue, VersionedMap
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 KEYS = 5_000
 STEP = 300

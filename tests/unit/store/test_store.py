@@ -1,7 +1,5 @@
 """The leader's store, a follower's store and a dict model must agree."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

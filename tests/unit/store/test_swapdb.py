@@ -1,7 +1,5 @@
 """`SWAPDB` changes every key of both databases, although their items keep their versions."""
 
-from __future__ import annotations
-
 import pytest
 
 from .test_expired_backlog import Leader

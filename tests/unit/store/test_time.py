@@ -1,7 +1,5 @@
 """S10: once a client has seen a key expire, it never reappears, despite clock skew and leader changes."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

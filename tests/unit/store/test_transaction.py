@@ -1,7 +1,5 @@
 """Tests for transaction conflict detection and writes in a single-member group."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the versioned tree against dicts, with random changes, open snapshots and rollbacks."""
 
-from __future__ import annotations
-
 import bisect
 import random
 import threading

@@ -1,13 +1,7 @@
 """A store for tests that decide which groups have work. It is here because the driver cannot import the harness."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure.store import Store
-
-if TYPE_CHECKING:
-    from tenure.engine import NativeEngine
+lazy from tenure.engine import NativeEngine
 
 
 class FirstGroupStore(Store):

@@ -4,14 +4,12 @@ The breaker opens when a call fails after a noticeable wait. Later calls then fa
 tenure's background thread gets a response. Fast failures do not open the breaker, since they do not hold up callers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 from functools import partial
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
+lazy from collections.abc import Iterator
 
 from tenure._api import problems
 from tenure._api.activity import activity_of, count
@@ -22,11 +20,7 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure._process.server_detection import may_keep_threads
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, SpansGroups, StoreFull, TenureError, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = ["CircuitBreaker", "get_circuit_breaker", "is_outage", "logger", "warn_once", "warned"]
 

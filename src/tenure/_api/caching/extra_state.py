@@ -5,8 +5,6 @@ form has, and the values of a `cached_property`, which the function would comput
 does not name it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from collections import OrderedDict
@@ -15,13 +13,11 @@ from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
 from types import MemberDescriptorType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from uuid import UUID
+lazy from collections.abc import Callable
 
 from tenure._api.caching.names import qualified_name
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["COLLECTION_TYPES", "PLAIN_TYPES", "SCALAR_TYPES", "extra_state_of", "layout_of"]
 

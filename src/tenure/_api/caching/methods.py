@@ -4,8 +4,6 @@ With a plain function, `shop.total.invalidate` would be a function attribute wit
 forward all other attributes, including `__class__`, so `inspect` still sees a function and a method.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from types import MethodType
 from typing import Any

@@ -3,8 +3,6 @@
 A script's functions are named after its module or file, so their names depend on how the script was started.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import sys

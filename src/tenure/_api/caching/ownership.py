@@ -9,17 +9,13 @@ when the captured variables have been assigned and the store is open.
 Functions only conflict if their stores may share data; see `Backend.data_scope`.
 """
 
-from __future__ import annotations
-
 import inspect
 import weakref
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable
 
 from tenure._api.caching.circuit_breaker import warn_once, warned
 from tenure._api.caching.closures import Captures, captured_values
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["NameOwnership", "forget_owners", "scope_of"]
 

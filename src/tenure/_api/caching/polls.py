@@ -8,18 +8,12 @@ If the store rejects a claim (because it is full, for example), the other waiter
 a rejection, each waiter tries to take the claim itself, as long as the entry's state is unchanged.
 """
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
+lazy from collections.abc import Awaitable, Callable, Iterator
 
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator
-
-    from tenure._api.databases import Database
+lazy from tenure._api.databases import Database
 
 __all__ = ["SharedPoll", "get_shared_poll"]
 

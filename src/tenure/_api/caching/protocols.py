@@ -5,14 +5,10 @@ decorator therefore always returns an `Inferred`, which preserves the result typ
 protocols. Whether the result is a coroutine affects only the types of the invalidation methods.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Concatenate, Never, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Never, ParamSpec, Protocol, TypeVar, overload
+lazy from collections.abc import Coroutine
 
 from tenure._docstrings import complete_docstrings
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
 
 __all__ = ["AsyncCached", "Cached", "Inferred", "InferredMethod", "TakesSelf"]
 

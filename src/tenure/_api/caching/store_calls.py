@@ -4,19 +4,14 @@ With `BlockingCalls`, the coroutine never suspends, so it can run without an eve
 an event loop without occupying a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
+lazy from collections.abc import Callable, Coroutine
 
 from tenure._api import eviction_marks
 from tenure._process.shielding import in_thread
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from tenure._api.databases import Database, Writes
+lazy from tenure._api.databases import Database, Writes
 
 __all__ = ["AsyncCalls", "BlockingCalls", "run_blocking"]
 

@@ -12,10 +12,9 @@ harmless if the window is already full. Where an increment would waste capacity 
 decremented, because the decrement could land in the next window.
 """
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
+lazy from collections.abc import Callable, Generator
 
 from tenure._api import commands, tracing
 from tenure._api.codec import encode
@@ -24,13 +23,9 @@ from tenure._api.limits.windows import MAX_TOTAL, Decision, PendingDecision, Win
 from tenure._api.reads import READ_TTL_MS, READ_VALUES, read, read_async
 from tenure._process.clock import now_s
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator
-
-    from tenure._api.backend import Backend
-    from tenure._api.limits.windows import Name
-    from tenure._api.reads import Read
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.limits.windows import Name
+lazy from tenure._api.reads import Read
 
 __all__ = [
     "Batch",

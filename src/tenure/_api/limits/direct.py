@@ -12,15 +12,14 @@ further requests are refused without a write. Thread-safe, and safe to interrupt
 only sends callers to `Sender` for a while.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
 import threading
 import weakref
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
+lazy from collections.abc import Callable
 
 from tenure._api import commands
 from tenure._api.limits import counters
@@ -29,14 +28,10 @@ from tenure._api.limits.silence import Silence
 from tenure._api.limits.windows import Decision, PendingDecision, Window, counter_key_and_ttl
 from tenure._process.clock import now_s
 from tenure.errors import TenureError, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._api.backend import Backend
-    from tenure._api.limits.counters import Batch, Steps
-    from tenure._api.limits.sender import Sender
-    from tenure._api.limits.windows import Name
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.limits.counters import Batch, Steps
+lazy from tenure._api.limits.sender import Sender
+lazy from tenure._api.limits.windows import Name
 
 __all__ = ["DirectCounts"]
 

@@ -9,11 +9,9 @@ However, the fast path is skipped for the first refusal in each window, and when
 a second old. `note_refusal` is therefore still called about twice a second while a limit keeps refusing requests.
 """
 
-from __future__ import annotations
-
 import contextlib
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure._api import problems
 from tenure._api.activity import activity_of, count
@@ -25,11 +23,9 @@ from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.server_detection import may_keep_threads
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
-    from tenure._api.holders import Held
-    from tenure._api.limits.windows import Decision, Name
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.holders import Held
+lazy from tenure._api.limits.windows import Decision, Name
 
 __all__ = ["PREFIX", "RefusingLimit", "note_refusal", "parse_refusal_notice", "record_if_refused"]
 

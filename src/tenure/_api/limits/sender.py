@@ -10,15 +10,12 @@ The task runs on tenure's background thread, and exists only while there is work
 arrives during one round is batched into the next. Callers submit work with atomic operations on sets and queues.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import heapq
 import itertools
 import logging
 import math
-from typing import TYPE_CHECKING
 
 from tenure._api import problems
 from tenure._api.limits import counters
@@ -28,11 +25,9 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.shielding import in_thread
 from tenure._process.signals import is_from_signal_handler
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown, Timeout
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
-    from tenure._api.limits.counters import Batch, Steps
-    from tenure._api.limits.windows import Name, PendingDecision, Window
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.limits.counters import Batch, Steps
+lazy from tenure._api.limits.windows import Name, PendingDecision, Window
 
 __all__ = ["MAX_BATCH_WINDOWS", "NO_ANSWER_ERROR", "Sender", "diagnosis_async"]
 

@@ -5,16 +5,11 @@ the group. A timer therefore ticks while anyone is waiting, and a late tick coun
 the loop is, it gets `TICKS / 2` iterations to hear from the group, and a wait in an outage still ends.
 """
 
-from __future__ import annotations
-
 from itertools import takewhile
-from typing import TYPE_CHECKING
+lazy import asyncio
+lazy from collections.abc import Callable
 
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
 
 __all__ = ["Silence"]
 

@@ -13,12 +13,11 @@ Permits are ordered by their *tokens*, which increase with every lock granted. T
 that yield their store calls, so the blocking and asyncio APIs can share it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import secrets
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
+lazy from collections.abc import Awaitable, Callable, Generator, Sequence
 
 from tenure._api.codec import locks
 from tenure._api.holders import held_from, holders_command
@@ -29,12 +28,8 @@ from tenure._api.locks.renewals import renewals
 from tenure._api.locks.waiters import discard
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Generator, Sequence
-
-    from tenure._api.holders import Held
-    from tenure._api.locks.waiters import Waiter
+lazy from tenure._api.holders import Held
+lazy from tenure._api.locks.waiters import Waiter
 
 __all__ = ["Attempt", "Listing", "listing_command", "listing_from"]
 

@@ -4,9 +4,9 @@ The lock's own requests set, renew and delete the key. A new value is a commit t
 key's expiry. See docs/internals/design/0028-fenced-commits-and-ephemeral-keys.md.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Sequence
+lazy from typing import Any, TypeVar
 
 from tenure._api.codec import transaction
 from tenure._api.commands import KEEP_TTL, deadline_after, key_bytes, value_bytes
@@ -15,18 +15,13 @@ from tenure._api.locks.acquisitions import EPHEMERAL_PREFIX
 from tenure._api.locks.lock import AsyncLock, Lock, LockObject
 from tenure._docstrings import complete_docstrings
 from tenure.errors import TooLarge
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.commands import Key
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.locks.acquisitions import Acquisition
+lazy from tenure.config import Duration
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any, TypeVar
-
-    from tenure._api.backend import Backend
-    from tenure._api.commands import Key
-    from tenure._api.groups import Groups
-    from tenure._api.locks.acquisitions import Acquisition
-    from tenure.config import Duration
-
-    E = TypeVar("E", bound=LockObject[Any])
+E = TypeVar("E", bound=LockObject[Any])
 
 __all__ = ["AsyncEphemeralKey", "EphemeralKey", "new_ephemeral_key"]
 

@@ -5,15 +5,11 @@ first. A lock with a short TTL finds out by its next renewal. For all others, `R
 `CHECK_INTERVAL_S`, and renews those that are older than the notice. Idle locks therefore cost no writes.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure._api.holders import held_from, holders_command
 from tenure.errors import Timeout
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = [
     "CHECK_INTERVAL_S",

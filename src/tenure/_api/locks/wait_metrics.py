@@ -1,17 +1,13 @@
 """`WaitRecorder`: measures how long a caller waits for a lock, for the metrics and as an OpenTelemetry span."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure._api import tracing
 from tenure._api.activity import activity_of, count
 from tenure._api.locks.acquisitions import split_stored_name
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld
-
-if TYPE_CHECKING:
-    from tenure._api.locks.acquisitions import LockOptions
+lazy from tenure._api.locks.acquisitions import LockOptions
 
 __all__ = ["WaitRecorder"]
 

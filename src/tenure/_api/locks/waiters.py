@@ -1,18 +1,13 @@
 """`Waiter`: represents a caller waiting for a semaphore permit, and receives the result from the background thread."""
 
-from __future__ import annotations
-
 import itertools
-from typing import TYPE_CHECKING
 
 from tenure._api.locks.acquisitions import Acquisition
 from tenure._api.locks.blocks import Block
 from tenure._api.locks.renewals import renewals
 from tenure._process.waiting import Notifier
-
-if TYPE_CHECKING:
-    from tenure._api.locks.acquisitions import LockOptions
-    from tenure._api.locks.blocks import Entry
+lazy from tenure._api.locks.acquisitions import LockOptions
+lazy from tenure._api.locks.blocks import Entry
 
 __all__ = ["Waiter", "discard"]
 

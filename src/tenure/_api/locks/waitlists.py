@@ -16,8 +16,6 @@ attempt's outcomes until they are delivered, and its task repeats a failed deliv
 Safety does not depend on any of this. See `admission` for the rule that admits callers, and for the terminology.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy
@@ -25,8 +23,9 @@ import math
 from collections import OrderedDict, deque
 from functools import partial
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 from weakref import WeakValueDictionary
+lazy from collections.abc import Mapping
 
 from tenure._api import problems
 from tenure._api.codec import locks
@@ -44,12 +43,8 @@ from tenure._process.forks import PerProcess
 from tenure._process.restarts import Supervisor
 from tenure._process.waiting import Notifier
 from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure._api.backend import Backend
-    from tenure._api.locks.waiters import Waiter
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.locks.waiters import Waiter
 
 __all__ = ["Waitlist", "get_waitlist"]
 

@@ -1,14 +1,10 @@
 """The `records` method of `KeyValue` and `AsyncKeyValue`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from tenure._api.records import AsyncRecords, Records
 from tenure._api.records.codec import RecordCodec
-
-if TYPE_CHECKING:
-    from tenure._api.commands import Key
+lazy from tenure._api.commands import Key
 
 __all__ = ["AsyncRecordCalls", "RecordCalls"]
 

@@ -1,8 +1,7 @@
 """`Records` and `AsyncRecords`: the typed mappings that `store.records` returns. Thread-safe."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import Any, Generic, TypeVar, overload
+lazy from collections.abc import AsyncIterator, Callable, Iterator
 
 from tenure._api.commands import REQUIRED
 from tenure._api.listings import AsyncMap
@@ -13,14 +12,10 @@ from tenure._api.transactions import Transaction
 from tenure._api.watching import Watch
 from tenure._docstrings import complete_docstrings
 from tenure.config import refuse
-
-if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterator
-
-    from tenure._api.changes import Cursor
-    from tenure._api.commands import Milliseconds
-    from tenure._api.records.codec import RecordCodec
-    from tenure.config import Duration
+lazy from tenure._api.changes import Cursor
+lazy from tenure._api.commands import Milliseconds
+lazy from tenure._api.records.codec import RecordCodec
+lazy from tenure.config import Duration
 
 __all__ = ["AsyncRecords", "Records"]
 

@@ -1,18 +1,13 @@
 """`SnapshotRecords` and `TransactionRecords`: records as a snapshot or a transaction sees them."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, overload
+from typing import Any, Generic, TypeVar, overload
+lazy from collections.abc import Callable, Iterator
 
 from tenure._api.commands import REQUIRED, value_or_default
 from tenure.config import refuse
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from tenure._api.commands import Milliseconds
-    from tenure._api.records.codec import RecordCodec
-    from tenure.config import Duration
+lazy from tenure._api.commands import Milliseconds
+lazy from tenure._api.records.codec import RecordCodec
+lazy from tenure.config import Duration
 
 __all__ = ["SnapshotRecords", "TransactionRecords", "WritableRecords"]
 

@@ -1,14 +1,11 @@
 """`RecordWatch` and `AsyncRecordWatch`: watches whose changes carry ids and records."""
 
-from __future__ import annotations
+from typing import Any, Generic, Self, TypeVar
 
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
-
-if TYPE_CHECKING:
-    from tenure._api.changes import Change
-    from tenure._api.records.codec import RecordCodec
-    from tenure._api.watching import AsyncWatch, Watch
-    from tenure.config import Duration
+lazy from tenure._api.changes import Change
+lazy from tenure._api.records.codec import RecordCodec
+lazy from tenure._api.watching import AsyncWatch, Watch
+lazy from tenure.config import Duration
 
 __all__ = ["AsyncRecordWatch", "RecordChange", "RecordWatch"]
 

@@ -7,19 +7,15 @@ Records are replaced in a transaction, and padded with spaces to a fixed size, s
 store is at its memory limit. A *timetable* determines when runs are due, and an *attempt* is one try at a run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import asdict, dataclass, replace
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from tenure._api import reads
 from tenure._api.codec import transaction
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, TenureError
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = ["RECORD_PREFIX", "REQUEST_PREFIX", "Record", "read_record", "replace_record"]
 

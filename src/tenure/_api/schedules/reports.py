@@ -4,25 +4,19 @@ Each warning is logged, and also published in the store as a *problem*, which ap
 metrics. This code runs only on tenure's background thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import math
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tenure._api import problems
 from tenure._api.schedules.jobs import logger
 from tenure._api.schedules.plans import LATE_MS
 from tenure._api.schedules.timetables import date_of
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure._api.backend import Backend
-    from tenure._api.schedules.plans import Plan
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.schedules.plans import Plan
 
 __all__ = ["MissedRunReporter"]
 

@@ -1,16 +1,11 @@
 """Requests an extra run of a schedule. One of the processes that declared the schedule then starts the run."""
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING
 
 from tenure._api import commands, reads
 from tenure._api.commands import deadline_after, seconds_until
 from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
-
-if TYPE_CHECKING:
-    from tenure._api.backend import Backend
+lazy from tenure._api.backend import Backend
 
 __all__ = ["request_run"]
 

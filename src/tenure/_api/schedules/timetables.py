@@ -3,19 +3,15 @@
 Instants are Unix milliseconds. A *timetable* is a function that returns the first due instant after a given one.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+lazy from collections.abc import Callable
 
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = [
     "Timetable",

@@ -1,18 +1,13 @@
 """Dedicates a process to running schedules, for `tenure run-schedules` and the matching Django command."""
 
-from __future__ import annotations
-
 import math
 import signal
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Collection
 
 from tenure._api.schedules import participation
 from tenure._api.services.registry import Services, for_all_services, in_use
 from tenure._process.waiting import Flag
 from tenure.errors import Closed, InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
 
 __all__ = ["NAME_HELP", "run_schedules"]
 

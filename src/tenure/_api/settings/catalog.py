@@ -7,11 +7,10 @@ those that are missing, outdated or about to expire, so adding processes does no
 The leader never evicts a key that has such a notice (`_store/state/settings_in_use.pxd`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Mapping
 
 from tenure._api import problems
 from tenure._api.codec import locks
@@ -20,12 +19,8 @@ from tenure._api.locks.acquisitions import MAX_NAME_BYTES
 from tenure._api.snapshots import span
 from tenure._process.forks import PerProcess
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure._api.backend import Backend
-    from tenure._api.holders import Held
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.holders import Held
 
 __all__ = ["PREFIX", "SECRET_MASK", "Field", "maintain_notices", "parse_field_notice"]
 

@@ -10,16 +10,12 @@ Copy-on-write is not an option. It would need a view or a subclass, and neither 
 for the exact type, and C code such as `heapq` modifies a list without calling its methods.
 """
 
-from __future__ import annotations
-
 import collections
 import copy
 import dataclasses
 import time
-from typing import TYPE_CHECKING, Any, TypeAlias
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+from typing import Any, TypeAlias
+lazy from collections.abc import Callable, Iterable
 
 __all__ = ["Copiers", "build_copiers", "is_slow", "unshared_copy"]
 

@@ -4,21 +4,16 @@ A settings object is a proxy that reads from a *source*. This is usually a `Live
 of the *model* (the user's dataclass or pydantic model). `DeferredFeed` takes its place until the store is open.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
+lazy from collections.abc import Callable
 
 from tenure._api.codec import read_from
 from tenure._api.settings.models import ModelBuilder
 from tenure._api.settings.proxy import make_proxy, source_of
 from tenure._process.forks import UNSET_MARK
 from tenure._process.shielding import in_thread
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._api.settings.live import LiveSettings
-    from tenure._process.forks import Mark
+lazy from tenure._api.settings.live import LiveSettings
+lazy from tenure._process.forks import Mark
 
 __all__ = ["DeferredFeed"]
 

@@ -3,22 +3,16 @@
 A watch reports an expiry only when the leader removes the key, which can take minutes if many keys have expired.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from itertools import islice
-from typing import TYPE_CHECKING
+lazy from collections.abc import Set
 
 from tenure._api import reads
 from tenure._process.background import background
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from collections.abc import Set
-
-    from tenure._api.backend import Backend
-    from tenure._process.waiting import Notifier
+lazy from tenure._api.backend import Backend
+lazy from tenure._process.waiting import Notifier
 
 __all__ = ["ExpiryTracker"]
 

@@ -3,15 +3,14 @@
 These are kept in a separate object, so that the settings object has only the attributes of the user's model.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math
 import weakref
 from concurrent import futures
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
+lazy from collections.abc import Callable
 
 from tenure._api.settings.deferred import DeferredFeed
 from tenure._api.settings.live import LiveSettings
@@ -22,12 +21,8 @@ from tenure._process.loops import keep_open_in_children
 from tenure._process.signatures import unevaluated_signature
 from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._process.forks import Mark
-    from tenure.config import Duration
+lazy from tenure._process.forks import Mark
+lazy from tenure.config import Duration
 
 __all__ = ["Feed", "feed_of"]
 

@@ -5,18 +5,13 @@ object to reflect the new value, so that readers never have to wait. If there ar
 a write is checking that `followers` is empty.
 """
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
+lazy from collections.abc import Iterable
 
 from tenure._api.commands import key_bytes
 from tenure._process.clock import now_s
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure._api.commands import Key
+lazy from tenure._api.commands import Key
 
 __all__ = ["RefreshableSettings", "add", "followers", "remove", "wait_until_visible", "wait_until_visible_async"]
 

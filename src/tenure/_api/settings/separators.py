@@ -4,14 +4,9 @@ Such a prefix is not refused, since a program may really keep its value in `flag
 only while it has no value of its own, and another key differs from the field's by nothing but a separator.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping
 
 from tenure._api.settings.models import Unusable
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 SEPARATORS = "/:.-_"
 

@@ -1,23 +1,18 @@
 """Minimal Redis and DynamoDB clients. They repeat one prepared request, to keep their own overhead low."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json
 import socket
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from array import array
+lazy from collections.abc import Callable, Iterator
 
 from tenure._bench.leases.loads import time_load
 from tenure._bench.leases.relay import HOST, disable_nagle
 from tenure._wire.resp import encode_command, encode_reply
-
-if TYPE_CHECKING:
-    from array import array
-    from collections.abc import Callable, Iterator
-
-    from tenure._bench.leases.loads import Load
+lazy from tenure._bench.leases.loads import Load
 
 __all__ = [
     "KEY",

@@ -1,14 +1,15 @@
 """Three member processes that reach each other through a `Relay` in a fourth process."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
 import time
 from importlib.util import find_spec
 from itertools import permutations
-from typing import TYPE_CHECKING, Any, Protocol, Self
+from typing import Any, Protocol, Self
+lazy from array import array
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from tenure._bench.leases import clients
 from tenure._bench.leases.member import Member
@@ -16,14 +17,8 @@ from tenure._bench.leases.relay import HOST, Relay, disable_nagle
 from tenure._bench.processes import Remote, RemoteFailure, close_all
 from tenure._bench.timing import time_each_call_ns
 from tenure.engine._network.ports import reserved_ports
-
-if TYPE_CHECKING:
-    from array import array
-    from collections.abc import Callable
-    from pathlib import Path
-
-    from tenure._bench.leases.clients import Exchange
-    from tenure._bench.leases.member import Reads
+lazy from tenure._bench.leases.clients import Exchange
+lazy from tenure._bench.leases.member import Reads
 
 __all__ = ["CALLS", "GET", "Cluster", "missing_extra_hint", "wait_until"]
 

@@ -3,15 +3,14 @@
 Every round measures all rows of the results table, so that changes in the machine's speed affect them equally.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 import time
 from array import array
 from pathlib import Path
 from statistics import median
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable
 
 from tenure._bench.leases import timeline
 from tenure._bench.leases.clients import Clients
@@ -20,11 +19,7 @@ from tenure._bench.leases.loads import Load
 from tenure._bench.leases.results import Comparison, Row
 from tenure._bench.processes import Remote
 from tenure._bench.timing import measure_clock_cost_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._bench.leases.results import Side
+lazy from tenure._bench.leases.results import Side
 
 __all__ = ["CALLERS_WITH_WRITERS", "DELAYS_MS", "FULL", "ONE_CALLER", "SHORT", "WRITERS", "Size", "run"]
 

@@ -1,16 +1,12 @@
 """Load generators. Calls are timed individually, so each timing includes the cost of one clock read."""
 
-from __future__ import annotations
-
 import threading
 import time
 from array import array
 from concurrent.futures import ThreadPoolExecutor
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+from typing import NamedTuple
+lazy from collections.abc import Callable, Sequence
 
 __all__ = ["Load", "nothing", "time_load"]
 

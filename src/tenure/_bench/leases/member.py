@@ -1,13 +1,13 @@
 """A cluster member for the lease benchmark, and the measurements that must run in the member's process."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Generic, Literal, NamedTuple, TypeVar
+from typing import Generic, Literal, NamedTuple, TypeVar
+lazy from array import array
+lazy from collections.abc import Callable
 
 from tenure._api import commands
 from tenure._bench.leases.clients import KEY, VALUE
@@ -20,12 +20,7 @@ from tenure.config import Config
 from tenure.engine import NativeEngine, State
 from tenure.errors import TenureError
 from tenure.store import Store
-
-if TYPE_CHECKING:
-    from array import array
-    from collections.abc import Callable
-
-    from tenure._bench.leases.loads import Load
+lazy from tenure._bench.leases.loads import Load
 
 __all__ = ["Counts", "Member", "Read", "Reads", "Write"]
 

@@ -1,9 +1,9 @@
 """Plots the lease benchmark: latency against network delay, and the timeline of a partitioned leader."""
 
-from __future__ import annotations
-
 import math
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
+lazy from pathlib import Path
 
 from tenure._bench.leases.comparison import CALLERS_WITH_WRITERS, ONE_CALLER
 from tenure._bench.leases.timeline import DELAY_MS
@@ -22,13 +22,8 @@ from tenure._bench.plots import (
 )
 from tenure._bench.results import times
 from tenure._bench.timing import has_enough_samples, percentile
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from pathlib import Path
-
-    from tenure._bench.leases.results import Comparison, Row
-    from tenure._bench.leases.timeline import Timeline
+lazy from tenure._bench.leases.results import Comparison, Row
+lazy from tenure._bench.leases.timeline import Timeline
 
 __all__ = ["write_delay_plot", "write_timeline_plot"]
 

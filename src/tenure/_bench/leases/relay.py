@@ -4,8 +4,6 @@ Each chunk is delayed from the moment it arrives, so several can be in flight at
 thread forwards all traffic.
 """
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket
@@ -13,10 +11,7 @@ import threading
 import time
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+lazy from collections.abc import Iterable, Sequence
 
 __all__ = ["HOST", "Relay", "disable_nagle"]
 

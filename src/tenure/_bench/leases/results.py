@@ -1,19 +1,14 @@
 """The lease benchmark's results, their performance goals, and their conversion to JSON."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from statistics import median
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterator
 
 from tenure._bench.results import Finding, Goal, finding_from_rounds, ratio_at_most
 from tenure._bench.timing import Rounds, median_round, percentile
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure._bench.leases.loads import Load
-    from tenure._bench.leases.timeline import Timeline
+lazy from tenure._bench.leases.loads import Load
+lazy from tenure._bench.leases.timeline import Timeline
 
 __all__ = ["Comparison", "Row", "Side"]
 

@@ -1,23 +1,16 @@
 """Prints the lease comparison to a terminal. Requires the `cli` extra."""
 
-from __future__ import annotations
-
 from itertools import groupby
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator, Mapping
 
 from rich.table import Table
+lazy from rich.console import Console
 
 from tenure._bench.leases.comparison import WRITERS
 from tenure._bench.plots import format_duration
 from tenure._bench.results import times
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from rich.console import Console
-
-    from tenure._bench.leases.loads import Load
-    from tenure._bench.leases.results import Comparison, Row, Side
+lazy from tenure._bench.leases.loads import Load
+lazy from tenure._bench.leases.results import Comparison, Row, Side
 
 __all__ = ["build_table", "show_comparison"]
 

@@ -4,21 +4,16 @@ The leader reads a counter continuously while a follower increments it. A read i
 was acknowledged before the read began.
 """
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_left
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from tenure._bench.leases.cluster import wait_until
 from tenure._core.clock import now_ns
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tenure._bench.leases.cluster import Cluster
-    from tenure._bench.leases.member import Read, Write
+lazy from tenure._bench.leases.cluster import Cluster
+lazy from tenure._bench.leases.member import Read, Write
 
 __all__ = ["DELAY_MS", "Timeline", "record"]
 

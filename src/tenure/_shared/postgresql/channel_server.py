@@ -3,15 +3,12 @@
 Like the instance, it runs on the background thread. `_host/attached/local_front.pyx` describes the frames.
 """
 
-from __future__ import annotations
-
 import _socket
 import array
 import asyncio
 import contextlib
 import socket
 from functools import partial
-from typing import TYPE_CHECKING
 
 from tenure._api.locks.acquisitions import DISMISSED_ANSWER
 from tenure._core.reserve import must_refuse
@@ -24,9 +21,7 @@ from tenure._shared.messages import ERROR_REPLY_CODE, encode_frame
 from tenure._shared.postgresql.dismissals import Dismissals
 from tenure.engine._runtime.outcome import OK, Code
 from tenure.errors import Closed, OutcomeUnknown, Timeout
-
-if TYPE_CHECKING:
-    from tenure._postgresql.instance import Instance
+lazy from tenure._postgresql.instance import Instance
 
 __all__ = ["LEASE_REQUEST_PREFIX", "ChannelServer"]
 

@@ -5,19 +5,13 @@ takes care of this (`_store/locks.pxd`), but with PostgreSQL each instance keeps
 the background thread.
 """
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._api.codec import locks
 from tenure._api.locks.acquisitions import RETRIES_IF_DISMISSED, SAFE_TTL_FRACTION
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._postgresql.calls import Call
-    from tenure._postgresql.requests import LockRequest
+lazy from tenure._postgresql.calls import Call
+lazy from tenure._postgresql.requests import LockRequest
 
 __all__ = ["Dismissals"]
 

@@ -1,22 +1,18 @@
 """The rendezvous directory and arguments for processes that share a PostgreSQL store."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Mapping
 
 from tenure._postgresql.address import FILE_PARAMETERS, Address
 from tenure._postgresql.instance import Terms
 from tenure._shared.directory import SharedDirectory
 from tenure.config import refuse
 from tenure.errors import StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["SECRET_ARGUMENT_NAMES", "CopyArguments", "RendezvousDirectory"]
 

@@ -1,10 +1,9 @@
 """The PostgreSQL instance that a holder runs for all processes on its machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping, Sequence
 
 from tenure._api import problems
 from tenure._postgresql import report
@@ -17,9 +16,6 @@ from tenure._shared.postgresql.channel_server import ChannelServer
 from tenure._shared.postgresql.rendezvous import SECRET_ARGUMENT_NAMES, CopyArguments
 from tenure._shared.tenants import END_SESSION_TIMEOUT_S, create_exporter
 from tenure._store.machine import KeyValueMachine
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 __all__ = ["CopyTenant"]
 

@@ -10,8 +10,6 @@ runs in one transaction (see `items`, `queries`, `transactions` and `tables`).
 This package requires the `dynamodb` extra.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:

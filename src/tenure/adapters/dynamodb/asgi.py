@@ -4,23 +4,18 @@ The request signature covers the path, so a client's `endpoint_url` must include
 as in "http://127.0.0.1:8000/dynamodb/".
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, MutableMapping
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
+lazy from collections.abc import Mapping
 
 from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Front, Response, body_too_large_response
 from tenure.adapters.dynamodb.maintenance import Maintenance
 from tenure.adapters.dynamodb.service import Service, as_space
 from tenure.adapters.dynamodb.signature import Verifier
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure.adapters.space import Space
-    from tenure.store import Store
+lazy from tenure.adapters.space import Space
+lazy from tenure.store import Store
 
 __all__ = ["Application"]
 

@@ -1,8 +1,7 @@
 """BatchGetItem and BatchWriteItem. All entries are validated first, and one invalid entry fails the request."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
 from tenure.adapters.dynamodb import clauses, values
 from tenure.adapters.dynamodb.capacity import CapacityUsage, read_units
@@ -14,14 +13,10 @@ from tenure.adapters.dynamodb.schema import find_table, table_name
 from tenure.adapters.dynamodb.shapes import constraint_error
 from tenure.adapters.dynamodb.values import canonicalize_item
 from tenure.adapters.dynamodb.writes import Delete, Put
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.adapters.dynamodb.operation import RequestContext
-    from tenure.adapters.dynamodb.shapes import BatchGetItem, BatchWriteItem, KeysAndAttributes, WriteRequest
-    from tenure.adapters.dynamodb.writes import ItemWrite
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.operation import RequestContext
+lazy from tenure.adapters.dynamodb.shapes import BatchGetItem, BatchWriteItem, KeysAndAttributes, WriteRequest
+lazy from tenure.adapters.dynamodb.writes import ItemWrite
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["batch_get_item", "batch_write_item", "reject_duplicates"]
 

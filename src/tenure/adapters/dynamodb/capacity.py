@@ -1,15 +1,11 @@
 """Computes the capacity units that AWS would bill. They are reported on request and never enforced."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.schema import Index, Table
-    from tenure.adapters.dynamodb.stored_items import Changed
-    from tenure.adapters.dynamodb.values import Item
+from typing import Any
 
 from tenure.adapters.dynamodb.values import item_size
+lazy from tenure.adapters.dynamodb.schema import Index, Table
+lazy from tenure.adapters.dynamodb.stored_items import Changed
+lazy from tenure.adapters.dynamodb.values import Item
 
 __all__ = ["CapacityUsage", "read_units", "write_units"]
 

@@ -1,8 +1,7 @@
 """Turns a request's expressions or legacy parameters into conditions, updates and projections."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Iterable
 
 from tenure.adapters.dynamodb import old_parameters
 from tenure.adapters.dynamodb.errors import invalid
@@ -10,13 +9,9 @@ from tenure.adapters.dynamodb.expressions import conditions, parser, updates
 from tenure.adapters.dynamodb.expressions.path_tree import PathTree
 from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.expressions.updates import Update
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.adapters.dynamodb.expressions.conditions import Predicate
-    from tenure.adapters.dynamodb.expressions.path_tree import Branch
-    from tenure.adapters.dynamodb.shapes import Conditional, GetItem, KeysAndAttributes, SingleWrite, UpdateItem
+lazy from tenure.adapters.dynamodb.expressions.conditions import Predicate
+lazy from tenure.adapters.dynamodb.expressions.path_tree import Branch
+lazy from tenure.adapters.dynamodb.shapes import Conditional, GetItem, KeysAndAttributes, SingleWrite, UpdateItem
 
 __all__ = ["condition", "parse_substitutions", "projection", "reject_mixed_parameters", "update", "wanted"]
 

@@ -14,23 +14,18 @@ thus stores the other attributes only once. When the parts exceed a size limit, 
 retry that needs an evicted part still changes nothing, but gets an error saying the response is no longer available.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from collections.abc import Callable, Iterator
 
 import msgspec
 from msgspec import Struct
 
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.schema import scan_in_batches
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from tenure.adapters.dynamodb.operation import Answer
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.operation import Answer
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["INVOCATIONS", "TOKENS", "StoredParts", "expired_response_keys", "once_per_request", "once_per_token"]
 

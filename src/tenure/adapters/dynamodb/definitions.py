@@ -1,26 +1,20 @@
 """Validates the table and index definitions of a request, and converts them to schemas."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid
 from tenure.adapters.dynamodb.schema import Index, KeyNames
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.adapters.dynamodb.schema import Kind
-    from tenure.adapters.dynamodb.shapes import (
-        AttributeDefinition,
-        KeyElement,
-        MaxRequests,
-        NewIndex,
-        Projection,
-        Tag,
-        Throughput,
-        WarmThroughput,
-    )
+lazy from tenure.adapters.dynamodb.schema import Kind
+lazy from tenure.adapters.dynamodb.shapes import (
+    AttributeDefinition,
+    KeyElement,
+    MaxRequests,
+    NewIndex,
+    Projection,
+    Tag,
+    Throughput,
+    WarmThroughput,
+)
 
 __all__ = [
     "attribute_types",

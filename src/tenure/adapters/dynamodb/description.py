@@ -1,17 +1,13 @@
 """Builds the table descriptions that DescribeTable and related operations return."""
 
-from __future__ import annotations
-
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure.adapters.dynamodb import keys, values
 from tenure.adapters.dynamodb.schema import prefix, scan_in_batches
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.operation import RequestContext
-    from tenure.adapters.dynamodb.schema import Index, KeyNames, Table
-    from tenure.adapters.space import Reader
+lazy from tenure.adapters.dynamodb.operation import RequestContext
+lazy from tenure.adapters.dynamodb.schema import Index, KeyNames, Table
+lazy from tenure.adapters.space import Reader
 
 __all__ = ["arn", "deleted_table_description", "stream_arn", "table_description"]
 

@@ -1,7 +1,5 @@
 """DynamoDB's errors, with the names that SDKs map to exceptions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 __all__ = ["ApiError", "condition_failed", "invalid", "malformed", "not_found"]

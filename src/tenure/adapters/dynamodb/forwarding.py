@@ -4,11 +4,11 @@ A request is sent at most once. Retrying is left to the SDK, whose retries keep 
 can deduplicate them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol, cast
+lazy import ssl
+lazy from collections.abc import Callable, Mapping, Sequence
 
 import httptools
 
@@ -16,10 +16,6 @@ from tenure._core.reserve import must_refuse
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.adapters.dynamodb.service import RETRY_AFTER_MS, Reply, error_reply
 from tenure.errors import CredentialsError
-
-if TYPE_CHECKING:
-    import ssl
-    from collections.abc import Callable, Mapping, Sequence
 
 __all__ = ["Forwarder", "MemberLocator", "unavailable_reply"]
 

@@ -4,15 +4,14 @@ Requests on a connection are answered in order. To limit buffering, the server s
 queued behind the current one, and stops writing while the client is not reading.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
+lazy from collections.abc import Awaitable
 
 import httptools
 
@@ -23,11 +22,7 @@ from tenure.adapters.dynamodb.front import (
     head_too_large_response,
     overloaded_response,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
-    from tenure.adapters.dynamodb.front import Front
+lazy from tenure.adapters.dynamodb.front import Front
 
 __all__ = ["Clients", "Connection"]
 

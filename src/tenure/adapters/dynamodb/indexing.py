@@ -4,19 +4,13 @@ Once an index is defined, all later writes keep it up to date, so a single pass 
 in batches, and repeating a batch is harmless.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 import msgspec
 
 from tenure.adapters.dynamodb import keys, values
 from tenure.adapters.dynamodb.schema import prefix, save_table, scan_in_batches
 from tenure.adapters.dynamodb.stored_items import PREFIX_BYTES
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.schema import Table
-    from tenure.adapters.space import Writer
+lazy from tenure.adapters.dynamodb.schema import Table
+lazy from tenure.adapters.space import Writer
 
 __all__ = ["BATCH_ITEMS", "index_batch", "mark_backfilled"]
 

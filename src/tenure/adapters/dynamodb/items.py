@@ -1,9 +1,5 @@
 """GetItem, PutItem, UpdateItem and DeleteItem."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure.adapters.dynamodb import clauses, values
 from tenure.adapters.dynamodb.capacity import CapacityUsage, read_units
 from tenure.adapters.dynamodb.errors import invalid
@@ -12,13 +8,11 @@ from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, canonicalize_item, item_size
 from tenure.adapters.dynamodb.writes import Delete, Put, UpdateWithin
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.operation import RequestContext
-    from tenure.adapters.dynamodb.shapes import DeleteItem, GetItem, PutItem, SingleWrite, UpdateItem
-    from tenure.adapters.dynamodb.values import Item
-    from tenure.adapters.dynamodb.writes import ItemWrite, Pending
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.operation import RequestContext
+lazy from tenure.adapters.dynamodb.shapes import DeleteItem, GetItem, PutItem, SingleWrite, UpdateItem
+lazy from tenure.adapters.dynamodb.values import Item
+lazy from tenure.adapters.dynamodb.writes import ItemWrite, Pending
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["delete_item", "get_item", "put_item", "update_item"]
 

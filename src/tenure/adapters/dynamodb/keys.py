@@ -5,8 +5,6 @@ number is encoded as sign, exponent and digits. What follows an encoded value ne
 can be concatenated.
 """
 
-from __future__ import annotations
-
 from binascii import a2b_base64
 from zlib import crc32
 

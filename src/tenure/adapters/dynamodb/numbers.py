@@ -3,17 +3,12 @@
 Numbers are sent and stored as text. `canonical_number` normalizes that text, so that equal numbers are equal strings.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import Context, Decimal, DecimalException, Inexact, InvalidOperation, Overflow, Subnormal
 from functools import lru_cache
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["add", "canonical_number", "parse_decimal", "size", "subtract"]
 

@@ -1,8 +1,7 @@
 """Translates legacy parameters (Expected, AttributeUpdates, filters) into expression trees."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from tenure.adapters.dynamodb.errors import invalid
 from tenure.adapters.dynamodb.expressions import syntax
@@ -11,14 +10,10 @@ from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
 from tenure.adapters.dynamodb.expressions.syntax import Action, Path, Placeholder, Test
 from tenure.adapters.dynamodb.expressions.updates import ATTRIBUTE_UPDATES, Change, Update, bind, wrong_type_error
 from tenure.adapters.dynamodb.values import canonicalize
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
-    from tenure.adapters.dynamodb.expressions.syntax import Condition
-    from tenure.adapters.dynamodb.shapes import Expected, OldCondition, OldUpdate
-    from tenure.adapters.dynamodb.values import Value
+lazy from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
+lazy from tenure.adapters.dynamodb.expressions.syntax import Condition
+lazy from tenure.adapters.dynamodb.shapes import Expected, OldCondition, OldUpdate
+lazy from tenure.adapters.dynamodb.values import Value
 
 __all__ = ["condition", "convert_expected", "update"]
 

@@ -4,14 +4,10 @@ An operation first validates what it can without reading the store. Its `work` f
 it must have no side effects other than writing to the store.
 """
 
-from __future__ import annotations
+from typing import Any, NamedTuple, TypeAlias
+lazy from collections.abc import Callable
 
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["Answer", "Read", "RequestContext", "Write"]
 

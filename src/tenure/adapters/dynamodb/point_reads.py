@@ -1,17 +1,11 @@
 """Supplies table layouts and signing keys to the compiled GetItem fast path, `tenure._dynamodb.point_reads`."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from tenure._dynamodb.point_reads import Layout, PointReads
 from tenure._dynamodb.signature import Signatures, Signer
 from tenure.adapters.dynamodb import keys, numbers, schema, signature
 from tenure.adapters.dynamodb.errors import ApiError
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.signature import Verifier
-    from tenure.adapters.space import Space
+lazy from tenure.adapters.dynamodb.signature import Verifier
+lazy from tenure.adapters.space import Space
 
 __all__ = ["point_reads"]
 

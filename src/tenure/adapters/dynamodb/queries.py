@@ -4,10 +4,9 @@ Page limits apply to the items and bytes *read*, before filtering and projection
 the last.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterator
 
 from tenure.adapters.dynamodb import clauses, keys, old_parameters, values
 from tenure.adapters.dynamodb.capacity import CapacityUsage, projected_attributes, read_units
@@ -18,17 +17,13 @@ from tenure.adapters.dynamodb.operation import Answer, Read
 from tenure.adapters.dynamodb.ranges import Range, key_range, parse_key_tests
 from tenure.adapters.dynamodb.schema import KEY_MISMATCH_ERROR, find_table, prefix, table_name
 from tenure.adapters.dynamodb.values import canonicalize_item, item_size
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from tenure.adapters.dynamodb.expressions.conditions import Predicate
-    from tenure.adapters.dynamodb.expressions.path_tree import Branch
-    from tenure.adapters.dynamodb.operation import RequestContext
-    from tenure.adapters.dynamodb.schema import Index, Table
-    from tenure.adapters.dynamodb.shapes import Query, Reading, Scan
-    from tenure.adapters.dynamodb.values import Item
-    from tenure.adapters.space import Reader
+lazy from tenure.adapters.dynamodb.expressions.conditions import Predicate
+lazy from tenure.adapters.dynamodb.expressions.path_tree import Branch
+lazy from tenure.adapters.dynamodb.operation import RequestContext
+lazy from tenure.adapters.dynamodb.schema import Index, Table
+lazy from tenure.adapters.dynamodb.shapes import Query, Reading, Scan
+lazy from tenure.adapters.dynamodb.values import Item
+lazy from tenure.adapters.space import Reader
 
 __all__ = ["query", "scan"]
 

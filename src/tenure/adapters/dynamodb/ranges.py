@@ -1,8 +1,6 @@
 """Converts key conditions to ranges of store keys."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure.adapters.dynamodb import keys
 from tenure.adapters.dynamodb.errors import invalid
@@ -11,12 +9,10 @@ from tenure.adapters.dynamodb.expressions.conditions import format_value, kind_o
 from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
 from tenure.adapters.dynamodb.schema import check_size, prefix, type_and_content
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
-    from tenure.adapters.dynamodb.expressions.syntax import Condition
-    from tenure.adapters.dynamodb.schema import KeyNames, Table
-    from tenure.adapters.dynamodb.values import Value
+lazy from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
+lazy from tenure.adapters.dynamodb.expressions.syntax import Condition
+lazy from tenure.adapters.dynamodb.schema import KeyNames, Table
+lazy from tenure.adapters.dynamodb.values import Value
 
 __all__ = ["KeyTest", "Range", "key_range", "parse_key_tests"]
 

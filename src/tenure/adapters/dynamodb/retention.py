@@ -5,19 +5,14 @@ dropped, so that a busy table does not affect a quiet one. Only the leader drops
 sizes, both to report metrics and to be ready if it becomes the leader.
 """
 
-from __future__ import annotations
-
 from array import array
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Iterator
 
 from tenure.adapters.dynamodb import streams
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from tenure.adapters.dynamodb.schema import Stream, Table
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.schema import Stream, Table
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["Records", "StreamSizeTracker", "drop"]
 

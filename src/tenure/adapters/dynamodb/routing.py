@@ -7,12 +7,11 @@ A forwarded request keeps its headers, so the owning group can check the signatu
 header names the intended store and group. The receiver checks that header, and never forwards the request again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
+lazy from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
@@ -24,12 +23,8 @@ from tenure.adapters.dynamodb.schema import ARN
 from tenure.adapters.dynamodb.service import Reply
 from tenure.adapters.dynamodb.streams import decode_iterator
 from tenure.engine._directory.share import Share
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from tenure._dynamodb.point_reads import PointReads
-    from tenure.adapters.dynamodb.forwarding import Forwarder
+lazy from tenure._dynamodb.point_reads import PointReads
+lazy from tenure.adapters.dynamodb.forwarding import Forwarder
 
 __all__ = ["CheckedReads", "Router"]
 

@@ -13,12 +13,11 @@ partition key, the partition key itself, and the sort key.
     A or K, period, digest               a record used to detect retries (see `deduplication`)
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from itertools import islice
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+lazy from collections.abc import Iterator
 
 import msgspec
 from msgspec import Struct
@@ -27,12 +26,8 @@ from tenure.adapters.dynamodb import keys
 from tenure.adapters.dynamodb.errors import invalid, not_found
 from tenure.adapters.dynamodb.shapes import constraint_error
 from tenure.adapters.dynamodb.values import value_size
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure.adapters.dynamodb.values import Item, Value
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.values import Item, Value
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = [
     "Index",

@@ -3,21 +3,17 @@
 As on AWS, unknown fields are ignored and null counts as absent. Attribute values stay in wire form: see `values`.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar, get_args, get_origin
+from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin
+lazy from collections.abc import Callable, Iterator
 
 import msgspec
 from msgspec import Meta, Struct, field
 from msgspec.structs import fields
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid, malformed
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
 
 __all__ = ["check_entries", "constraint_error", "decode"]
 

@@ -4,22 +4,18 @@ The secret key is never sent. The client signs the request's headers and a diges
 the secret, the date, the region and the service name. The server computes the signature too and compares the two.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from datetime import UTC, datetime
 from functools import lru_cache
 from hashlib import sha256
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 from urllib.parse import quote
+lazy from collections.abc import Mapping
 
 from tenure.adapters.dynamodb.errors import ApiError
 from tenure.engine._network.password_files import refuse_placeholder
 from tenure.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 __all__ = ["Verifier"]
 

@@ -1,16 +1,12 @@
 """Replaces an item in the store, together with its index entries."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure.adapters.dynamodb import streams, values
 from tenure.adapters.dynamodb.schema import NUMBER_BYTES, RECORD_PREFIX
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.schema import Table
-    from tenure.adapters.dynamodb.values import Item
-    from tenure.adapters.space import Writer
+lazy from tenure.adapters.dynamodb.schema import Table
+lazy from tenure.adapters.dynamodb.values import Item
+lazy from tenure.adapters.space import Writer
 
 __all__ = ["Changed", "replace"]
 

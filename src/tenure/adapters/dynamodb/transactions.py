@@ -1,8 +1,6 @@
 """TransactWriteItems and TransactGetItems, which access several items atomically."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure.adapters.dynamodb import clauses, values
 from tenure.adapters.dynamodb.batches import reject_duplicates
@@ -15,14 +13,12 @@ from tenure.adapters.dynamodb.operation import Answer, Read, Write
 from tenure.adapters.dynamodb.schema import find_table, table_name
 from tenure.adapters.dynamodb.values import canonicalize_item, item_size
 from tenure.adapters.dynamodb.writes import Check, Delete, Put, UpdateWithin
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.operation import RequestContext
-    from tenure.adapters.dynamodb.schema import Table
-    from tenure.adapters.dynamodb.shapes import TransactGetItems, TransactWriteItem, TransactWriteItems
-    from tenure.adapters.dynamodb.values import Item
-    from tenure.adapters.dynamodb.writes import ItemWrite, Pending
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.operation import RequestContext
+lazy from tenure.adapters.dynamodb.schema import Table
+lazy from tenure.adapters.dynamodb.shapes import TransactGetItems, TransactWriteItem, TransactWriteItems
+lazy from tenure.adapters.dynamodb.values import Item
+lazy from tenure.adapters.dynamodb.writes import ItemWrite, Pending
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["retry_response", "transact_get_items", "transact_write_items"]
 

@@ -5,8 +5,6 @@ is converted to a canonical form, with normalized numbers and sorted sets. Value
 any depth, and an item is stored as the same JSON that `GetItem` returns.
 """
 
-from __future__ import annotations
-
 from binascii import Error as NotBase64
 from binascii import a2b_base64, b2a_base64
 from typing import Any, TypeAlias

@@ -1,9 +1,6 @@
 """Conditional single-item writes: the building blocks of every operation that modifies items."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from tenure.adapters.dynamodb import values
 from tenure.adapters.dynamodb.errors import condition_failed, invalid
@@ -11,13 +8,11 @@ from tenure.adapters.dynamodb.expressions.updates import item_too_large_error
 from tenure.adapters.dynamodb.schema import find_table
 from tenure.adapters.dynamodb.stored_items import Changed, replace
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, item_size
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.conditions import Predicate
-    from tenure.adapters.dynamodb.expressions.updates import Update
-    from tenure.adapters.dynamodb.schema import Table
-    from tenure.adapters.dynamodb.values import Item
-    from tenure.adapters.space import Reader, Writer
+lazy from tenure.adapters.dynamodb.expressions.conditions import Predicate
+lazy from tenure.adapters.dynamodb.expressions.updates import Update
+lazy from tenure.adapters.dynamodb.schema import Table
+lazy from tenure.adapters.dynamodb.values import Item
+lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["Check", "Delete", "ItemWrite", "Pending", "Put", "UpdateWithin"]
 

@@ -5,8 +5,6 @@ thread per member so that an unresponsive member does not delay the others. All 
 shared by all processes on a machine.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal
@@ -15,17 +13,15 @@ import sys
 import threading
 import time
 from dataclasses import dataclass, field
-from typing import IO, TYPE_CHECKING, Any, Self, cast
+from typing import IO, Any, Self, cast
+lazy from collections.abc import Collection, Iterable, Mapping
+lazy from pathlib import Path
 
 from tenure._core.clock import now_ns
 from tenure._observation.schema import ObservedMember
 from tenure.admin.client import ask_status
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-    from pathlib import Path
 
 __all__ = ["MEMBERS", "DemoCluster", "DemoFailure", "Member", "Watch"]
 

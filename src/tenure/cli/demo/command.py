@@ -7,28 +7,23 @@ its lease expiring before a successor takes over. See `groups.py` for `--groups`
 Exit codes: 0 success, 1 failure (explained at the end of the output), 130 interrupted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys
 import tempfile
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
+lazy from collections.abc import Callable, Iterator
 
 import click
 
 from tenure.cli.directory_type import Directory
 from tenure.engine._directory.share import MAX_GROUPS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from tenure._observation.schema import ObservedMember
-    from tenure.cli.demo.cluster import DemoCluster, Member
-    from tenure.cli.demo.redis import RedisClients
-    from tenure.cli.demo.view import Failover, Scene
+lazy from tenure._observation.schema import ObservedMember
+lazy from tenure.cli.demo.cluster import DemoCluster, Member
+lazy from tenure.cli.demo.redis import RedisClients
+lazy from tenure.cli.demo.view import Failover, Scene
 
 __all__ = ["demo"]
 

@@ -3,14 +3,11 @@
 Each group has its own load thread, so the table shows that one leader's failure does not delay the other groups.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading
 import time
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import click
 
@@ -18,10 +15,8 @@ from tenure._api.groups import slot_of, slots_of
 from tenure._remote.store import connect
 from tenure.cli.demo.cluster import READY_TIMEOUT_S, DemoFailure, Watch, ask
 from tenure.errors import OutcomeUnknown, TenureError
-
-if TYPE_CHECKING:
-    from tenure.cli.demo.cluster import DemoCluster, Member
-    from tenure.store import Store
+lazy from tenure.cli.demo.cluster import DemoCluster, Member
+lazy from tenure.store import Store
 
 __all__ = ["GroupsDemo"]
 

@@ -1,7 +1,5 @@
 """A worker process for `tenure demo --url`. Prints a report for each line of standard input, and exits at EOF."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """`tenure demo --url`: runs three processes on a temporary PostgreSQL store, then drops the store."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -11,7 +9,7 @@ import subprocess
 import sys
 import threading
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -20,10 +18,8 @@ from tenure._postgresql.store import PostgresStore, checked_options
 from tenure._postgresql.tables import Tables
 from tenure._process.background import background
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from tenure._postgresql.address import Address
-    from tenure.engine._network.urls import PostgresqlUrl
+lazy from tenure._postgresql.address import Address
+lazy from tenure.engine._network.urls import PostgresqlUrl
 
 __all__ = ["run"]
 

@@ -5,20 +5,15 @@ value lower than an earlier reply is a stale read. An unresponsive member is ski
 one connection per member and sends one command at a time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from tenure._wire.resp import encode_command
 from tenure.admin.latency import Latencies
 from tenure.engine._network.addresses import split
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 __all__ = ["RedisClients", "RedisConnection", "RedisError"]
 

@@ -3,10 +3,8 @@
 Everything here is a pure function of the members' reports.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from rich import box
 from rich.console import Group
@@ -14,17 +12,12 @@ from rich.panel import Panel
 from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
+lazy from rich.console import RenderableType
 
 from tenure._core.clock import now_ns
 from tenure.cli.status import STYLES, format_short_duration
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rich.console import RenderableType
-
-    from tenure._observation.schema import ObservedMember
-    from tenure.cli.demo.cluster import Member
+lazy from tenure._observation.schema import ObservedMember
+lazy from tenure.cli.demo.cluster import Member
 
 __all__ = [
     "Failover",

@@ -4,18 +4,14 @@ These files only supplement the log and the regular snapshots. If one is lost or
 the state. Versions of tenure up to commit `3dd9f532` ignore them. Callers must hold the directory lock.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable
 
 from tenure.engine._directory import pieces_file
 from tenure.errors import StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["ClosingSnapshot", "list_snapshots", "write"]
 

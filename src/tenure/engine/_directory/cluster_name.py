@@ -1,7 +1,5 @@
 """Maps a cluster's name to the UUID that identifies the cluster on disk and on the network."""
 
-from __future__ import annotations
-
 import uuid
 
 from tenure.errors import InvalidArgument

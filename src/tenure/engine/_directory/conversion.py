@@ -1,16 +1,11 @@
 """Converts an old-format data directory at startup, before anything else reads it."""
 
-from __future__ import annotations
-
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import os
 
 from tenure._process.fork_gate import get_logger
 from tenure._storage.directory import identity_of
 from tenure.errors import InvalidArgument, OlderFormat, StorageError
-
-if TYPE_CHECKING:
-    import os
 
 __all__ = ["convert_former", "is_fresh"]
 

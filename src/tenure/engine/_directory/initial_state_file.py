@@ -3,8 +3,6 @@
 Versions of tenure up to commit `39ca597c` ignore the file. Callers must hold the directory lock.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tenure.engine._directory import pieces_file

@@ -1,19 +1,13 @@
 """Errors and warnings for a data directory that does not match the member's settings."""
 
-from __future__ import annotations
-
 import uuid
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
 
 from tenure._process.fork_gate import get_logger
 from tenure._storage.directory import identity_of
 from tenure.engine._directory.cluster_name import called
 from tenure.errors import ForeignCluster, StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from tenure.engine._directory.members_file import Roster
+lazy from tenure.engine._directory.members_file import Roster
 
 __all__ = ["explain_foreign", "warn_if_alone"]
 

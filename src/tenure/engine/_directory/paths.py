@@ -4,20 +4,15 @@ Earlier versions took such paths literally, so they could create a folder named 
 contains data, we keep using it and log a warning.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._process.fork_gate import get_logger
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.password_files import PLACEHOLDER
 from tenure.engine._network.urls import SCHEME
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__: list[str] = []
 

@@ -3,17 +3,12 @@
 A file consists of MAGIC, the chunks (each with an 8-byte length prefix), and a SHA-256 digest of all preceding bytes.
 """
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterator
+lazy from pathlib import Path
 
 from tenure.engine._directory.members_file import replace_file
 from tenure.errors import StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from pathlib import Path
 
 __all__ = ["read", "write"]
 

@@ -6,16 +6,12 @@ several members, the identity is derived from the backup and the member ids, so 
 identity. Earlier releases ignore the file.
 """
 
-from __future__ import annotations
-
 import json
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
+lazy from pathlib import Path
 
 from tenure._process.fork_gate import get_logger
 from tenure.engine._directory.members_file import checked_int, replace_file
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 __all__ = ["Replaced", "read", "write"]
 

@@ -5,14 +5,14 @@ the damage. For each group, we choose the intact snapshot from which the log can
 a gap are lost, because each entry depends on the state left by the earlier ones.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re
 import uuid
 from collections import defaultdict
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Iterator
+lazy from pathlib import Path
 
 from tenure._storage.error import REMEDIES
 from tenure._storage.inspection import LogReader, intact_batches, intact_header
@@ -20,12 +20,7 @@ from tenure._storage.records import Entry, HardState, RecoveredGroup, Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure.engine._directory import closing_snapshots
 from tenure.errors import CorruptLog, ForeignCluster, StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from pathlib import Path
-
-    from tenure._storage.records import Record
+lazy from tenure._storage.records import Record
 
 __all__ = ["Remains", "is_damage", "owner_of_log", "read", "read_zeroing_bad_blocks"]
 

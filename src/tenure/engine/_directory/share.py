@@ -1,7 +1,5 @@
 """Identifies a cluster as one group of a store whose groups run in separate processes."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, NamedTuple
 

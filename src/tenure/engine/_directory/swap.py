@@ -10,18 +10,14 @@ The new files are built in one subdirectory, and the old ones are kept in anothe
 A directory that has files but no `identity` file cannot be opened until the swap is complete.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable
+lazy from pathlib import Path
 
 from tenure._storage.owner import keep_owner
 from tenure.engine._directory.members_file import replace_file, sync_directory
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from pathlib import Path
 
 __all__ = ["complete", "exchange", "pending", "told"]
 

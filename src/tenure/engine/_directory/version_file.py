@@ -4,8 +4,6 @@ The second line says whether the store's default memory limit keeps a reserve; s
 25a58941 write only the first line, so the second is missing exactly if one of them ran last.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

@@ -9,22 +9,17 @@ the commit index stored in the log lags behind the latest commands. The member w
 but never syncs it. A missing or damaged file counts as empty. Releases up to commit `3dd9f532` ignore both files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from tenure._process.fork_gate import get_logger
 from tenure.engine._directory import pieces_file
 from tenure.engine._directory.machine_file import NOTE_FILE, PASSED_FILE
 from tenure.errors import StorageError
-
-if TYPE_CHECKING:
-    from tenure._host.python.machine_edge import MachineEdge
-    from tenure.engine._machines.object_machine import ObjectMachine
-    from tenure.machine import Command
+lazy from tenure._host.python.machine_edge import MachineEdge
+lazy from tenure.engine._machines.object_machine import ObjectMachine
+lazy from tenure.machine import Command
 
 __all__ = ["CodeHistory"]
 

@@ -1,22 +1,16 @@
 """Reports commands that raise in a Python state machine, and measures the cost of rolling them back."""
 
-from __future__ import annotations
-
 import collections
 import time
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
 from tenure.engine._machines.object_machine import ObjectMachine
 from tenure.engine.protocol import Notice
 from tenure.machine import text_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure.engine._machines.object_machine import ChangedAnswer
-    from tenure.machine import CheckedMachine, Command
+lazy from tenure.engine._machines.object_machine import ChangedAnswer
+lazy from tenure.machine import CheckedMachine, Command
 
 __all__ = ["Rollbacks", "is_from_environment", "summarize_error"]
 

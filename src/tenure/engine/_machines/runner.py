@@ -1,9 +1,7 @@
 """Sets up, starts and shuts down the components that run a Python state machine."""
 
-from __future__ import annotations
-
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._host.python.machine_edge import MachineEdge
 from tenure._process.fork_gate import get_logger
@@ -17,15 +15,11 @@ from tenure.engine._machines.rollbacks import Rollbacks
 from tenure.engine._machines.snapshots import SnapshotTaker
 from tenure.engine._machines.starting_state import start_machine, usable_closing_snapshots
 from tenure.engine._runtime.outcome import failure_name
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._host.python.host_core import HostCore
-    from tenure.config import Config
-    from tenure.engine._runtime.lifecycle import Lifecycle
-    from tenure.engine.protocol import Notice
-    from tenure.machine import CheckedMachine
+lazy from tenure._host.python.host_core import HostCore
+lazy from tenure.config import Config
+lazy from tenure.engine._runtime.lifecycle import Lifecycle
+lazy from tenure.engine.protocol import Notice
+lazy from tenure.machine import CheckedMachine
 
 __all__ = ["MachineRunner"]
 

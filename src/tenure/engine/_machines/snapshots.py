@@ -4,10 +4,9 @@ Before the host writes a replicated object's snapshot, we check that the snapsho
 thread while commands continue to be applied. The host does not request another snapshot until the check is done.
 """
 
-from __future__ import annotations
-
 import time
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Callable
 
 from tenure._process.backoff import Backoff
 from tenure._process.fork_gate import get_logger
@@ -17,13 +16,9 @@ from tenure.engine._machines.object_machine import ObjectMachine
 from tenure.engine._machines.rollbacks import summarize_error
 from tenure.engine._runtime.greenlets import new_thread
 from tenure.engine.protocol import Notice
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._host.python.machine_edge import MachineEdge
-    from tenure.config import Config
-    from tenure.machine import CheckedMachine
+lazy from tenure._host.python.machine_edge import MachineEdge
+lazy from tenure.config import Config
+lazy from tenure.machine import CheckedMachine
 
 __all__ = ["SnapshotFailure", "SnapshotTaker"]
 

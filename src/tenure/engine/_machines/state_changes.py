@@ -4,17 +4,12 @@ The apply thread calls `notify` after every batch. To keep that cheap, each even
 waiting tasks, and not again until a task starts a new wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Iterable
 
 from tenure._process.loops import keep_open_in_children
 from tenure._process.waiting import Notifier
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 __all__ = ["StateChanges"]
 

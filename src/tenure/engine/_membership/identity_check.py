@@ -6,18 +6,12 @@ leader first connects to the host, which identifies its group in the handshake o
 down or does not respond in time can still be added, on the assumption that it will start with an empty directory.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._process.clock import monotonic_ns
 from tenure.engine._membership.status import Handshake, read_report
 from tenure.errors import InvalidArgument, OtherGroup
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._host.python.host_core import HostCore
+lazy from tenure._host.python.host_core import HostCore
 
 __all__ = ["meet"]
 

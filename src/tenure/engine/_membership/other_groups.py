@@ -3,22 +3,17 @@
 A removed member may be stopped only then, because the other groups may still need it for a majority.
 """
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Sequence
 
 from tenure._process.clock import monotonic_ns
 from tenure._process.fork_gate import get_logger
 from tenure.engine._runtime.events import ROLES
 from tenure.engine.protocol import State
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from tenure._host.python.group_core import GroupCore
-    from tenure.engine.protocol import Membership
+lazy from tenure._host.python.group_core import GroupCore
+lazy from tenure.engine.protocol import Membership
 
 __all__ = ["format_groups", "groups_that_need", "wait_for_groups"]
 

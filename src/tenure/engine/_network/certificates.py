@@ -3,16 +3,11 @@
 Only the dates are read here. OpenSSL has already validated the same file.
 """
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator, Mapping
 
 from tenure.engine.protocol import Notice
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
 
 __all__ = ["certificate_notices", "expiry_of"]
 

@@ -3,17 +3,13 @@
 An engine implements no client protocol itself. The code that creates the engine supplies the front ends.
 """
 
-from __future__ import annotations
+from typing import NamedTuple, TypeAlias
+lazy from collections.abc import Callable
 
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from tenure._host.front_end import FrontEnd
-    from tenure._net.tls import SecureContext
-    from tenure._store.machine import KeyValueMachine
-    from tenure.config import Config
+lazy from tenure._host.front_end import FrontEnd
+lazy from tenure._net.tls import SecureContext
+lazy from tenure._store.machine import KeyValueMachine
+lazy from tenure.config import Config
 
 __all__ = ["FrontEndFactory", "HostFacts"]
 

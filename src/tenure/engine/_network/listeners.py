@@ -4,19 +4,14 @@ Each port also refuses to open without its credentials, but that reveals only on
 and only after the directory has been created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable, Sequence
 
 from tenure._process.fork_gate import get_logger
 from tenure.config import checked_config, refuse
 from tenure.engine._network.addresses import format_address, is_ip_address, is_loopback, resolve_listen_address, split
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from tenure.engine._arguments import MemberArguments
+lazy from tenure.engine._arguments import MemberArguments
 
 __all__ = [
     "CREDENTIALS_HINT",

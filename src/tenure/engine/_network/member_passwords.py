@@ -1,7 +1,5 @@
 """Reads a member's Redis password or admin token from its file, and again whenever the file changes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tenure._process.fork_gate import get_logger

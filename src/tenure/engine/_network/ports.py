@@ -1,16 +1,11 @@
 """Chooses loopback ports for members that tenure starts itself, as in the demo and in test clusters."""
 
-from __future__ import annotations
-
 import random
 import socket
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tenure.errors import AddressUnavailable
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["free_ports", "reserved_ports"]
 

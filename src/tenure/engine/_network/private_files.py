@@ -1,7 +1,5 @@
 """Reads the files that hold a member's credentials, and tells when they have changed."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

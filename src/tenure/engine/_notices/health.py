@@ -3,14 +3,9 @@
 `_host/group/health.pyx` detects these conditions.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Mapping, Sequence
 
 from tenure.engine.protocol import Notice
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 __all__ = ["HEALTH_GAUGES", "health_notices"]
 

@@ -5,17 +5,13 @@ back entirely, so a store can reject every write without ever reaching its limit
 it is normal for a cache to be full.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from collections.abc import Iterable
 
 from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import evicted_keys_of, lasting_bytes_of, memory_of
 from tenure.engine.protocol import Notice
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 __all__: list[str] = []
 

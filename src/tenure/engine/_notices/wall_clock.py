@@ -1,7 +1,5 @@
 """Warns when this machine's wall clock differs from the group's."""
 
-from __future__ import annotations
-
 import time
 
 from tenure._store.machine import KeyValueMachine

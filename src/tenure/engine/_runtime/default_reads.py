@@ -4,18 +4,12 @@ Each member decides for itself when it starts. Only the leader's choice matters:
 promises that its leader asks for, and a stopped clock only makes a promise last longer.
 """
 
-from __future__ import annotations
-
 import copy
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable
 
 from tenure.engine._network.addresses import is_loopback
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.config import Config
+lazy from tenure.config import Config
 
 __all__ = ["why_no_leases", "without_leases"]
 

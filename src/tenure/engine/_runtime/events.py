@@ -4,11 +4,9 @@ The host never calls into Python, so this thread fetches the events. It exits so
 reference to the engine. Exceptions from callbacks are logged and dropped.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable, Mapping, Sequence
 
 from tenure._process import exit_hooks
 from tenure._process.clock import monotonic_ns
@@ -28,14 +26,10 @@ from tenure.engine._runtime.outcome import (
     state_diverged,
 )
 from tenure.engine.protocol import Notice, State
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from tenure._host.python.group_core import GroupCore
-    from tenure._host.python.host_core import HostCore
-    from tenure.engine._runtime.lifecycle import Lifecycle
-    from tenure.errors import MemberFailed
+lazy from tenure._host.python.group_core import GroupCore
+lazy from tenure._host.python.host_core import HostCore
+lazy from tenure.engine._runtime.lifecycle import Lifecycle
+lazy from tenure.errors import MemberFailed
 
 __all__ = [
     "EVENT_FAILED",

@@ -4,15 +4,10 @@ The events thread invokes the callbacks on each change. If the member is already
 callback directly. A per-callback lock ensures that calls never overlap and that True and False alternate.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 __all__ = ["LeadershipWatch"]
 

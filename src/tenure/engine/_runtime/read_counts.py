@@ -1,7 +1,5 @@
 """Counts the consistent reads that the DynamoDB adapter serves, for the member's metrics."""
 
-from __future__ import annotations
-
 __all__ = ["ReadCounts"]
 
 

@@ -3,20 +3,15 @@
 A failed engine cannot resume. Instead it is closed, and a new engine recovers from disk as it would after a crash.
 """
 
-from __future__ import annotations
-
 import math
 import os
-from typing import TYPE_CHECKING
 
 from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_s
 from tenure.engine._runtime.outcome import TRANSIENT_FAILURES
 from tenure.engine.protocol import State
 from tenure.errors import Closed, DiskFull
-
-if TYPE_CHECKING:
-    from tenure.engine.native import NativeEngine
+lazy from tenure.engine.native import NativeEngine
 
 __all__ = ["Reopening", "transient_failure"]
 

@@ -1,7 +1,5 @@
 """The calls that are pending while a member's state changes. Each runs in a thread, and can check its own outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """What happens to a member while its calls are pending. Each function also restores the network."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 

@@ -1,7 +1,5 @@
 """Three members with calls of every kind pending on two of them. Member 1 leads, and member 3 is the witness."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from dataclasses import replace

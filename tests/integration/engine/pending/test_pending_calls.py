@@ -4,8 +4,6 @@ A call may succeed only if it took effect exactly once, be refused only if it ne
 outcome only if its member cannot know. No call can time out, because its timeout is longer than any wait of the test.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import time

@@ -1,7 +1,5 @@
 """Records which jobs were acknowledged and which ran, one line per job."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time

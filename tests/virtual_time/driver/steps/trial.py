@@ -175,7 +175,7 @@ class Trial(Cluster):
 
     # ---- the run
 
-    def run(self, procedure: Callable[["Trial"], None]) -> None:
+    def run(self, procedure: Callable[[Trial], None]) -> None:
         gc.disable()  # the product must not depend on a collection
         threads.in_background(self._supervise)
         procedure(self)

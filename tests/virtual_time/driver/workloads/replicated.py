@@ -38,7 +38,7 @@ class Commands(Workload):
                 violation("a replicated class gave a stale result", f"{call.name}: {call.value} < {required}")
             self.longest_seen = max(self.longest_seen, call.value)
 
-    def acknowledged_so_far(self) -> "Commands":
+    def acknowledged_so_far(self) -> Commands:
         """Return a copy whose `check` requires only the commands that have succeeded by now."""
         copy = Commands(self.cluster, self.failure_chance)
         copy.calls = {token: call for token, call in self.calls.items() if call.ok}

@@ -20,7 +20,7 @@ class Appends(Workload):
         call = self.calls[key][token] = client.new_call(f"append {token}")
         await client.perform(call, client.api.append, key, token)
 
-    def acknowledged_so_far(self) -> "Appends":
+    def acknowledged_so_far(self) -> Appends:
         """Return a copy whose `check` requires only the writes that have succeeded by now."""
         copy = Appends(self.cluster)
         for key, calls in self.calls.items():

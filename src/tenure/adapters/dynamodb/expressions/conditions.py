@@ -4,12 +4,10 @@ If a value in the request has the wrong type, the request is rejected before any
 has the wrong type, it compares as unequal instead of causing an error.
 """
 
-from __future__ import annotations
-
 import operator
 from binascii import a2b_base64
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.expressions import syntax
@@ -17,10 +15,8 @@ from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.path_tree import format_path, value_at
 from tenure.adapters.dynamodb.expressions.syntax import Call, Path, Placeholder
 from tenure.adapters.dynamodb.values import KINDS, Item, Value, binary_size
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
-    from tenure.adapters.dynamodb.expressions.syntax import Condition, Operand, Test
+lazy from tenure.adapters.dynamodb.expressions.substitutions import Substitutions
+lazy from tenure.adapters.dynamodb.expressions.syntax import Condition, Operand, Test
 
 __all__ = ["Predicate", "bind", "format_value", "kind_of", "referenced_attributes", "sort_key"]
 

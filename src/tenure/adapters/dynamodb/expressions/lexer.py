@@ -1,7 +1,5 @@
 """Splits expressions into tokens. Length and token limits are checked here, before parsing."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple, NoReturn
 

@@ -4,18 +4,14 @@ Conditions are parsed with an explicit stack, so nested parentheses need no recu
 bounds a tree's depth. Parse trees are cached by expression text.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from tenure.adapters.dynamodb.expressions import syntax
 from tenure.adapters.dynamodb.expressions.lexer import Tokens
 from tenure.adapters.dynamodb.expressions.reserved import RESERVED_WORDS
 from tenure.adapters.dynamodb.expressions.syntax import Action, Alias, Call, Condition, Operand, Path, Placeholder, Test
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.errors import ApiError
+lazy from tenure.adapters.dynamodb.errors import ApiError
 
 __all__ = ["condition", "projection", "update"]
 

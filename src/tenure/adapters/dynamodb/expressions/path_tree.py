@@ -3,15 +3,11 @@
 Adding a path fails if it overlaps an earlier path, or if the two disagree on whether a value is a map or a list.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from tenure.adapters.dynamodb.expressions.lexer import expression_error
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
-    from tenure.adapters.dynamodb.values import Item, Value
+lazy from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
+lazy from tenure.adapters.dynamodb.values import Item, Value
 
 __all__ = ["Branch", "PathTree", "project", "value_at"]
 

@@ -1,18 +1,14 @@
 """Resolves a request's expression attribute names and values, and rejects any that are undefined or unused."""
 
-from __future__ import annotations
-
 import re
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from tenure.adapters.dynamodb.errors import ApiError, invalid
 from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.syntax import Alias
 from tenure.adapters.dynamodb.values import canonicalize, check_name, value_size
-
-if TYPE_CHECKING:
-    from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
-    from tenure.adapters.dynamodb.values import Value
+lazy from tenure.adapters.dynamodb.expressions.syntax import Path, Placeholder
+lazy from tenure.adapters.dynamodb.values import Value
 
 __all__ = ["ResolvedPath", "Substitutions"]
 

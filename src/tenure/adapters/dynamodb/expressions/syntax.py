@@ -3,8 +3,6 @@
 Requests with the same expression can therefore share a tree. The `bind` functions add the names and values.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TypeAlias
 

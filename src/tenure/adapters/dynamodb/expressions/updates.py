@@ -4,10 +4,9 @@ Operands and list indexes refer to the item as it was before the update. The new
 lists along the changed paths are copied, and everything else is shared with the old item.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
+lazy from collections.abc import Iterable
 
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.errors import invalid
@@ -16,12 +15,8 @@ from tenure.adapters.dynamodb.expressions.lexer import expression_error
 from tenure.adapters.dynamodb.expressions.path_tree import Branch, PathTree, project, value_at
 from tenure.adapters.dynamodb.expressions.syntax import Call, Placeholder
 from tenure.adapters.dynamodb.values import MAX_ITEM_BYTES, Item, Value, value_size
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath, Substitutions
-    from tenure.adapters.dynamodb.expressions.syntax import Action, Operand
+lazy from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath, Substitutions
+lazy from tenure.adapters.dynamodb.expressions.syntax import Action, Operand
 
 __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large_error", "wrong_type_error"]
 

@@ -1,8 +1,7 @@
 """`manage.py run_schedules`: runs `tenure run-schedules` on the `schedules.py` module of every installed app."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from argparse import ArgumentParser
 
 from django.core.management import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
@@ -12,9 +11,6 @@ from tenure._configuration.empty_members import empty_member, resolve_group_memb
 from tenure.django._stores import is_command, opened, options, project_value, store_of
 from tenure.django.apps import SCHEDULES_MODULE
 from tenure.errors import TenureError
-
-if TYPE_CHECKING:
-    from argparse import ArgumentParser
 
 __all__ = ["Command"]
 

@@ -6,8 +6,6 @@
 Everything is little-endian. The hint is a timestamp: milliseconds in the high bits, and a counter in the low 16.
 """
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 from typing import NamedTuple

@@ -1,14 +1,9 @@
 """Encodes effects (`_store/state/effects.pxd`) and snapshots in the current store's formats."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from tenure._store.store_driver import StoreDriver
 from tenure._wire.varints import encode_varint
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
 
 __all__ = ["Effects", "dump", "entry"]
 

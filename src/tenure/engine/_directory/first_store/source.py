@@ -5,14 +5,12 @@ their format version. To avoid duplicating the code that distinguishes a torn wr
 current log reader. It reads a temporary directory that holds an updated identity file and symlinks to the segments.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tenure._process.fork_gate import get_logger
 from tenure._storage.directory import identity_of
@@ -22,12 +20,8 @@ from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._storage.wal import crc32c
 from tenure.engine._directory import members_file
 from tenure.errors import CorruptLog, OlderFormat, StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from tenure._storage.records import Entry, Snapshot
-    from tenure.engine._directory.members_file import Roster
+lazy from tenure._storage.records import Entry, Snapshot
+lazy from tenure.engine._directory.members_file import Roster
 
 __all__ = ["Source", "belongs_to_store", "is_first", "owner_of", "read"]
 

@@ -4,16 +4,11 @@ A command's timestamp is `max(proposed timestamp, previous timestamp + 1)`, and 
 checks. An expired key counts as absent, but stays until a command removes it.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterator
 
 from tenure.engine._directory.first_store.commands import Command, Flag, Opcode, parse
 from tenure.engine._directory.first_store.effects import Effects
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 __all__ = ["FirstStore", "is_dump"]
 

@@ -5,22 +5,16 @@ snapshot records a log index but no version, so the store's version is set to th
 changes do not count, since they never reach the store. Before the first command the version is 0, as in an empty store.
 """
 
-from __future__ import annotations
-
 import hashlib
-from typing import TYPE_CHECKING
+lazy from collections.abc import Iterable, Iterator
 
 from tenure._raft.membership_status import founding_payload
 from tenure.engine._directory.first_store.commands import parse
 from tenure.engine._directory.first_store.effects import entry as effects_entry
 from tenure.errors import StorageError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from tenure._storage.records import Entry
-    from tenure.engine._directory.first_store.source import Source
-    from tenure.engine._directory.first_store.state import FirstStore
+lazy from tenure._storage.records import Entry
+lazy from tenure.engine._directory.first_store.source import Source
+lazy from tenure.engine._directory.first_store.state import FirstStore
 
 __all__ = ["NORMAL", "NewEntry", "group_nonce", "has_commands", "translated", "with_founders"]
 

@@ -5,15 +5,15 @@ stage leaves the old directory intact. `swap.py` then swaps the new files in. Th
 interrupted swap. The old files are kept until an operator removes them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import shutil
 import uuid
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import os
+lazy from collections.abc import Callable, Iterator
 
 from tenure._storage.directory import DirectoryLock
 from tenure._storage.snapshot_file import SnapshotFolder
@@ -32,14 +32,9 @@ from tenure.engine._directory.first_store.translation import (
 )
 from tenure.engine._directory.members_file import sync_directory
 from tenure.errors import DiskFull, ForeignCluster, StorageError
+lazy from tenure.engine._directory.first_store.translation import NewEntry
 
-if TYPE_CHECKING:
-    import os
-    from collections.abc import Callable, Iterator
-
-    from tenure.engine._directory.first_store.translation import NewEntry
-
-    Progress = Callable[[int, int], None]  # (converted entries, total entries)
+type Progress = Callable[[int, int], None]  # (converted entries, total entries)
 
 __all__ = ["KEPT", "Upgraded", "is_first", "pending", "upgrade"]
 
