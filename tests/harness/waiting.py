@@ -6,10 +6,8 @@ import gc
 import os
 import time
 import weakref
-from typing import Protocol, TypeVar
+from typing import Protocol
 lazy from collections.abc import Callable, Iterator
-
-T = TypeVar("T")
 
 SLOWDOWN = 5 if "TENURE_SANITIZED" in os.environ else 1  # timeout multiplier for sanitizer builds
 HANG_S = 60.0 if SLOWDOWN == 1 else 200.0  # also the timeout for calls that are expected to succeed
@@ -26,7 +24,7 @@ class Described(Protocol):
 running: weakref.WeakSet[Described] = weakref.WeakSet()
 
 
-def wait_until(
+def wait_until[T](
     condition: Callable[[], T | None],
     what: str = "",
     *,
@@ -55,7 +53,7 @@ def wait_until(
     raise given_up(what, timeout_s, last_error)
 
 
-async def wait_until_async(condition: Callable[[], T | None], what: str = "") -> T:
+async def wait_until_async[T](condition: Callable[[], T | None], what: str = "") -> T:
     """Async version of `wait_until`."""
     __tracebackhide__ = True
     for pause_s in pauses(HANG_S):

@@ -7,15 +7,14 @@ as if it were complete. The iterators here continue where they were, and so eith
 import asyncio
 from itertools import chain
 from operator import itemgetter
-from typing import Any, Generic, Self, TypeAlias, TypeVar
+from typing import Any, Self
 lazy from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 __all__ = ["AsyncListing", "AsyncMap", "Bounds", "Pairs", "key_of", "resumable"]
 
-T = TypeVar("T")
 
-Bounds: TypeAlias = "tuple[bytes, bytes | None]"  # the first key of a range, and its end
-Pairs: TypeAlias = "Iterator[tuple[bytes, bytes]]"
+type Bounds = tuple[bytes, bytes | None]  # the first key of a range, and its end
+type Pairs = Iterator[tuple[bytes, bytes]]
 
 KEYS_PER_YIELD = 1000  # an asyncio listing lets other tasks run after this many keys
 
@@ -53,7 +52,7 @@ def resumable(
     return chain.from_iterable(attempts(attempt(pairs)))
 
 
-class AsyncListing(Generic[T]):
+class AsyncListing[T]:
     """An asynchronous iterator over a listing, which `fetch` prepares when the iteration starts."""
 
     __slots__ = ("_fetch", "_rows", "_steps")
@@ -83,7 +82,7 @@ class AsyncListing(Generic[T]):
         self._rows = iter(())
 
 
-class AsyncMap(Generic[T]):
+class AsyncMap[T]:
     """The asynchronous counterpart of `map`."""
 
     __slots__ = ("_convert", "_rows")

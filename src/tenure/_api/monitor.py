@@ -5,7 +5,7 @@ this machine's memory. Reads and writes never depend on a monitor, and its resul
 are thread-safe.
 """
 
-from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeVar
+from typing import Any, Literal, NamedTuple, Protocol
 lazy from collections.abc import Mapping, Sequence
 
 from tenure.errors import InvalidArgument
@@ -54,10 +54,7 @@ class MonitoredBackend(Protocol):
     def query(self, command: Sequence[bytes], timeout_s: float | None) -> Any: ...
 
 
-B = TypeVar("B", bound=MonitoredBackend)
-
-
-class Monitor(Generic[B]):
+class Monitor[B: MonitoredBackend]:
     """Reports the status and metrics of one backend. Each kind of backend overrides the defaults in a subclass.
 
     A monitor has no state besides its backend.

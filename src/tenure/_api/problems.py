@@ -13,7 +13,7 @@ import contextlib
 import logging
 import math
 from functools import partial
-from typing import Any, Literal, NamedTuple, TypeAlias, get_args
+from typing import Any, Literal, NamedTuple, get_args
 from weakref import WeakKeyDictionary
 lazy from collections.abc import Awaitable, Callable
 
@@ -45,7 +45,7 @@ __all__ = [
 
 logger = get_logger("tenure.background")
 
-Kind: TypeAlias = Literal[
+type Kind = Literal[
     "setting_invalid",
     "settings_stale",
     "schedule_blocked",
@@ -56,7 +56,7 @@ Kind: TypeAlias = Literal[
     "limits_uncounted",
     "task_failed",
 ]
-Name: TypeAlias = "tuple[Backend, Kind, bytes]"
+type Name = tuple[Backend, Kind, bytes]
 
 KINDS: tuple[Kind, ...] = get_args(Kind)
 PREFIX = b"\0problem:"

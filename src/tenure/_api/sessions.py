@@ -8,7 +8,6 @@ which lets the leader discard older answers. Any remaining answers are discarded
 
 import math
 import secrets
-from typing import TypeVar
 lazy from collections.abc import Awaitable, Callable
 
 from tenure._api.codec import deduplication
@@ -19,7 +18,6 @@ from tenure.errors import OutcomeUnknown
 
 __all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
 
-T = TypeVar("T")
 
 NUMBERED_PREFIX = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
@@ -48,7 +46,7 @@ class Session:
         """Build the request that drops this session's stored answers. Any client may send it once the session ends."""
         return NUMBERED_PREFIX + self._id.to_bytes(8, "little")
 
-    def once(self, request: bytes, send: Callable[[bytes], T]) -> T:
+    def once[T](self, request: bytes, send: Callable[[bytes], T]) -> T:
         """Add a sequence number to `request` and pass it to `send`, which may then safely retry it.
 
         `once_async` duplicates this code, because a shared context manager would add several microseconds per write.
@@ -69,7 +67,7 @@ class Session:
                 else:
                     self._open[number] = now_s() + MAX_IN_FLIGHT_S
 
-    async def once_async(self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
+    async def once_async[T](self, request: bytes, send: Callable[[bytes], Awaitable[T]]) -> T:
         """The asyncio version of `once`."""
         ticket: list[int] = []
         is_over = False

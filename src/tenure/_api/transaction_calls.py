@@ -1,6 +1,5 @@
 """The `transaction` and `run` methods of `KeyValue` and `AsyncKeyValue`."""
 
-from typing import TypeVar
 lazy from collections.abc import Awaitable, Callable
 
 lazy from tenure._api.transaction_runs import Transactions
@@ -8,8 +7,6 @@ lazy from tenure._api.transactions import Transaction
 lazy from tenure.config import Duration
 
 __all__ = ["AsyncTransactionCalls", "TransactionCalls"]
-
-T = TypeVar("T")
 
 
 class TransactionCalls:
@@ -36,7 +33,7 @@ class TransactionCalls:
         """
         return self.transactions.begin(timeout)
 
-    def run(self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
+    def run[T](self, function: Callable[[Transaction], T], *, timeout: Duration | None = None) -> T:
         """Run `function` as a transaction, retry it after conflicts, and return its result.
 
         The function may be called several times, so it must have no side effects outside the transaction. If it raises
@@ -71,7 +68,7 @@ class AsyncTransactionCalls:
         """
         return self.transactions.begin(timeout)
 
-    async def run(
+    async def run[T](
         self,
         function: Callable[[Transaction], T | Awaitable[T]],
         *,

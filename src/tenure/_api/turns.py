@@ -7,7 +7,6 @@ for something that a queued caller has, such as a lock. So the queue stops waiti
 import asyncio
 import math
 import threading
-from typing import TypeVar
 from weakref import WeakValueDictionary
 lazy from collections.abc import Awaitable
 
@@ -17,7 +16,6 @@ from tenure._process.forks import PerProcess
 
 __all__ = ["TaskTurn", "ThreadTurn", "Turns"]
 
-T = TypeVar("T")
 
 TURN_COUNT = 64
 STALL_S = 2.0  # a holder has stalled if one of its attempts takes this long
@@ -73,7 +71,7 @@ class TaskTurn:
             self._lock.release()
         return not self.is_abandoned
 
-    async def supervise(self, user_code: Awaitable[T]) -> T:
+    async def supervise[T](self, user_code: Awaitable[T]) -> T:
         """Await the holder's function, and abandon the turn if the function stalls."""
         timer = asyncio.get_running_loop().call_later(STALL_S, self._abandon)
         try:

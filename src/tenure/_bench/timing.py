@@ -4,7 +4,6 @@ import time
 from array import array
 from dataclasses import dataclass
 from statistics import median
-from typing import TypeVar
 lazy from collections.abc import Callable, Iterable, Iterator, Sequence
 
 __all__ = [
@@ -21,7 +20,6 @@ __all__ = [
     "time_each_call_ns",
 ]
 
-T = TypeVar("T")
 
 MIN_TAIL_SAMPLES = 10  # a percentile is only meaningful if at least this many samples lie above it
 
@@ -119,7 +117,7 @@ class Rounds:
         return together
 
 
-def alternating_rounds(
+def alternating_rounds[T](
     rounds: int, limit_s: float, ours: Callable[[], T], theirs: Callable[[], T]
 ) -> Iterator[tuple[T, T]]:
     """Yield (ours, theirs) for at least one and at most `rounds` rounds, alternating which side runs first."""

@@ -12,7 +12,7 @@ new group has formed or a server opens the directory.
 import contextlib
 import time
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Mapping
 
 from tenure._configuration import setting_warnings
@@ -38,7 +38,6 @@ __all__ = [
     "start_guarded",
 ]
 
-S = TypeVar("S", bound="Store")
 
 START_EMPTY_HELP = (
     "Start this machine's member from an empty directory even if its group exists, such as after losing a disk."
@@ -109,7 +108,7 @@ class EmptyMemberGuard:
         self._echo = echo
         self.refusal: InvalidArgument | None = None
 
-    def start(self, member: EmptyMember, arguments: MemberArguments, start: Callable[[], S]) -> S:
+    def start[S: Store](self, member: EmptyMember, arguments: MemberArguments, start: Callable[[], S]) -> S:
         """Open the store with `start`. If the group already exists, first wait for a server to start the member."""
         from tenure.engine._probe import Probe
 
@@ -155,7 +154,7 @@ class EmptyMemberGuard:
 guards: list[EmptyMemberGuard] = []  # empty unless a CLI command has installed a guard
 
 
-def start_guarded(directory: str, arguments: MemberArguments, start: Callable[[], S]) -> S:
+def start_guarded[S: Store](directory: str, arguments: MemberArguments, start: Callable[[], S]) -> S:
     """Open a store by calling `start`.
 
     If the member has peers but no data, an installed `EmptyMemberGuard` may refuse.

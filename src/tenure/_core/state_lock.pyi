@@ -1,10 +1,8 @@
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, TypeVar, final
+from typing import Any, final
 
 from tenure._core.fence import ClosableFence
-
-_T = TypeVar("_T")
 
 BUSY: object
 
@@ -27,7 +25,7 @@ class StateLock:
 @final
 class LeasedRead:
     def __init__(self, fence: ClosableFence, lock: StateLock, fall_back: Callable[..., Any]) -> None: ...
-    def read(
+    def read[_T](
         self,
         function: Callable[[Any], _T],
         *,

@@ -3,15 +3,13 @@
 import itertools
 import threading
 from contextlib import contextmanager
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 lazy from collections.abc import Callable, Iterator
 
 from tenure._process.signals import under_lock
 from tenure._process.waiting import Notifier
 
 __all__ = ["Group", "M", "Machine"]
-
-T = TypeVar("T")
 
 
 class Machine(Protocol):
@@ -33,10 +31,7 @@ class Machine(Protocol):
         """Cancel a request if it is still waiting."""
 
 
-M = TypeVar("M", bound=Machine)
-
-
-class Group(Generic[M]):
+class Group[M: Machine]:
     """A thread-safe wrapper around a `Machine`. Waiting callers are notified when their requests are answered."""
 
     def __init__(self, machine: M) -> None:
@@ -46,7 +41,7 @@ class Group(Generic[M]):
         self._lock = threading.RLock()
         self._tickets = itertools.count(1)
 
-    def look(self, function: Callable[[M], T]) -> T:
+    def look[T](self, function: Callable[[M], T]) -> T:
         """Bring the machine up to date and call `function` with it, while holding the lock."""
 
         def caught_up() -> T:

@@ -2,7 +2,7 @@
 
 import re
 import sys
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 lazy from collections.abc import Callable
 
 from tenure._observation.inspection import display_bytes, prefix_range
@@ -10,7 +10,6 @@ lazy from tenure._observation.inspection import Names
 
 __all__ = ["Listing", "Query", "matching_ranges", "read_page"]
 
-T = TypeVar("T")
 
 ESCAPE = re.compile(r"(\\(?:[nrt]|x[0-9a-f]{2}|u[0-9a-f]{4}|U[0-9a-f]{8}))")  # as written by `display_bytes`
 MAX_RANGES = 16
@@ -23,7 +22,7 @@ class Query(NamedTuple):
     offset: int = 0
 
 
-class Listing(NamedTuple, Generic[T]):
+class Listing[T](NamedTuple):
     """One page of the `total` rows that match a query. `total` can be too high, except on the last page."""
 
     rows: list[T]
@@ -32,7 +31,7 @@ class Listing(NamedTuple, Generic[T]):
     page_size: int
 
 
-def read_page(read: Callable[[int], list[T]], count: int, offset: int, page_size: int) -> Listing[T]:
+def read_page[T](read: Callable[[int], list[T]], count: int, offset: int, page_size: int) -> Listing[T]:
     """Return the page at `offset`, or the last page if the listing has become shorter than that.
 
     `read(limit)` returns the rows for the first `limit` of `count` stored entries. It may omit entries, such as those

@@ -7,7 +7,7 @@ Public functions return these reports as plain dictionaries, because a `TypedDic
 module must not postpone its annotations, or `NotRequired` would have no effect at run time.
 """
 
-from typing import NotRequired, TypeAlias, TypedDict
+from typing import NotRequired, TypedDict
 
 # ------------------------------------------------------------------------------------------------------------- service
 
@@ -264,7 +264,7 @@ class ObservedMember(MemberDetails, total=False):
     overdue: bool  # whether a newer report was requested, and is late
 
 
-AnyMemberStatus: TypeAlias = MemberStatus | ObservedMember
+type AnyMemberStatus = MemberStatus | ObservedMember
 
 
 def add_fields(report: ServiceSummary, fields: ServiceSummary) -> None:

@@ -24,7 +24,7 @@ import selectors
 import socket
 import sys
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 lazy import threading
 lazy from collections.abc import Callable, Coroutine
 
@@ -44,7 +44,6 @@ __all__ = ["SHORTAGE_ERRORS", "Background", "Overdue", "background", "sleep"]
 
 logger = get_logger("tenure.background")
 
-T = TypeVar("T")
 
 IDLE_S = 3.0  # a thread exits after this long without work
 EXCLUSIVE_CALL_TIMEOUT_S = 0.01  # how long a helper waits for the background thread to go to sleep
@@ -100,7 +99,7 @@ def new_loop(turn: threading.Lock, awake: threading.Lock) -> asyncio.AbstractEve
     return RealTimeLoop(Selector())
 
 
-class BackgroundCall(Generic[T]):
+class BackgroundCall[T]:
     """A coroutine that runs in the background while its caller waits."""
 
     def __init__(self, work: Callable[[], Coroutine[Any, Any, T]]) -> None:
@@ -181,7 +180,7 @@ class Background:
         """Run `work()` as a background task, without waiting for it."""
         self.post(lambda: self.spawn(work()))
 
-    def run(self, work: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = math.inf) -> T:
+    def run[T](self, work: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = math.inf) -> T:
         """Run `work()` as a task, and wait for its result. The task is cancelled if the caller is interrupted.
 
         Raises:
@@ -197,7 +196,7 @@ class Background:
             if not call.is_done():
                 self.post(call.cancel)
 
-    async def run_async(self, work: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = math.inf) -> T:
+    async def run_async[T](self, work: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = math.inf) -> T:
         """Like `run`, but awaitable from the application's event loop."""
         call = BackgroundCall(work)
         try:
@@ -255,7 +254,7 @@ class Background:
         """Whether the caller is on the background thread (where finalisers may run), or inside `call_exclusively`."""
         return thread_id() in (self._thread, self._exclusive_thread)
 
-    def call_exclusively(self, function: Callable[..., T], *arguments: object) -> T | None:
+    def call_exclusively[T](self, function: Callable[..., T], *arguments: object) -> T | None:
         """Call `function` on a helper thread (see `aside`), with exclusive access to the background tasks' state.
 
         This avoids waking the background thread. `function` must not block or use the event loop. Returns None without
@@ -304,20 +303,20 @@ class Background:
 
     # ---------------------------------------------------------------------------------- called on the background thread
 
-    def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Create a fire-and-forget task, logging any exception that it raises. Lasting work needs a `Supervisor`."""
         task = self.create_task(coroutine)
         task.add_done_callback(log_failure)
         return task
 
-    def create_task(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def create_task[T](self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Create a task that keeps the thread alive."""
         task = asyncio.create_task(coroutine, context=contextvars.Context())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def aside(self, function: Callable[..., T], *arguments: object) -> T:
+    async def aside[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Run blocking or third-party code in a helper OS thread. Cancellation does not stop the function."""
         if not may_keep_threads():
             return function(*arguments)
@@ -329,7 +328,7 @@ class Background:
         helper.give(lambda: self._call_for_future(future, function, arguments))
         return await future
 
-    async def hosted(self, name: str, function: Callable[[], T]) -> T:
+    async def hosted[T](self, name: str, function: Callable[[], T]) -> T:
         """Like `aside`, but in a new application thread, which under gevent is a greenlet."""
         if not may_keep_threads():
             return function()
@@ -342,7 +341,7 @@ class Background:
         start_like_the_host(name, work)
         return await future
 
-    def _call_for_future(
+    def _call_for_future[T](
         self, future: asyncio.Future[T], function: Callable[..., T], arguments: tuple[object, ...]
     ) -> Callable[[], None]:
         """Call `function`, and return a callback that delivers its outcome to `future`."""

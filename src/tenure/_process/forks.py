@@ -13,7 +13,7 @@ import contextlib
 import mmap
 import os
 import sys
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 lazy from collections.abc import Callable
 
@@ -32,7 +32,6 @@ __all__ = [
     "this_process",
 ]
 
-T = TypeVar("T")
 
 MADV_WIPEONFORK = 18  # Linux 4.14; `mmap` has no constant for it
 
@@ -110,7 +109,7 @@ class Process:
         """Have each child close its copy of a descriptor as soon as it notices the fork."""
         self.let_go_in_children(owner, owner.fileno(), close_inherited)
 
-    def let_go_in_children(self, owner: T, number: int, let_go: Callable[[T, bool], None]) -> None:
+    def let_go_in_children[T](self, owner: T, number: int, let_go: Callable[[T, bool], None]) -> None:
         """Have each forked child call `let_go(owner, is_intact)`, if `owner` still exists.
 
         `is_intact` says whether the descriptor `number` still refers to the same file. A child may close descriptors
@@ -155,7 +154,7 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=this_process, after_in_child=detect_fork)
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """A value that each process creates on first use. Thread-safe."""
 
     def __init__(self, make: Callable[[], T]) -> None:

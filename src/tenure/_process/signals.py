@@ -2,13 +2,10 @@
 
 from itertools import pairwise
 from traceback import walk_tb
-from typing import TypeVar
 lazy import threading
 lazy from collections.abc import Callable
 
 __all__ = ["is_from_signal_handler", "under_lock"]
-
-T = TypeVar("T")
 
 
 def is_from_signal_handler(error: BaseException) -> bool:
@@ -24,7 +21,7 @@ def is_from_signal_handler(error: BaseException) -> bool:
     return False
 
 
-def under_lock(lock: threading.RLock, function: Callable[..., T], *arguments: object) -> T:
+def under_lock[T](lock: threading.RLock, function: Callable[..., T], *arguments: object) -> T:
     """Call `function` while holding `lock`.
 
     A `with` statement is not safe here: Python may run a signal handler between `__enter__` and the block.

@@ -4,7 +4,7 @@ Redis Cluster clients see each group's leader as the master of its slots, and th
 """
 
 import hashlib
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 lazy from collections.abc import Sequence
 
 from tenure._api.groups import SLOTS, slots_of
@@ -14,7 +14,7 @@ lazy from tenure.engine._directory.replaced_file import Replaced
 
 __all__ = ["Address", "Listing", "Viewer", "encode_map"]
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 
 class Listing(NamedTuple):

@@ -6,7 +6,6 @@ The pools are thread-safe. Every state change is a single operation, so a caller
 import asyncio
 import contextlib
 import weakref
-from typing import TypeAlias
 
 from tenure._remote.link import Link
 lazy from tenure._remote.connection import Connection
@@ -16,7 +15,7 @@ lazy from tenure._remote.sockets import Target
 
 __all__ = ["ConnectionPool", "LinkPool"]
 
-Slot: TypeAlias = "tuple[int, Member, Mode, int]"  # (loop id, member, mode, link number)
+type Slot = tuple[int, Member, Mode, int]  # (loop id, member, mode, link number)
 
 
 class ConnectionPool:

@@ -9,7 +9,7 @@ import contextlib
 import dataclasses
 import os
 from pathlib import Path
-from typing import Any, Self, TypeAlias
+from typing import Any, Self
 lazy from collections.abc import Iterable, Mapping, Sequence
 
 from tenure._version import __version__
@@ -27,8 +27,8 @@ __all__ = [
     "this_service",
 ]
 
-Request: TypeAlias = "tuple[int, dict[str, Any]]"  # when a store was opened, in Unix nanoseconds, and its arguments
-Build: TypeAlias = "tuple[str, str, int]"  # (tenure version, path of this file, user id)
+type Request = tuple[int, dict[str, Any]]  # when a store was opened, in Unix nanoseconds, and its arguments
+type Build = tuple[str, str, int]  # (tenure version, path of this file, user id)
 
 THIS_FILE = os.path.realpath(__file__)  # resolved at import, since a deployment may repoint a symlink later
 PLAN_ARGUMENT = "plan"  # the extra argument that carries the `Plan`

@@ -7,7 +7,6 @@ transfer, the host raises `NotLeader`, naming the leader of one of them. The cli
 import contextlib
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 lazy from collections.abc import Callable, Iterable, Mapping
 
 from tenure._api.commands import deadline_after, seconds_until
@@ -16,8 +15,6 @@ lazy from tenure.engine.native import NativeEngine
 
 __all__ = ["Leaders", "take_snapshots"]
 
-T = TypeVar("T")
-U = TypeVar("U")
 
 MAX_CONCURRENT = 16  # how many groups to handle at once; the work is mostly waiting for I/O
 
@@ -104,6 +101,6 @@ def take_snapshots(engine: NativeEngine, timeout_s: float) -> list[int]:
     return map_concurrently(lambda group: group.take_snapshot(timeout=seconds_until(deadline)), engine.groups)
 
 
-def map_concurrently(function: Callable[[T], U], items: Iterable[T]) -> list[U]:
+def map_concurrently[T, U](function: Callable[[T], U], items: Iterable[T]) -> list[U]:
     with ThreadPoolExecutor(MAX_CONCURRENT, "tenure-admin-group") as pool:
         return list(pool.map(function, items))

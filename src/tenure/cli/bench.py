@@ -11,7 +11,7 @@ import sys
 import tempfile
 from functools import partial
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 lazy from collections.abc import Callable, Iterable
 
 import click
@@ -24,7 +24,6 @@ lazy from tenure._bench.suite import Report
 
 __all__ = ["bench"]
 
-T = TypeVar("T")
 
 EXIT_FAILED = 1
 EXIT_MISSING_EXTRA = 69  # EX_UNAVAILABLE
@@ -182,7 +181,7 @@ def require_matplotlib() -> None:
         exit_with("tenure: --plot needs the extra `bench`: pip install matplotlib", EXIT_MISSING_EXTRA)
 
 
-def run_with_progress(console: Console, suite: Callable[[Callable[[str, float], None]], T]) -> T:
+def run_with_progress[T](console: Console, suite: Callable[[Callable[[str, float], None]], T]) -> T:
     """Run the suite with a progress bar. Exits the process if the suite fails or is interrupted."""
     from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 

@@ -9,7 +9,7 @@ import contextlib
 import dataclasses
 import uuid
 from functools import partial
-from typing import IO, TypeVar
+from typing import IO
 lazy from collections.abc import Callable, Iterator
 lazy from pathlib import Path
 
@@ -30,7 +30,6 @@ lazy from tenure.store import Store
 
 __all__ = ["NO_MAJORITY_HINT", "open_directory", "write_backup"]
 
-T = TypeVar("T")
 
 NO_MAJORITY_HINT = (
     "Start a majority of the members, or connect to a running member with --redis. "
@@ -115,7 +114,7 @@ def read_stored_arguments(directory: Path) -> tuple[MemberArguments, int]:
     return MemberArguments(cluster=cluster, member_id=member_id, members=members, is_provisional=True), roster.groups
 
 
-def start_or_use_loopback(
+def start_or_use_loopback[T](
     directory: Path,
     stored: MemberArguments,
     start: Callable[[MemberArguments], T],

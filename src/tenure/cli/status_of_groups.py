@@ -4,7 +4,6 @@ Each member's report has a `layout` field, which identifies the member's own gro
 and configured admin addresses. Each group is a separate cluster, so member ids are only meaningful within a group.
 """
 
-from typing import TypeAlias
 lazy from collections.abc import Iterator
 
 lazy from rich.table import Table
@@ -23,8 +22,8 @@ __all__ = [
     "unqueried_leaders",
 ]
 
-Reports: TypeAlias = "dict[str, ObservedMember]"  # by admin address
-Group: TypeAlias = "tuple[str, int] | None"  # (store name, group number), or None if the store is a single cluster
+type Reports = dict[str, ObservedMember]  # by admin address
+type Group = tuple[str, int] | None  # (store name, group number), or None if the store is a single cluster
 
 
 def group_of(report: ObservedMember) -> Group:

@@ -8,7 +8,7 @@ need a new index after waiting for a command or a rollback.
 """
 
 import asyncio
-from typing import Any, TypeVar
+from typing import Any
 lazy from collections.abc import Callable
 
 from tenure._api.commands import max_age_s
@@ -26,7 +26,6 @@ __all__ = ["MachineReads"]
 
 logger = get_logger("tenure.coordinator")
 
-T = TypeVar("T")
 
 NESTED_READ_ONLY = -1
 
@@ -41,7 +40,7 @@ class MachineReads:
         self._try_call = machine.lock.try_call
         self._is_closed = False
 
-    def read(self, function: Callable[[Any], T], timeout: Duration | None, max_age: Duration | None) -> T:
+    def read[T](self, function: Callable[[Any], T], timeout: Duration | None, max_age: Duration | None) -> T:
         """See `Coordinator.read`."""
         began_s = now_s()
         deadline_s, index = began_s + self._resolve_timeout_s(timeout), self._local_index(max_age)
@@ -51,7 +50,9 @@ class MachineReads:
             result = self._try_call(function, index)
         return self._read_when_free(function, index, began_s, deadline_s) if result is BUSY else result
 
-    def _read_when_free(self, function: Callable[[Any], T], index: int | None, began_s: float, deadline_s: float) -> T:
+    def _read_when_free[T](
+        self, function: Callable[[Any], T], index: int | None, began_s: float, deadline_s: float
+    ) -> T:
         assert index is not None
         result: T = self._try_call(function, index)
         try:
@@ -64,7 +65,9 @@ class MachineReads:
             self._machine.stop_waiting(began_s)
         return result
 
-    async def read_async(self, function: Callable[[Any], T], timeout_s: Duration | None, max_age: Duration | None) -> T:
+    async def read_async[T](
+        self, function: Callable[[Any], T], timeout_s: Duration | None, max_age: Duration | None
+    ) -> T:
         """See `AsyncCoordinator.read`."""
         began_s = now_s()
         deadline_s, index = began_s + self._resolve_timeout_s(timeout_s), self._local_index(max_age)
@@ -74,7 +77,7 @@ class MachineReads:
             result = self._try_call(function, index)
         return await self._read_when_free_async(function, index, began_s, deadline_s) if result is BUSY else result
 
-    async def _read_when_free_async(
+    async def _read_when_free_async[T](
         self, function: Callable[[Any], T], index: int | None, began_s: float, deadline_s: float
     ) -> T:
         assert index is not None
@@ -89,7 +92,7 @@ class MachineReads:
             self._machine.stop_waiting(began_s)
         return result
 
-    def wait_for(self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
+    def wait_for[T](self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
         """See `Replicated.wait_for`. Only the first read needs a freshness check, since every later state is newer."""
         deadline_s, seen = now_s() + timeout_s, self._machine.newest_index
         result = self.read(function, timeout_s, max_age)
@@ -101,7 +104,7 @@ class MachineReads:
             result = self._read_when_free(function, seen, now_s(), deadline_s)
         return result
 
-    async def wait_for_async(self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
+    async def wait_for_async[T](self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
         """See `AsyncReplicated.wait_for`."""
         deadline_s, seen = now_s() + timeout_s, self._machine.newest_index
         result = await self.read_async(function, timeout_s, max_age)

@@ -1,17 +1,15 @@
 """Splits a sequence into parts that are small enough for one command or one pipeline."""
 
 import collections
-from typing import TypeVar
 lazy from collections.abc import Callable, Iterable, Iterator
 
-T = TypeVar("T")
 Address = tuple[int, bytes]  # (database, key)
 
 PART_BYTES = 1 << 20
 PART_ELEMENTS = 1000
 
 
-def split_into_parts(elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def split_into_parts[T](elements: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
     """Yield lists of bounded length and size. An oversized element gets its own list."""
     part: list[T] = []
     total = 0

@@ -15,7 +15,7 @@ import logging
 import threading
 import time
 import weakref
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Iterable
 
 from tenure._process.fork_gate import get_logger
@@ -32,10 +32,10 @@ __all__ = ["ClassAttributes", "Stored"]
 
 logger = get_logger("tenure.replicated")
 
-Key: TypeAlias = tuple[Any, str]  # (class, module or `FieldCounter`; attribute name)
+type Key = tuple[Any, str]  # (class, module or `FieldCounter`; attribute name)
 # Maps (class name, attribute name) to `(value,)`, or to `()` if the attribute was deleted. An empty class name means
 # the object's own class.
-Stored: TypeAlias = dict[tuple[str, str], tuple[object, ...]]
+type Stored = dict[tuple[str, str], tuple[object, ...]]
 
 MISSING = object()
 MAX_FRAMES_AT_CLOSE = 16  # on close, skip comparing attributes larger than this many 64 KiB pickle frames

@@ -6,7 +6,7 @@ Signatures are represented as plain tuples, because they are exchanged between m
 from __future__ import annotations
 
 import inspect
-from typing import Any, TypeAlias, TypeVar, overload
+from typing import Any, TypeVar, overload
 lazy from collections.abc import Callable, Iterable
 
 from tenure._process.signatures import unevaluated_signature
@@ -15,9 +15,9 @@ from tenure.config import refuse
 __all__ = ["NEVER_DECLARED", "Declared", "Parameters", "command", "commands_of", "declared_by", "mismatch", "name_in"]
 
 Method = TypeVar("Method", bound="Callable[..., Any]")
-Parameters: TypeAlias = tuple[tuple[str, str, bool], ...]  # each is (name, kind, has default)
+type Parameters = tuple[tuple[str, str, bool], ...]  # each is (name, kind, has default)
 
-Declared: TypeAlias = tuple[type[Exception], ...]
+type Declared = tuple[type[Exception], ...]
 
 MARK = "_tenure_command"  # the attribute that holds a command's declared exceptions
 NEVER_DECLARED = (MemoryError, RecursionError)  # a member with more memory or stack might not raise these

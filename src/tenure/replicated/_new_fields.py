@@ -8,7 +8,7 @@ import contextlib
 import copyreg
 import io
 import pickle
-from typing import Any, TypeAlias
+from typing import Any
 lazy from collections.abc import Iterable, Mapping
 
 from tenure._process.user_code import is_user_module
@@ -21,7 +21,7 @@ lazy from tenure.replicated._fields import ClassName, Field
 
 __all__ = ["FieldNames", "dropped_values", "fixed_fields"]
 
-FieldNames: TypeAlias = "dict[ClassName, tuple[str, ...]]"
+type FieldNames = dict[ClassName, tuple[str, ...]]
 
 
 def fixed_fields(classes: Iterable[type], root: type) -> FieldNames:

@@ -35,7 +35,7 @@ import os
 import threading
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any, Literal, TypeAlias
+from typing import IO, Any, Literal
 lazy from collections.abc import Iterable, Iterator
 lazy from types import TracebackType
 
@@ -54,10 +54,10 @@ __all__ = [
     "write_history",
 ]
 
-OpName: TypeAlias = Literal["set", "get", "incr", "cas", "del"]
-StatusName: TypeAlias = Literal["ok", "fail", "unknown"]
-Scalar: TypeAlias = str | int | None
-Value: TypeAlias = Scalar | tuple[Scalar, Scalar]
+type OpName = Literal["set", "get", "incr", "cas", "del"]
+type StatusName = Literal["ok", "fail", "unknown"]
+type Scalar = str | int | None
+type Value = Scalar | tuple[Scalar, Scalar]
 
 MAX_LINE_BYTES = 1 << 20
 MAX_OPERATIONS = 10_000_000

@@ -18,7 +18,7 @@ import dataclasses
 import hashlib
 import random
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 lazy from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
 from tenure.errors import Refused
@@ -53,7 +53,7 @@ class Read:
     data: bytes
 
 
-Request: TypeAlias = Write | Read
+type Request = Write | Read
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Refusal:
     said: bytes
 
 
-ComparableAnswer: TypeAlias = "bytes | Refusal | None"
+type ComparableAnswer = bytes | Refusal | None
 
 
 def to_comparable(answer: Answer) -> ComparableAnswer:

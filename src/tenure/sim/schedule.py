@@ -11,7 +11,7 @@ Members are numbered from 1. Times are in nanoseconds on the simulator's global 
 import dataclasses
 import json
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 lazy from collections.abc import Iterable
 
 from tenure._dev.proof.simulator import MESSAGES, OPERATIONS, VIAS
@@ -29,7 +29,7 @@ CHANGES = ("add", "remove", "update", "add-learner")  # in the order of the core
 TRANSITIONS = ("auto", "implicit", "explicit")
 KINDS: dict[str, int] = {name: number for number, name in OPERATIONS.items()}
 
-Record: TypeAlias = dict[str, int]
+type Record = dict[str, int]
 
 
 def format_ms(ns: int) -> str:

@@ -18,7 +18,6 @@ import dataclasses
 import itertools
 import time
 from dataclasses import dataclass, field
-from typing import TypeVar
 lazy from collections.abc import Callable, Iterator, Sequence
 
 from tenure.sim.machines import NOT_LINEARIZABLE, UNDECIDED
@@ -28,7 +27,6 @@ from tenure.sim.simulation import Simulation, SimulationReport, StaleHistory
 
 __all__ = ["Shrinking", "minimize", "shrink", "signature"]
 
-T = TypeVar("T")
 
 LEASE_SAFETY = "a lease was unsafe"
 _LEASE_VIOLATIONS = (
@@ -64,7 +62,7 @@ def signature(report: SimulationReport) -> str:
     return ""
 
 
-def minimize(parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
+def minimize[T](parts: Sequence[T], fails: Callable[[list[T]], bool]) -> list[T]:
     """Use delta debugging to find a minimal sublist for which `fails` is true. `fails(parts)` must be true."""
     kept = list(parts)
     if kept and fails([]):

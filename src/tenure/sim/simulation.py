@@ -11,7 +11,6 @@ linearizability checker. A Simulation is not thread-safe, but separate simulatio
 
 import dataclasses
 from dataclasses import dataclass, field
-from typing import TypeAlias
 lazy from collections.abc import Iterable, Sequence
 
 from tenure._dev.proof.simulator import Simulator
@@ -105,7 +104,7 @@ _SWITCHES = {**GUARDS, **PLANTED_BUGS}
 
 FOREVER_NS = 1 << 62
 
-Row: TypeAlias = tuple[int, OpName, int, int, int | None, int | None, int, int, StatusName, str, int]
+type Row = tuple[int, OpName, int, int, int | None, int | None, int, int, StatusName, str, int]
 
 
 @dataclass(frozen=True)
@@ -135,7 +134,7 @@ class StaleHistory:
         return f"the history of key {self.key} is not linearizable; stuck at {self.operation}"
 
 
-Finding: TypeAlias = InvariantViolation | StaleHistory | MachineViolation
+type Finding = InvariantViolation | StaleHistory | MachineViolation
 
 
 def _row_to_operation(row: Row) -> Operation:

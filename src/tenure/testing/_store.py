@@ -1,6 +1,5 @@
 """The store that `tenure.open` returns in a sandbox. Its services use the sandbox's clock."""
 
-from typing import ParamSpec, TypeVar
 lazy from collections.abc import Callable
 
 from tenure._api.schedules.scheduler import Schedule
@@ -16,8 +15,6 @@ lazy from tenure.testing._jobs import DrivenScheduler
 
 __all__ = ["SandboxStore"]
 
-P = ParamSpec("P")
-R = TypeVar("R")
 
 NO_MEMBER_ERROR = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"
 
@@ -30,7 +27,9 @@ class SandboxServices(Services):
         self._driven_scheduler = scheduler
         self._scheduler = PerProcess(lambda: scheduler)
 
-    def schedule(self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool) -> Schedule[P, R]:
+    def schedule[**P, R](
+        self, plan: Plan, function: Callable[P, R], *, on_loop: bool, take_part: bool
+    ) -> Schedule[P, R]:
         """See `Services`."""
         schedule = Schedule(self._scheduler.get, plan, function, on_loop=on_loop)
         self._driven_scheduler.declare(plan, schedule._call)

@@ -5,19 +5,15 @@ decorator therefore always returns an `Inferred`, which preserves the result typ
 protocols. Whether the result is a coroutine affects only the types of the invalidation methods.
 """
 
-from typing import Any, Concatenate, Never, ParamSpec, Protocol, TypeVar, overload
+from typing import Any, Concatenate, Never, Protocol, overload
 lazy from collections.abc import Coroutine
 
 from tenure._docstrings import complete_docstrings
 
 __all__ = ["AsyncCached", "Cached", "Inferred", "InferredMethod", "TakesSelf"]
 
-P = ParamSpec("P")
-R_co = TypeVar("R_co", covariant=True)
-S_contra = TypeVar("S_contra", contravariant=True)
 
-
-class Cached(Protocol[P, R_co]):
+class Cached[**P, R_co](Protocol):
     """A function decorated with `store.cached(...)`, whose results are cached in the store."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
@@ -50,7 +46,7 @@ class Cached(Protocol[P, R_co]):
         """
 
 
-class AsyncCached(Protocol[P, R_co]):
+class AsyncCached[**P, R_co](Protocol):
     """A coroutine function decorated with `store.cached(...)`, whose results are cached in the store."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
@@ -75,7 +71,7 @@ class AsyncCached(Protocol[P, R_co]):
 complete_docstrings(AsyncCached, Cached)
 
 
-class Inferred(Protocol[P, R_co]):
+class Inferred[**P, R_co](Protocol):
     """A cached function that returns `R_co`. The `Never` overloads keep `Any` from being treated as a coroutine."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
@@ -96,13 +92,13 @@ class Inferred(Protocol[P, R_co]):
     def invalidate_all(self) -> None: ...
 
 
-class TakesSelf(Protocol[S_contra, P, R_co]):
+class TakesSelf[S_contra, **P, R_co](Protocol):
     """A function whose first parameter is named `self`. Requiring that name keeps mypy from binding static methods."""
 
     def __call__(function, /, self: S_contra, *args: P.args, **kwargs: P.kwargs) -> R_co: ...  # noqa: N805
 
 
-class InferredMethod(Inferred[Concatenate[S_contra, P], R_co], Protocol[S_contra, P, R_co]):
+class InferredMethod[S_contra, **P, R_co](Inferred[Concatenate[S_contra, P], R_co], Protocol):
     """A cached method of the class `S_contra`."""
 
     @overload

@@ -6,7 +6,7 @@ an event loop without occupying a thread.
 
 import asyncio
 import time
-from typing import Any, TypeVar
+from typing import Any
 lazy from collections.abc import Callable, Coroutine
 
 from tenure._api import eviction_marks
@@ -14,8 +14,6 @@ from tenure._process.shielding import in_thread
 lazy from tenure._api.databases import Database, Writes
 
 __all__ = ["AsyncCalls", "BlockingCalls", "run_blocking"]
-
-T = TypeVar("T")
 
 
 class AsyncCalls:
@@ -77,7 +75,7 @@ class BlockingCalls(AsyncCalls):
         blocking()
 
 
-def run_blocking(steps: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](steps: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never suspends, without an event loop, and return its result."""
     try:
         steps.send(None)

@@ -13,7 +13,7 @@ decremented, because the decrement could land in the next window.
 """
 
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 lazy from collections.abc import Callable, Generator
 
 from tenure._api import commands, tracing
@@ -47,17 +47,16 @@ __all__ = [
     "run_steps_async",
 ]
 
-T = TypeVar("T")
 
-Steps: TypeAlias = "Generator[bytes | tuple[Read, list[bytes]], Any, T]"  # yields a write or a read
-Batch: TypeAlias = "dict[Window, list[PendingDecision]]"
+type Steps[T] = Generator[bytes | tuple[Read, list[bytes]], Any, T]  # yields a write or a read
+type Batch = dict[Window, list[PendingDecision]]
 
 SMALL_COST_DIVISOR = 64  # a refused request may still be counted if it costs at most 1/64 of the limit
 # Only large, busy rate limits cause this many conflicts. A small limit is exhausted before that can happen.
 MAX_CONFLICTS = 12
 
 
-def run_steps(backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
+def run_steps[T](backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
     """Send the requests of a procedure, and return its result. With `is_traced`, each write gets a span."""
     send = partial(tracing.send, backend) if is_traced else backend.send
     reply = None
@@ -71,7 +70,7 @@ def run_steps(backend: Backend, steps: Steps[T], deadline: float | None, *, is_t
         reply = outcome(send(step, left_s)) if isinstance(step, bytes) else read(backend, *step, left_s)
 
 
-async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
+async def run_steps_async[T](backend: Backend, steps: Steps[T], deadline: float | None, *, is_traced: bool = True) -> T:
     """The asyncio version of `run_steps`."""
     send = partial(tracing.send_async, backend) if is_traced else backend.send_async
     reply = None
@@ -87,7 +86,7 @@ async def run_steps_async(backend: Backend, steps: Steps[T], deadline: float | N
             reply = await read_async(backend, *step, seconds_until(deadline))
 
 
-def reporting_replies(steps: Steps[T], note_reply: Callable[[], None]) -> Steps[T]:
+def reporting_replies[T](steps: Steps[T], note_reply: Callable[[], None]) -> Steps[T]:
     """Wrap a procedure, so that `note_reply` is called whenever the group answers one of its requests."""
     reply = None
     while True:

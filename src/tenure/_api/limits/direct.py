@@ -18,7 +18,7 @@ import contextlib
 import threading
 import weakref
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 lazy from collections.abc import Callable
 
 from tenure._api import commands
@@ -35,7 +35,6 @@ lazy from tenure._api.limits.windows import Name
 
 __all__ = ["DirectCounts"]
 
-T = TypeVar("T")
 
 MAX_BUSY_S = 2.0  # how long the mark of a thread's write lasts, in case the thread is interrupted before it removes it
 NO_WRITER = (0, 0.0)
@@ -194,7 +193,7 @@ class DirectCounts:
             for waiter, question in zip(waiters, questions, strict=True):
                 answer(waiter.answer, question.outcome)
 
-    async def _write(self, silence: Silence, steps: Steps[T], deadlines: list[float | None]) -> T:
+    async def _write[T](self, silence: Silence, steps: Steps[T], deadlines: list[float | None]) -> T:
         """Run `steps` until the last of its callers has given up.
 
         The backend would count the time in which the event loop was blocked. So for a caller without a deadline, the

@@ -16,7 +16,7 @@ that yield their store calls, so the blocking and asyncio APIs can share it.
 import asyncio
 import math
 import secrets
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 lazy from collections.abc import Awaitable, Callable, Generator, Sequence
 
 from tenure._api.codec import locks
@@ -33,11 +33,10 @@ lazy from tenure._api.locks.waiters import Waiter
 
 __all__ = ["Attempt", "Listing", "listing_command", "listing_from"]
 
-T = TypeVar("T")
 
 # (blocking function, asyncio function, arguments)
-Step: TypeAlias = "tuple[Callable[..., Any], Callable[..., Awaitable[Any]], tuple[Any, ...]]"
-Steps: TypeAlias = "Generator[Step, Any, T]"
+type Step = tuple[Callable[..., Any], Callable[..., Awaitable[Any]], tuple[Any, ...]]
+type Steps[T] = Generator[Step, Any, T]
 
 
 class Listing(NamedTuple):

@@ -6,7 +6,7 @@ key's expiry. See docs/internals/design/0028-fenced-commits-and-ephemeral-keys.m
 
 from typing import NamedTuple
 lazy from collections.abc import Sequence
-lazy from typing import Any, TypeVar
+lazy from typing import Any
 
 from tenure._api.codec import transaction
 from tenure._api.commands import KEEP_TTL, deadline_after, key_bytes, value_bytes
@@ -20,8 +20,6 @@ lazy from tenure._api.commands import Key
 lazy from tenure._api.groups import Groups
 lazy from tenure._api.locks.acquisitions import Acquisition
 lazy from tenure.config import Duration
-
-E = TypeVar("E", bound=LockObject[Any])
 
 __all__ = ["AsyncEphemeralKey", "EphemeralKey", "new_ephemeral_key"]
 
@@ -55,7 +53,7 @@ def checked_value(value: object) -> bytes:
     return checked
 
 
-def new_ephemeral_key(
+def new_ephemeral_key[E: LockObject[Any]](
     kind: type[E],
     groups: Groups,
     key: Key,

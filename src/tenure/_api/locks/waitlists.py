@@ -23,7 +23,6 @@ import math
 from collections import OrderedDict, deque
 from functools import partial
 from itertools import islice, takewhile
-from typing import TypeAlias
 from weakref import WeakValueDictionary
 lazy from collections.abc import Mapping
 
@@ -60,7 +59,7 @@ MAX_TIMEOUT_DOUBLINGS = 6
 MAX_PERMITS_PER_ATTEMPT = 128  # the most permits per attempt, so that the attempt finishes well before they expire
 CLOSED_ERROR = "the store is closed"
 
-Outcomes: TypeAlias = "Mapping[Waiter, Acquisition | Exception]"
+type Outcomes = Mapping[Waiter, Acquisition | Exception]
 
 
 class WaiterBatch:

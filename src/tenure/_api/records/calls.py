@@ -1,20 +1,16 @@
 """The `records` method of `KeyValue` and `AsyncKeyValue`."""
 
-from typing import TypeVar
-
 from tenure._api.records import AsyncRecords, Records
 from tenure._api.records.codec import RecordCodec
 lazy from tenure._api.commands import Key
 
 __all__ = ["AsyncRecordCalls", "RecordCalls"]
 
-M = TypeVar("M")
-
 
 class RecordCalls:
     """The mixin that adds `records` to `KeyValue`."""
 
-    def records(self, prefix: Key, model: type[M]) -> Records[M]:
+    def records[M](self, prefix: Key, model: type[M]) -> Records[M]:
         """Return the keys under `prefix` as a typed mapping: `users = store.records("users/", User)`.
 
         Each record is stored as JSON, under the prefix followed by its id. This call does not contact the group.
@@ -32,6 +28,6 @@ class RecordCalls:
 class AsyncRecordCalls:
     """The mixin that adds `records` to `AsyncKeyValue`."""
 
-    def records(self, prefix: Key, model: type[M]) -> AsyncRecords[M]:
+    def records[M](self, prefix: Key, model: type[M]) -> AsyncRecords[M]:
         """Return the keys under `prefix` as `AsyncRecords`: `await users.get("ann")`. See `KeyValue.records`."""
         return AsyncRecords(self, RecordCodec(prefix, model))

@@ -1,6 +1,6 @@
 """`Records` and `AsyncRecords`: the typed mappings that `store.records` returns. Thread-safe."""
 
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 lazy from collections.abc import AsyncIterator, Callable, Iterator
 
 from tenure._api.commands import REQUIRED
@@ -19,11 +19,8 @@ lazy from tenure.config import Duration
 
 __all__ = ["AsyncRecords", "Records"]
 
-M = TypeVar("M")
-T = TypeVar("T")
 
-
-class StoreRecords(Generic[M]):
+class StoreRecords[M]:
     """The base class of `Records` and `AsyncRecords`."""
 
     _codec: RecordCodec[M]
@@ -50,7 +47,7 @@ class StoreRecords(Generic[M]):
         return update
 
 
-class Records(StoreRecords[M], WritableRecords[M]):
+class Records[M](StoreRecords[M], WritableRecords[M]):
     """A mapping from ids to instances of a model, returned by `store.records(prefix, model)`.
 
     `records[id]`, `records[id] = record`, `del records[id]`, `id in records` and iteration work as they do for a
@@ -62,7 +59,7 @@ class Records(StoreRecords[M], WritableRecords[M]):
         self, id: str, default: None = None, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> M | None: ...
     @overload
-    def get(
+    def get[T](
         self, id: str, default: T, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> M | T: ...
     def get(
@@ -180,7 +177,7 @@ class Records(StoreRecords[M], WritableRecords[M]):
     @overload
     def pop(self, id: str, *, timeout: Duration | None = None) -> M: ...
     @overload
-    def pop(self, id: str, default: T, *, timeout: Duration | None = None) -> M | T: ...
+    def pop[T](self, id: str, default: T, *, timeout: Duration | None = None) -> M | T: ...
     def pop(self, id: str, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:
         """Delete the record with this id, and return it. If callers race, only one gets the record.
 
@@ -235,7 +232,7 @@ class Records(StoreRecords[M], WritableRecords[M]):
         return RecordWatch(self._source.watch(self._codec.prefix, after=after), self._codec)
 
 
-class AsyncRecords(StoreRecords[M]):
+class AsyncRecords[M](StoreRecords[M]):
     """The asyncio version of `Records`, returned by `store.aio.records(prefix, model)`."""
 
     def __init__(self, source: Any, codec: RecordCodec[M]) -> None:
@@ -246,7 +243,7 @@ class AsyncRecords(StoreRecords[M]):
         self, id: str, default: None = None, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> M | None: ...
     @overload
-    async def get(
+    async def get[T](
         self, id: str, default: T, *, max_age: Duration | None = None, timeout: Duration | None = None
     ) -> M | T: ...
     async def get(
@@ -298,7 +295,7 @@ class AsyncRecords(StoreRecords[M]):
     @overload
     async def pop(self, id: str, *, timeout: Duration | None = None) -> M: ...
     @overload
-    async def pop(self, id: str, default: T, *, timeout: Duration | None = None) -> M | T: ...
+    async def pop[T](self, id: str, default: T, *, timeout: Duration | None = None) -> M | T: ...
     async def pop(self, id: str, default: object = REQUIRED, *, timeout: Duration | None = None) -> object:
         """Delete the record with this id, and return it. If callers race, only one gets it. See `Records.pop`."""
         return await self._source.run(lambda transaction: self.within(transaction).pop(id, default), timeout=timeout)

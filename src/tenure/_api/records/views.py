@@ -1,6 +1,6 @@
 """`SnapshotRecords` and `TransactionRecords`: records as a snapshot or a transaction sees them."""
 
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 lazy from collections.abc import Callable, Iterator
 
 from tenure._api.commands import REQUIRED, value_or_default
@@ -11,11 +11,8 @@ lazy from tenure.config import Duration
 
 __all__ = ["SnapshotRecords", "TransactionRecords", "WritableRecords"]
 
-M = TypeVar("M")
-T = TypeVar("T")
 
-
-class SnapshotRecords(Generic[M]):
+class SnapshotRecords[M]:
     """The records in a snapshot, returned by `records.within(snapshot)`. Each read returns a new object."""
 
     def __init__(self, source: Any, codec: RecordCodec[M]) -> None:
@@ -24,7 +21,7 @@ class SnapshotRecords(Generic[M]):
     @overload
     def get(self, id: str, default: None = None) -> M | None: ...
     @overload
-    def get(self, id: str, default: T) -> M | T: ...
+    def get[T](self, id: str, default: T) -> M | T: ...
     def get(self, id: str, default: object = None) -> object:
         """Return the record with this id, or `default` if there is none.
 
@@ -75,7 +72,7 @@ class SnapshotRecords(Generic[M]):
         return f"<{type(self).__name__} of {self._codec!r}>"
 
 
-class WritableRecords(SnapshotRecords[M]):
+class WritableRecords[M](SnapshotRecords[M]):
     """Adds assignment and `del`. The base class of `TransactionRecords` and `Records`."""
 
     def __setitem__(self, id: str, record: M) -> None:
@@ -88,7 +85,7 @@ class WritableRecords(SnapshotRecords[M]):
             raise KeyError(id) from None
 
 
-class TransactionRecords(WritableRecords[M]):
+class TransactionRecords[M](WritableRecords[M]):
     """The records in a transaction, returned by `records.within(transaction)`. Writes take effect on commit."""
 
     def set(
@@ -117,7 +114,7 @@ class TransactionRecords(WritableRecords[M]):
     @overload
     def pop(self, id: str) -> M: ...
     @overload
-    def pop(self, id: str, default: T) -> M | T: ...
+    def pop[T](self, id: str, default: T) -> M | T: ...
     def pop(self, id: str, default: object = REQUIRED) -> object:
         """Return the record with this id, and delete it on commit.
 

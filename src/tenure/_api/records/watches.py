@@ -1,6 +1,6 @@
 """`RecordWatch` and `AsyncRecordWatch`: watches whose changes carry ids and records."""
 
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 lazy from tenure._api.changes import Change
 lazy from tenure._api.records.codec import RecordCodec
@@ -9,10 +9,8 @@ lazy from tenure.config import Duration
 
 __all__ = ["AsyncRecordWatch", "RecordChange", "RecordWatch"]
 
-M = TypeVar("M")
 
-
-class RecordChange(Generic[M]):
+class RecordChange[M]:
     """A change to a record: a new value, a new TTL, or a deletion.
 
     Attributes:
@@ -40,7 +38,7 @@ class RecordChange(Generic[M]):
         return f"<RecordChange of {self._change.key!r} at {self.place}>"
 
 
-class RecordWatch(Generic[M]):
+class RecordWatch[M]:
     """A `Watch` that yields a `RecordChange` for each change, returned by `records.watch()`."""
 
     def __init__(self, watch: Watch, codec: RecordCodec[M]) -> None:
@@ -67,7 +65,7 @@ class RecordWatch(Generic[M]):
         self.close()
 
 
-class AsyncRecordWatch(Generic[M]):
+class AsyncRecordWatch[M]:
     """The asyncio version of `RecordWatch`. Supports `async for` and `async with`."""
 
     def __init__(self, watch: AsyncWatch, codec: RecordCodec[M]) -> None:

@@ -7,7 +7,6 @@ import re
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from functools import partial
 from itertools import count
-from typing import TypeAlias
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 lazy from collections.abc import Callable
 
@@ -23,7 +22,7 @@ __all__ = [
     "zone_of",
 ]
 
-Timetable: TypeAlias = "Callable[[int], int]"  # returns the first due instant after the given one
+type Timetable = Callable[[int], int]  # returns the first due instant after the given one
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)

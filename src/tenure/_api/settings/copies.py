@@ -14,13 +14,13 @@ import collections
 import copy
 import dataclasses
 import time
-from typing import Any, TypeAlias
+from typing import Any
 lazy from collections.abc import Callable, Iterable
 
 __all__ = ["Copiers", "build_copiers", "is_slow", "unshared_copy"]
 
-Copier: TypeAlias = "Callable[[Any], Any]"
-Copiers: TypeAlias = "dict[int, tuple[object, Copier | None]]"  # id -> (value, its copier or None)
+type Copier = Callable[[Any], Any]
+type Copiers = dict[int, tuple[object, Copier | None]]  # id -> (value, its copier or None)
 
 MAX_DEPTH = 100  # each level of nesting uses frames on the reader's stack
 SLOW_COPY_NS = 20_000

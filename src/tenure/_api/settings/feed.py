@@ -9,7 +9,7 @@ import math
 import weakref
 from concurrent import futures
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 lazy from collections.abc import Callable
 
 from tenure._api.settings.deferred import DeferredFeed
@@ -25,8 +25,6 @@ lazy from tenure._process.forks import Mark
 lazy from tenure.config import Duration
 
 __all__ = ["Feed", "feed_of"]
-
-C = TypeVar("C", bound="Callable[[Any, Any], object]")
 
 
 class Feed:
@@ -65,7 +63,7 @@ class Feed:
         """Wait until the settings reflect every write that was acknowledged before this call. See `Feed.wait`."""
         return await self._live.wait_async(math.inf if timeout is None else as_seconds("timeout", timeout))
 
-    def on_change(self, callback: C) -> C:
+    def on_change[C: Callable[[Any, Any], object]](self, callback: C) -> C:
         """Register a function to be called whenever the settings change.
 
         Callbacks run one at a time in a separate thread. Changes that arrive while a callback is running are reported

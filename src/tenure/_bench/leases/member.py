@@ -5,7 +5,7 @@ import logging
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Generic, Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 lazy from array import array
 lazy from collections.abc import Callable
 
@@ -24,7 +24,6 @@ lazy from tenure._bench.leases.loads import Load
 
 __all__ = ["Counts", "Member", "Read", "Reads", "Write"]
 
-T = TypeVar("T")
 
 Reads = Literal["lease", "read_index"]
 
@@ -62,7 +61,7 @@ class Write(NamedTuple):
     term: int
 
 
-class CallRecorder(Generic[T]):
+class CallRecorder[T]:
     """Repeats a call in a thread, and keeps the results that are not None."""
 
     def __init__(self, call: Callable[[], T | None], pause_s: float) -> None:

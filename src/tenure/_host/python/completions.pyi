@@ -1,7 +1,7 @@
-from typing import TypeAlias, final
+from typing import final
 
 # code, index, term, leader, value
-_Outcome: TypeAlias = tuple[int, int, int, int, bytes | None]
+type _Outcome = tuple[int, int, int, int, bytes | None]
 
 @final
 class CompletionInbox:

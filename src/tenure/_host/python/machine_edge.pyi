@@ -1,5 +1,5 @@
 from collections.abc import Iterator
-from typing import TypeAlias, final
+from typing import final
 
 from tenure._host.python.host_core import HostCore
 
@@ -7,7 +7,7 @@ ENTRIES: int
 DUMP: int
 RESTORE: int
 
-_Entry: TypeAlias = tuple[int, int, int, bytes | None]
+type _Entry = tuple[int, int, int, bytes | None]
 
 @final
 class SnapshotPieces:

@@ -1,6 +1,6 @@
 from collections.abc import Iterable
 from datetime import timedelta
-from typing import Literal, TypeVar, final, overload
+from typing import Literal, final, overload
 
 from typing_extensions import disjoint_base
 
@@ -9,8 +9,6 @@ from tenure._core.read_source import ReadHandle
 from tenure._store.views.attached import Reader
 from tenure._store.views.held_state import Snapshot
 from tenure._store.views.reading import Answer, View
-
-_T = TypeVar("_T")
 
 @final
 class ReaderCell:
@@ -45,7 +43,7 @@ class LeaseReads:
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
     @overload
-    def get(
+    def get[_T](
         self,
         key: bytes | str,
         default: _T,

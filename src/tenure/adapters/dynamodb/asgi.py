@@ -7,7 +7,7 @@ as in "http://127.0.0.1:8000/dynamodb/".
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any, TypeAlias
+from typing import Any
 lazy from collections.abc import Mapping
 
 from tenure.adapters.dynamodb.front import MAX_BODY_BYTES, Front, Response, body_too_large_response
@@ -19,9 +19,9 @@ lazy from tenure.store import Store
 
 __all__ = ["Application"]
 
-Message: TypeAlias = MutableMapping[str, Any]
-Receive: TypeAlias = Callable[[], Awaitable[Message]]
-Send: TypeAlias = Callable[[Message], Awaitable[None]]
+type Message = MutableMapping[str, Any]
+type Receive = Callable[[], Awaitable[Message]]
+type Send = Callable[[Message], Awaitable[None]]
 
 
 class Application:

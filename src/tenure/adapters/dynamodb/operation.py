@@ -4,14 +4,14 @@ An operation first validates what it can without reading the store. Its `work` f
 it must have no side effects other than writing to the store.
 """
 
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 lazy from collections.abc import Callable
 
 lazy from tenure.adapters.space import Reader, Writer
 
 __all__ = ["Answer", "Read", "RequestContext", "Write"]
 
-Answer: TypeAlias = dict[str, Any]
+type Answer = dict[str, Any]
 
 
 class Read(NamedTuple):  # not a dataclass, which would be slower to create for each request

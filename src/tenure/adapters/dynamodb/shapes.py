@@ -6,7 +6,7 @@ As on AWS, unknown fields are ignored and null counts as absent. Attribute value
 import re
 from contextlib import suppress
 from functools import lru_cache, partial
-from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin
+from typing import Annotated, Any, Literal, get_args, get_origin
 lazy from collections.abc import Callable, Iterator
 
 import msgspec
@@ -17,7 +17,6 @@ from tenure.adapters.dynamodb.errors import ApiError, invalid, malformed
 
 __all__ = ["check_entries", "constraint_error", "decode"]
 
-T = TypeVar("T")
 
 TableName = Annotated[str, Meta(min_length=1, max_length=1024)]
 IndexName = Annotated[str, Meta(min_length=3, max_length=255, pattern=r"^[a-zA-Z0-9_.\-]+$")]
@@ -524,7 +523,7 @@ PATH_STEP_PATTERN = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")  # a field, a list i
 MAX_DISPLAY_LENGTH = 1000  # longer values are truncated in messages
 
 
-def decode(body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
+def decode[T](body: bytes, decoder: msgspec.json.Decoder[T]) -> T:
     """Decode a request body.
 
     Raises:

@@ -7,7 +7,7 @@ any depth, and an item is stored as the same JSON that `GetItem` returns.
 
 from binascii import Error as NotBase64
 from binascii import a2b_base64, b2a_base64
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -28,8 +28,8 @@ __all__ = [
     "value_size",
 ]
 
-Value: TypeAlias = dict[str, Any]
-Item: TypeAlias = dict[str, Value]
+type Value = dict[str, Any]
+type Item = dict[str, Value]
 
 KINDS = frozenset({"S", "N", "B", "SS", "NS", "BS", "M", "L", "BOOL", "NULL"})
 MAX_NESTING_DEPTH = 32

@@ -7,7 +7,6 @@ identity. Earlier releases ignore the file.
 """
 
 import json
-from typing import TypeAlias
 lazy from pathlib import Path
 
 from tenure._process.fork_gate import get_logger
@@ -19,7 +18,7 @@ logger = get_logger("tenure.engine")
 
 FILE_NAME = "replaced"
 
-Replaced: TypeAlias = frozenset[tuple[int, int]]  # the group's number and the cluster's identity
+type Replaced = frozenset[tuple[int, int]]  # the group's number and the cluster's identity
 
 
 def read(directory: Path) -> Replaced:

@@ -3,7 +3,7 @@
 An engine implements no client protocol itself. The code that creates the engine supplies the front ends.
 """
 
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 lazy from collections.abc import Callable
 
 lazy from tenure._host.front_end import FrontEnd
@@ -27,4 +27,4 @@ class HostFacts(NamedTuple):
 
 
 # A factory is called once, before the data directory is touched. It returns None if there is nothing to serve.
-FrontEndFactory: TypeAlias = "Callable[[HostFacts], FrontEnd | None]"
+type FrontEndFactory = Callable[[HostFacts], FrontEnd | None]

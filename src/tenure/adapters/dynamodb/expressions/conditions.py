@@ -7,7 +7,7 @@ has the wrong type, it compares as unequal instead of causing an error.
 import operator
 from binascii import a2b_base64
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from tenure.adapters.dynamodb import numbers
 from tenure.adapters.dynamodb.expressions import syntax
@@ -20,8 +20,8 @@ lazy from tenure.adapters.dynamodb.expressions.syntax import Condition, Operand,
 
 __all__ = ["Predicate", "bind", "format_value", "kind_of", "referenced_attributes", "sort_key"]
 
-Predicate: TypeAlias = Callable[[Item], bool]
-OperandGetter: TypeAlias = Callable[[Item], Value | None]
+type Predicate = Callable[[Item], bool]
+type OperandGetter = Callable[[Item], Value | None]
 
 ORDERED_TYPES = frozenset({"S", "N", "B"})
 COLLECTION_TYPES = frozenset({"SS", "NS", "BS", "L", "M"})

@@ -3,20 +3,17 @@
 Adding a path fails if it overlaps an earlier path, or if the two disagree on whether a value is a map or a list.
 """
 
-from typing import Generic, TypeVar
-
 from tenure.adapters.dynamodb.expressions.lexer import expression_error
 lazy from tenure.adapters.dynamodb.expressions.substitutions import ResolvedPath
 lazy from tenure.adapters.dynamodb.values import Item, Value
 
 __all__ = ["Branch", "PathTree", "project", "value_at"]
 
-T = TypeVar("T")
 
 MAX_EXTRA_LOOKUPS = 64
 
 
-class Branch(Generic[T]):
+class Branch[T]:
     """A node of the tree. Each path ends in a leaf."""
 
     __slots__ = ("branches", "leaf")
@@ -26,7 +23,7 @@ class Branch(Generic[T]):
         self.leaf: T | None = None
 
 
-class PathTree(Generic[T]):
+class PathTree[T]:
     """A tree of paths, with a value at the end of each."""
 
     def __init__(self, which: str) -> None:
@@ -82,7 +79,7 @@ def value_at(item: Item, resolved: ResolvedPath) -> Value | None:
     return value
 
 
-def project(item: Item, branch: Branch[T]) -> Item:
+def project[T](item: Item, branch: Branch[T]) -> Item:
     """Return the parts of an item that the paths select, preserving their nesting. Missing parts are left out."""
     chosen: Item = {}
     branches = branch.branches
@@ -97,7 +94,7 @@ def project(item: Item, branch: Branch[T]) -> Item:
     return chosen
 
 
-def project_value(value: Value, branch: Branch[T]) -> Value | None:
+def project_value[T](value: Value, branch: Branch[T]) -> Value | None:
     """Apply a projection to one value. Elements selected from a list keep their order, without gaps."""
     if branch.leaf is not None:
         return value

@@ -4,7 +4,6 @@ Requests with the same expression can therefore share a tree. The `bind` functio
 """
 
 from dataclasses import dataclass
-from typing import TypeAlias
 
 __all__ = ["Action", "Alias", "All", "Any", "Call", "Condition", "Not", "Operand", "Path", "Placeholder", "Test"]
 
@@ -37,7 +36,7 @@ class Call:
     operands: tuple[Operand, ...]
 
 
-Operand: TypeAlias = Path | Placeholder | Call
+type Operand = Path | Placeholder | Call
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +68,7 @@ class Any:
     conditions: tuple[Condition, ...]
 
 
-Condition: TypeAlias = Test | Not | All | Any
+type Condition = Test | Not | All | Any
 
 
 @dataclass(frozen=True, slots=True)

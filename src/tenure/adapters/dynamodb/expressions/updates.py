@@ -5,7 +5,7 @@ lists along the changed paths are copied, and everything else is shared with the
 """
 
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 lazy from collections.abc import Iterable
 
 from tenure.adapters.dynamodb import numbers
@@ -21,7 +21,7 @@ lazy from tenure.adapters.dynamodb.expressions.syntax import Action, Operand
 __all__ = ["ATTRIBUTE_UPDATES", "Change", "Update", "bind", "item_too_large_error", "wrong_type_error"]
 
 # Computes a path's new value from the old item and the current value. Returns None to remove the value.
-ValueUpdater: TypeAlias = Callable[[Item, Value | None], Value | None]
+type ValueUpdater = Callable[[Item, Value | None], Value | None]
 
 SET_TYPES = frozenset({"SS", "NS", "BS"})
 MAX_UNCHECKED_CHANGES = 8  # above this many changes, check the size limit after each change
