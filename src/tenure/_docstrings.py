@@ -8,8 +8,6 @@ sentence is replaced with everything after the first paragraph of the other docs
 import inspect
 import re
 
-__all__ = ["REFERENCE", "complete_docstrings"]
-
 REFERENCE = re.compile(r"See\s+`(\w+)\.(\w+)`\.\s*\Z")
 
 

@@ -6,8 +6,6 @@ On systems other than Linux, the wheel contains only the client.
 from importlib.util import find_spec
 from pathlib import Path
 
-__all__ = ["NO_CORE_ERROR", "get_include", "has_compiled_core", "require_compiled_core"]
-
 NO_CORE_ERROR = (
     "this installation of tenure has no compiled core, so it cannot run a member. Members run on Linux, including in a "
     "container or in WSL; if no compiled wheel is available, run `pip install .` in the source tree. On this "

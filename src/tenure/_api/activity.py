@@ -10,8 +10,6 @@ from tenure._api.codec import Tally
 from tenure._process.forks import PerProcess
 lazy from tenure._api.backend import Backend
 
-__all__ = ["Activity", "activity_of", "count"]
-
 MAX_COUNTER_VALUE = 2**62
 
 

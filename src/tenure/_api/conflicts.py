@@ -8,8 +8,6 @@ from typing import Any
 from tenure._process.fork_gate import get_logger
 lazy from tenure.errors import Timeout
 
-__all__ = ["ALWAYS_CONFLICTED_ERROR", "mention_conflicts", "warn_if_endless"]
-
 logger = get_logger("tenure")
 
 ALWAYS_CONFLICTED_ERROR = "every attempt conflicted with another client's writes"

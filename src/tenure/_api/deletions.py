@@ -5,8 +5,6 @@ from typing import Self
 from tenure._process.signals import is_from_signal_handler
 from tenure.errors import OutcomeUnknown, TenureError
 
-__all__ = ["Deletions"]
-
 
 class Deletions:
     """Counts the keys that a `with` block has deleted. After the first one, a failure raises `OutcomeUnknown`.

@@ -15,18 +15,6 @@ from typing import Any, NamedTuple
 from tenure._api.codec import locks
 from tenure._process.forks import PerProcess
 
-__all__ = [
-    "MAX_NOTE_BYTES",
-    "Held",
-    "LockOwner",
-    "decode_owner",
-    "held_from",
-    "holders_command",
-    "notice_request",
-    "own_note",
-    "to_lock_owner",
-]
-
 MAX_NOTE_BYTES = 1000
 
 

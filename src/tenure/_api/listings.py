@@ -10,9 +10,6 @@ from operator import itemgetter
 from typing import Any, Self
 lazy from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
-__all__ = ["AsyncListing", "AsyncMap", "Bounds", "Pairs", "key_of", "resumable"]
-
-
 type Bounds = tuple[bytes, bytes | None]  # the first key of a range, and its end
 type Pairs = Iterator[tuple[bytes, bytes]]
 

@@ -11,8 +11,6 @@ lazy from collections.abc import Mapping, Sequence
 from tenure.errors import InvalidArgument
 lazy from tenure._store.views.reading import View
 
-__all__ = ["Metric", "Monitor", "Overview"]
-
 
 class Metric(NamedTuple):
     """One Prometheus metric that is specific to a kind of backend.

@@ -28,21 +28,6 @@ from tenure._process.restarts import RECENT_S, Supervisor
 from tenure.errors import TenureError
 lazy from tenure._api.backend import Backend
 
-__all__ = [
-    "KINDS",
-    "PREFIX",
-    "Kind",
-    "Problem",
-    "list_problems",
-    "log",
-    "log_restart",
-    "parse_problem",
-    "report",
-    "report_restart",
-    "resolve",
-    "supervise",
-]
-
 logger = get_logger("tenure.background")
 
 type Kind = Literal[

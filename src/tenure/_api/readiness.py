@@ -10,8 +10,6 @@ from tenure.errors import TenureError
 lazy from tenure._api.groups import Groups
 lazy from tenure.config import Duration
 
-__all__ = ["is_ready", "is_ready_async"]
-
 logger = get_logger("tenure.coordinator")
 
 

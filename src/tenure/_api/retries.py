@@ -10,8 +10,6 @@ import re
 from tenure._api.codec import locks
 from tenure._wire.varints import VARINT_PATTERN, pad_varint
 
-__all__ = ["mark_as_retry"]
-
 # Request type, session id, two numbers.
 NUMBERED_HEADER_PATTERN = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)
 

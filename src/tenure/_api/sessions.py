@@ -16,9 +16,6 @@ from tenure._process.greenlets import unpatched
 from tenure._process.signals import under_lock
 from tenure.errors import OutcomeUnknown
 
-__all__ = ["REPEATED_S", "SMALL_ANSWER_BYTES", "Session"]
-
-
 NUMBERED_PREFIX = b"\x03"  # the first byte of a numbered request
 SMALL_ANSWER_BYTES = 64  # the group always stores answers up to this size
 REPEATED_S = 43_200.0  # how long a write may be resent; members forget their answers after a day

@@ -12,8 +12,6 @@ lazy from collections.abc import Callable
 from tenure._process.environment import full_name, variable
 from tenure.errors import InvalidArgument
 
-__all__ = ["install", "is_installed", "store"]
-
 VARIABLE, INHERITED = "sandbox", "child-of-a-test"  # a value that no deployment sets by accident
 INSTALLED_TOO_LATE_ERROR = (
     "a real store was opened before the sandbox started, so tests would change its data: set "

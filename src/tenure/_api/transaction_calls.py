@@ -6,8 +6,6 @@ lazy from tenure._api.transaction_runs import Transactions
 lazy from tenure._api.transactions import Transaction
 lazy from tenure.config import Duration
 
-__all__ = ["AsyncTransactionCalls", "TransactionCalls"]
-
 
 class TransactionCalls:
     """Adds the transaction methods to `KeyValue`."""

@@ -14,9 +14,6 @@ from tenure._api.commands import seconds_until
 from tenure._process.clock import now_s
 from tenure._process.forks import PerProcess
 
-__all__ = ["TaskTurn", "ThreadTurn", "Turns"]
-
-
 TURN_COUNT = 64
 STALL_S = 2.0  # a holder has stalled if one of its attempts takes this long
 

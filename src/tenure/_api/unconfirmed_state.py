@@ -12,8 +12,6 @@ lazy from tenure._api.views import PinnedState
 lazy from tenure._store.views.reading import View
 lazy from tenure.errors import TenureError
 
-__all__ = ["UnconfirmedState"]
-
 
 class UnconfirmedState:
     """Wraps one committed state of database 0, and raises `refusal` for a key whose expiry is not confirmed."""

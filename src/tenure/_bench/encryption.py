@@ -12,8 +12,6 @@ from tenure._bench.results import finding_from_rounds, ratio_at_most
 from tenure._bench.timing import alternating_rounds
 lazy from tenure._bench.results import Finding
 
-__all__ = ["compare"]
-
 TIME_LIMIT_S = 10.0
 
 

@@ -16,8 +16,6 @@ from tenure._bench.timing import alternating_rounds
 lazy from tenure._bench.etcd_clients import Clients
 lazy from tenure._bench.live import LiveCluster
 
-__all__ = ["CLIENTS", "H2LOAD", "compare", "rate_and_cost_findings", "reason_to_skip", "reason_to_skip_writes"]
-
 CLIENTS = 64
 H2LOAD = "h2load (of nghttp2; Debian's package is nghttp2-client)"
 

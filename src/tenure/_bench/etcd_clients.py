@@ -23,8 +23,6 @@ from tenure._wire.varints import encode_varint
 lazy from tenure._bench.etcd_cluster import Members
 lazy from tenure._bench.redis import LoadCost
 
-__all__ = ["GRPC_KEY", "Clients", "Method"]
-
 Method = Literal["Put", "Txn", "Range"]
 
 GRPC_KEY = b"key:000000000000"

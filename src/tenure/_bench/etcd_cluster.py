@@ -11,8 +11,6 @@ lazy from pathlib import Path
 
 from tenure.engine._network.ports import reserved_ports
 
-__all__ = ["Members", "installed_version", "is_leader", "running_cluster", "sum_metrics", "supports_keys_api"]
-
 START_TIMEOUT_S = 30.0
 REPLY_TIMEOUT_S = 10.0
 # With etcd's default of 1000 ms, a slow disk sync can trigger an election, which makes pending calls fail.

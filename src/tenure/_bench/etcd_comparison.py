@@ -27,8 +27,6 @@ from tenure._bench.timing import alternating_rounds, summarize
 from tenure._remote.connection import Connection
 lazy from tenure._bench.etcd_clients import Method
 
-__all__ = ["Effort", "measure", "run"]
-
 REPLY_TIMEOUT_S = 10.0
 KEY = "bench:watched"
 PIPELINE = 16

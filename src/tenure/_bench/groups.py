@@ -10,8 +10,6 @@ from tenure._bench.results import Finding, Goal
 from tenure._bench.suite import CALLERS, PAYLOAD_BYTES, Report
 from tenure._bench.timing import summarize
 
-__all__ = ["run"]
-
 GROUP_COUNTS = (1, 16, 256)
 SETTLE_S = 1.0
 IDLE_DURATION_S = 5.0

@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from pathlib import Path
 lazy from collections.abc import Sequence
 
-__all__ = ["Placement", "any_core", "available_cores", "separate_cores", "single_core"]
-
 
 @dataclass(frozen=True, slots=True)
 class Placement:

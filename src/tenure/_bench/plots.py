@@ -20,24 +20,6 @@ lazy from tenure._bench.results import Finding, Shape
 
 type Density = Callable[[Sequence[int], int, int], list[tuple[float, float]]]
 
-__all__ = [
-    "BARE_COLOUR",
-    "GRID",
-    "INK",
-    "LEASE",
-    "MUTED",
-    "READ_INDEX",
-    "STEPS_PER_DECADE",
-    "WRITE",
-    "MissingMatplotlib",
-    "format_duration",
-    "label_decades",
-    "marks",
-    "new_figure",
-    "style_axes",
-    "write_html",
-    "write_png",
-]
 
 LEASE, READ_INDEX, WRITE = "#0f766e", "#c2410c", "#4f46e5"  # all plots use the same colours
 COLOUR_BY_NAME = {"lease read": LEASE, "get, leader": LEASE, "ReadIndex": READ_INDEX, "durable write": WRITE}

@@ -12,8 +12,6 @@ from typing import Any
 lazy from collections.abc import Callable
 lazy from multiprocessing.connection import Connection
 
-__all__ = ["Remote", "RemoteFailure", "close_all"]
-
 CALL_TIMEOUT_S = 30.0
 EXIT_TIMEOUT_S = 5.0
 

@@ -20,22 +20,6 @@ lazy from pathlib import Path
 from tenure._bench.results import Finding, Goal, finding_from_rounds
 from tenure._bench.timing import alternating_rounds, processor_seconds
 
-__all__ = [
-    "CLIENTS",
-    "Answers",
-    "Load",
-    "LoadCost",
-    "Server",
-    "benchmark_command",
-    "compare",
-    "compare_under_writes",
-    "measure_cost",
-    "missing",
-    "program",
-    "run_benchmark",
-    "running_stand_alone",
-]
-
 START_TIMEOUT_S = 5.0
 LOAD_TIMEOUT_S = 30.0
 CLIENTS = 50

@@ -18,8 +18,6 @@ from tenure._bench.suite import PAYLOAD_BYTES, Report
 from tenure._bench.timing import alternating_rounds
 from tenure._remote.connection import Connection
 
-__all__ = ["run"]
-
 # A single round is too noisy: for the same read command, throughput ratios ranged from 0.76 to 1.30.
 ROUNDS = 9
 ROUNDS_LIMIT_S = 7.0  # per kind of command

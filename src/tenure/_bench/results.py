@@ -7,20 +7,6 @@ lazy from collections.abc import Sequence
 from tenure._bench.timing import median_round
 lazy from tenure._bench.timing import Summary
 
-__all__ = [
-    "GET_HEADLINE",
-    "HEADLINE",
-    "Finding",
-    "Goal",
-    "Shape",
-    "finding_from_rounds",
-    "format_ratio",
-    "glossary_for",
-    "number",
-    "ratio_at_most",
-    "times",
-]
-
 HEADLINE = "lease_read() against ReadIndex"  # the name of the first finding
 GET_HEADLINE = "kv.get() against ReadIndex"  # the name of the second finding, shown first in the README's table
 UNIT_NS = {"ns": 1.0, "us": 1e3, "ms": 1e6}

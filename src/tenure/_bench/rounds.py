@@ -21,8 +21,6 @@ lazy from tenure._bench.live import LiveCluster
 lazy from tenure._bench.placement import Placement
 lazy from tenure._bench.skeleton_cluster import BareCluster
 
-__all__ = ["Compared", "measure_rounds"]
-
 P50, P99 = ("p50", 0.5, 1.3, 1.6), ("p99", 0.99, 2.0, None)  # label, fraction, target ratio, worst acceptable ratio
 WRITE_P50 = ("p50", 0.5, 1.2, 1.6)
 

@@ -11,8 +11,6 @@ from tenure._bench.processes import Remote, close_all
 from tenure._bench.skeleton import READ, WRITE, SkeletonHost
 from tenure._bench.timing import time_each_call_ns
 
-__all__ = ["BareCluster"]
-
 READ_BYTES = 128  # roughly the size of a real heartbeat or its reply
 HEADER_BYTES = 128  # roughly the overhead per command in an append message or log record
 LOG_BYTES = 16 << 20

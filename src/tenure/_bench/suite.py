@@ -30,8 +30,6 @@ from tenure._core.fence import Fence
 from tenure._core.lease import Lease
 from tenure._store.machine import KeyValueMachine
 
-__all__ = ["FULL_EFFORT", "SHORT_EFFORT", "Effort", "Report", "run"]
-
 PAYLOAD_BYTES = 64
 CALLERS = 64
 # Comparisons with Redis and etcd are skipped once this much time has passed, so that a run finishes within 90 s.

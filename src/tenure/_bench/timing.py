@@ -6,21 +6,6 @@ from dataclasses import dataclass
 from statistics import median
 lazy from collections.abc import Callable, Iterable, Iterator, Sequence
 
-__all__ = [
-    "Rounds",
-    "Summary",
-    "alternating_rounds",
-    "call_ns",
-    "has_enough_samples",
-    "measure_clock_cost_ns",
-    "median_round",
-    "percentile",
-    "processor_seconds",
-    "summarize",
-    "time_each_call_ns",
-]
-
-
 MIN_TAIL_SAMPLES = 10  # a percentile is only meaningful if at least this many samples lie above it
 
 

@@ -10,8 +10,6 @@ from tenure.engine._network.addresses import is_unspecified, split
 from tenure.errors import CredentialsError
 lazy from tenure._configuration.settings_file import Settings
 
-__all__ = ["warn_about_certificate", "warn_new_member_about_certificate"]
-
 HANDSHAKE_ROUNDS = 3  # enough for the client to receive the certificate, in any version of TLS
 
 

@@ -28,17 +28,6 @@ lazy from tenure._configuration.locations import Value
 lazy from tenure.engine._probe import Probe
 lazy from tenure.store import Store
 
-__all__ = [
-    "START_EMPTY_HELP",
-    "EmptyMember",
-    "EmptyMemberGuard",
-    "empty_member",
-    "guards",
-    "resolve_group_member",
-    "start_guarded",
-]
-
-
 START_EMPTY_HELP = (
     "Start this machine's member from an empty directory even if its group exists, such as after losing a disk."
 )

@@ -11,8 +11,6 @@ lazy from tenure._configuration.member_table import MemberAddresses
 
 type Members = dict[int, MemberAddresses]
 
-__all__ = ["Layout", "build_layout", "refuse_groups", "split_by_group"]
-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Layout:

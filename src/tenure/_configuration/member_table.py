@@ -2,8 +2,6 @@
 
 import dataclasses
 
-__all__ = ["MemberAddresses"]
-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class MemberAddresses:

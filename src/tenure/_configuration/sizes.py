@@ -5,8 +5,6 @@ from fractions import Fraction
 
 from tenure.errors import InvalidArgument
 
-__all__ = ["parse_size"]
-
 SIZE_PATTERN = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?)\s*(?:([kmgt])(i)?)?b?", re.IGNORECASE)
 UNIT_PREFIXES = "kmgt"
 

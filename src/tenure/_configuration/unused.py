@@ -12,17 +12,6 @@ from tenure.engine._network.urls import MembersUrl, without_password
 lazy from tenure.engine._arguments import MemberArguments
 lazy from tenure.engine._network.urls import MemoryUrl, PostgresqlUrl
 
-__all__ = [
-    "MEMBER_VARIABLES",
-    "record_use",
-    "refuse_ignored_credentials",
-    "report_for_member",
-    "report_for_other_store",
-    "report_for_url",
-    "report_ignored",
-    "unused_variables",
-]
-
 MEMBER_VARIABLES = (*variables.MEMBER, *variables.CONFIG_VARIABLES)
 PASSWORD_VARIABLES = ("redis_password", "redis_password_file")
 TOKEN_VARIABLES = ("admin_token", "admin_token_file")

@@ -16,8 +16,6 @@ from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._network.urls import MembersUrl
 from tenure.errors import TenureError
 
-__all__ = ["addresses_of", "client_password_for", "describe_settings", "is_other_store", "store_in_variable"]
-
 
 class Description(NamedTuple):
     """What is known about a store without connecting to it."""

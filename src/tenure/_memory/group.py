@@ -9,8 +9,6 @@ lazy from collections.abc import Callable, Iterator
 from tenure._process.signals import under_lock
 from tenure._process.waiting import Notifier
 
-__all__ = ["Group", "M", "Machine"]
-
 
 class Machine(Protocol):
     """The interface to the pure-Python or compiled state machine. Tickets identify requests that wait for a lock."""

@@ -5,8 +5,6 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
 from tenure.store import WithoutMember
 
-__all__ = ["MemoryStore"]
-
 logger = get_logger("tenure")
 
 NOT_PERSISTENT_WARNING = (

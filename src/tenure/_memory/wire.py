@@ -2,8 +2,6 @@
 
 from tenure._wire.varints import decode_varint
 
-__all__ = ["OK", "CommandError", "Reader"]
-
 OK = "OK"
 
 

@@ -3,8 +3,6 @@
 from typing import NamedTuple
 lazy from collections.abc import Iterable, Mapping, Sequence
 
-__all__ = ["Family", "Sample", "format_metrics", "labelled_metric", "scalar_metric"]
-
 PREFIX = "tenure_"
 
 

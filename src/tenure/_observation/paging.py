@@ -8,9 +8,6 @@ lazy from collections.abc import Callable
 from tenure._observation.inspection import display_bytes, prefix_range
 lazy from tenure._observation.inspection import Names
 
-__all__ = ["Listing", "Query", "matching_ranges", "read_page"]
-
-
 ESCAPE = re.compile(r"(\\(?:[nrt]|x[0-9a-f]{2}|u[0-9a-f]{4}|U[0-9a-f]{8}))")  # as written by `display_bytes`
 MAX_RANGES = 16
 

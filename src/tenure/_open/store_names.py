@@ -10,8 +10,6 @@ from tenure.config import refuse
 from tenure.engine._network.urls import MembersUrl, PostgresqlUrl
 lazy from tenure._configuration.locations import Location
 
-__all__ = ["claim_name"]
-
 names: dict[object, str] = {}  # the first name that this process has passed for each location
 
 

@@ -26,8 +26,6 @@ if not psycopg.Pipeline.is_supported():  # needed to keep stored values out of t
 
 lazy from collections.abc import Callable, Iterator, Mapping, Sequence
 
-__all__ = ["FILE_PARAMETERS", "Address", "schema_of"]
-
 STORE_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,56}")
 CONNECT_TIMEOUT_S = 3
 MIN_SERVER_VERSION = 120000

@@ -35,8 +35,6 @@ lazy from tenure._api.monitor import Metric, Overview
 lazy from tenure._postgresql.instance import Terms
 lazy from tenure._store.views.reading import View
 
-__all__ = ["InstanceBackend", "traits_of"]
-
 WRITE_PAUSE_S = 1.0  # pause between a rate limiter's writes (rule 25)
 # Holders cannot keep up with a shorter pause, since one slow statement or a restart would cost them their locks.
 MIN_PROTECTIVE_PAUSE_S = 3.0

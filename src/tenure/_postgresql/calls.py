@@ -18,8 +18,6 @@ from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Timeout, Too
 lazy from tenure._postgresql.rows import Answer
 lazy from tenure.errors import TenureError
 
-__all__ = ["MAX_REQUEST_BYTES", "MAX_VALUE_BYTES", "Call", "PendingCalls", "new_id", "timeout_error", "too_large_error"]
-
 MAX_VALUE_BYTES = 32 << 20  # the same limit as in a Raft store
 MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19

@@ -16,8 +16,6 @@ from tenure._core.clock import now_ns
 from tenure._process.fork_gate import get_logger
 lazy from tenure._postgresql.rows import Row
 
-__all__ = ["MAX_CLOCK_DRIFT", "GroupTime", "Instant", "now"]
-
 logger = get_logger("tenure.postgresql")
 
 MAX_CLOCK_DRIFT = 1 / 8  # the fraction by which a lease clock may run fast or slow

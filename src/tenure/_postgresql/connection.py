@@ -19,8 +19,6 @@ from tenure._process.clock import now_s
 from tenure._process.forks import this_process
 lazy from tenure._postgresql.address import Address
 
-__all__ = ["Connection", "Hidden"]
-
 CONNECT_TIMEOUT_S = 30.0  # added to libpq's timeout, to allow for several hosts, DNS, or the user's connect function
 TUPLES, FAILED, SYNCED = int(ExecStatus.TUPLES_OK), int(ExecStatus.FATAL_ERROR), int(ExecStatus.PIPELINE_SYNC)
 MAX_COMBINED_BYTES = 4096  # libpq begins to send by itself at 8 kB

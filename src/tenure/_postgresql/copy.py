@@ -21,8 +21,6 @@ from tenure._store.machine import KeyValueMachine
 lazy from tenure._postgresql.clock import Instant
 lazy from tenure._postgresql.rows import Post
 
-__all__ = ["Copy"]
-
 MAX_ANSWERED_IDS = 20_000  # how many ids of answered requests are kept
 ROW_OVERHEAD_BYTES = 100  # the storage overhead of a row
 

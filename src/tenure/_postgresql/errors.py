@@ -7,22 +7,6 @@ lazy from collections.abc import Callable, Container, Iterator
 from tenure.errors import DiskFull, InvalidArgument, Refused, Unauthorized
 lazy from tenure.errors import TenureError
 
-__all__ = [
-    "LOCK_NOT_AVAILABLE",
-    "MISSING_OBJECT_STATES",
-    "NO_PRIMARY_KEY_ERROR",
-    "QUERY_CANCELED",
-    "READ_ONLY",
-    "STANDBY_ERROR",
-    "UNDEFINED_FUNCTION",
-    "ServerError",
-    "Silence",
-    "connection_error",
-    "statement_error",
-    "translate_unsupported",
-    "unsupported_server_error",
-]
-
 LOCK_NOT_AVAILABLE = "55P03"  # lock_not_available
 QUERY_CANCELED = "57014"  # query_canceled, for example by statement_timeout
 READ_ONLY = "25006"

@@ -12,8 +12,6 @@ from tenure.errors import InvalidArgument
 lazy from tenure._postgresql.address import Address
 lazy from tenure._postgresql.tables import Findings, Tables
 
-__all__ = ["CREATED_WARNING", "Installer"]
-
 logger = get_logger("tenure.postgresql")
 
 CREATED_WARNING = (

@@ -45,8 +45,6 @@ lazy from tenure._postgresql.tables import Offer, Reply, Snapshot
 lazy from tenure._store.machine import KeyValueMachine
 lazy from tenure.errors import TenureError
 
-__all__ = ["Instance", "Terms"]
-
 logger = get_logger("tenure.postgresql")
 
 FIRST_RETRY_S, LAST_RETRY_S = 0.02, 1.0

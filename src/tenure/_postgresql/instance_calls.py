@@ -13,8 +13,6 @@ from tenure._process.waiting import Notifier
 from tenure.errors import TenureError, Timeout
 lazy from tenure._postgresql.instance import Instance
 
-__all__ = ["CLOSE_TIMEOUT_S", "await_first_copy", "close_instance", "submit_and_wait", "submit_and_wait_async"]
-
 # How long a timed-out call waits for its request to be cancelled. Calls must return within 0.2 s of their timeout.
 GRACE_S = 0.15
 OPEN_TIMEOUT_S = 3.0  # `open` stops waiting after this long without progress

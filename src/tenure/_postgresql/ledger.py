@@ -6,8 +6,6 @@ Rule numbers refer to docs/internals/design/0020-postgresql.md.
 
 from tenure._postgresql.rows import Epoch, Prefix, Row, State
 
-__all__ = ["Ledger"]
-
 
 class Ledger:
     """The store's metadata as of the last applied row. The initial values come from a snapshot's summary.

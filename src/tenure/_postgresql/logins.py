@@ -20,8 +20,6 @@ from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
 lazy from tenure._postgresql.errors import ServerError
 
-__all__ = ["diagnose"]
-
 VERBOSE = 2  # PQERRORS_VERBOSE
 SQLSTATE_PATTERN = re.compile(rb": +([0-9][0-9A-Z]{4}): ")
 POLL_EVENTS = {int(pq.PollingStatus.READING): select.POLLIN, int(pq.PollingStatus.WRITING): select.POLLOUT}

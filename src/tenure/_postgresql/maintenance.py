@@ -22,8 +22,6 @@ lazy from tenure._postgresql.ledger import Ledger
 lazy from tenure._postgresql.tables import Tables
 lazy from tenure._store.driver import Driver
 
-__all__ = ["Maintenance"]
-
 logger = get_logger("tenure.postgresql")
 
 SNAPSHOT_BYTES = 2 << 20  # snapshot after the log grows by this much or by the store's size, whichever is larger

@@ -15,8 +15,6 @@ from tenure._process.restarts import Supervisor
 from tenure.errors import Closed, TenureError
 lazy from tenure._store.reads.copy_reads import CopyCell
 
-__all__ = ["Refresher", "watched_age_s"]
-
 LEASE_DURATION_S = 1.0  # the length of a prefix's read lease
 WATCH_MAX_AGE_S = 1.0  # the default `max_age` of a copy that has watchers
 SHORTEST_S, LONGEST_S = 0.01, 86_400.0  # bounds of the poll period

@@ -11,8 +11,6 @@ from tenure._process.clock import now_s
 lazy from tenure._postgresql.instance import Instance
 lazy from tenure._postgresql.ledger import Ledger
 
-__all__ = ["COUNTERS", "GAUGES", "build_overview", "collect_metrics"]
-
 MEASURE_TIMEOUT_S = 1.0
 # Each metric is exported with the prefix `tenure_postgresql_`.
 COUNTERS = {

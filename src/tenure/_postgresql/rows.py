@@ -17,21 +17,6 @@ from typing import NamedTuple
 
 from tenure._postgresql.requests import concerns_ephemeral_key, is_extended_transaction
 
-__all__ = [
-    "RAISE_VERSION_PREFIX",
-    "REQUEST_FORMAT_VERSION",
-    "Answer",
-    "Epoch",
-    "Post",
-    "Prefix",
-    "Row",
-    "Server",
-    "State",
-    "Status",
-    "Unknown",
-    "chain_hash",
-]
-
 ROW_FORMAT_VERSION = 1
 # Request format version; bump it when adding a request that older code would reject or misread.
 REQUEST_FORMAT_VERSION = 4

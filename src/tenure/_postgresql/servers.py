@@ -10,8 +10,6 @@ lazy from tenure._postgresql.copy import Copy
 lazy from tenure._postgresql.ledger import Ledger
 lazy from tenure._postgresql.tables import Tables
 
-__all__ = ["REPLACED_ERROR", "ServerTracker", "next_epoch"]
-
 # The version increment for a new epoch when the database's clock is too far behind to supply a version.
 VERSION_JUMP = 1 << 32
 REPLACED_ERROR = (

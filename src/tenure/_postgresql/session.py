@@ -26,7 +26,6 @@ lazy from tenure._postgresql.address import Address
 
 type Run = Callable[[bytes | Hidden, GrowingTimeout | None], Awaitable[list[bytes]]]  # like `Session.row`
 
-__all__ = ["GrowingTimeout", "Session"]
 
 logger = get_logger("tenure.postgresql")
 

@@ -2,8 +2,6 @@
 
 import asyncio
 
-__all__ = ["InterruptibleSleep"]
-
 
 class InterruptibleSleep:
     """An interruptible sleep. The timer is reused, because creating one costs as much as sending an SQL statement."""

@@ -16,8 +16,6 @@ lazy from tenure._postgresql.ledger import Ledger
 lazy from tenure._postgresql.rows import Server
 lazy from tenure._postgresql.tables import Tables
 
-__all__ = ["Switchover", "check_continuation"]
-
 FIRST_PAUSE_S, LAST_PAUSE_S = 1.0, 8.0  # backoff between searches
 # Calls wait this long for the first search, so a new process avoids stale reads and refused writes.
 FIRST_SEARCH_WAIT_S = 0.5

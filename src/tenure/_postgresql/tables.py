@@ -30,8 +30,6 @@ lazy from tenure._postgresql.address import Address
 lazy from tenure._postgresql.rows import Row
 lazy from tenure._postgresql.session import Run
 
-__all__ = ["Findings", "Offer", "Reply", "Snapshot", "Tables", "script"]
-
 REVISION = 2  # revision of the functions in `schema.sql`
 KEPT_MS = 60_000  # log rows are kept at least this long, so that a lagging instance need not reload the whole store
 TRIM_BATCH_ROWS = 5000  # maximum number of rows deleted per statement

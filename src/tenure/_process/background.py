@@ -40,8 +40,6 @@ from tenure._process.streams import fill_standard_streams
 from tenure._process.threads import OUT_OF_MEMORY_ERROR, Startup, start_like_the_host, start_native_thread
 from tenure._process.waiting import Notifier, new_lock, thread_id
 
-__all__ = ["SHORTAGE_ERRORS", "Background", "Overdue", "background", "sleep"]
-
 logger = get_logger("tenure.background")
 
 

@@ -1,7 +1,5 @@
 """Exponential backoff for anything that is tried again."""
 
-__all__ = ["Backoff"]
-
 
 class Backoff:
     """Pauses that double from `first_s` up to `longest_s`. Not thread-safe.

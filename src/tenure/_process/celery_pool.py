@@ -12,8 +12,6 @@ lazy from types import FrameType
 from tenure._process import exit_hooks
 from tenure._process.stacks import is_called_by, module_of, running_frames
 
-__all__ = ["FORK_CALL_SITE", "has_started", "is_child", "may_be_prefork_parent", "prepare_child"]
-
 FORK_CALL_SITE = ("billiard.popen_fork", "_launch")  # the module and the function that fork a child
 WORKER_MODULE = "celery.worker.worker"
 COMMAND_MODULE = "celery.bin.celery"

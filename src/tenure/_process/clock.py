@@ -10,8 +10,6 @@ Use these instead of `time.monotonic`. In users' tests, freezegun replaces that 
 import time
 from functools import partial
 
-__all__ = ["monotonic_ns", "monotonic_s", "now_s", "wall_ms"]
-
 shift_ms = 0  # changed only by the test sandbox
 
 if hasattr(time, "clock_gettime"):  # on macOS, the monotonic clock includes time spent suspended

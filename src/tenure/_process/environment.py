@@ -6,8 +6,6 @@ a `.env` file.
 
 import os
 
-__all__ = ["PREFIX", "full_name", "unquoted", "variable"]
-
 PREFIX = "TENURE_"
 QUOTES = ('""', "''", "\u201c\u201d")  # curly quotes can be pasted from web pages
 

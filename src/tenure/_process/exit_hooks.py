@@ -38,17 +38,6 @@ from tenure._process.greenlets import unpatched
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, stack_of
 
-__all__ = [
-    "closing",
-    "finish",
-    "finish_steps",
-    "install_exit_hooks",
-    "pause_steps",
-    "release_steps",
-    "run_steps",
-    "watch_sigterm",
-]
-
 try:  # an import in a `try` block stays eager even under `-X lazy_imports=all`
     import concurrent.futures.thread  # noqa: F401 - registers the pools' exit hook now, so that ours runs before it
 except RuntimeError:  # the main thread has already exited

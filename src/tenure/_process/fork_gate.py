@@ -15,8 +15,6 @@ lazy from collections.abc import Iterator
 from tenure._process.clock import now_s
 from tenure._process.greenlets import unpatched
 
-__all__ = ["delaying_forks", "get_logger"]
-
 # The maximum time for which a critical section can delay a fork. Kept short because Python drops exceptions from signal
 # handlers during a fork hook, and because a section may need a lock that another hook has taken.
 MAX_FORK_DELAY_S = 0.1

@@ -20,19 +20,6 @@ lazy from collections.abc import Callable
 from tenure._process.mutex import new_mutex
 from tenure._process.signals import is_from_signal_handler, under_lock
 
-__all__ = [
-    "UNSET_MARK",
-    "Mark",
-    "OwnsDescriptor",
-    "PerProcess",
-    "Process",
-    "call_in_uwsgi_workers",
-    "is_dedicated_uwsgi_master",
-    "is_uwsgi_master",
-    "this_process",
-]
-
-
 MADV_WIPEONFORK = 18  # Linux 4.14; `mmap` has no constant for it
 
 

@@ -5,8 +5,6 @@ import sys
 from importlib import import_module
 from typing import Any
 
-__all__ = ["application_hub", "gevent_monkey", "note_hub", "unpatched"]
-
 hubs: dict[None, Any] = {}  # the hub that runs the application's greenlets
 
 

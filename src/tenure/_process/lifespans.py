@@ -19,8 +19,6 @@ from tenure._process.server_detection import is_spawning
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames
 
-__all__ = ["lifespans"]
-
 STARTUP_WAIT_S = 60.0  # stop waiting for startup after this long, since a lifespan may itself wait for a job
 EXIT_WAIT_S = 2.0  # if the program is not exiting this long after its server stops, assume that it will keep running
 SEARCH_INTERVAL_S = 0.25  # how often to search for servers, once one has been found or is expected

@@ -13,8 +13,6 @@ from threading import get_ident
 from weakref import WeakValueDictionary
 lazy from asyncio import AbstractEventLoop
 
-__all__ = ["keep_open_in_children"]
-
 used_loops: WeakValueDictionary[int, AbstractEventLoop] = WeakValueDictionary()
 held_loops: dict[int, list[AbstractEventLoop]] = {}  # keyed by the id of the forking thread
 inherited_loops: list[AbstractEventLoop] = []

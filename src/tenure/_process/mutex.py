@@ -10,8 +10,6 @@ from typing import Any, cast
 
 from tenure._process.greenlets import gevent_monkey
 
-__all__ = ["new_mutex"]
-
 POLL_INTERVAL_S = 0.001
 
 

@@ -13,8 +13,6 @@ from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import get_logger
 
-__all__ = ["RECENT_S", "Supervisor"]
-
 logger = get_logger("tenure.background")
 
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.02, 1.0

@@ -15,24 +15,6 @@ from tenure._process.greenlets import gevent_monkey
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, main_stack, module_of, running_frames, stack_of
 
-__all__ = [
-    "block_fatal_sigpipe",
-    "block_uwsgi_signals",
-    "call_in_workers",
-    "has_threads",
-    "importing_frame",
-    "is_booting",
-    "is_fork_server",
-    "is_from_fork_server",
-    "is_gevent_arbiter",
-    "is_main_process",
-    "is_server_worker",
-    "is_spawning",
-    "is_still_running",
-    "may_keep_threads",
-    "unblock_signals",
-]
-
 ARBITER_MODULE = "gunicorn.arbiter"
 FORK_SERVER_MODULE = "multiprocessing.forkserver"
 PENDING_S = 2.0

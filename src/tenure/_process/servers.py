@@ -2,8 +2,6 @@
 
 from typing import NamedTuple
 
-__all__ = ["KNOWN"]
-
 
 class Server(NamedTuple):
     """The names that identify one server's activities.

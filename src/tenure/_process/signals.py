@@ -5,8 +5,6 @@ from traceback import walk_tb
 lazy import threading
 lazy from collections.abc import Callable
 
-__all__ = ["is_from_signal_handler", "under_lock"]
-
 
 def is_from_signal_handler(error: BaseException) -> bool:
     """Whether a signal handler raised `error`, in which case it must propagate to the program.

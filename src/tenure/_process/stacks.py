@@ -7,8 +7,6 @@ lazy from types import FrameType
 
 from tenure._process.greenlets import application_hub, gevent_monkey
 
-__all__ = ["is_called_by", "main_stack", "module_of", "running_frames", "stack_of"]
-
 
 def stack_of(top: FrameType | None) -> list[FrameType]:
     """Return a frame and its callers."""

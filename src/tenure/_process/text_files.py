@@ -4,8 +4,6 @@ import errno
 import io
 from pathlib import Path
 
-__all__ = ["MAX_CREDENTIAL_BYTES", "read_text"]
-
 MAX_CREDENTIAL_BYTES = 64 << 10
 
 

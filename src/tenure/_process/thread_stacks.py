@@ -8,8 +8,6 @@ raising RecursionError, and a command that is in the log does so again at every 
 import os
 import sys
 
-__all__ = ["enlarge_thread_stacks"]
-
 STACK_BYTES = 8 << 20  # glibc's usual default; only the pages that a thread touches use memory
 
 

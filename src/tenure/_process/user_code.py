@@ -2,8 +2,6 @@
 
 import sys
 
-__all__ = ["is_user_module"]
-
 
 def is_user_module(module_name: object, root: object) -> bool:
     """Whether a module is user code rather than a library.

@@ -12,8 +12,6 @@ from tenure._remote.identities import encode_replaced
 from tenure._wire.varints import encode_varint
 lazy from tenure.engine._directory.replaced_file import Replaced
 
-__all__ = ["Address", "Listing", "Viewer", "encode_map"]
-
 type Address = tuple[str, int]
 
 

@@ -13,8 +13,6 @@ from tenure._remote.identities import may_be_replaced
 from tenure._remote.observer import Seen, Sighting
 lazy from tenure.engine._directory.replaced_file import Replaced
 
-__all__ = ["UNSEEN", "Choice", "GroupView"]
-
 UNSEEN = Sighting(Seen.SILENT, "it has not answered yet")
 
 

@@ -26,8 +26,6 @@ lazy from tenure._remote.cluster_replies import Address
 lazy from tenure.engine._directory.replaced_file import Replaced
 lazy from tenure.engine._directory.share import Share
 
-__all__ = ["Contact", "Observer", "Seen", "Sighting"]
-
 POLL_INTERVAL_S = 0.25
 POLLS_PER_USER_FETCH = 8  # number of polls between fetches of the Redis user list
 READ_CHUNK_BYTES = 1 << 16

@@ -13,8 +13,6 @@ lazy from tenure._remote.link import Mode
 lazy from tenure._remote.member import Member
 lazy from tenure._remote.sockets import Target
 
-__all__ = ["ConnectionPool", "LinkPool"]
-
 type Slot = tuple[int, Member, Mode, int]  # (loop id, member, mode, link number)
 
 

@@ -11,8 +11,6 @@ from tenure._api.json_values import JsonValues
 from tenure.store import Store
 lazy from tenure._api.backend import Backend
 
-__all__ = ["AttachedStore"]
-
 
 class AttachedStore(Store):
     """A store that caches its `aio` and `json` objects, which stay valid after a fork or a takeover."""

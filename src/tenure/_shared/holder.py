@@ -36,8 +36,6 @@ lazy from tenure._shared.descriptors import Descriptor
 lazy from tenure._shared.directory import SharedDirectory
 lazy from tenure._shared.tenants import Tenant
 
-__all__ = ["Holder"]
-
 logger = get_logger("tenure.sharing")
 
 WAITING_QUERIES = {"verify_leader", "wait_for_leader"}  # these can pile up during an outage

@@ -8,8 +8,6 @@ from tenure._shared.directory import SharedDirectory
 from tenure._shared.messages import receive, send
 from tenure.errors import StorageError
 
-__all__ = ["IS_ENDING_QUERY", "await_ending_keeper"]
-
 IS_ENDING_QUERY = "is_ending"  # a query that only a keeper answers
 POLL_INTERVAL_S = 0.01
 REPLY_TIMEOUT_S = 5.0  # reply timeout, needed because a suspended keeper never answers

@@ -24,8 +24,6 @@ lazy from tenure._shared.descriptors import Descriptor
 lazy from tenure._shared.directory import SharedDirectory
 lazy from tenure._shared.succession import Plan
 
-__all__ = ["start_keeper"]
-
 logger = get_logger("tenure.sharing")
 
 

@@ -11,8 +11,6 @@ from tenure._shared.messages import receive_descriptors
 lazy from tenure._host.attached.exporter import Exporter
 lazy from tenure._shared.directory import SharedDirectory
 
-__all__ = ["HolderListener"]
-
 logger = get_logger("tenure.sharing")
 
 

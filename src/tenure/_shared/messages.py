@@ -20,18 +20,6 @@ from tenure._shared.descriptors import Descriptor, private
 from tenure.config import refuse
 from tenure.engine.protocol import Change, MemberChange, MemberInfo, Membership, Notice, PeerInfo, State, Status
 
-__all__ = [
-    "ERROR_REPLY_CODE",
-    "PROTOCOL",
-    "check_sendable",
-    "decode_frame",
-    "encode_frame",
-    "receive",
-    "receive_descriptors",
-    "send",
-    "send_descriptors",
-]
-
 PROTOCOL = 1  # version of the message and channel formats; bump it only for incompatible changes
 SIZE_BYTES = 4
 ERROR_REPLY_CODE = -1  # channel reply code: the payload is an exception, encoded by `encode_frame`

@@ -16,8 +16,6 @@ from tenure._process.threads import daemon_thread
 from tenure._shared.descriptors import Descriptor, private
 from tenure.errors import TenureError
 
-__all__ = ["RELEASE_ON_DEATH_FEATURE", "DeathWatch", "open_parent_pidfd", "try_open_pidfd", "wait_for_exit"]
-
 # The holder advertises this feature in the handshake. An older holder would misread release messages (H58).
 RELEASE_ON_DEATH_FEATURE = "releases_on_death"
 EXIT_TIMEOUT_S = 1.0  # a dying process closes its connections shortly before its pidfd reports the exit

@@ -11,8 +11,6 @@ from tenure._process.restarts import Supervisor
 from tenure._shared.messages import send
 from tenure._shared.release_on_death import try_open_pidfd
 
-__all__ = ["ReleaseSender"]
-
 RETRY_S = 0.01
 
 

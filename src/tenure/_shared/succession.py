@@ -15,18 +15,6 @@ lazy from collections.abc import Iterable, Mapping, Sequence
 from tenure._version import __version__
 from tenure.engine._arguments import IDENTITY_ARGUMENTS, PROVISIONAL_ARGUMENT, differences, known_fields
 
-__all__ = [
-    "Build",
-    "Guest",
-    "Plan",
-    "Request",
-    "choose_keeper_starters",
-    "merge_arguments",
-    "next_plan",
-    "this_build",
-    "this_service",
-]
-
 type Request = tuple[int, dict[str, Any]]  # when a store was opened, in Unix nanoseconds, and its arguments
 type Build = tuple[str, str, int]  # (tenure version, path of this file, user id)
 

@@ -22,16 +22,6 @@ lazy from tenure.admin.report import MemberReport
 lazy from tenure.engine._network.front_ends import HostFacts
 lazy from tenure.engine.native import NativeEngine
 
-__all__ = [
-    "END_SESSION_TIMEOUT_S",
-    "ENGINE_ATTRIBUTES",
-    "ENGINE_CHANGES",
-    "ENGINE_QUERIES",
-    "MemberTenant",
-    "Tenant",
-    "create_exporter",
-]
-
 # The engine's attributes and methods that attached processes may use.
 ENGINE_ATTRIBUTES = {"applied_index", "cluster", "directory", "leader", "member_id", "port", "redis_address", "state"}
 ENGINE_QUERIES = {

@@ -2,8 +2,6 @@
 
 lazy from collections.abc import Sequence
 
-__all__ = ["encode_command", "encode_reply"]
-
 
 def encode_command(arguments: Sequence[bytes]) -> bytes:
     """Encode a command's name and arguments as an array of bulk strings."""

@@ -3,8 +3,6 @@
 `_store/tree/codec.pxd` has the compiled counterpart.
 """
 
-__all__ = ["VARINT_PATTERN", "append_varint", "decode_varint", "encode_varint", "pad_varint"]
-
 MAX_BYTES = 10  # enough for 64 bits
 VARINT_PATTERN = rb"[\x80-\xff]*[\x00-\x7f]"  # a regular expression skips varints faster than decoding them
 

@@ -22,8 +22,6 @@ lazy from tenure.config import Duration
 lazy from tenure.engine._machines.guarded_machine import GuardedMachine
 lazy from tenure.engine.protocol import Engine
 
-__all__ = ["MachineReads"]
-
 logger = get_logger("tenure.coordinator")
 
 

@@ -24,8 +24,6 @@ lazy from tenure.config import Duration
 lazy from tenure.engine.aio import AsyncEngine
 lazy from tenure.engine.protocol import Engine, LeaseProvider, ProposalResult
 
-__all__ = ["OwnLease"]
-
 NOT_LEADING = -1
 
 

@@ -2,8 +2,6 @@
 
 from typing import NamedTuple
 
-__all__ = ["ReadCounts"]
-
 
 class ReadCounts(NamedTuple):
     """How a coordinator's linearizable reads were served.

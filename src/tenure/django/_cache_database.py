@@ -15,8 +15,6 @@ from tenure._process.clock import now_s
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.databases import Database
 
-__all__ = ["check_default_database", "is_checked"]
-
 MAX_SCANNED_KEYS = 100_000
 RECHECK_S = 5.0
 FOREIGN_KEY_ERROR = (

@@ -11,8 +11,6 @@ from tenure.django._stores import opened, store_of
 from tenure.errors import TenureError, Timeout
 lazy from tenure.store import Store
 
-__all__ = ["store_for_cache"]
-
 RETRY_S = 1.0
 
 unreachable: PerProcess[dict[object, TenureError]] = PerProcess(dict)

@@ -2,8 +2,6 @@
 
 import re
 
-__all__ = ["compile_pattern", "escape"]
-
 GLOB_TOKEN = re.compile(rb"\\(.)|(\*+)|(\?)|\[(\^?)((?:\\.|[^\]\\])+)\]|(.)", re.DOTALL)
 UP_TO_LAST_BRACKET = re.compile(rb"(?:(?:\\.|[^\]\\])*+\])*+", re.DOTALL)
 OPENING_BRACKET = re.compile(rb"(\\.)|\[", re.DOTALL)

@@ -4,8 +4,6 @@ from pathlib import Path
 
 from django.core import management
 
-__all__ = ["is_short_command", "may_be_service"]
-
 CONTRIB_COMMANDS = ("changepassword", "clearsessions", "collectstatic", "createsuperuser", "findstatic")
 OTHER_SHORT_COMMANDS = ("remove_stale_contenttypes", "help", "version")
 LONG_RUNNING_COMMANDS = ("runserver", "shell", "testserver")

@@ -8,8 +8,6 @@ from django.core.signals import request_started
 from tenure._configuration.locations import URL_VARIABLE
 from tenure.engine._network.urls import without_password
 
-__all__ = ["hide_passwords"]
-
 
 class Url(str):
     """A URL whose `repr` hides the password, since Django only masks settings whose names look sensitive."""

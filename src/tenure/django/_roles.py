@@ -10,8 +10,6 @@ from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, stack_of
 from tenure.django._commands import is_short_command
 
-__all__ = ["Role", "role_of_process"]
-
 TEST_RUNNERS = (
     *("_pytest", "django.test.runner", "doctest", "behave.runner", "nose", "nose2", "twisted.trial"),
     *("unittest.case", "unittest.loader", "unittest.main", "unittest.suite"),  # not `unittest.mock`, which scripts use

@@ -13,17 +13,6 @@ from tenure.config import CREDENTIAL_FILES, Config
 from tenure.engine._directory.cluster_name import UNNAMED, cluster_uuid
 from tenure.engine._network.member_passwords import FromFile
 
-__all__ = [
-    "IDENTITY_ARGUMENTS",
-    "PROVISIONAL_ARGUMENT",
-    "MemberArguments",
-    "differences",
-    "known_fields",
-    "received_reads",
-    "sendable_reads",
-    "with_absolute_files",
-]
-
 IDENTITY_ARGUMENTS = {"cluster", "member_id"}  # these never change for a data directory
 # `MemberArguments.plain` adds the files of these arguments, so that the process that runs the member can reload them.
 FILE_OF = {"redis_password": "redis_password_file", "admin_token": "admin_token_file"}

@@ -23,8 +23,6 @@ from tenure.engine._membership.status import PROBE_ID
 from tenure.engine.native import NativeEngine
 lazy from tenure.engine._arguments import MemberArguments
 
-__all__ = ["Probe"]
-
 logger = get_logger("tenure.engine")
 
 REPLY_TIMEOUT_S = 3.0

@@ -5,8 +5,6 @@ from typing import Any
 from tenure.engine.native import NativeEngine
 lazy from tenure.config import Config
 
-__all__ = ["ProvisionalEngine"]
-
 ENDLESS_TRIAL_NS = 2**63 - 1  # see `_store/state/level.pyx`
 
 

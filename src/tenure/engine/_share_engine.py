@@ -6,8 +6,6 @@ from tenure.engine.native import NativeEngine
 lazy from tenure._store.machine import KeyValueMachine
 lazy from tenure.engine._directory.share import Share
 
-__all__ = ["ShareEngine"]
-
 
 class ShareEngine(NativeEngine):
     """An engine that records on disk which part of the store it holds, and redirects Redis requests for other keys."""

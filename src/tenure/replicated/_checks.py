@@ -12,8 +12,6 @@ from zlib import crc32
 
 from tenure.replicated._outcomes import EXCEPTION, REFUSAL, RESULT
 
-__all__ = ["FIRST_NUMBER", "answer_checksum", "has_answer_mismatch", "is_checksum_mismatch", "next_number"]
-
 # These values must not change, because members running different versions of tenure compare checksums.
 FIRST_NUMBER = MARK = 1 << 63
 CHECKSUM_BITS = 24

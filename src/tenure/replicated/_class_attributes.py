@@ -28,8 +28,6 @@ from tenure.replicated._mutating_reads import BUILTIN_LEN_METHODS, CONTAINERS
 from tenure.replicated._pickling import Writer
 lazy from tenure.engine._machines.fingerprint import ReachableCode
 
-__all__ = ["ClassAttributes", "Stored"]
-
 logger = get_logger("tenure.replicated")
 
 type Key = tuple[Any, str]  # (class, module or `FieldCounter`; attribute name)

@@ -12,8 +12,6 @@ lazy from collections.abc import Callable, Iterable
 from tenure._process.signatures import unevaluated_signature
 from tenure.config import refuse
 
-__all__ = ["NEVER_DECLARED", "Declared", "Parameters", "command", "commands_of", "declared_by", "mismatch", "name_in"]
-
 Method = TypeVar("Method", bound="Callable[..., Any]")
 type Parameters = tuple[tuple[str, str, bool], ...]  # each is (name, kind, has default)
 

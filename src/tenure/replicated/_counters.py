@@ -13,8 +13,6 @@ from tenure._process.user_code import is_user_module
 from tenure.engine._machines.fingerprint import counter_of
 from tenure.replicated._fields import fields_of
 
-__all__ = ["FieldCounter", "field_counters"]
-
 MAX_DEPTH = 4
 
 

@@ -15,8 +15,6 @@ from tenure.replicated._appendix import ALL_LAYOUTS_KEY, END_MARKER, FIELDS_KEY,
 from tenure.replicated._fields import layout_of
 from tenure.replicated._unpickling import LARGE_PICKLE_BYTES, STACK_GLOBAL_OPCODE, Reader
 
-__all__ = ["loads"]
-
 
 class NotImported(BaseException):
     """Aborts the fast path. Not an `Exception`, so that user code does not catch it."""

@@ -7,8 +7,6 @@ lazy from collections.abc import Callable
 
 from tenure.config import refuse
 
-__all__ = ["local", "local_names"]
-
 Class = TypeVar("Class", bound=type)
 
 MARK = "__tenure_local__"  # the class attribute that holds the names passed to `@local`

@@ -8,8 +8,6 @@ from tenure._process.fork_gate import get_logger
 from tenure.engine._machines.object_machine import ChangedAnswer
 from tenure.engine.protocol import Notice
 
-__all__ = ["MismatchTracker"]
-
 logger = get_logger("tenure.replicated")
 
 

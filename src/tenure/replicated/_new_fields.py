@@ -19,8 +19,6 @@ from tenure.replicated._fields import fields_of, keeps_other_names, layout_of, n
 from tenure.replicated._pickling import Reducers, reduce_as_usual
 lazy from tenure.replicated._fields import ClassName, Field
 
-__all__ = ["FieldNames", "dropped_values", "fixed_fields"]
-
 type FieldNames = dict[ClassName, tuple[str, ...]]
 
 

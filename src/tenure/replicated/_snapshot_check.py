@@ -18,8 +18,6 @@ from tenure._process.signatures import unevaluated_signature
 from tenure._process.user_code import is_user_module
 from tenure.replicated._unpickling import Reader
 
-__all__ = ["SnapshotLoadTester"]
-
 REDUCING_METHODS = ("__reduce_ex__", "__reduce__")
 ARGUMENT_METHODS = ("__getnewargs__", "__getnewargs_ex__")
 

@@ -16,8 +16,6 @@ from tenure.replicated._machine import CallEncoder, ReplicatedMachine
 from tenure.replicated._outcomes import decode_result
 lazy from tenure.sim import Read, Workload, Write
 
-__all__ = ["workload"]
-
 
 def workload(factory: Callable[[], object], requests: Callable[[random.Random, int], tuple[Any, ...]]) -> Workload:
     """Return a `tenure.sim.Workload` that checks a class under simulated faults.

@@ -12,8 +12,6 @@ from tenure._store.machine import KeyValueMachine
 from tenure.config import Config
 lazy from tenure._store.views.reading import View
 
-__all__ = ["CompiledBackend", "CompiledMachine"]
-
 
 class CompiledMachine:
     """A `Machine` that evaluates requests with the same code as a real member."""

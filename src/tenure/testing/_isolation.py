@@ -6,8 +6,6 @@ import threading
 from tenure._api import store_override
 lazy from tenure.testing._sandbox import Sandbox
 
-__all__ = ["begin_test", "end_test", "isolate", "sandbox"]
-
 made: list[Sandbox] = []
 creation_lock = threading.RLock()
 is_in_test = False

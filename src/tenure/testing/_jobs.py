@@ -20,8 +20,6 @@ from tenure.machine import text_of
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.schedules.plans import Plan
 
-__all__ = ["Declared", "DrivenScheduler"]
-
 BLOCKED_LOOP_ERROR = "this call would block the event loop that the job needs: await `advance_async` or `run_job_async`"
 
 

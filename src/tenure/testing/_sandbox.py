@@ -30,8 +30,6 @@ lazy from tenure._memory.backend import GroupBackend
 lazy from tenure.config import Duration
 lazy from tenure.store import Store
 
-__all__ = ["Sandbox"]
-
 MAX_ADVANCE_S = 100 * 366 * 86_400
 
 

@@ -6,8 +6,6 @@ from tenure.coordinator.sharded import ShardedCoordinator, ShardedKeyValue
 from tenure.store import Store
 lazy from tenure.engine.native import NativeEngine
 
-__all__ = ["ShardedStore"]
-
 
 class ShardedStore(ShardedKeyValue, Store):
     """A `Store` that routes each call to its group. `coordinator` is the first group's."""

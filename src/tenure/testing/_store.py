@@ -13,9 +13,6 @@ lazy from tenure._api.locks.blocks import Caller
 lazy from tenure._api.schedules.plans import Plan
 lazy from tenure.testing._jobs import DrivenScheduler
 
-__all__ = ["SandboxStore"]
-
-
 NO_MEMBER_ERROR = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"
 
 

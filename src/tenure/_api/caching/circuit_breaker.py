@@ -22,8 +22,6 @@ from tenure._process.server_detection import may_keep_threads
 from tenure.errors import Closed, ForkedProcess, InvalidArgument, SpansGroups, StoreFull, TenureError, Timeout
 lazy from tenure._api.backend import Backend
 
-__all__ = ["CircuitBreaker", "get_circuit_breaker", "is_outage", "logger", "warn_once", "warned"]
-
 logger = get_logger("tenure.cache")
 
 SLOW_FAILURE_S = 0.25  # the breaker opens if a failed call took this long, or used half of its timeout

@@ -19,8 +19,6 @@ lazy from collections.abc import Callable
 
 from tenure._api.caching.names import qualified_name
 
-__all__ = ["COLLECTION_TYPES", "PLAIN_TYPES", "SCALAR_TYPES", "extra_state_of", "layout_of"]
-
 SCALAR_TYPES = (str, int, float, bytes, date, time, timedelta, UUID, Decimal)
 COLLECTION_TYPES: tuple[type[Any], ...] = (list, tuple, set, frozenset, dict, frozendict)
 # The types whose instances have no extra state of their own.

@@ -10,8 +10,6 @@ from typing import Any
 
 from tenure._api.deferred_bodies import is_function
 
-__all__ = ["Method", "may_be_method"]
-
 own = object.__getattribute__
 
 

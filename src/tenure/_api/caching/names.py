@@ -12,8 +12,6 @@ from typing import Any
 
 from tenure._api.caching.circuit_breaker import warn_once
 
-__all__ = ["default_names_of", "qualified_name"]
-
 MAIN_MODULE_NAMES = ("__main__", "__mp_main__")
 SYMLINK_WARNING = (
     "the script %s is a symbolic link, so the names of its cached functions depend on the path used to run it, and "

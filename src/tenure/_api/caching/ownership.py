@@ -17,8 +17,6 @@ lazy from collections.abc import Callable
 from tenure._api.caching.circuit_breaker import warn_once, warned
 from tenure._api.caching.closures import Captures, captured_values
 
-__all__ = ["NameOwnership", "forget_owners", "scope_of"]
-
 OTHER_CLOSURE_WARNING = (
     "%s is not cached, since it would get the results of an earlier closure that has the same name but different "
     "captured values: pass these values as arguments, or give each closure its own `name`"

@@ -15,8 +15,6 @@ lazy from collections.abc import Awaitable, Callable, Iterator
 from tenure._process.clock import now_s
 lazy from tenure._api.databases import Database
 
-__all__ = ["SharedPoll", "get_shared_poll"]
-
 CLAIM_ATTEMPT_S = 0.25  # how long a pending attempt to take the claim stops other waiters from trying
 
 

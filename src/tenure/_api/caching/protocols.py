@@ -10,8 +10,6 @@ lazy from collections.abc import Coroutine
 
 from tenure._docstrings import complete_docstrings
 
-__all__ = ["AsyncCached", "Cached", "Inferred", "InferredMethod", "TakesSelf"]
-
 
 class Cached[**P, R_co](Protocol):
     """A function decorated with `store.cached(...)`, whose results are cached in the store."""

@@ -13,8 +13,6 @@ from tenure._api import eviction_marks
 from tenure._process.shielding import in_thread
 lazy from tenure._api.databases import Database, Writes
 
-__all__ = ["AsyncCalls", "BlockingCalls", "run_blocking"]
-
 
 class AsyncCalls:
     """The asyncio implementation of the store calls and sleeps that a `Computation` awaits."""

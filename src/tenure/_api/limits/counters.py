@@ -27,27 +27,6 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.limits.windows import Name
 lazy from tenure._api.reads import Read
 
-__all__ = [
-    "Batch",
-    "Steps",
-    "confirm_count",
-    "count_batch",
-    "count_by_compare_and_set",
-    "count_on_leader",
-    "is_wasteful",
-    "needs_compare_and_set",
-    "parse_count",
-    "peek",
-    "questions_within_limit",
-    "refresh_windows",
-    "refuse_uncounted",
-    "reporting_replies",
-    "reset",
-    "run_steps",
-    "run_steps_async",
-]
-
-
 type Steps[T] = Generator[bytes | tuple[Read, list[bytes]], Any, T]  # yields a write or a read
 type Batch = dict[Window, list[PendingDecision]]
 

@@ -33,9 +33,6 @@ lazy from tenure._api.limits.counters import Batch, Steps
 lazy from tenure._api.limits.sender import Sender
 lazy from tenure._api.limits.windows import Name
 
-__all__ = ["DirectCounts"]
-
-
 MAX_BUSY_S = 2.0  # how long the mark of a thread's write lasts, in case the thread is interrupted before it removes it
 NO_WRITER = (0, 0.0)
 MAX_TIMER_S = 86_400.0  # event loops reject an infinite delay

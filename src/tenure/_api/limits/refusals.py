@@ -27,8 +27,6 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.holders import Held
 lazy from tenure._api.limits.windows import Decision, Name
 
-__all__ = ["PREFIX", "RefusingLimit", "note_refusal", "parse_refusal_notice", "record_if_refused"]
-
 PREFIX = b"\0refusing:"  # lock name prefix, followed by the window length in milliseconds, the limit and the key
 NOTICE_TTL_S = 60.0
 NOTICE_PERIOD_S = 20.0

@@ -29,8 +29,6 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.limits.counters import Batch, Steps
 lazy from tenure._api.limits.windows import Name, PendingDecision, Window
 
-__all__ = ["MAX_BATCH_WINDOWS", "NO_ANSWER_ERROR", "Sender", "diagnosis_async"]
-
 logger = get_logger("tenure.limits")
 
 SEND_INTERVAL_S = 0.05  # the pause between rounds, unless a caller is waiting or a share is running out

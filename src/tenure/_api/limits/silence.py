@@ -11,8 +11,6 @@ lazy from collections.abc import Callable
 
 from tenure._process.clock import now_s
 
-__all__ = ["Silence"]
-
 TICKS = 20  # per `limit_s`
 
 

@@ -31,9 +31,6 @@ from tenure.errors import LockHeld, Timeout
 lazy from tenure._api.holders import Held
 lazy from tenure._api.locks.waiters import Waiter
 
-__all__ = ["Attempt", "Listing", "listing_command", "listing_from"]
-
-
 # (blocking function, asyncio function, arguments)
 type Step = tuple[Callable[..., Any], Callable[..., Awaitable[Any]], tuple[Any, ...]]
 type Steps[T] = Generator[Step, Any, T]

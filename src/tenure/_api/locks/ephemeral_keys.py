@@ -21,8 +21,6 @@ lazy from tenure._api.groups import Groups
 lazy from tenure._api.locks.acquisitions import Acquisition
 lazy from tenure.config import Duration
 
-__all__ = ["AsyncEphemeralKey", "EphemeralKey", "new_ephemeral_key"]
-
 MAX_VALUE_BYTES = 16 << 10  # the value is part of a request that may wait in a member's memory for a long time
 
 

@@ -11,16 +11,6 @@ from tenure._api.holders import held_from, holders_command
 from tenure.errors import Timeout
 lazy from tenure._api.backend import Backend
 
-__all__ = [
-    "CHECK_INTERVAL_S",
-    "PAUSED_ANSWER",
-    "PAUSE_NAME",
-    "GrantsPaused",
-    "LastRestore",
-    "grants_paused",
-    "read_last_restore",
-]
-
 CHECK_INTERVAL_S = 3.0
 NOTICE_NAME, PAUSE_NAME = b"\0restored", b"\0restored:pause"
 PAUSED_ANSWER = b"\x80\x80\x80\0"

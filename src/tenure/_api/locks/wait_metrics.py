@@ -9,8 +9,6 @@ from tenure._process.clock import now_s
 from tenure.errors import LockHeld
 lazy from tenure._api.locks.acquisitions import LockOptions
 
-__all__ = ["WaitRecorder"]
-
 METHOD_NAMES = {"role": "elected", "ephemeral key": "ephemeral"}  # a span is named after the store's method
 
 

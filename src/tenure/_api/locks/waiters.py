@@ -9,8 +9,6 @@ from tenure._process.waiting import Notifier
 lazy from tenure._api.locks.acquisitions import LockOptions
 lazy from tenure._api.locks.blocks import Entry
 
-__all__ = ["Waiter", "discard"]
-
 numbers = itertools.count()
 
 

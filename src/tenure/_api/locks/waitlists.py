@@ -45,8 +45,6 @@ from tenure.errors import Closed, OutcomeUnknown, TenureError, Timeout
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.locks.waiters import Waiter
 
-__all__ = ["Waitlist", "get_waitlist"]
-
 PURPOSE = "admitting waiters to a semaphore"
 QUEUE_TTL_S = 3.0  # the longest that a dead or hung waiter at the head of the queue can delay the others
 FIRST_POLL_S, MAX_POLL_S, POLL_GROWTH = 0.002, 0.05, 1.5

@@ -4,8 +4,6 @@ from tenure._api.records import AsyncRecords, Records
 from tenure._api.records.codec import RecordCodec
 lazy from tenure._api.commands import Key
 
-__all__ = ["AsyncRecordCalls", "RecordCalls"]
-
 
 class RecordCalls:
     """The mixin that adds `records` to `KeyValue`."""

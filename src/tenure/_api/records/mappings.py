@@ -17,8 +17,6 @@ lazy from tenure._api.commands import Milliseconds
 lazy from tenure._api.records.codec import RecordCodec
 lazy from tenure.config import Duration
 
-__all__ = ["AsyncRecords", "Records"]
-
 
 class StoreRecords[M]:
     """The base class of `Records` and `AsyncRecords`."""

@@ -17,8 +17,6 @@ from tenure._api.codec import transaction
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, TenureError
 lazy from tenure._api.backend import Backend
 
-__all__ = ["RECORD_PREFIX", "REQUEST_PREFIX", "Record", "read_record", "replace_record"]
-
 RECORD_PREFIX = b"tenure:schedule:"
 REQUEST_PREFIX = b"tenure:schedule-request:"
 MAX_DATE_MS = 253_000_000_000_000  # shortly before the year 10000, the limit of `datetime`

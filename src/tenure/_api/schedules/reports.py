@@ -18,8 +18,6 @@ from tenure._process.clock import now_s
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.schedules.plans import Plan
 
-__all__ = ["MissedRunReporter"]
-
 # Shorter delays are treated as jitter and not reported, even if they make a very frequent schedule skip runs.
 TOLERANCE_S = 1.0
 MIN_LOG_INTERVAL_S = 60.0  # the minimum time between log messages of the same kind

@@ -7,8 +7,6 @@ from tenure._api.commands import deadline_after, seconds_until
 from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 lazy from tenure._api.backend import Backend
 
-__all__ = ["request_run"]
-
 
 def request_run(backend: Backend, name: bytes, timeout_s: float | None) -> bool:
     """Request one run of the schedule `name`. Returns False if no process has declared that schedule."""

@@ -12,16 +12,6 @@ lazy from collections.abc import Callable
 
 from tenure.errors import InvalidArgument
 
-__all__ = [
-    "Timetable",
-    "date_of",
-    "describe_timetable",
-    "latest_due",
-    "parse_stored_timetable",
-    "timetable_of",
-    "zone_of",
-]
-
 type Timetable = Callable[[int], int]  # returns the first due instant after the given one
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)

@@ -9,8 +9,6 @@ from tenure._api.services.registry import Services, for_all_services, in_use
 from tenure._process.waiting import Flag
 from tenure.errors import Closed, InvalidArgument
 
-__all__ = ["NAME_HELP", "run_schedules"]
-
 NAME_HELP = "Run only this schedule, even if it is declared with take_part=False. May be repeated."
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
 CHECK_INTERVAL_S = 1.0  # how often to check that a store is still open

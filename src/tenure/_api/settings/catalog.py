@@ -22,8 +22,6 @@ from tenure.errors import TenureError
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.holders import Held
 
-__all__ = ["PREFIX", "SECRET_MASK", "Field", "maintain_notices", "parse_field_notice"]
-
 PREFIX = b"\0setting:"
 SECRET_MASK = "**********"  # shown in place of a secret
 TTL_S = 600.0

@@ -17,8 +17,6 @@ import time
 from typing import Any
 lazy from collections.abc import Callable, Iterable
 
-__all__ = ["Copiers", "build_copiers", "is_slow", "unshared_copy"]
-
 type Copier = Callable[[Any], Any]
 type Copiers = dict[int, tuple[object, Copier | None]]  # id -> (value, its copier or None)
 

@@ -15,8 +15,6 @@ from tenure._process.shielding import in_thread
 lazy from tenure._api.settings.live import LiveSettings
 lazy from tenure._process.forks import Mark
 
-__all__ = ["DeferredFeed"]
-
 
 class DeferredFeed:
     """A thread-safe placeholder that opens the store on first use, then delegates to the real `LiveSettings`."""

@@ -14,8 +14,6 @@ from tenure._process.clock import now_s
 lazy from tenure._api.backend import Backend
 lazy from tenure._process.waiting import Notifier
 
-__all__ = ["ExpiryTracker"]
-
 # How long to wait after a key expires before rereading it. The watch normally reports the removal within this time.
 GRACE_S = 0.3
 MAX_BATCH_SIZE = 256  # limits concurrent TTL requests, which share a connection with settings reads

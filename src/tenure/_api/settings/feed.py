@@ -24,8 +24,6 @@ from tenure.errors import InvalidArgument
 lazy from tenure._process.forks import Mark
 lazy from tenure.config import Duration
 
-__all__ = ["Feed", "feed_of"]
-
 
 class Feed:
     """The update status of a settings object, returned by `tenure.feed_of(settings)`. Thread-safe."""

@@ -13,8 +13,6 @@ from tenure._api.commands import key_bytes
 from tenure._process.clock import now_s
 lazy from tenure._api.commands import Key
 
-__all__ = ["RefreshableSettings", "add", "followers", "remove", "wait_until_visible", "wait_until_visible_async"]
-
 WAIT_S = 1.0  # the write has already succeeded, so this wait is short and never raises
 
 

@@ -14,18 +14,6 @@ from tenure._bench.leases.relay import HOST, disable_nagle
 from tenure._wire.resp import encode_command, encode_reply
 lazy from tenure._bench.leases.loads import Load
 
-__all__ = [
-    "KEY",
-    "VALUE",
-    "Clients",
-    "Exchange",
-    "connected",
-    "prepare_get",
-    "prepare_get_item",
-    "prepare_script",
-    "prepare_set",
-]
-
 KEY, VALUE = b"flag", b"v" * 64
 SCRIPT = b"if redis.call('EXISTS', KEYS[1]) == 1 then return redis.call('GET', KEYS[1]) end"
 TABLE, ITEM_KEY = "flags", {"name": {"S": KEY.decode()}}

@@ -20,8 +20,6 @@ from tenure.engine._network.ports import reserved_ports
 lazy from tenure._bench.leases.clients import Exchange
 lazy from tenure._bench.leases.member import Reads
 
-__all__ = ["CALLS", "GET", "Cluster", "missing_extra_hint", "wait_until"]
-
 GET, REDIS_GET, SCRIPT, GET_ITEM = CALLS = ("get", "Redis GET", "Lua script", "GetItem")
 EXTRAS = {SCRIPT: ("redis", "lupa"), GET_ITEM: ("dynamodb", "httptools msgspec")}
 IDS = (1, 2, 3)

@@ -21,8 +21,6 @@ from tenure._bench.processes import Remote
 from tenure._bench.timing import measure_clock_cost_ns
 lazy from tenure._bench.leases.results import Side
 
-__all__ = ["CALLERS_WITH_WRITERS", "DELAYS_MS", "FULL", "ONE_CALLER", "SHORT", "WRITERS", "Size", "run"]
-
 DELAYS_MS = (0, 1, 10)
 # Each caller reads every 64 ms and each writer writes every 32 ms, so round trips of 20 ms cause no backlog.
 ONE_CALLER = Load("one caller")

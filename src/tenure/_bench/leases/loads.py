@@ -8,8 +8,6 @@ from itertools import chain
 from typing import NamedTuple
 lazy from collections.abc import Callable, Sequence
 
-__all__ = ["Load", "nothing", "time_load"]
-
 MAX_CALLS = 3000  # per round, for a load without a fixed rate
 START_TIMEOUT_S = 20.0
 

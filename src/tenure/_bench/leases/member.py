@@ -22,9 +22,6 @@ from tenure.errors import TenureError
 from tenure.store import Store
 lazy from tenure._bench.leases.loads import Load
 
-__all__ = ["Counts", "Member", "Read", "Reads", "Write"]
-
-
 Reads = Literal["lease", "read_index"]
 
 COUNTER_KEY = b"counter"

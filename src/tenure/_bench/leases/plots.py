@@ -25,8 +25,6 @@ from tenure._bench.timing import has_enough_samples, percentile
 lazy from tenure._bench.leases.results import Comparison, Row
 lazy from tenure._bench.leases.timeline import Timeline
 
-__all__ = ["write_delay_plot", "write_timeline_plot"]
-
 STALE_COLOUR = "#d946ef"  # magenta, because red is too close to the ReadIndex colour
 # The shaded band extends to p99 if there are enough samples, or else to p90. With a 20 ms round trip, a single caller
 # makes too few calls for a p99.

@@ -13,8 +13,6 @@ from collections import deque
 from dataclasses import dataclass, field
 lazy from collections.abc import Iterable, Sequence
 
-__all__ = ["HOST", "Relay", "disable_nagle"]
-
 HOST = "127.0.0.1"
 POLL_INTERVAL_S = 0.01  # how soon the thread notices a call to `cut` or `close`
 CHUNK_BYTES = 1 << 16

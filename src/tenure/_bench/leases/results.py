@@ -10,8 +10,6 @@ from tenure._bench.timing import Rounds, median_round, percentile
 lazy from tenure._bench.leases.loads import Load
 lazy from tenure._bench.leases.timeline import Timeline
 
-__all__ = ["Comparison", "Row", "Side"]
-
 PERCENTILES = {"p50": (0.5, 1), "p99": (0.99, 100), "p99.9": (0.999, 1000)}  # (fraction, minimum number of calls)
 MAX_SLOWDOWN = ratio_at_most(1.2)
 MAX_PERCENT_WITH_MESSAGES = Goal("value", "<=", 0.01)

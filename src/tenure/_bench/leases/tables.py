@@ -12,8 +12,6 @@ from tenure._bench.results import times
 lazy from tenure._bench.leases.loads import Load
 lazy from tenure._bench.leases.results import Comparison, Row, Side
 
-__all__ = ["build_table", "show_comparison"]
-
 GLOSSARY = {
     "rounds": "how often the leader asked a quorum, for each read",
     "ratio": "ReadIndex's p50 divided by the lease's; both are from the round with the median ratio",

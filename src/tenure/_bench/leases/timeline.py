@@ -15,8 +15,6 @@ from tenure._core.clock import now_ns
 lazy from tenure._bench.leases.cluster import Cluster
 lazy from tenure._bench.leases.member import Read, Write
 
-__all__ = ["DELAY_MS", "Timeline", "record"]
-
 DELAY_MS = 1
 MARGIN_S = 0.3  # how long to keep recording after each awaited event
 ATTEMPTS = 5

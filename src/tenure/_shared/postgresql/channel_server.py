@@ -23,8 +23,6 @@ from tenure.engine._runtime.outcome import OK, Code
 from tenure.errors import Closed, OutcomeUnknown, Timeout
 lazy from tenure._postgresql.instance import Instance
 
-__all__ = ["LEASE_REQUEST_PREFIX", "ChannelServer"]
-
 LEASE_REQUEST_PREFIX = b"\0"  # the first byte of a fence that requests read leases; the `Call.leases` bit mask follows
 # The first byte of a Redis command that has no sequence number. Such commands are reads, as writes are always numbered.
 UNNUMBERED_PREFIX = b"\1"

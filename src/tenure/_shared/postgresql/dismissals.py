@@ -13,8 +13,6 @@ from tenure._api.locks.acquisitions import RETRIES_IF_DISMISSED, SAFE_TTL_FRACTI
 lazy from tenure._postgresql.calls import Call
 lazy from tenure._postgresql.requests import LockRequest
 
-__all__ = ["Dismissals"]
-
 
 class Dismissals:
     """Tracks the lock requests of all attached processes."""

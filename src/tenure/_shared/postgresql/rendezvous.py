@@ -14,8 +14,6 @@ from tenure._shared.directory import SharedDirectory
 from tenure.config import refuse
 from tenure.errors import StorageError
 
-__all__ = ["SECRET_ARGUMENT_NAMES", "CopyArguments", "RendezvousDirectory"]
-
 # Renamed to end in `_password`, because the values of such arguments are hidden in messages.
 SECRET_ARGUMENT_NAMES = {"password": "postgresql_password", "sslpassword": "key_password"}
 FILE_VARIABLES = {"PGSERVICEFILE", "PGSYSCONFDIR", *(f"PG{name.upper()}" for name in FILE_PARAMETERS)}

@@ -17,8 +17,6 @@ from tenure._shared.postgresql.rendezvous import SECRET_ARGUMENT_NAMES, CopyArgu
 from tenure._shared.tenants import END_SESSION_TIMEOUT_S, create_exporter
 from tenure._store.machine import KeyValueMachine
 
-__all__ = ["CopyTenant"]
-
 EXIT_CHECK_INTERVAL_S = 1.0  # how often to check for exited processes
 
 

@@ -13,8 +13,6 @@ lazy from collections.abc import Callable
 from tenure.engine._directory import pieces_file
 from tenure.errors import StorageError
 
-__all__ = ["ClosingSnapshot", "list_snapshots", "write"]
-
 FILE_NAME_PATTERN = re.compile(r"closed-([0-9a-f]{16})-([0-9a-f]{16})-([0-9a-f]{16})")
 MAX_FILES = 4
 

@@ -4,8 +4,6 @@ import uuid
 
 from tenure.errors import InvalidArgument
 
-__all__ = ["UNNAMED", "called", "cluster_uuid"]
-
 NAMESPACE = uuid.UUID("6f1b3b5e-54a5-4d52-9c0d-3d1f3a2b7e10")
 known_names: dict[uuid.UUID, str] = {}  # the names that this process has seen
 UNNAMED = "tenure"  # the default cluster name

@@ -7,8 +7,6 @@ from tenure._process.fork_gate import get_logger
 from tenure._storage.directory import identity_of
 from tenure.errors import InvalidArgument, OlderFormat, StorageError
 
-__all__ = ["convert_former", "is_fresh"]
-
 logger = get_logger("tenure.engine")
 
 STAGING_FOLDER = "upgraded"

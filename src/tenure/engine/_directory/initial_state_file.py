@@ -7,8 +7,6 @@ from pathlib import Path
 
 from tenure.engine._directory import pieces_file
 
-__all__ = ["FILE_NAME", "read", "write"]
-
 FILE_NAME = "initial-state"
 
 

@@ -9,8 +9,6 @@ from tenure.engine._directory.cluster_name import called
 from tenure.errors import ForeignCluster, StorageError
 lazy from tenure.engine._directory.members_file import Roster
 
-__all__ = ["explain_foreign", "warn_if_alone"]
-
 logger = get_logger("tenure.engine")
 
 RESTORE_COMMAND = "`tenure restore --id ID --members ID,ID,...`"

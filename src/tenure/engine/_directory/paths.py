@@ -14,8 +14,6 @@ from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.password_files import PLACEHOLDER
 from tenure.engine._network.urls import SCHEME
 
-__all__: list[str] = []
-
 logger = get_logger("tenure.engine")
 
 

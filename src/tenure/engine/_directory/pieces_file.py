@@ -10,8 +10,6 @@ lazy from pathlib import Path
 from tenure.engine._directory.members_file import replace_file
 from tenure.errors import StorageError
 
-__all__ = ["read", "write"]
-
 MAGIC = b"tenureI1"
 DIGEST_BYTES = 32
 BLOCK_BYTES = 8 << 20

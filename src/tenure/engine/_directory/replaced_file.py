@@ -12,8 +12,6 @@ lazy from pathlib import Path
 from tenure._process.fork_gate import get_logger
 from tenure.engine._directory.members_file import checked_int, replace_file
 
-__all__ = ["Replaced", "read", "write"]
-
 logger = get_logger("tenure.engine")
 
 FILE_NAME = "replaced"

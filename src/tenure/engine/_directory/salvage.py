@@ -22,8 +22,6 @@ from tenure.engine._directory import closing_snapshots
 from tenure.errors import CorruptLog, ForeignCluster, StorageError
 lazy from tenure._storage.records import Record
 
-__all__ = ["Remains", "is_damage", "owner_of_log", "read", "read_zeroing_bad_blocks"]
-
 SNAPSHOT_NAME_PATTERN = re.compile(r"snap-([0-9a-f]{8})-([0-9a-f]{16})-([0-9a-f]{16})")
 BLOCK_BYTES = 4096
 

@@ -3,8 +3,6 @@
 import re
 from typing import Any, NamedTuple
 
-__all__ = ["MAX_GROUPS", "Share", "parse_share", "store_name"]
-
 MAX_GROUPS = 16
 SUFFIX = re.compile(r"/\d+-of-\d+$")
 

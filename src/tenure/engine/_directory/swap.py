@@ -19,8 +19,6 @@ lazy from pathlib import Path
 from tenure._storage.owner import keep_owner
 from tenure.engine._directory.members_file import replace_file, sync_directory
 
-__all__ = ["complete", "exchange", "pending", "told"]
-
 COMPLETE, MOVED = "complete", "moved"
 IDENTITY_FILE = "identity"
 UNMOVED_FILES = ("lock", COMPLETE, MOVED)

@@ -11,8 +11,6 @@ from pathlib import Path
 from tenure._version import __version__
 from tenure.engine._directory.members_file import replace_file
 
-__all__ = ["FILE_NAME", "note_build", "should_keep_reserve", "written_by"]
-
 FILE_NAME = "version"
 MAX_CHARACTERS = 200
 RESERVE_LINES = {True: "memory reserve: yes", False: "memory reserve: no"}

@@ -21,8 +21,6 @@ lazy from tenure._host.python.machine_edge import MachineEdge
 lazy from tenure.engine._machines.object_machine import ObjectMachine
 lazy from tenure.machine import Command
 
-__all__ = ["CodeHistory"]
-
 logger = get_logger("tenure.engine")
 
 HOST_ENTRY, HOST_CODE_NOTE = struct.Struct("<IIQ"), 2  # see `_host/machines/skip_entries.pxd`

@@ -12,8 +12,6 @@ from tenure.machine import text_of
 lazy from tenure.engine._machines.object_machine import ChangedAnswer
 lazy from tenure.machine import CheckedMachine, Command
 
-__all__ = ["Rollbacks", "is_from_environment", "summarize_error"]
-
 logger = get_logger("tenure.engine")
 
 ENVIRONMENT_ERRORS = (MemoryError, RecursionError, ImportError, OSError)

@@ -21,8 +21,6 @@ lazy from tenure.engine._runtime.lifecycle import Lifecycle
 lazy from tenure.engine.protocol import Notice
 lazy from tenure.machine import CheckedMachine
 
-__all__ = ["MachineRunner"]
-
 logger = get_logger("tenure.engine")
 
 # Reject new calls once the delay from rollbacks reaches this fraction of `call_timeout_s`, so that calls already in the

@@ -20,8 +20,6 @@ lazy from tenure._host.python.machine_edge import MachineEdge
 lazy from tenure.config import Config
 lazy from tenure.machine import CheckedMachine
 
-__all__ = ["SnapshotFailure", "SnapshotTaker"]
-
 logger = get_logger("tenure.engine")
 
 SNAPSHOT_PAUSE_FACTOR = 5  # the minimum delay between snapshots, as a multiple of the CPU time that the last one took

@@ -11,8 +11,6 @@ lazy from collections.abc import Callable, Iterable
 from tenure._process.loops import keep_open_in_children
 from tenure._process.waiting import Notifier
 
-__all__ = ["StateChanges"]
-
 MAX_SLEEP_S = 3600.0
 
 

@@ -13,8 +13,6 @@ from tenure.engine._membership.status import Handshake, read_report
 from tenure.errors import InvalidArgument, OtherGroup
 lazy from tenure._host.python.host_core import HostCore
 
-__all__ = ["meet"]
-
 TIMEOUT_NS = 5_000_000_000  # long enough to detect that a host is unreachable
 HANDSHAKE_REJECTED = "turned_away"  # the host rejected the handshake; keep polling to find out why
 

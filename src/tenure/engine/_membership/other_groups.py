@@ -15,8 +15,6 @@ from tenure.errors import TenureError
 lazy from tenure._host.python.group_core import GroupCore
 lazy from tenure.engine.protocol import Membership
 
-__all__ = ["format_groups", "groups_that_need", "wait_for_groups"]
-
 logger = get_logger("tenure.engine")
 
 QUERY_TIMEOUT_NS = 1_000_000_000

@@ -9,8 +9,6 @@ lazy from collections.abc import Iterator, Mapping
 
 from tenure.engine.protocol import Notice
 
-__all__ = ["certificate_notices", "expiry_of"]
-
 DAY_S = 86_400
 EXPIRY_WARNING_DAYS = 30
 BEGIN, END = "-----BEGIN CERTIFICATE-----", "-----END CERTIFICATE-----"

@@ -11,8 +11,6 @@ lazy from tenure._net.tls import SecureContext
 lazy from tenure._store.machine import KeyValueMachine
 lazy from tenure.config import Config
 
-__all__ = ["FrontEndFactory", "HostFacts"]
-
 
 class HostFacts(NamedTuple):
     """The host details that are passed to a `FrontEndFactory`."""

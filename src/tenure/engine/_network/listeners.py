@@ -13,16 +13,6 @@ from tenure.config import checked_config, refuse
 from tenure.engine._network.addresses import format_address, is_ip_address, is_loopback, resolve_listen_address, split
 lazy from tenure.engine._arguments import MemberArguments
 
-__all__ = [
-    "CREDENTIALS_HINT",
-    "Listener",
-    "describe_credentials",
-    "listeners_of",
-    "require_credentials",
-    "warn_about_client_addresses",
-    "warn_if_unreachable",
-]
-
 logger = get_logger("tenure.engine")
 
 CREDENTIALS_HINT = (

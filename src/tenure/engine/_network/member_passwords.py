@@ -8,8 +8,6 @@ from tenure.engine._network.password_files import check_token, parse_password, p
 from tenure.engine._network.private_files import file_stamp, read_private
 from tenure.errors import TenureError
 
-__all__ = ["FromFile", "current", "read_credential"]
-
 logger = get_logger("tenure.engine")
 
 

@@ -1,7 +1,5 @@
 """Descriptions of why a peer is unreachable, keyed by `PeerInfo.trouble`."""
 
-__all__ = ["PEER_ERRORS"]
-
 PEER_ERRORS = {
     "name_unknown": "the host name is unknown",
     "name_servers_silent": "the name servers are not responding",

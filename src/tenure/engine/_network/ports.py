@@ -7,8 +7,6 @@ lazy from collections.abc import Iterator
 
 from tenure.errors import AddressUnavailable
 
-__all__ = ["free_ports", "reserved_ports"]
-
 # Below Linux's ephemeral range, so outgoing connections cannot take a stopped member's port.
 PORTS = range(20_000, 32_768)
 MAX_TRIES = 1000

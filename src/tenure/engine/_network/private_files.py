@@ -9,8 +9,6 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.text_files import MAX_CREDENTIAL_BYTES
 from tenure.errors import CredentialsError
 
-__all__ = ["file_stamp", "read_private"]
-
 logger = get_logger("tenure.engine")
 
 DOCKER_SECRET_MODE = 0o444

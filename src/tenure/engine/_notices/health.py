@@ -7,8 +7,6 @@ lazy from collections.abc import Mapping, Sequence
 
 from tenure.engine.protocol import Notice
 
-__all__ = ["HEALTH_GAUGES", "health_notices"]
-
 HEALTH_GAUGES = ("unreachable_leader", "silent_leader", "log_is_stalled")  # a member is unhealthy if any is nonzero
 
 

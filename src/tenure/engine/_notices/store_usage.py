@@ -13,8 +13,6 @@ from tenure._store.machine import KeyValueMachine
 from tenure._store.usage import evicted_keys_of, lasting_bytes_of, memory_of
 from tenure.engine.protocol import Notice
 
-__all__: list[str] = []
-
 logger = get_logger("tenure.engine")
 
 WARN_FRACTION = 0.95  # the fraction of the limit at which a store counts as full

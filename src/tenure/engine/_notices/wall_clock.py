@@ -5,8 +5,6 @@ import time
 from tenure._store.machine import KeyValueMachine
 from tenure.engine.protocol import Notice
 
-__all__ = ["clock_notices"]
-
 MAX_CLOCK_SKEW_MS = 1000
 
 

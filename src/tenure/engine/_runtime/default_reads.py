@@ -11,8 +11,6 @@ lazy from collections.abc import Iterable
 from tenure.engine._network.addresses import is_loopback
 lazy from tenure.config import Config
 
-__all__ = ["why_no_leases", "without_leases"]
-
 SYSFS = Path("/sys")
 VENDOR_FILE = "class/dmi/id/sys_vendor"
 PRODUCT_FILE = "class/dmi/id/product_name"

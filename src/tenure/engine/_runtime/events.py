@@ -31,17 +31,6 @@ lazy from tenure._host.python.host_core import HostCore
 lazy from tenure.engine._runtime.lifecycle import Lifecycle
 lazy from tenure.errors import MemberFailed
 
-__all__ = [
-    "EVENT_FAILED",
-    "EVENT_MEMBERS",
-    "EVENT_MEMBERSHIP_STATUS",
-    "ROLES",
-    "EventPump",
-    "Leadership",
-    "hang_notices",
-    "slice_end_ns",
-]
-
 logger = get_logger("tenure.engine")
 
 # The event kinds match `_host/state/member_state.pxd`, and the roles match `_raft/types.pxd`.

@@ -9,8 +9,6 @@ lazy from collections.abc import Callable
 from tenure._process.fork_gate import get_logger
 from tenure._process.mutex import new_mutex
 
-__all__ = ["LeadershipWatch"]
-
 logger = get_logger("tenure.engine")
 
 

@@ -1,7 +1,5 @@
 """Counts the consistent reads that the DynamoDB adapter serves, for the member's metrics."""
 
-__all__ = ["ReadCounts"]
-
 
 class ReadCounts:
     """Read counters that any thread may update. There is no lock, so a concurrent increment can be lost.

@@ -13,8 +13,6 @@ from tenure.engine.protocol import State
 from tenure.errors import Closed, DiskFull
 lazy from tenure.engine.native import NativeEngine
 
-__all__ = ["Reopening", "transient_failure"]
-
 FIRST_PAUSE_S = 1.0
 MAX_PAUSE_S = 30.0
 BACKOFF_RESET_S = 120.0  # the backoff resets after this long without an attempt

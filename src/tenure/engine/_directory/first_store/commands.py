@@ -10,8 +10,6 @@ import struct
 from enum import IntEnum
 from typing import NamedTuple
 
-__all__ = ["Command", "Flag", "Opcode", "parse"]
-
 COMMAND_HEADER = struct.Struct("<BBHIQq")
 SIZE = struct.Struct("<I")
 VERSION = 1

@@ -5,8 +5,6 @@ lazy from collections.abc import Iterable, Iterator
 from tenure._store.store_driver import StoreDriver
 from tenure._wire.varints import encode_varint
 
-__all__ = ["Effects", "dump", "entry"]
-
 ENTRY_FORMAT = b"\x01"
 UNIT, TIME, STRING, DROP, END, SPLICE, FLUSH = b"\x01", b"\x02", b"\x03\0", b"\x04\0", b"\x05\0", b"\x06\0", b"\x0b\0"
 CHUNK_BYTES = 4 << 20

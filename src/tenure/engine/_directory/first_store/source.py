@@ -23,8 +23,6 @@ from tenure.errors import CorruptLog, OlderFormat, StorageError
 lazy from tenure._storage.records import Entry, Snapshot
 lazy from tenure.engine._directory.members_file import Roster
 
-__all__ = ["Source", "belongs_to_store", "is_first", "owner_of", "read"]
-
 logger = get_logger("tenure.engine")
 
 FIRST_VERSION, TODAYS_VERSION = 1, 2

@@ -10,8 +10,6 @@ lazy from collections.abc import Iterator
 from tenure.engine._directory.first_store.commands import Command, Flag, Opcode, parse
 from tenure.engine._directory.first_store.effects import Effects
 
-__all__ = ["FirstStore", "is_dump"]
-
 DUMP_HEAD = struct.Struct("<8sIIQQQQ")  # name, version, zero, timestamp, ceiling, key count, hash
 DUMP_ITEM = struct.Struct("<IIqQ")  # key size, value size, expiry, timestamp
 DUMP_NAME, DUMP_VERSION = b"TENUREKV", 1

@@ -16,8 +16,6 @@ lazy from tenure._storage.records import Entry
 lazy from tenure.engine._directory.first_store.source import Source
 lazy from tenure.engine._directory.first_store.state import FirstStore
 
-__all__ = ["NORMAL", "NewEntry", "group_nonce", "has_commands", "translated", "with_founders"]
-
 NORMAL, FOUNDING = 0, 3
 
 NewEntry = tuple[int, int, bytes, int]  # term, index, data, kind
