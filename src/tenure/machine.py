@@ -20,6 +20,7 @@ Answer: TypeAlias = "bytes | Refused | None"
 # Do not add, remove or edit methods of the classes in `__all__`, not even a docstring or the name of a local variable.
 # A member stores a fingerprint of its machine's code, which includes the methods of every base class. After an edit,
 # users' subclasses would count as changed code when they upgrade tenure. See `engine/_machines/fingerprint.py`.
+# The import from `__future__` must stay too: without it, each class gets one more function, for its annotations.
 
 
 @dataclass(slots=True)

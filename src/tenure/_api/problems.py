@@ -43,7 +43,7 @@ type Kind = Literal[
 ]
 type Name = tuple[Backend, Kind, bytes]
 
-KINDS: tuple[Kind, ...] = get_args(Kind)
+KINDS: tuple[Kind, ...] = get_args(Kind.__value__)
 PREFIX = b"\0problem:"
 LASTING_TTL_S = 30.0  # the TTL of a notice that is renewed
 TRANSIENT_TTL_S = 60.0  # the TTL of a notice that is not renewed

@@ -25,10 +25,10 @@ class StateLock:
 @final
 class LeasedRead:
     def __init__(self, fence: ClosableFence, lock: StateLock, fall_back: Callable[..., Any]) -> None: ...
-    def read[_T](
+    def read[T](
         self,
-        function: Callable[[Any], _T],
+        function: Callable[[Any], T],
         *,
         timeout: float | timedelta | None = None,
         max_age: float | timedelta | None = None,
-    ) -> _T: ...
+    ) -> T: ...

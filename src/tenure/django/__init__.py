@@ -2,9 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from tenure.store import Store
-
+lazy from tenure.store import Store
 
 store: Store
 """The store that the project's processes on one machine share. Management commands open it on first use."""

@@ -11,10 +11,10 @@ lazy from collections.abc import Coroutine
 from tenure._docstrings import complete_docstrings
 
 
-class Cached[**P, R_co](Protocol):
+class Cached[**P, R](Protocol):
     """A function decorated with `store.cached(...)`, whose results are cached in the store."""
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the cached result, or compute and cache it. Exceptions from the function propagate to the caller.
 
         Args:
@@ -44,10 +44,10 @@ class Cached[**P, R_co](Protocol):
         """
 
 
-class AsyncCached[**P, R_co](Protocol):
+class AsyncCached[**P, R](Protocol):
     """A coroutine function decorated with `store.cached(...)`, whose results are cached in the store."""
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co]:
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:
         """Return the cached result, or compute and cache it. Exceptions from the function propagate to the caller.
 
         See `Cached.__call__`.
@@ -69,10 +69,10 @@ class AsyncCached[**P, R_co](Protocol):
 complete_docstrings(AsyncCached, Cached)
 
 
-class Inferred[**P, R_co](Protocol):
-    """A cached function that returns `R_co`. The `Never` overloads keep `Any` from being treated as a coroutine."""
+class Inferred[**P, R](Protocol):
+    """A cached function that returns `R`. The `Never` overloads keep `Any` from being treated as a coroutine."""
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Return the stored result of a call, or compute and store it."""
 
     @overload
@@ -90,16 +90,16 @@ class Inferred[**P, R_co](Protocol):
     def invalidate_all(self) -> None: ...
 
 
-class TakesSelf[S_contra, **P, R_co](Protocol):
+class TakesSelf[S, **P, R](Protocol):
     """A function whose first parameter is named `self`. Requiring that name keeps mypy from binding static methods."""
 
-    def __call__(function, /, self: S_contra, *args: P.args, **kwargs: P.kwargs) -> R_co: ...  # noqa: N805
+    def __call__(function, /, self: S, *args: P.args, **kwargs: P.kwargs) -> R: ...  # noqa: N805
 
 
-class InferredMethod[S_contra, **P, R_co](Inferred[Concatenate[S_contra, P], R_co], Protocol):
-    """A cached method of the class `S_contra`."""
+class InferredMethod[S, **P, R](Inferred[Concatenate[S, P], R], Protocol):
+    """A cached method of the class `S`."""
 
     @overload
-    def __get__(self, instance: None, owner: type | None = None, /) -> Inferred[Concatenate[S_contra, P], R_co]: ...
+    def __get__(self, instance: None, owner: type | None = None, /) -> Inferred[Concatenate[S, P], R]: ...
     @overload
-    def __get__(self, instance: S_contra, owner: type | None = None, /) -> Inferred[P, R_co]: ...
+    def __get__(self, instance: S, owner: type | None = None, /) -> Inferred[P, R]: ...

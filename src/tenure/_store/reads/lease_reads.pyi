@@ -43,14 +43,14 @@ class LeaseReads:
             TenureError: any other failure, such as `InvalidArgument` or `Closed`. All are in `tenure.errors`.
         """
     @overload
-    def get[_T](
+    def get[T](
         self,
         key: bytes | str,
-        default: _T,
+        default: T,
         *,
         max_age: float | timedelta | None = None,
         timeout: float | timedelta | None = None,
-    ) -> bytes | _T: ...
+    ) -> bytes | T: ...
     def exists(self, key: bytes | str, *, timeout: float | timedelta | None = None) -> bool:
         """Return whether `key` exists. The read sees every acknowledged write.
 
