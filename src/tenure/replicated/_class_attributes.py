@@ -143,7 +143,7 @@ class ClassAttributes:
             if not had_copied:
                 logger.error(
                     "member %d: the state of %s has a bare object(), which will no longer be identical to %s after a "
-                    "snapshot is restored. Use None or an Enum member instead, since they keep their identity",
+                    "snapshot is restored. Use a `sentinel` or an Enum member instead, which keep their identity",
                     self._member_id,
                     type(self._owner).__name__,
                     " or ".join(self._sentinels),

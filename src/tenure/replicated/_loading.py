@@ -21,7 +21,7 @@ class NotImported(BaseException):
 
 
 def imported_module(name: str, *_: object) -> object:
-    module = sys.modules.get(name)
+    module = None if name == "itertools" else sys.modules.get(name)  # only `Reader` can load its objects
     if module is None or getattr(getattr(module, "__spec__", None), "_initializing", False):
         raise NotImported
     return module

@@ -41,17 +41,18 @@ class MismatchTracker:
         if index in self.replayed and index > self.accepted_up_to and not self.varying:
             raise ChangedAnswer(
                 index,
-                f"the code has changed, and {call} now has another result than the one that its caller received. "
-                "Nothing is lost: start the previous code, take a snapshot on every member, and deploy again. To "
-                f"accept the new results instead, pass accept_replay_up_to={self.replayed[-1]} to Replicated, and take "
-                "a snapshot",
+                f"the code or Python's version has changed, and {call} now has another result than the one that its "
+                "caller received. Nothing is lost: start the previous code on the previous Python, take a snapshot on "
+                "every member, and deploy again. To accept the new results instead, pass "
+                f"accept_replay_up_to={self.replayed[-1]} to Replicated, and take a snapshot",
             )
         if self.notices:
             return
         message = (
             f"member {self.member_id}: {call} has another answer here: the result is not the one that its caller "
-            "received, so this member's state may differ. Either the code or a constant has changed since the call "
-            "was made, or a command depends on something outside the state, such as a global or a clock. "
+            "received, so this member's state may differ. Either the code, a constant or Python's version has "
+            "changed since the call was made, or a command depends on something outside the state, such as a global "
+            "or a clock. "
             'See "When answers differ" in docs/engine.md before you close this member'
         )
         self.notices = (Notice("answers_differ", (self.member_id,), message),)

@@ -93,7 +93,7 @@ def test_undoing_a_bad_deployment_restores_the_state(deploy, tmp_path, caplog):
     killed_after_deposits(deploy(PROGRAM).Bank, tmp_path)
     for _ in range(2):
         with pytest.raises(
-            StateDiverged, match=r"the code has changed, and Bank\.deposit at index \d+ now has another"
+            StateDiverged, match=r"or Python's version has changed, and Bank\.deposit at index \d+ now has another"
         ):
             balance_and_codes(deploy(PROGRAM, STRICTER).Bank, tmp_path)
     assert "do not agree" not in caplog.text

@@ -408,7 +408,7 @@ def test_replaying_calls_with_changed_code_logs_a_warning(tmp_path, caplog, how)
     assert not closing_files(tmp_path)
     assert "code has changed" not in caplog.text
     assert add_one(Doubling, tmp_path) == 8
-    assert caplog.text.count("the code has changed since Doubling.add was called") == 1
+    assert caplog.text.count("the code or Python's version has changed since Doubling.add was called") == 1
 
 
 def test_shutdown_snapshot_is_skipped_if_it_would_exceed_the_timeout(tmp_path, caplog):

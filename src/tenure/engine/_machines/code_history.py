@@ -86,10 +86,11 @@ class CodeHistory:
             self.has_replayed_other_code, self.other_code_term = True, 0
             machine.replaying_other_code(range(command.index, self._edge.last_index + 1))
             logger.warning(
-                "member %d: the code has changed since %s was called at index %d, so that call and all later ones "
-                "are being replayed with the new code. If the new code gives them a different effect, kill this "
-                "process, since a clean shutdown may save the resulting state. Then start the previous code, and run "
-                "`tenure snapshot` or engine.take_snapshot() on every member before you deploy again",
+                "member %d: the code or Python's version has changed since %s was called at index %d, so that call and "
+                "all later ones are being replayed with the new code. If the new code gives them a different effect, "
+                "kill this process, since a clean shutdown may save the resulting state. Then start the previous code "
+                "on the previous Python, and run `tenure snapshot` or engine.take_snapshot() on every member before "
+                "you deploy again",
                 self._member,
                 name,
                 command.index,
