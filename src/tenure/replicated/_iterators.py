@@ -8,25 +8,25 @@ import gc
 import itertools
 import operator
 from typing import Any, NoReturn
-lazy from collections.abc import Callable
+lazy from collections.abc import Callable, Iterator
 
 
 def parts_of(iterator: object) -> list[Any]:
     return gc.get_referents(iterator)[1:]  # the first is its type
 
 
-def reduce_count(counter: itertools.count[Any]) -> Any:
+def reduce_count(counter: Iterator[Any]) -> Any:
     if len(parts := parts_of(counter)) == 2:
         return itertools.count, tuple(parts)
     return itertools.count, (int(repr(counter).removeprefix("count(").removesuffix(")")),)  # a C integer, with step 1
 
 
-def reduce_repeat(repeated: itertools.repeat[Any]) -> Any:
+def reduce_repeat(repeated: Iterator[Any]) -> Any:
     times = operator.length_hint(repeated, -1)
     return itertools.repeat, (*parts_of(repeated), *([] if times < 0 else [times]))
 
 
-def reduce_cycle(cycle: itertools.cycle[Any]) -> Any:
+def reduce_cycle(cycle: Iterator[Any]) -> Any:
     *source, saved = parts_of(cycle)
     if source:
         return itertools.cycle, tuple(source), (saved, False)

@@ -208,7 +208,9 @@ class Permutations(Selections, replaces="permutations"):
 class GroupBy(StoredIterator, replaces="groupby"):
     def __init__(self, items: Iterable[Any], key_of: Callable[[Any], Any] | None) -> None:
         self._items, self._key_of = iter(items), key_of
-        self._key = self._item = self._group_key = EXHAUSTED  # `_item` has been read, but not yet yielded
+        self._item: Any = EXHAUSTED  # read from `_items`, but not yet yielded
+        self._key: Any = EXHAUSTED
+        self._group_key: Any = EXHAUSTED
         self.group: Group | None = None
 
     def __setstate__(self, state: tuple[Any, Any, Any]) -> None:

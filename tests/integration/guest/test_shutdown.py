@@ -61,6 +61,21 @@ def run(way, tmp_path):
     return run_to_its_end
 
 
+@pytest.mark.parametrize("lazy_imports", ["normal", "all"])
+def test_job_that_runs_at_exit_can_still_start_a_thread_pool(run, monkeypatch, lazy_imports):
+    monkeypatch.setenv("PYTHON_LAZY_IMPORTS", lazy_imports)
+    said = run("""
+        @store.every(0.1, name="job")
+        def job(run):
+            ready.set()
+            run.stopping.wait()
+            with ThreadPoolExecutor(1) as pool:
+                print(pool.submit(sys.get_lazy_imports).result())
+        ready.wait()
+    """)
+    assert said == f"{lazy_imports}\n"
+
+
 def test_exit_releases_locks_and_roles_and_prevents_reacquiring_them(member, run):
     said = run("""
         def lead():
