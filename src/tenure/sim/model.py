@@ -400,7 +400,7 @@ def _with_overrides(world: World, changes: list[str]) -> World:
         elif not value.isdecimal():
             raise SystemExit(f"{name} must be a number")
         else:
-            values[name] = bool(int(value)) if kinds[name] == "bool" else int(value)
+            values[name] = bool(int(value)) if kinds[name] is bool else int(value)
     return dataclasses.replace(world, **values)  # type: ignore[arg-type]
 
 

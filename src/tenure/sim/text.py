@@ -290,7 +290,7 @@ def read_world(options: Mapping[str, str], lines: Iterable[str]) -> Schedule:
     if unknown := set(given) - set(known):
         raise BadScenario(f"unknown profile fields: {', '.join(sorted(unknown))}")
     fields: dict[str, Any] = {
-        name: value == "True" if known[name] == "bool" else int(value) for name, value in given.items()
+        name: value == "True" if known[name] is bool else int(value) for name, value in given.items()
     }
     decisions: dict[type, list[Any]] = {Fault: [], Call: [], Fate: []}
     for number, text in enumerate(lines):
