@@ -35,7 +35,7 @@ type Key = tuple[Any, str]  # (class, module or `FieldCounter`; attribute name)
 # the object's own class.
 type Stored = dict[tuple[str, str], tuple[object, ...]]
 
-MISSING = object()
+MISSING = sentinel("MISSING")
 MAX_FRAMES_AT_CLOSE = 16  # on close, skip comparing attributes larger than this many 64 KiB pickle frames
 SLOW_COMPARISON_S = 0.01  # comparing an attribute counts as slow if it takes this much CPU time
 SHARED_CLASS_REASON = "several members in this process share the class"

@@ -21,7 +21,6 @@ from tenure._api.caching.keys import KeyBuilder
 from tenure._api.databases import Database
 from tenure.testing import Sandbox
 
-T = typing.TypeVar("T")
 numbers = itertools.count()
 
 
@@ -47,7 +46,7 @@ class Request:
 
 
 @dataclasses.dataclass
-class Box(typing.Generic[T]):
+class Box[T]:
     content: object = None
 
 
