@@ -14,7 +14,7 @@ import django.conf, tenure
 
 django.conf.settings.configure()
 
-UNRESOLVED = {"ReadableBuffer", "WriteableBuffer"}  # from `_typeshed`, which only type checkers have
+UNRESOLVED = {"tenure.cli.standard_streams", "tenure.testing.fixtures"}  # these import names under TYPE_CHECKING
 
 def evaluate(value, module):
     if isinstance(value, typing.TypeAliasType):
@@ -24,8 +24,8 @@ def evaluate(value, module):
             return
         try:
             annotationlib.get_annotations(value)
-        except NameError as error:
-            if error.name not in UNRESOLVED:
+        except NameError:
+            if module.__name__ not in UNRESOLVED:
                 raise
         for member in vars(value).values() if inspect.isclass(value) else ():
             evaluate(member.fget if isinstance(member, property) else getattr(member, "__func__", member), module)

@@ -48,9 +48,9 @@ def unmet_need() -> str:
     """Return the missing prerequisite, or an empty string."""
     if os.geteuid() != 0:
         return "only root can run debootstrap"
-    if not shutil.which("micromamba"):
-        return "micromamba is not installed, and Debian's own Python is too old"
-    return "" if shutil.which("debootstrap") else "debootstrap is not installed: apt install debootstrap"
+    if not shutil.which("debootstrap"):
+        return "debootstrap is not installed: apt install debootstrap"
+    return "" if shutil.which("micromamba") else "micromamba is not installed, and Debian's own Python is too old"
 
 
 def packages_of_the_readme() -> list[str]:
