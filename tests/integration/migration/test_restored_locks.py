@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 from tests.harness.ports import free_addresses
@@ -14,7 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.locks import renewals, restores
+from tenure._api.locks import acquisitions, renewals, restores
 from tenure.errors import LockHeld, Timeout
 
 from .test_jumps import recover, restore
@@ -157,3 +159,14 @@ def test_cache_lock_takes_the_pause_neither_for_a_holder_nor_for_an_outage(pause
         stack.close()
         assert waiting.result(HANG_S)
         patient.release()
+
+
+def test_schedule_waits_for_the_end_of_the_pause_without_an_alarm(paused, caplog):
+    has_run, spy = threading.Event(), mock.Mock(wraps=restores.grants_paused)
+    with tenure.open(paused) as store, mock.patch.object(acquisitions, "grants_paused", spy):
+        store.every(1, name="report")(has_run.set)
+        wait_until(lambda: spy.call_count >= 2)
+        assert not has_run.is_set()
+        end_pause_of_locks(store)
+        assert has_run.wait(HANG_S)
+    assert "blocked" not in caplog.text
