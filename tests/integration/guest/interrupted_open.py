@@ -6,7 +6,6 @@ POINTS is the number of points to sample, or 0 for all; see `interruption_points
 being started are always tried, since `open` spends much of its time there, and so are the last ones.
 """
 
-import contextlib
 import gc
 import logging
 import random
@@ -42,12 +41,13 @@ def main(way, directory, most):
         points = disturb(call, None, None)
         close_and_reopen()
     gc.freeze()
+    # The standard library's `Condition` can be left locked by an interruption.
+    points = [point for point in points if not point[0].startswith("Condition.")]
     chosen = {*random.Random(1).sample(points, int(most) or len(points)), *points[-LAST_POINTS:]}
     for point in points:
         if point in chosen or point[0].startswith(("CheckedThread.", "Startup.")):
             print(point, flush=True)
-            with contextlib.suppress(RuntimeError):  # an interrupted `Condition.wait` of the standard library
-                disturb(call, point, interrupt)
+            disturb(call, point, interrupt)
             close_and_reopen()
 
 
