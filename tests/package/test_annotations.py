@@ -14,7 +14,7 @@ import django.conf, tenure
 
 django.conf.settings.configure()
 
-UNRESOLVED = {"tenure.cli.standard_streams", "tenure.testing.fixtures"}  # these import names under TYPE_CHECKING
+UNRESOLVED = {"tenure.cli.standard_streams"}  # it uses `_typeshed`, which only type checkers have
 
 def evaluate(value, module):
     if isinstance(value, typing.TypeAliasType):
