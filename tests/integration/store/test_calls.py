@@ -19,7 +19,6 @@ from pathlib import Path
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.awaited import Awaited
-from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api import json_values
@@ -28,29 +27,6 @@ from tenure._api.locks.renewals import renewals
 from tenure.errors import Conflict, InvalidArgument, LockHeld, LockNotHeld, Timeout
 
 MANY = {b"key/%02d" % number: b"%d" % number for number in range(20)}
-
-
-@pytest.fixture(scope="module", params=WAYS)
-def way(request):
-    return WAYS[request.param]
-
-
-@pytest.fixture(scope="module")
-def opened(way, tmp_path_factory):
-    with way.open(tmp_path_factory.mktemp("way") / "data") as store:
-        yield store
-
-
-@pytest.fixture
-def plain(opened):
-    opened.delete(*opened.keys())
-    return opened
-
-
-@pytest.fixture(params=["blocking", "asyncio"])
-def store(request, plain):
-    with asyncio.Runner() as runner:
-        yield plain if request.param == "blocking" else Awaited(plain.aio, runner.get_loop())
 
 
 @pytest.fixture

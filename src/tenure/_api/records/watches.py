@@ -44,6 +44,11 @@ class RecordWatch[M]:
     def __init__(self, watch: Watch, codec: RecordCodec[M]) -> None:
         self._watch, self._codec = watch, codec
 
+    @property
+    def place(self) -> tuple[int, int]:
+        """The cursor for resuming where this watch stands, like `Watch.place`."""
+        return self._watch.place
+
     def next(self, timeout: Duration | None = None) -> RecordChange[M]:
         """Wait for the next change, and return it. See `Watch.next`."""
         return RecordChange(self._watch.next(timeout), self._codec)
@@ -70,6 +75,11 @@ class AsyncRecordWatch[M]:
 
     def __init__(self, watch: AsyncWatch, codec: RecordCodec[M]) -> None:
         self._watch, self._codec = watch, codec
+
+    @property
+    def place(self) -> tuple[int, int] | None:
+        """The cursor for resuming where this watch stands, like `Watch.place`. None until the watch has started."""
+        return self._watch.place
 
     async def next(self, timeout: Duration | None = None) -> RecordChange[M]:
         """Wait for the next change, and return it. See `Watch.next`."""
