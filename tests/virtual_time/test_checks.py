@@ -51,6 +51,8 @@ PLANTED_BUGS = [
     ("a token is held after a higher one", "grant_every_lock", calm("Locks")),
     ("a lock stays held without a holder", "never_release", calm("Locks")),
     ("a former holder has committed", "check_locks_only_in_the_client", calm("FencedCommits")),
+    ("a former holder has committed", "check_locks_only_in_the_client", calm("Tickets")),
+    ("a stale ticket was renewed", "renew_any_ticket", calm("Tickets")),
     ("an ephemeral key lacks its holder's value", "publish_nothing", calm("EphemeralKeys")),
     ("an ephemeral key outlives its holder", "keep_renewing", calm("EphemeralKeys")),
     ("a watch is stuck", "stop_watching", calm("Watches")),

@@ -69,6 +69,12 @@ class Calls:
         with self.store.lock(self.name()) if nested else self.shared_lock as lock, lock:
             assert not lock.lost.is_set()
 
+    def detach(self, nested):
+        with (lock := self.store.lock(self.name(), ttl=600)) as held:
+            ticket = held.detach()
+        lock.renew(ticket)
+        lock.release(ticket)
+
     def acquire(self, nested):
         lock = self.store.lock(self.name()).acquire()
         assert lock.owner().pid == os.getpid()

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from tests.virtual_time.driver.planted.planting import Overridden, in_api, instead_of
 
 from tenure import errors
+from tenure._api.locks.tickets import DetachedHold
 from tenure._api.views import WriteBuffer
 
 unreleased_locks = []
@@ -31,6 +32,11 @@ def never_release(new_lock, name, **options):
 @instead_of(WriteBuffer, "request")
 def check_locks_only_in_the_client(request, buffer, required=()):
     return request(buffer)
+
+
+@instead_of(DetachedHold, "check_renewed")
+def renew_any_ticket(check_renewed, hold, answer):
+    pass
 
 
 @in_api("ephemeral")

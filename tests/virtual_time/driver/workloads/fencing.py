@@ -1,4 +1,4 @@
-"""Workloads for what the leader ties to a lock: commits that require it, and ephemeral keys."""
+"""Workloads for what the leader ties to a lock: commits that require it, tickets, and ephemeral keys."""
 
 from dataclasses import dataclass
 
@@ -6,6 +6,8 @@ from tests.virtual_time.driver.clients import result_of
 from tests.virtual_time.driver.findings import counts, violation
 from tests.virtual_time.driver.workloads.locks import Locks
 from tests.virtual_time.driver.world import SECOND, now
+
+from tenure import Config, errors
 
 # These holders make calls, so a waiter can spend its whole timeout in the queue, and meet an election only at the end.
 # A gentle run expects a call of ten seconds to outlast an election, so the waits are shorter.
@@ -59,6 +61,57 @@ class FencedCommits(Locks):
             if successors := [other for other in self.tokens if token < other < version]:
                 violation("a former holder has committed", f"token {token} at version {version}, after {successors}")
         super().check(api)
+
+
+class Tickets(FencedCommits):
+    """A detached lock can be used on every machine, but not after another client has acquired the lock.
+
+    Clients keep presenting earlier tickets. A renewal has no version, so it is judged by when it began.
+    """
+
+    name = "{ticket}"
+
+    def __init__(self, cluster) -> None:
+        super().__init__(cluster)
+        self.tickets = []  # pairs of a token and its ticket, oldest first
+
+    async def step(self, client) -> None:
+        lock = client.api.lock(self.name, ttl=self.ttl_s)
+        if not self.tickets or client.random.random() < 0.3:
+            await self.acquire_and_detach(client, lock)
+        else:
+            use = client.random.choice([self.commit, self.commit, self.renew, self.release])
+            await use(client, lock, *client.random.choice(self.tickets[-3:]))
+
+    async def acquire_and_detach(self, client, lock) -> None:
+        if await try_acquire(client, lock, self.name):
+            self.tokens.add(lock.token)
+            try:
+                self.tickets.append((lock.token, lock.detach()))
+            except errors.LockNotHeld:
+                with client.new_call(f"release {self.name}", 3):
+                    await result_of(lock.release())
+
+    async def commit(self, client, lock, token: int, ticket: str) -> None:
+        attempts = []
+
+        def write(transaction) -> None:
+            attempts.append(transaction)
+            transaction.require(lock, ticket)
+            transaction[self.name] = b"%d" % token
+
+        if (await client.call("run", write)).ok:
+            self.commits.append((token, attempts[-1].made))
+            counts["commits with a ticket"] += 1
+
+    async def renew(self, client, lock, token: int, ticket: str) -> None:
+        newest = max(self.tokens)
+        if (await client.perform(client.new_call("renew"), lock.renew, ticket)).ok and token < newest:
+            violation("a stale ticket was renewed", f"token {token}, after {newest}")
+
+    async def release(self, client, lock, token: int, ticket: str) -> None:
+        with client.new_call(f"release {self.name}", Config().call_timeout_s):
+            await result_of(lock.release(ticket))
 
 
 @dataclass
