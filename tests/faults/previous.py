@@ -87,7 +87,7 @@ def python_with_libraries(interpreter: str) -> str:
     python = str(environment / "bin" / "python")
     if not (environment / "whole").exists():
         subprocess.run([interpreter, "-m", "venv", "--clear", environment], check=True)
-        subprocess.run([python, "-m", "pip", "install", "--quiet", "--prefer-binary", *LIBRARIES], check=True)
+        subprocess.run([python, "-m", "pip", "install", "--quiet", "--upgrade", *LIBRARIES], check=True)
         (environment / "whole").touch()
     return python
 
