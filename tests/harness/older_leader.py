@@ -6,11 +6,11 @@ from tenure._api import commands, eviction_marks
 
 
 def refuse_marks_for_entries(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Misspell the keyword ENTRIES, so that the leader does not know it. Refused marks are retried at once."""
+    """Misspell ENTRIES and RESULTS, so that the leader does not know them. Refused marks are retried at once."""
     build = commands.mark_evictable_request
 
     def misspell(database: int, *choice: bytes) -> bytes:
-        return build(database, *(word.replace(b"ENTRIES", b"UNKNOWN") for word in choice))
+        return build(database, *(b"UNKNOWN" if word in (b"ENTRIES", b"RESULTS") else word for word in choice))
 
     monkeypatch.setattr(commands, "mark_evictable_request", misspell)
     monkeypatch.setattr(eviction_marks, "RETRY_S", 0)

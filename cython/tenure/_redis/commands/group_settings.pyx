@@ -13,9 +13,9 @@ from tenure._redis.compiled cimport (
     reply_syntax_error,
 )
 from tenure._store.state.compiled cimport (
-    MARK_BY_DEFAULT, MARK_ENTRIES, MARK_ENTRIES_BY_DEFAULT, MARK_PROTECTED, MARK_WHOLE, POLICY_COUNT, SETTING_DATABASES,
-    SETTING_LIMIT, SETTING_POLICY, CacheMark, MemorySetting, change_memory_setting, event_flags_set, mark_database,
-    parse_event_flags, policy_name, store_reload_settings, update_can_evict,
+    MARK_BY_DEFAULT, MARK_ENTRIES, MARK_ENTRIES_BY_DEFAULT, MARK_PROTECTED, MARK_RESULTS_BY_DEFAULT, MARK_WHOLE, POLICY_COUNT,
+    SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, CacheMark, MemorySetting, change_memory_setting, event_flags_set,
+    mark_database, parse_event_flags, policy_name, store_reload_settings, update_can_evict,
 )
 from tenure._store.tree.compiled cimport INTERNAL_DATABASE, Key, literal_key
 
@@ -138,9 +138,9 @@ cdef void set_event_flags(Call* c) noexcept nogil:
 
 
 cdef void tenure_evictable(Call* c) noexcept nogil:
-    """TENURE.EVICTABLE database [YES [ENTRIES] | DEFAULT [ENTRIES] | NO]. A cache sends it on every start.
+    """TENURE.EVICTABLE database [YES [ENTRIES] | DEFAULT [ENTRIES | RESULTS] | NO]. A cache sends it on every start.
 
-    Older leaders, which would evict all keys of the database, refuse ENTRIES.
+    Older leaders, which would evict all keys of the database, refuse ENTRIES and RESULTS.
     """
     cdef int64_t database
     cdef bint is_for_entries = c.count == 4 and is_keyword(c.arguments[3], b"entries")
@@ -148,6 +148,8 @@ cdef void tenure_evictable(Call* c) noexcept nogil:
     cdef CacheMark mark
     if c.count == 2 or (has_choice and is_keyword(c.arguments[2], b"default")):
         mark = MARK_ENTRIES_BY_DEFAULT if is_for_entries else MARK_BY_DEFAULT
+    elif c.count == 4 and is_keyword(c.arguments[2], b"default") and is_keyword(c.arguments[3], b"results"):
+        mark = MARK_RESULTS_BY_DEFAULT
     elif has_choice and is_keyword(c.arguments[2], b"yes"):
         mark = MARK_ENTRIES if is_for_entries else MARK_WHOLE
     elif c.count == 3 and is_keyword(c.arguments[2], b"no"):

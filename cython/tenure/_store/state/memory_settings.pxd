@@ -16,6 +16,8 @@
 # release 25a58941, leaders evict every key of a marked database. They know only the first two fields, and drop the others when
 # they change a mark. That can only make fewer keys evictable, until the caches start again.
 #
+# The mark of `store.cached` covers only the entries that begin with "tenure:", since the others may be the application's own.
+#
 # The *chosen* databases are those that the setting SETTING_DATABASES names for eviction. A *protected* database is never
 # evicted.
 
@@ -40,6 +42,7 @@ cdef enum CacheMark:
     MARK_ENTRIES = 2            # like MARK_ENTRIES_BY_DEFAULT, and remove any protection
     MARK_WHOLE = 3              # mark all keys of the database as evictable, and remove any protection
     MARK_PROTECTED = 4
+    MARK_RESULTS_BY_DEFAULT = 5  # like MARK_ENTRIES_BY_DEFAULT, but only for the results of `store.cached`
 
 cdef struct CacheMarks:
     # Each field has a bit for each database.
@@ -47,6 +50,7 @@ cdef struct CacheMarks:
     uint32_t protected_databases  # no other setting can make these evictable
     uint32_t entry_databases    # marked in the way that older leaders ignore
     uint32_t whole_databases    # the mark covers all keys
+    uint32_t result_databases   # marked for the results of `store.cached`
 
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
@@ -63,6 +67,7 @@ cdef struct EvictionConfig:
     EvictionPolicy policy
     uint32_t databases          # a bit for each database whose keys may be evicted
     uint32_t entries_only       # a bit for each of those in which only cache entries may be evicted
+    uint32_t results_only       # a bit for each of those, in turn, in which the entries must begin with "tenure:"
 
 
 cdef const char* policy_name(uint64_t policy) noexcept nogil

@@ -84,19 +84,21 @@ cdef inline uint32_t read_database_mask(Key value, uint32_t position) noexcept n
 cdef CacheMarks read_cache_marks(const char* base, const Root* root) noexcept nogil:
     cdef const Item* item = key_find(base, root, INTERNAL_DATABASE, CACHE_MARKS_KEY)
     if item == NULL or item.type != TYPE_STRING:
-        return CacheMarks(0, 0, 0, 0)
+        return CacheMarks(0, 0, 0, 0, 0)
     cdef Key value = value_bytes(base, item)
     return CacheMarks(
-        read_database_mask(value, 0), read_database_mask(value, 1), read_database_mask(value, 2), read_database_mask(value, 3))
+        read_database_mask(value, 0), read_database_mask(value, 1), read_database_mask(value, 2), read_database_mask(value, 3),
+        read_database_mask(value, 4))
 
 
 cdef bint write_cache_marks(Head* h, CacheMarks before, CacheMarks marks) noexcept nogil:
-    cdef uint8_t bytes[8]
+    cdef uint8_t bytes[10]
     bytes[:] = [
         marks.evictable_databases & 255, marks.evictable_databases >> 8,
         marks.protected_databases & 255, marks.protected_databases >> 8,
         marks.entry_databases & 255, marks.entry_databases >> 8,
-        marks.whole_databases & 255, marks.whole_databases >> 8]
+        marks.whole_databases & 255, marks.whole_databases >> 8,
+        marks.result_databases & 255, marks.result_databases >> 8]
     return (
         memcmp(&before, &marks, sizeof(CacheMarks)) == 0
         or put_string(h, INTERNAL_DATABASE, CACHE_MARKS_KEY, NEVER, Key(<char*>bytes, sizeof(bytes))))
@@ -127,9 +129,14 @@ cdef uint32_t chosen_databases_mask(const MemorySettings* settings) noexcept nog
     return chosen
 
 
+cdef inline uint32_t entry_marks_mask(const MemorySettings* settings) noexcept nogil:
+    """Return a bit for each database with a mark that covers all cache entries."""
+    return settings.legacy_marks | settings.marks.evictable_databases | settings.marks.entry_databases
+
+
 cdef uint32_t evictable_databases_mask(const MemorySettings* settings) noexcept nogil:
     """Return a bit for each database in which the settings allow some keys to be evicted."""
-    cdef uint32_t marked = settings.legacy_marks | settings.marks.evictable_databases | settings.marks.entry_databases
+    cdef uint32_t marked = entry_marks_mask(settings) | settings.marks.result_databases
     return (chosen_databases_mask(settings) | marked) & ~settings.marks.protected_databases
 
 
@@ -144,9 +151,10 @@ cdef EvictionConfig effective_eviction(const MemorySettings* settings) noexcept 
     if policy == NO_EVICTION:
         allowed &= ~<uint32_t>1     # without a configured policy, database 0 is never evicted
         if settings.values[<int>SETTING_LIMIT] == UINT64_MAX or allowed == 0:
-            return EvictionConfig(NO_EVICTION, 0, 0)
+            return EvictionConfig(NO_EVICTION, 0, 0, 0)
         policy = ALL_KEYS_LRU
-    return EvictionConfig(policy, allowed, allowed & ~(chosen_databases_mask(settings) | settings.marks.whole_databases))
+    cdef uint32_t entries_only = allowed & ~(chosen_databases_mask(settings) | settings.marks.whole_databases)
+    return EvictionConfig(policy, allowed, entries_only, entries_only & ~entry_marks_mask(settings))
 
 
 cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySetting which, uint64_t value) noexcept nogil:
@@ -163,7 +171,7 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
         record.values[i] = value
     if which == SETTING_DATABASES:
         record.marked = 0
-        if not write_cache_marks(h, marks, CacheMarks(0, marks.protected_databases, 0, 0)):
+        if not write_cache_marks(h, marks, CacheMarks(0, marks.protected_databases, 0, 0, 0)):
             return False
     return (is_current and memcmp(&record, &before, sizeof(SettingsRecord)) == 0) or write_settings_record(h, &record)
 
@@ -191,6 +199,8 @@ cdef bint mark_database(Head* h, const MemorySettings* started, uint32_t databas
         return write_cache_marks(h, before, marks) and clear_legacy_mark(h, started, bit)
     if mark == MARK_BY_DEFAULT or mark == MARK_WHOLE:
         marks.evictable_databases |= bit
+    elif mark == MARK_RESULTS_BY_DEFAULT:
+        marks.result_databases |= bit
     else:
         marks.entry_databases |= bit
     if mark == MARK_WHOLE:
