@@ -18,6 +18,7 @@ import click
 lazy from rich.console import Console
 lazy from rich.table import Table
 
+from tenure.cli.admin_options import refuse_typed_options
 from tenure.cli.directory_type import Directory
 lazy from tenure._bench.results import Finding
 lazy from tenure._bench.suite import Report
@@ -108,6 +109,8 @@ def bench(
         raise click.UsageError("specify only one of --leases, --redis-types, --groups and --etcd")
     if leases and busy_poll is not None:
         raise click.UsageError("--leases always uses the default settings: leave out --busy-poll")
+    if chosen:
+        refuse_typed_options("this comparison has fixed settings: leave it out", "short", "busy_poll")
     if leases:
         findings = compare_leases(console, directory, json_file, plot_directory, short=short, goals=goals or strict)
     else:
@@ -121,7 +124,7 @@ def bench(
             write_json(console, [finding.as_dict() for finding in findings], json_file)
         if plot_directory is not None:
             draw(console, report, plot_directory, goals=goals or strict)
-    if short and not chosen:  # the other suites ignore --short
+    if short:
         console.print("These figures are rough, since --short takes only a few samples.")
     if strict and any(finding.floor_met is False for finding in findings):
         sys.exit(EXIT_FAILED)

@@ -35,6 +35,12 @@ def test_url_with_database_zero_copies_every_database(start, member, suffix):
         ("get key --url tenure://127.0.0.1:1", "--ca=file"),
         ("get key --directory data", "--password-file=file"),
         ("get key --url postgresql://127.0.0.1:1/shop", "--password-file=file"),
+        ("serve --check --cluster shop --id 1 --peer 127.0.0.1:1 --directory data", "--learner"),
+        ("serve --check --cluster shop --id 1 --peer 127.0.0.1:1 --directory data", "--join-timeout=5"),
+        ("bench --groups", "--short"),
+        ("bench --redis-types", "--busy-poll=20"),
+        ("demo --seconds 3", "--how=kill"),
+        ("demo --fail-leader --url postgresql://127.0.0.1:1/shop", "--how=pause"),
     ],
 )
 def test_option_that_would_have_no_effect_is_refused(tmp_path, monkeypatch, line, option):

@@ -18,6 +18,7 @@ lazy from collections.abc import Callable, Iterator
 
 import click
 
+from tenure.cli.admin_options import refuse_typed_options
 from tenure.cli.directory_type import Directory
 from tenure.engine._directory.share import MAX_GROUPS
 lazy from tenure._observation.schema import ObservedMember
@@ -107,7 +108,11 @@ def demo(
         raise click.BadParameter(
             f"a fail-over needs at least {MIN_DURATION_WITH_FAILURE_S:.0f} s", param_hint="--seconds"
         )
+    if not fail_leader:
+        refuse_typed_options("it applies only to --fail-leader: add that option, or leave it out", "how")
     if url is not None:
+        if how == "pause":
+            refuse_typed_options("an instance on PostgreSQL is always killed: leave it out", "how")
         if directory is not None:
             raise click.UsageError("Specify either --dir or --url, not both.")
         if groups > 1:
