@@ -22,6 +22,7 @@ from tests.integration.store.ways import WAYS
 import tenure
 from tenure._api.activity import activity_of
 from tenure._api.caching import circuit_breaker
+from tenure._api.caching.computation import CLAIM_PREFIX
 from tenure._api.databases import Database
 from tenure._process.forks import PerProcess
 from tenure._store import transaction
@@ -457,3 +458,21 @@ def test_lock_is_released_if_acquire_gets_no_reply(error):
     with mock.patch.object(store._backend, "send", unanswered), pytest.raises(error):
         lock.acquire()
     wait_until(lambda: not lock.locked())
+
+
+@pytest.mark.parametrize("call", [TenureCache.clear, lambda cache: cache.delete_pattern("*")], ids=["clear", "pattern"])
+@pytest.mark.parametrize(("is_claimed", "error"), [(False, Timeout), (True, OutcomeUnknown)])
+def test_failed_deletion_reports_whether_it_has_deleted_a_claim(tmp_path, monkeypatch, call, is_claimed, error):
+    def list_only_claims(data, prefix):
+        if not prefix.startswith(CLAIM_PREFIX):
+            raise Timeout("the group has gone")
+        return list_keys(data, prefix)
+
+    list_keys = Database.keys
+    with tenure.open(tmp_path, config=STABLE) as store:
+        cache = cache_over(store, compute_once=True)
+        if is_claimed:
+            cache._data.write(b"SET", CLAIM_PREFIX + b":1:page", b"token")
+        monkeypatch.setattr(Database, "keys", list_only_claims)
+        with pytest.raises(error, match="the group has gone"):
+            call(cache)

@@ -20,6 +20,7 @@ from tests.integration.groups.conftest import ADMIN_TOKEN
 
 import tenure
 import tenure.admin
+from tenure._api.databases import Database
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, SpansGroups, Timeout
@@ -218,6 +219,39 @@ def test_delete_that_fails_after_one_group_has_deleted_keys_has_an_unknown_outco
         assert first not in store
         with pytest.raises(Timeout):  # now the first group changes nothing
             delete()
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_invalidate_that_fails_after_deleting_a_result_has_an_unknown_outcome(store, monkeypatch, is_async):
+    async def one_async(number):
+        return 1
+
+    def finish(result):
+        return asyncio.run(result) if is_async else result
+
+    def fail_after_deleting(data, *command):
+        if any(counts):
+            raise Timeout("the group has gone")
+        counts.append(write(data, *command))
+        return counts[-1]
+
+    async def fail_after_deleting_async(data, *command):
+        return await asyncio.to_thread(fail_after_deleting, data, *command)
+
+    one = store.cached(ttl=600, name=f"one {is_async}")(one_async if is_async else lambda number: 1)
+    for number in range(20):  # some of these results are not in the last group
+        finish(one(number))
+    counts, write = [], Database.write
+    monkeypatch.setattr(Database, "write", fail_after_deleting)
+    monkeypatch.setattr(Database, "write_async", fail_after_deleting_async)
+
+    def invalidate_each():
+        for number in range(20):
+            counts.clear()
+            finish(one.invalidate(number))
+
+    with pytest.raises(OutcomeUnknown, match="the group has gone"):
+        invalidate_each()
 
 
 def test_g3_mismatched_stores_are_detected_once_a_second_group_responds(shop, tmp_path, monkeypatch):
