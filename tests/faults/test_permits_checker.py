@@ -9,19 +9,14 @@ from tests.harness.waiting import wait_until
 from tests.soak.permits import check_permits, use_permits
 
 from tenure._api.codec import locks
-from tenure._api.locks import admission, revocation
+from tenure._api.locks import permit_acquirer, revocation
 from tenure._api.locks.renewals import renewals
 from tenure.testing import Sandbox
 
 
 def forget_a_holder(monkeypatch):
-    listing_from = admission.listing_from
-
-    def without_the_oldest(queue, reply):
-        seen = listing_from(queue, reply)
-        return seen._replace(permits=seen.permits[len(seen.permits) > 1 :])
-
-    monkeypatch.setattr(admission, "listing_from", without_the_oldest)
+    new_permit = permit_acquirer.new_permit
+    monkeypatch.setattr(permit_acquirer, "new_permit", lambda queue, size, entry: new_permit(queue, size + 1, entry))
 
 
 def revoke_with(monkeypatch, kind):

@@ -6,6 +6,7 @@ chooses other sizes. Requests are inline, since a mutation of an array mostly br
 
 import struct
 
+from tenure._api.codec_python import pack
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis import codec
 from tenure._store import deduplication, locks, transaction
@@ -147,7 +148,16 @@ def own_clients() -> dict[str, list[bytes]]:
     take, renew, release = (locks.encode(kind, b"name", 5, 100, 0, b"note") for kind in (1, 2, 3))
     announce, extend, withdraw = (locks.encode(kind, b"\0key:k", 5, 100, 0, b"note", b"v") for kind in (1, 2, 3))
     fenced = transaction.encode(0, 0, {}, [], {b"k": (b"w", -1), b"j": (None, 100)}, [(b"\0key:k", 1, 5)])
+    first, second = (b"\0semaphore:s\0001:%d" % holder for holder in (5, 6))
+    permits = [locks.encode(1, name, holder, 100, 0, b"note\n", b"\1") for name, holder in ((first, 5), (second, 6))]
+    renew_many = locks.encode(locks.RENEW_MANY, b"", 0, 200, 0, b"", pack(b"\0key:k", 5, first, 5, second, 6))
     return {
+        "permits": [
+            *(array(b"TENURE.TAKE", request) for request in permits),
+            *(array(b"TENURE.CALL", request) for request in (announce, renew_many, locks.encode(3, first, 5))),
+            *inline("+ 999 TENURE.LOCKS"),
+            array(b"TENURE.TAKE", permits[1]),
+        ],
         "ephemeral": [
             *(array(b"TENURE.CALL", request) for request in (announce, fenced)),
             *inline("+ 1 GET k"),

@@ -1,7 +1,9 @@
 """Saves the tests of restored stores the 12 s in which no lock is granted."""
 
 import tenure
-from tenure._api.locks.restores import PAUSE_NAME
+from tenure._api.locks.restores import NOTICE_NAME
+
+PAUSE_NAME = NOTICE_NAME + b":pause"
 
 
 def end_pause_of_locks(store: tenure.KeyValue) -> None:

@@ -48,6 +48,7 @@ PLANTED_BUGS = [
     ("a pipeline's read sees a later write", "read_after_pipelined_writes", calm("Pipelines")),
     ("a tracking client stays stale", "send_no_invalidations", calm("Tracking")),
     ("too many holders at once", "grant_every_lock", calm("Locks")),
+    ("too many holders at once", "count_no_permits", calm("Semaphores")),
     ("a token is held after a higher one", "grant_every_lock", calm("Locks")),
     ("a lock stays held without a holder", "never_release", calm("Locks")),
     ("a former holder has committed", "check_locks_only_in_the_client", calm("FencedCommits")),

@@ -10,6 +10,7 @@ import os
 lazy from collections.abc import Callable
 
 from tenure._api.backend import UNKNOWN_OUTCOME_HINT
+from tenure._api.locks.restores import FAILOVER_PAUSE_ERROR
 from tenure._postgresql.requests import parse_lock_request
 from tenure._postgresql.rows import Status
 from tenure._process.clock import now_s
@@ -23,9 +24,7 @@ MAX_REQUEST_BYTES = MAX_VALUE_BYTES + (60 << 10)
 BATCH_CALLS, BATCH_BYTES = 500, 1 << 19
 CANCEL_TIMEOUT_S = 5.0  # how long an instance keeps trying to cancel an abandoned request
 SENT, WITHDRAWN = "sent", "withdrawn"
-FAILOVER_PAUSE_ERROR = (
-    "no locks are granted for failover_pause_s after the PostgreSQL primary changes: use a longer timeout"
-)
+MAX_PERMITS_PER_ROW = 32  # each request in a batch is evaluated for every row, also while it waits
 
 
 def new_id() -> int:
@@ -191,22 +190,22 @@ class PendingCalls:
     def front(self) -> tuple[list[Call], float]:
         """Return the batch of writes for the next row, and the time at which the next statement is due.
 
-        The batch includes only the first waiter for each lock. As a side effect, this drops abandoned calls that were
-        never sent, or that could not be cancelled within `CANCEL_TIMEOUT_S`.
+        The batch includes only the first waiter for each lock, and the first few for each semaphore. As a side effect,
+        this drops abandoned calls that were never sent, or that could not be cancelled within `CANCEL_TIMEOUT_S`.
         """
         now, due_at = now_s(), 0.0 if self.reads else math.inf
         chosen: list[Call] = []
-        size, waited_for = 0, set()
+        size, places = 0, dict[int, int]()  # how many more waiters the batch may include, by topic
         for call in list(self.writes.values()):
             if call.is_abandoned:
                 if not call.is_sent or now > call.abandoned_at + CANCEL_TIMEOUT_S:
                     self.end(call, call.late(""))
                     continue
             elif call.lock is not None and now < call.lock_deadline:
-                if call.lock.topic in waited_for:
+                if (left := places.get(call.lock.topic)) == 0:
                     due_at = min(due_at, call.lock_deadline)
                     continue
-                waited_for.add(call.lock.topic)
+                places[call.lock.topic] = (left or min(call.lock.size or 1, MAX_PERMITS_PER_ROW)) - 1
             if call.due_at > now or (len(chosen) < BATCH_CALLS and size < BATCH_BYTES):
                 chosen.append(call)
                 size += len(call.request) if call.due_at <= now else 0

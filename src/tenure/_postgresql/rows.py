@@ -15,11 +15,11 @@ import struct
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tenure._postgresql.requests import concerns_ephemeral_key, is_extended_transaction
+from tenure._postgresql.requests import concerns_ephemeral_key, is_extended_transaction, is_permit_or_batch
 
 ROW_FORMAT_VERSION = 1
 # Request format version; bump it when adding a request that older code would reject or misread.
-REQUEST_FORMAT_VERSION = 4
+REQUEST_FORMAT_VERSION = 5
 OPTIONAL = 128
 REVOKE_PREFIX = b"\4\4"  # the first bytes of a request that revokes a lock
 FORCED_REVOKE_PREFIX = b"\4\5"
@@ -261,6 +261,8 @@ def required_release(request: bytes) -> int:
 
     Older processes ignore the request.
     """
+    if is_permit_or_batch(request):
+        return 5
     if is_extended_transaction(request) or concerns_ephemeral_key(request):
         return 4
     if request.startswith((RAISE_VERSION_PREFIX, FORCED_REVOKE_PREFIX)):

@@ -244,10 +244,6 @@ class Background:
         while not self._is_wanted() and not self.is_current_thread() and self._has_threads() and now_s() < deadline:
             sleep(0.0002)
 
-    def has_loop(self) -> bool:
-        """Whether the event loop exists. It then runs all work that is already queued."""
-        return self._loop is not None
-
     def is_current_thread(self) -> bool:
         """Whether the caller is on the background thread (where finalisers may run), or inside `call_exclusively`."""
         return thread_id() in (self._thread, self._exclusive_thread)

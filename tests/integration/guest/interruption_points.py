@@ -81,13 +81,8 @@ class Calls:
         lock.release()
 
     def semaphore(self, nested):
-        """Acquire a permit directly, and then through the waitlist."""
-        from tenure._api.locks import permit_acquirer
-
-        for most in (1, 0):
-            permit_acquirer.MAX_DIRECT_ATTEMPTS = most
-            with self.store.semaphore(self.name() if nested else "one", 1, ttl=600, timeout=HANG_S) as permit:
-                assert permit.token
+        with self.store.semaphore(self.name() if nested else "one", 1, ttl=600, timeout=HANG_S) as permit:
+            assert permit.token
 
     def watch(self, nested):
         with self.store.watch(key := self.name() + "/") as changes:

@@ -174,18 +174,18 @@ def test_counts_of_an_inexact_limit_are_sent_although_their_task_fails(tmp_path,
 def test_failure_of_many_renewals_is_logged_once(tmp_path, monkeypatch, caplog):
     with tenure.open(tmp_path, config=STABLE) as store, contextlib.ExitStack() as stack:
         for number in range(20):
-            stack.enter_context(store.lock(f"export/{number}", ttl=10 * HANG_S))
+            stack.enter_context(store.lock(f"export/{number}", ttl=10 * HANG_S + number))  # in 20 batches
         held = {one for one in renewals.renewals().acquisitions.copy() if one.options.name.startswith(b"export/")}
-        send_renewal, failed, restarted = renewals.Renewals._send_renewal, set(), set()
+        renew, failed, restarted = renewals.renew, set(), set()
 
-        async def fail_once(self, acquisition):
-            if acquisition not in failed:
-                failed.add(acquisition)
+        async def fail_once(batch):
+            if not failed.issuperset(batch):
+                failed.update(batch)
                 raise MemoryError
-            await send_renewal(self, acquisition)
-            restarted.add(acquisition)
+            await renew(batch)
+            restarted.update(batch)
 
-        monkeypatch.setattr(renewals.Renewals, "_send_renewal", fail_once)
+        monkeypatch.setattr(renewals, "renew", fail_once)
         for acquisition in held:
             acquisition.renew_at = 0.0
         wait_until(lambda: len(held & restarted) == 20)

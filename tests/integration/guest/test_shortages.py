@@ -19,14 +19,11 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api.locks import renewals, waitlists
-from tenure._api.locks.permit_acquirer import PermitAcquirer
-from tenure._api.locks.waiters import Waiter
+from tenure._api.locks import acquisitions, renewals
 from tenure._configuration import empty_members
 from tenure._process import threads
 from tenure._process.background import Background
 from tenure._process.shielding import in_thread
-from tenure._process.waiting import WakeupTimer
 from tenure._shared import attachment, link
 from tenure.engine import State
 from tenure.engine._notices.memory_limit import MemoryMonitor
@@ -225,126 +222,25 @@ def fail_to_spawn_once(monkeypatch, name):
     monkeypatch.setattr(Background, "spawn", spawn_others)
 
 
-def use_semaphore(tmp_path, scenario):
-    """Run `scenario(semaphore)` with the semaphore's only permit taken. Afterwards, it must still work."""
-
+@pytest.mark.parametrize(
+    ("owner", "step"),
+    [
+        (acquisitions.Acquisition, "start_request"),
+        (acquisitions.Acquisition, "record_grant"),
+        (renewals.Renewals, "keep"),
+    ],
+)
+def test_semaphore_caller_that_lacks_memory_gets_the_error_and_keeps_no_permit(tmp_path, monkeypatch, owner, step):
     async def main():
         async with tenure.open(tmp_path, config=STABLE) as store:
             semaphore = store.aio.semaphore("exports", 1, ttl=10 * HANG_S)
-            await semaphore.acquire()
-            await scenario(semaphore)
-            waiter = await queued_waiter(semaphore)
-            await semaphore.release()
-            await waiter
-            await semaphore.release()
-            assert await semaphore.owners() == []
+            raise_once(monkeypatch, owner, step)
+            with pytest.raises(MemoryError):
+                await semaphore.acquire()
+            async with semaphore as permit:
+                assert [one.token for one in await semaphore.owners()] == [permit.token]
 
     asyncio.run(asyncio.wait_for(main(), HANG_S))
-
-
-async def queued_waiter(semaphore):
-    """Start a task that acquires `semaphore`, and return it once it is in the queue."""
-    waitlist, waiter = waitlists.get_waitlist(semaphore._options), asyncio.ensure_future(semaphore.acquire())
-    while not waitlist._in_queue:  # noqa: ASYNC110 - the state belongs to another thread
-        await asyncio.sleep(0.001)
-    return waiter
-
-
-@pytest.mark.parametrize("step", ["release_acquisition_async", "discard"])
-def test_semaphore_admits_its_waiter_although_leaving_the_queue_lacks_memory(tmp_path, monkeypatch, caplog, step):
-    async def scenario(semaphore):
-        waiter = await queued_waiter(semaphore)
-        has_raised = raise_once(monkeypatch, waitlists, step)
-        await semaphore.release()
-        await waiter
-        assert has_raised.is_set()
-
-    use_semaphore(tmp_path, scenario)
-    assert "background thread has failed" not in caplog.text
-
-
-@pytest.mark.parametrize(
-    ("owner", "step"),
-    [
-        (waitlists.Waitlist, "_gather_new_waiters"),
-        (waitlists, "Attempt"),
-        (waitlists, "LockOptions"),
-        (Background, "_queue_new_waiters"),
-        (Background, "_queue"),
-    ],
-)
-def test_semaphore_waiter_gets_the_error_if_queueing_it_lacks_memory(tmp_path, monkeypatch, owner, step):
-    async def scenario(semaphore):
-        fail_to_spawn_once(monkeypatch, step) if owner is Background else raise_once(monkeypatch, owner, step)
-        with pytest.raises(MemoryError):
-            await semaphore.acquire()
-
-    use_semaphore(tmp_path, scenario)
-
-
-def test_semaphore_waiter_gets_the_error_although_passing_it_on_lacks_memory_too(tmp_path, monkeypatch):
-    async def scenario(semaphore):
-        raise_once(monkeypatch, waitlists.Waitlist, "_queue_batch")
-        raise_once(monkeypatch, waitlists.Waitlist, "_answer", times=3)
-        with pytest.raises(MemoryError):
-            await semaphore.acquire()
-
-    use_semaphore(tmp_path, scenario)
-
-
-@pytest.mark.usefixtures("long_grace_for_locks")
-def test_semaphore_waiter_gets_the_error_if_timing_it_out_lacks_memory(tmp_path, monkeypatch):
-    async def scenario(semaphore):
-        fail_to_spawn_once(monkeypatch, "time_out")
-        monkeypatch.setattr(PermitAcquirer, "_may_try_directly", lambda _: False)  # that could use up the timeout
-        monkeypatch.setattr(waitlists.Waitlist, "_admit_directly", mock.AsyncMock())
-        with pytest.raises(MemoryError):
-            await semaphore.acquire(timeout=0.05)
-
-    use_semaphore(tmp_path, scenario)
-
-
-@pytest.mark.parametrize(
-    ("owner", "step"),
-    [
-        (waitlists.Waitlist, "_answer"),
-        (waitlists.Waitlist, "_remove"),
-        (Waiter, "answer"),
-        (WakeupTimer, "__call__"),
-    ],
-)
-@pytest.mark.parametrize("times", [1, 3])
-def test_semaphore_waiter_gets_its_permit_although_the_delivery_lacks_memory(tmp_path, monkeypatch, owner, step, times):
-    async def scenario(semaphore):
-        waiter = await queued_waiter(semaphore)
-        leave_queue, failures = waitlists.leave_queue, []
-
-        async def leave_and_fail(turn):
-            await leave_queue(turn)
-            monkeypatch.setattr(waitlists, "leave_queue", leave_queue)
-            failures.append(raise_once(monkeypatch, owner, step, times))
-
-        monkeypatch.setattr(waitlists, "leave_queue", leave_and_fail)
-        await semaphore.release()
-        await waiter
-        assert failures[0].wait(HANG_S)
-        assert len(await semaphore.owners()) == 1
-
-    use_semaphore(tmp_path, scenario)
-
-
-@pytest.mark.usefixtures("long_grace_for_locks")
-@pytest.mark.parametrize(("owner", "step"), [(Waiter, "answer"), (waitlists.Waitlist, "_remove")])
-def test_semaphore_waiter_returns_although_its_timeout_lacks_memory(tmp_path, monkeypatch, owner, step):
-    async def scenario(semaphore):
-        monkeypatch.setattr(PermitAcquirer, "_may_try_directly", lambda _: False)
-        monkeypatch.setattr(waitlists.Waitlist, "_admit_directly", mock.AsyncMock())
-        has_raised = raise_once(monkeypatch, owner, step)
-        with pytest.raises((MemoryError, tenure.errors.LockHeld)):
-            await semaphore.acquire(timeout=0.05)
-        assert has_raised.is_set()
-
-    use_semaphore(tmp_path, scenario)
 
 
 def test_locks_are_still_renewed_after_a_scan_lacked_memory(tmp_path, monkeypatch):

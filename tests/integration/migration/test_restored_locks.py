@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 from tests.harness.ports import free_addresses
 from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
-from tests.harness.restores import end_pause_of_locks
+from tests.harness.restores import PAUSE_NAME, end_pause_of_locks
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
@@ -42,7 +42,7 @@ def restored(tmp_path):
 def paused(restored):
     """Like `restored`, but after a first start, and with a pause that even a slow machine does not outlast."""
     with tenure.open(restored) as store:
-        assert locks.decode(store._backend.send(locks.encode(locks.RENEW, restores.PAUSE_NAME, 0, HOUR * 1000), HANG_S))
+        assert locks.decode(store._backend.send(locks.encode(locks.RENEW, PAUSE_NAME, 0, HOUR * 1000), HANG_S))
     return restored
 
 

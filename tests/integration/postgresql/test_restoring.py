@@ -4,13 +4,14 @@ import logging
 
 import pytest
 from tests.harness import postgresql_operations as operations
+from tests.harness.older_leader import reject_newer_lock_requests
 from tests.harness.postgresql_server import Server, url_of
 from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, counts, is_free, token_of
 
-from tenure._api.locks.admission import Attempt
+from tenure._api.locks.permit_polling import PermitPolling
 from tenure.errors import InvalidArgument, Timeout
 
 pytest.importorskip("psycopg", exc_type=ImportError)
@@ -56,16 +57,29 @@ def test_startup_waits_for_a_data_only_restore_to_finish(site, emptying):
     assert early["key"] == b"saved"
 
 
-def test_semaphore_honours_the_failover_pause_after_a_mid_acquire_restore(site, monkeypatch):
-    store, look_promptly = site.open(failover_pause_s=ENDLESS_S), Attempt._list_until_fresh
+@pytest.mark.parametrize("timeout", [0, 0.1, 1])
+@pytest.mark.parametrize("kind", ["lock", "semaphore"])
+def test_failover_pause_holds_back_locks_and_permits_and_is_no_lock_held(site, kind, timeout):
+    store = site.open(failover_pause_s=ENDLESS_S)
+    wanted = store.lock("pool") if kind == "lock" else store.semaphore("pool", 1)
+    with operations.pg_restore(site.server, site.schema):
+        store["key"] = b"undone, like the grant to another holder"
+    assert store.get("key") is None
+    with pytest.raises(Timeout, match="failover_pause_s"):
+        wanted.acquire(timeout=timeout)
 
-    def list_after_a_restore(attempt):
+
+def test_permit_of_an_older_holder_honours_the_failover_pause_after_a_mid_acquire_restore(site, monkeypatch):
+    store, take = site.open(failover_pause_s=ENDLESS_S), PermitPolling._take
+
+    def take_and_restore(polling, permit):
+        yield from take(polling, permit)
         with operations.pg_restore(site.server, site.schema):
             store["key"] = b"undone, like the renewal of another holder"
         assert store.get("key") is None
-        return look_promptly(attempt)
 
-    monkeypatch.setattr(Attempt, "_list_until_fresh", list_after_a_restore)
+    reject_newer_lock_requests(monkeypatch, store._backend)
+    monkeypatch.setattr(PermitPolling, "_take", take_and_restore)
     with pytest.raises(Timeout, match="failover_pause_s"):
         store.semaphore("pool", 1, ttl=ENDLESS_S).acquire(timeout=0)
 

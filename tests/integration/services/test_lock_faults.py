@@ -305,7 +305,7 @@ def test_semaphore_times_out_during_file_descriptor_exhaustion(cluster, addresse
         asyncio.run(request())
     """
     with cluster.leader.semaphore("desks", 1, ttl=600):
-        assert "no file descriptor is free" in run_program(addresses, program)
+        assert "the semaphore 'desks' is full" in run_program(addresses, program)
 
 
 def test_an_exit_on_the_background_thread_releases_roles(cluster, addresses):

@@ -5,31 +5,21 @@ first. A lock with a short TTL finds out by its next renewal. For all others, `R
 `CHECK_INTERVAL_S`, and renews those that are older than the notice. Idle locks therefore cost no writes.
 """
 
-from typing import NamedTuple
-
 from tenure._api.holders import held_from, holders_command
 from tenure.errors import Timeout
 lazy from tenure._api.backend import Backend
+lazy from tenure.errors import TenureError
 
 CHECK_INTERVAL_S = 3.0
-NOTICE_NAME, PAUSE_NAME = b"\0restored", b"\0restored:pause"
+NOTICE_NAME = b"\0restored"
 PAUSED_ANSWER = b"\x80\x80\x80\0"
+FAILOVER_PAUSE_ERROR = (
+    "no locks are granted for failover_pause_s after the PostgreSQL primary changes: use a longer timeout"
+)
 
 
 class GrantsPaused(Timeout):
     """The wait for a lock ended during the pause after a restore. This is no outage, and nobody holds the lock."""
-
-
-class LastRestore(NamedTuple):
-    """A group's last restore or recovery.
-
-    Attributes:
-        token: higher than the tokens of all locks that were granted before it; 0 if there was none.
-        is_pausing: whether the group still grants no locks.
-    """
-
-    token: int
-    is_pausing: bool
 
 
 def grants_paused(subject: object) -> GrantsPaused:
@@ -40,8 +30,12 @@ def grants_paused(subject: object) -> GrantsPaused:
     )
 
 
-async def read_last_restore(backend: Backend, timeout_s: float) -> LastRestore:
-    """Ask the group, with one read."""
-    reply = await backend.query_async(holders_command(NOTICE_NAME, PAUSE_NAME + b"\0"), timeout_s)
-    tokens = {held.name: held.token for held in map(held_from, reply)}
-    return LastRestore(tokens.get(NOTICE_NAME, 0), PAUSE_NAME in tokens)
+def is_failover_pause(error: TenureError) -> bool:
+    """Whether a wait ended during PostgreSQL's own pause. Only the message tells, if another process made the error."""
+    return FAILOVER_PAUSE_ERROR in str(error)
+
+
+async def read_last_restore(backend: Backend, timeout_s: float) -> int:
+    """Return a token above those of all locks granted before the last restore or recovery; 0 if there was none."""
+    reply = await backend.query_async(holders_command(NOTICE_NAME, NOTICE_NAME + b"\0"), timeout_s)
+    return held_from(reply[0]).token if reply else 0

@@ -32,6 +32,13 @@ class Dismissals:
         """Record a request's outcome. Returns True if the request was dismissed from the lock's queue."""
         if (lock := call.lock) is None:
             return False
+        if lock.kind == locks.RENEW_MANY:
+            if isinstance(call.outcome, bytes):
+                for holder in lock.renewed_locks()[: locks.decode(call.outcome)]:
+                    if (held := self._held.get(holder)) is not None:
+                        held[1].cancel()
+                        self._start_timer(holder, held[0])
+            return False
         holder, taken = lock.head[2:], self._waiting.pop(call, None)
         if (held := self._held.pop(holder, None)) is not None:
             taken, timer = held
@@ -39,10 +46,7 @@ class Dismissals:
         is_refused = isinstance(call.outcome, bytes) and not locks.decode(call.outcome)
         may_be_held = isinstance(call.outcome, bytes) or held is not None
         if taken is not None and may_be_held and not is_refused and lock.kind != locks.RELEASE:
-            timer = asyncio.get_running_loop().call_later(
-                taken.ttl_ms / 1000 * SAFE_TTL_FRACTION, self._dismiss, holder
-            )
-            self._held[holder] = (taken, timer)
+            self._start_timer(holder, taken)
         was_dismissed = call in self._dismissed
         self._dismissed.discard(call)
         return was_dismissed
@@ -51,6 +55,10 @@ class Dismissals:
         """Cancel all pending dismissals."""
         while self._held:
             self._held.popitem()[1][1].cancel()
+
+    def _start_timer(self, holder: bytes, taken: LockRequest) -> None:
+        timer = asyncio.get_running_loop().call_later(taken.ttl_ms / 1000 * SAFE_TTL_FRACTION, self._dismiss, holder)
+        self._held[holder] = (taken, timer)
 
     def _dismiss(self, holder: bytes) -> None:
         taken, _ = self._held.pop(holder)

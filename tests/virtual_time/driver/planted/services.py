@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from tests.virtual_time.driver.planted.planting import Overridden, in_api, instead_of
 
 from tenure import errors
+from tenure._api.locks import permit_acquirer
 from tenure._api.locks.tickets import DetachedHold
 from tenure._api.views import WriteBuffer
 
@@ -27,6 +28,13 @@ def never_release(new_lock, name, **options):
     lock = new_lock(name, **options)
     unreleased_locks.append(lock)
     return Overridden(lock, release=do_nothing)
+
+
+@instead_of(permit_acquirer, "new_permit")
+def count_no_permits(new_permit, *arguments):
+    permit = new_permit(*arguments)
+    permit.options.size = 0  # the leader then grants it like any free lock
+    return permit
 
 
 @instead_of(WriteBuffer, "request")

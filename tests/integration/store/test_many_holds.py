@@ -1,0 +1,111 @@
+"""Renewing many locks with one request, and sharing a semaphore, on every kind of store."""
+
+import asyncio
+import contextlib
+import math
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from tests.harness.older_leader import reject_newer_lock_requests
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.store.ways import WAYS
+
+from tenure._api.codec import locks
+from tenure._api.locks.renewals import renewals
+from tenure._process.background import background
+from tenure.errors import LockHeld
+
+HOUR = 3600
+IN_ONE_PROCESS = {"sandbox", "plain sandbox", "memory"}
+
+
+@pytest.fixture(
+    scope="module",
+    params=[*((way, False) for way in WAYS), *((way, True) for way in WAYS if way not in IN_ONE_PROCESS)],
+    ids=lambda param: param[0] + ", older leader" * param[1],
+)
+def opened(request, tmp_path_factory):
+    way, is_older = request.param
+    with WAYS[way].open(tmp_path_factory.mktemp("store")) as store, pytest.MonkeyPatch.context() as patch:
+        if is_older:
+            reject_newer_lock_requests(patch, store._groups.owner_of_name("{holds}"))
+        yield store, is_older
+
+
+@pytest.fixture
+def store(opened):
+    return opened[0]
+
+
+@pytest.fixture
+def is_older(opened):
+    return opened[1]
+
+
+def renew_now(held):
+    """Make all of `held` due at the same moment, and wait until each is renewed or lost."""
+    before = {(acquisition := one._required_acquisition()): acquisition.valid_until for one in held}
+
+    def make_due():
+        for acquisition in before:
+            acquisition.renew_at = 0.0
+        renewals().request_scan()
+
+    background().post(make_due)
+    wait_until(lambda: all(one.valid_until > until or one.is_lost() for one, until in before.items()))
+
+
+def test_one_request_renews_all_kinds_and_only_the_lost_ones_are_lost(store, is_older, monkeypatch):
+    backend, kinds = store._groups.owner_of_name("{holds}"), []
+    send = backend.send_async
+    monkeypatch.setattr(backend, "send_async", lambda one, *rest: kinds.append(locks.kind_of(one)) or send(one, *rest))
+    with contextlib.ExitStack() as stack:
+        keys = [store.ephemeral(f"{{holds}}/{number}", b"up", ttl=HOUR + 0.001).acquire() for number in range(9)]
+        others = [store.lock("{holds}", ttl=HOUR), store.elected("{holds}", ttl=HOUR)]
+        held = keys + [one.acquire() for one in (*others, store.semaphore("{holds}", 1, ttl=HOUR))]
+        for one in held:
+            stack.callback(one.release)
+        kinds.clear()
+        renew_now(held)
+        assert [kind for kind in kinds if kind in {locks.RENEW, locks.RENEW_MANY}] == [
+            locks.RENEW_MANY,
+            *[locks.RENEW] * len(held) * is_older,
+        ]
+        store.delete("{holds}/0", "{holds}/4")
+        store.set("{holds}/5", b"replaced")
+        assert held[9].revoke(held[9].token)
+        renew_now(held)
+        assert [number for number, one in enumerate(held) if one.lost.is_set()] == [0, 4, 5, 9]
+        assert (store.get("{holds}/8"), store.ttl("{holds}/5")) == (b"up", math.inf)
+    store.delete("{holds}/5")
+
+
+def test_tasks_fill_a_semaphore_and_never_exceed_it(store):
+    inside, sizes = set(), []
+
+    async def work(semaphore, full):
+        async with semaphore as permit:
+            inside.add(permit.token)
+            await full.wait()
+            sizes.append(len(inside))
+            await asyncio.sleep(0)
+            inside.remove(permit.token)
+
+    async def main():
+        semaphore, full = store.aio.semaphore("{holds}tasks", 3, ttl=HOUR, timeout=HANG_S), asyncio.Barrier(3)
+        await asyncio.gather(*(work(semaphore, full) for _ in range(30)))
+        return await semaphore.owners()
+
+    assert (asyncio.run(main()), max(sizes)) == ([], 3)
+
+
+def test_threads_wait_for_a_full_semaphore_within_their_timeout(store):
+    semaphore = store.semaphore("{holds}threads", 2, ttl=HOUR)
+    with ThreadPoolExecutor(1) as pool, semaphore:
+        with semaphore:
+            for timeout in (0, 0.05):
+                with pytest.raises(LockHeld, match="is full"):
+                    semaphore.acquire(timeout=timeout)
+            waiter = pool.submit(semaphore.acquire, timeout=HANG_S)
+        waiter.result().release()
+    assert semaphore.owners() == []
