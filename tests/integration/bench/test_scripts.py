@@ -36,6 +36,7 @@ ENDS = {
     "fence": r"compiled ratio +\d",
     "grants": r"slow holder: \d+ of [1-9]",
     "groups": r"GET: io_threads=2 / 0 +\d",
+    "holds": r"ephemeral keys take \d+% of a core",
     "large_store": r"dict +\d",
     "limits": r"connect +always a new key +\+ *-?\d",
     "long_log": r"^(bounded|NOT as it should be)$",
