@@ -49,13 +49,13 @@ cdef inline int find_held_lock(const HeldLocks* held, const void* lock) noexcept
     return i
 
 
-cdef object reject_lazy_result(object result):
-    """Return `result`, but raise for a coroutine or a generator, whose code would run after the lock is released."""
+cdef int reject_lazy_result(object result) except -1:
+    """Raise for a coroutine or a generator, whose code would run after the lock is released."""
     cdef object kind = type(result)
     if kind is coroutine_type:
         result.close()
     elif kind is not generator_type and kind is not async_generator_type:
-        return result
+        return 0
     raise InvalidArgument(
         f"function: it returned a {kind.__name__}, which would read the machine after the call has ended; "
         "use a plain function that returns its result, such as a list",
@@ -73,13 +73,15 @@ cdef class StateLock:
     cdef object machine
     cdef object report_slow
     cdef object current_greenlet
+    cdef object copy_result
     cdef set greenlets              # the greenlets that hold the lock as readers
 
-    def __cinit__(self, machine, int64_t index, report_slow not None, current_greenlet=None):
+    def __cinit__(self, machine, int64_t index, report_slow not None, current_greenlet=None, copy_result=None):
         """
         Args:
             report_slow: called with a reader's function if that function returns after `drain` has timed out.
             current_greenlet: under gevent, returns the caller's greenlet. Greenlets of one thread are different readers.
+            copy_result: called under the read lock with each result but a scalar. Readers get what it returns.
         """
         self.word.store(0, memory_order_relaxed)            # relaxed, all three: not shared yet
         self.reached.store(index, memory_order_relaxed)
@@ -87,6 +89,7 @@ cdef class StateLock:
         self.machine = machine
         self.report_slow = report_slow
         self.current_greenlet = current_greenlet
+        self.copy_result = copy_result
         self.greenlets = set()
 
     # ---- methods for readers
@@ -111,6 +114,12 @@ cdef class StateLock:
             futex_wake(&self.word, 1)
         return was_overdue
 
+    cdef inline object finish(self, object result):
+        if type(result) is int or type(result) is str or result is None or type(result) is bool or type(result) is float:
+            return result
+        reject_lazy_result(result)
+        return result if self.copy_result is None else self.copy_result(result)
+
     cdef object call(self, object function, int64_t index):
         """Run `function(machine)` under the read lock, or return `BUSY` if the state is changing or behind `index`.
 
@@ -121,7 +130,7 @@ cdef class StateLock:
         if self.current_greenlet is not None:
             return self.call_from_greenlet(function, index)
         if find_held_lock(held, <void*>self) >= 0:
-            return reject_lazy_result(function(self.machine))
+            return self.finish(function(self.machine))
         if held.count == MAX_HELD_LOCKS:
             raise InvalidArgument(f"function: cannot nest reads of more than {MAX_HELD_LOCKS} machines", field="function")
         if index < 0 or not self.enter(index):
@@ -129,7 +138,7 @@ cdef class StateLock:
         held.locks[held.count] = <void*>self
         held.count += 1
         try:
-            return reject_lazy_result(function(self.machine))
+            return self.finish(function(self.machine))
         finally:
             # Search for the lock: it need not be the last in the list if the function has switched greenlets.
             position = find_held_lock(held, <void*>self)
@@ -141,12 +150,12 @@ cdef class StateLock:
     cdef object call_from_greenlet(self, object function, int64_t index):
         cdef object greenlet = self.current_greenlet()
         if greenlet in self.greenlets:
-            return reject_lazy_result(function(self.machine))
+            return self.finish(function(self.machine))
         if index < 0 or not self.enter(index):
             return busy
         try:
             self.greenlets.add(greenlet)
-            return reject_lazy_result(function(self.machine))
+            return self.finish(function(self.machine))
         finally:
             self.greenlets.discard(greenlet)
             if self.leave():

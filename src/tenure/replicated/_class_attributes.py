@@ -7,21 +7,27 @@ Attributes marked with `@local` are ignored.
 
 Class attributes cannot be replicated if several members in one process share the class. Module globals and attributes
 of other classes are never replicated, since code outside commands may also modify them. We only log such changes.
+An iterator that cannot be stored is refused at once, because using it is a change that cannot always be seen.
 """
 
 import enum
+import io
 import itertools
 import logging
 import threading
 import time
+import types
 import weakref
 from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Iterable
 
 from tenure._process.fork_gate import get_logger
 from tenure._process.forks import PerProcess
+from tenure._process.signals import is_from_signal_handler
+from tenure.config import refuse
 from tenure.engine._machines.fingerprint import MAX_ITEMS, SCALAR_TYPES, counter_of, is_special
 from tenure.replicated._counters import FieldCounter, field_counters
+from tenure.replicated._fields import has_class_attribute
 from tenure.replicated._loading import loads
 from tenure.replicated._local import local_names
 from tenure.replicated._mutating_reads import BUILTIN_LEN_METHODS, CONTAINERS
@@ -78,6 +84,27 @@ def is_data(name: str, value: object) -> bool:
     return not is_special(name) and not hasattr(type(value), "__get__") and not issubclass(type(value), type)
 
 
+def has_iterator(value: Any) -> bool:
+    """Whether `value` is an iterator, its `__next__`, or a small container with one of these. Files do not count."""
+    kind = type(value)
+    is_small = kind in (dict, frozendict, list, tuple) and len(value) <= MAX_ITEMS
+    for item in [*(value.values() if kind in (dict, frozendict) else value)] if is_small else [value]:
+        source = type(item.__self__ if type(item) is types.MethodWrapperType else item)
+        if has_class_attribute(source, "__next__") and not issubclass(source, io.IOBase):
+            return True
+    return False
+
+
+def can_pickle(value: object, owner: object) -> bool:
+    try:
+        Writer(owner).dumps(value)
+    except Exception as error:
+        if is_from_signal_handler(error):
+            raise
+        return False
+    return True
+
+
 def summarize_value(value: Any) -> object:
     """Summarise a value cheaply to detect changes. For a small dict or list, summarise each item."""
     outline = summarize_shallow(value)
@@ -108,7 +135,9 @@ class ClassAttributes:
         self._own = [cls for cls in type(owner).__mro__ if cls in reach.classes]
         self._other_classes = [cls for cls in reach.classes if cls not in self._own and not issubclass(cls, enum.Enum)]
         self._local = {cls: local_names(cls, type(owner)) for cls in (*reach.classes, type(owner))}
-        self._globals: list[Key] = [*reach.counters, *reach.containers]
+        self._globals: list[Key] = []
+        self._check_iterators()
+        self._globals += [*reach.counters, *reach.containers]
         known = [vars(holder).get(name) for holder, name in self._keys()]
         self._globals += [(counter, "counter") for counter in field_counters(self._other_classes, type(owner), known)]
         self._maybe_caches = reach.containers
@@ -129,6 +158,18 @@ class ClassAttributes:
                     if vars(cls).get(name, MISSING) is left and name not in self._local[cls]:
                         self._reset((cls, name), initial)
             self._initial = {key: self._sample(key) for key in self._keys()}
+
+    def _check_iterators(self) -> None:
+        """Refuse an iterator that a snapshot cannot hold, since it would start from its beginning after a restart."""
+        for cls, name in self._keys():
+            if has_iterator(value := vars(cls)[name]) and not (cls in self._own and can_pickle(value, self._owner)):
+                why = "pickled" if cls in self._own else f"stored outside {type(self._owner).__name__} and its bases"
+                raise refuse(
+                    "factory",
+                    f"the class attribute {cls.__qualname__}.{name} holds an iterator that cannot be {why}, so it "
+                    "would start again after a restart: keep a counter or a list in an attribute of the object. If no "
+                    f'command advances it, make it local: @local("{name}")',
+                )
 
     @property
     def is_whole(self) -> bool:

@@ -1,6 +1,5 @@
 """A deployment changes the fields of stored objects."""
 
-import contextlib
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
@@ -168,9 +167,21 @@ def test_value_that_an_older_member_would_drop_is_refused(deploy, kind):
         new = deploy(PROGRAM, ("KIND", KINDS[kind]), OPTIONAL)
         upgrade(1)
         cluster.replicas[1].call(new.Users.put, new.User(name="ada"))
-        refusal = pytest.raises(CommandUnavailable, match=r"User\.email is missing on members 2 and 3")
-        with refusal if kind in ("frozen slots", "attrs") else contextlib.nullcontext():
+        with pytest.raises(CommandUnavailable, match=r"User\.email is missing on members 2 and 3"):
             cluster.replicas[1].call(new.Users.put, [{"nested": new.User(name="bob", email="own")}])
         upgrade(2)
         upgrade(3)
         cluster.replicas[1].call(new.Users.put, new.User(name="bob", email="own"))
+
+
+def test_named_tuple_with_a_new_field_is_refused_even_with_its_default(deploy):
+    kind = ("KIND", "import typing\nclass User(typing.NamedTuple):")
+    with LocalCluster(2, machine=deploy(PROGRAM, kind).Users) as cluster:
+        for member in cluster.replicas.values():
+            member.read(emails)
+        new = deploy(PROGRAM, kind, OPTIONAL)
+        cluster.stop(1)
+        cluster.start(1, state_machine=new.Users())
+        cluster.elect()
+        with pytest.raises(CommandUnavailable, match=r"User\.email is missing on member 2"):
+            cluster.replicas[1].call(new.Users.put, new.User(name="ada"))

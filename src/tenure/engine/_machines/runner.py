@@ -5,6 +5,8 @@ lazy from collections.abc import Callable
 
 from tenure._host.python.machine_edge import MachineEdge
 from tenure._process.fork_gate import get_logger
+from tenure._process.signals import is_from_signal_handler
+from tenure.config import refuse
 from tenure.engine._directory import closing_snapshots
 from tenure.engine._machines.apply_thread import ApplyPump
 from tenure.engine._machines.code_history import CodeHistory
@@ -84,6 +86,7 @@ class MachineRunner:
         """Load the machine's state and start the apply thread. The host must already be running."""
         wrapper, machine, lifecycle = self._object_machine, self._machine, self._lifecycle
         if wrapper is not None:
+            assert self._reachable_code is not None
             wrapper.open(self._reachable_code, self._member)
             lifecycle.at_end(wrapper.close)
         start = start_machine(machine, self._edge, self._directory, self._closed, sync=self._sync)
@@ -135,13 +138,25 @@ class MachineRunner:
 
 
 def find_reachable_code(machine: object, member: int) -> ReachableCode | None:
-    """Inspect the machine's code. Returns None on error, so that a failed inspection cannot prevent startup."""
+    """Inspect the machine's code.
+
+    If that fails, a plain state machine only lacks its fingerprint, and gets None. A replicated object is refused,
+    since its class attributes and constants would be left out of the state.
+    """
     try:
         return (
             ReachableCode(machine.owner, machine.local_names)
             if isinstance(machine, ObjectMachine)
             else ReachableCode(machine)
         )
-    except Exception:
+    except Exception as error:
+        if is_from_signal_handler(error):
+            raise
+        if isinstance(machine, ObjectMachine):
+            raise refuse(
+                "factory",
+                f"cannot inspect the code of {type(machine.owner).__name__}, so its class attributes could be lost: "
+                f"{error!r}. The traceback shows where; keep that object out of the class and the globals that it uses",
+            ) from error
         logger.exception("member %d: cannot fingerprint the state machine's code, so it is treated as changed", member)
         return None
