@@ -7,6 +7,7 @@ chooses other sizes. Requests are inline, since a mutation of an array mostly br
 import struct
 
 from tenure._api.codec_python import pack
+from tenure._api.covers import Cover, turn_name
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis import codec
 from tenure._store import deduplication, locks, transaction
@@ -151,7 +152,11 @@ def own_clients() -> dict[str, list[bytes]]:
     first, second = (b"\0semaphore:s\0001:%d" % holder for holder in (5, 6))
     permits = [locks.encode(1, name, holder, 100, 0, b"note\n", b"\1") for name, holder in ((first, 5), (second, 6))]
     renew_many = locks.encode(locks.RENEW_MANY, b"", 0, 200, 0, b"", pack(b"\0key:k", 5, first, 5, second, 6))
+    cover = Cover(0, (b"j", b"k", b"m")).encode()
+    turn = locks.encode(locks.ACQUIRE, turn_name(b"k"), 5, 100, 0, cover)
+    in_turn = transaction.encode(0, 0, {}, [], {b"j": (b"w", 0)}, [(turn_name(b"k"), 1, 5)])
     return {
+        "turns": [array(b"TENURE.TAKE", turn), *inline("SET k v"), array(b"TENURE.CALL", in_turn)],
         "permits": [
             *(array(b"TENURE.TAKE", request) for request in permits),
             *(array(b"TENURE.CALL", request) for request in (announce, renew_many, locks.encode(3, first, 5))),

@@ -1,4 +1,4 @@
-"""`Activity`: counts cache, rate-limit and lock events for a store's metrics. Each process counts separately.
+"""`Activity`: counts cache, rate-limit, lock and turn events for a store's metrics, separately in each process.
 
 The counters are thread-safe and lock-free, so interrupting an update cannot cause a deadlock. They restart at zero in a
 forked child. A *role* is a lock used for leader election among processes.
@@ -25,6 +25,8 @@ class Activity:
         lock_wait_us: the total duration of those attempts.
         lock_timeouts: attempts that timed out because another client held the lock.
         locks_lost: locks and roles that were lost while the protected code was running.
+        turns: turns that transactions have taken after conflicts.
+        turn_wait_us: the total time that transactions have waited for turns.
         reported_limits: the rate limits whose refusals were already reported to the group, and when to clear that set.
     """
 
@@ -37,6 +39,8 @@ class Activity:
         self.lock_wait_us = Tally()
         self.lock_timeouts = Tally()
         self.locks_lost = Tally()
+        self.turns = Tally()
+        self.turn_wait_us = Tally()
         self.reported_limits: tuple[set[object], float] = (set(), 0.0)
 
 

@@ -22,8 +22,8 @@ def mention_conflicts(error: Timeout, conflicts: int) -> None:
 
 
 def warn_if_endless(function: object, conflicts: int, deadline: float | None) -> None:
-    """Warn once if a transaction without a deadline keeps conflicting. `function` is None for tenure's own retries."""
-    if conflicts == CONFLICTS_BEFORE_WARNING and function is not None and deadline in {None, math.inf}:
+    """Warn once if a transaction without a deadline keeps conflicting."""
+    if conflicts == CONFLICTS_BEFORE_WARNING and deadline in {None, math.inf}:
         logger.warning(
             "the transaction %s has had %d conflicts in a row, and is still being retried: either many clients change "
             "the same keys, or the function writes through the store instead of its argument. Pass `timeout` to "

@@ -35,7 +35,8 @@ class TransactionCalls:
         """Run `function` as a transaction, retry it after conflicts, and return its result.
 
         The function may be called several times, so it must have no side effects outside the transaction. If it raises
-        an exception, nothing is written, and the exception propagates to the caller.
+        an exception, nothing is written, and the exception propagates to the caller. After a conflict, other writes to
+        the keys that it has read wait for the next attempt, for up to two seconds.
 
         Args:
             function: takes the `Transaction`, and reads and writes through it.

@@ -1,106 +1,185 @@
-"""Turns: the local locks on which a process's transactions queue after a conflict, instead of racing again.
+"""`Turn`: the lock that a transaction takes after a conflict, so that its next attempt wins.
 
-A turn only saves attempts, so a transaction is correct without one. The holder runs the user's function, which may wait
-for something that a queued caller has, such as a lock. So the queue stops waiting for a holder that has stalled.
+The lock's note lists what the failed attempts have read. While the lock is held, the leader makes other writes to those
+keys wait, and the commit releases it. A turn only saves attempts, so a caller that cannot get one goes on without it.
+A turn is never renewed. See docs/internals/design/0030-turns.md.
 """
 
-import asyncio
-import math
-import threading
-from weakref import WeakValueDictionary
-lazy from collections.abc import Awaitable
+import contextlib
+import secrets
+from contextvars import ContextVar
+from typing import NamedTuple
+lazy from collections.abc import Iterator, Sequence
 
-from tenure._api.commands import seconds_until
+from tenure._api.activity import activity_of, count
+from tenure._api.codec import locks
+from tenure._api.codec_python import encode_lock
+from tenure._api.conflicts import ALWAYS_CONFLICTED_ERROR
+from tenure._api.covers import MAX_COVER_BYTES, MAX_TURN_MS, Cover, range_of_key, turn_name
+from tenure._process.background import background
 from tenure._process.clock import now_s
-from tenure._process.forks import PerProcess
+from tenure.errors import CommandFailed, InvalidArgument, TenureError, Timeout
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.covers import KeyRange
 
-TURN_COUNT = 64
-STALL_S = 2.0  # a holder has stalled if one of its attempts takes this long
+SHORTEST_S, LONGEST_S = 0.25, MAX_TURN_MS / 1000  # a turn's TTL, which matters only if its holder is slow or gone
+TOO_SLOW_S = 0.9 * LONGEST_S  # a caller that loses an attempt of this length in the longest turn must rest
+REST_S = 20.0  # how long such a caller takes no turn, so that it does not keep delaying the others
+FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
+RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task counts as its retry
+MIN_ATTEMPT_S = 0.001
 
-
-class ThreadTurn:
-    """A turn for threads. It is reentrant, since a transaction's function may run another transaction."""
-
-    def __init__(self) -> None:
-        self._lock = threading.RLock()
-        self._stalls_at = 0.0
-
-    def wait(self, deadline: float | None) -> bool:
-        """Wait for the turn. Returns False without it, if its holder stalls or `deadline` passes."""
-        limit = math.inf if deadline is None else deadline
-        while not self._lock.acquire(timeout=max(min(self._stalls_at, limit) - now_s(), 0.0)):
-            if min(self._stalls_at, limit) <= now_s():
-                return False
-        self.report_progress()
-        return True
-
-    def report_progress(self) -> None:
-        """Record that the holder begins an attempt."""
-        self._stalls_at = now_s() + STALL_S
-
-    def release(self) -> None:
-        """Release the turn, if this thread has it."""
-        try:
-            self._lock.release()
-        except RuntimeError:
-            pass
+# The turn of a `with` block that has conflicted. It is in a list, so that only one of the tasks that inherit the
+# variable can pop it.
+left_turn: ContextVar[list[tuple[Turn, float]] | None] = ContextVar("tenure.left_turn", default=None)
 
 
-class TaskTurn:
-    """A turn for the tasks of one event loop.
+class Reads(NamedTuple):
+    """What an attempt has read.
 
     Attributes:
-        is_abandoned: whether a holder has stalled. All waiters then go without the turn, and a new turn replaces it.
+        listed: the whole ranges of its listings, including the parts that it did not reach.
     """
 
-    def __init__(self) -> None:
-        self._lock = asyncio.Lock()
-        self.is_abandoned = False
+    database: int
+    ranges: Sequence[KeyRange]
+    listed: Sequence[KeyRange] = ()
 
-    async def wait(self, deadline: float | None) -> bool:
-        """Wait for the turn. Returns False without it, if its holder stalls or `deadline` passes."""
-        try:
-            async with asyncio.timeout(seconds_until(deadline)):
-                await self._lock.acquire()
-        except TimeoutError:
-            return False
-        if self.is_abandoned:
-            self._lock.release()
-        return not self.is_abandoned
 
-    async def supervise[T](self, user_code: Awaitable[T]) -> T:
-        """Await the holder's function, and abandon the turn if the function stalls."""
-        timer = asyncio.get_running_loop().call_later(STALL_S, self._abandon)
+class Turn:
+    """What the attempts of one transaction have learned from their conflicts, and the lock that they may hold.
+
+    Attributes:
+        proof: the lock's name, token and holder while it is held, for the commit; otherwise None.
+    """
+
+    def __init__(self, backend: Backend) -> None:
+        self.backend = backend
+        self.proof: tuple[bytes, int, int] | None = None
+        self._name = b""
+        self._holder = 0  # 0 unless the group may list this turn as held or waiting
+        self._reads = self._conflicts = Cover(0)
+        self._is_too_large = False  # whether the turn covers only `_conflicts`, since the store cannot hold `_reads`
+        self._length_s, self._wait_s = SHORTEST_S, FIRST_WAIT_S
+        self._began_at = self._ends_at = self._rests_until = 0.0
+
+    # ------------------------------------------------------------------------------------------------ after an attempt
+
+    def record_conflict(self, backend: Backend, reads: Reads, key: bytes | None) -> None:
+        """Record that an attempt has conflicted on `key`. Keeps the lock if another attempt can use it."""
+        if backend is not self.backend or reads.database != self._reads.database:
+            self.end()
+            self.backend = backend
+            self._reads = self._conflicts = Cover(reads.database)
+        former = self._cover
+        self._reads = self._reads.extended(reads.ranges)
+        if key is not None:
+            conflicts = [key_range for key_range in reads.ranges if key_range[0] == key]
+            self._conflicts = self._conflicts.extended(conflicts or [range_of_key(key)])
+        if self.proof is not None:
+            if self._cover != former:  # a listing that stops elsewhere each time, as at a queue's head, would never win
+                self._reads = self._reads.extended(reads.listed)
+            if self._has_time_for_another_attempt() and self._cover == former:
+                return  # an older turn or write came first, and there are fewer of those with each attempt
+        self.end()
+        self._name = turn_name(key if key is not None else min(self._reads.bounds, default=b""))
+
+    @property
+    def _cover(self) -> Cover:
+        return self._conflicts if self._is_too_large else self._reads
+
+    def _has_time_for_another_attempt(self) -> bool:
+        """Whether the lock will outlast an attempt like the last one. If not, lengthen the next turn."""
+        now = now_s()
+        took_s = now - self._began_at
+        if now + took_s < self._ends_at:
+            return True
+        if self._length_s == LONGEST_S and took_s >= TOO_SLOW_S:
+            self._rests_until = now + REST_S
+        self._length_s = min(max(2 * self._length_s, 4 * took_s), LONGEST_S)
+        return False
+
+    def leave_for_next_block(self) -> None:
+        """Let this task's next block take the turn. Otherwise a program's own retries would lose to every `run`."""
+        left_turn.set([(self, now_s())])
+
+    def record_end(self) -> None:
+        """Record that the lock was released."""
+        self.proof, self._holder = None, 0
+
+    def end(self) -> None:
+        """Release the lock, or leave its queue. Never waits."""
+        if self._holder:
+            backend, request = self.backend, locks.encode(locks.RELEASE, self._name, self._holder)
+            self.record_end()
+            with contextlib.suppress(TenureError, RuntimeError):  # the lock then expires
+                backend.attach()
+                background().start(lambda: release(backend, request))
+
+    # ------------------------------------------------------------------------------------------------ before an attempt
+
+    def take(self, deadline: float | None) -> None:
+        """Wait for the turn, unless it is held. Raises `Timeout` if that leaves no time for the attempt."""
+        if (wait_s := self._time_to_wait_s(deadline)) > 0:
+            with self._acquiring(deadline):
+                self._record_answer(self.backend.send(self._request(wait_s), wait_s))
+        self._began_at = now_s()
+
+    async def take_async(self, deadline: float | None) -> None:
+        """The asyncio version of `take`."""
+        if (wait_s := self._time_to_wait_s(deadline)) > 0:
+            with self._acquiring(deadline):
+                self._record_answer(await self.backend.send_async(self._request(wait_s), wait_s))
+        self._began_at = now_s()
+
+    def _time_to_wait_s(self, deadline: float | None) -> float:
+        now = now_s()
+        if self.proof is not None or now < self._rests_until:
+            return 0.0
+        return self._wait_s if deadline is None else min(self._wait_s, deadline - now)
+
+    def _request(self, wait_s: float) -> bytes:
+        if len(note := self._cover.encode()) > MAX_COVER_BYTES:
+            self._is_too_large = True
+            note = self._cover.encode()
+        self._holder = secrets.randbits(64) | 1
+        return encode_lock(
+            locks.ACQUIRE, self._name, self._holder, int(self._length_s * 1000), int(wait_s * 1000), note
+        )
+
+    def _record_answer(self, answer: bytes) -> None:
+        if token := locks.decode(answer):
+            self.proof, self._ends_at = (self._name, token, self._holder), now_s() + self._length_s
+            count(activity_of(self.backend).turns)
+
+    @contextlib.contextmanager
+    def _acquiring(self, deadline: float | None) -> Iterator[None]:
+        began = now_s()
         try:
-            return await user_code
+            yield
+        except InvalidArgument, CommandFailed:  # `max_unit_bytes`, or an older leader's limit for notes
+            self._is_too_large = True
+        except TenureError:  # an outage is for the attempt to report
+            pass
         finally:
-            timer.cancel()
-
-    def _abandon(self) -> None:
-        self.release()
-        self.is_abandoned = True
-
-    def release(self) -> None:
-        """Release the turn. Only the holder may call this."""
-        if not self.is_abandoned:
-            self._lock.release()
+            count(activity_of(self.backend).turn_wait_us, round((now_s() - began) * 1e6))
+            if self.proof is None:
+                self.end()
+        if self.proof is None and now_s() - began > self._wait_s / 2:
+            self._wait_s *= 2  # the queue may be longer than the wait
+        if deadline is not None and deadline <= now_s() + MIN_ATTEMPT_S:  # a commit would have an unknown outcome
+            raise Timeout(ALWAYS_CONFLICTED_ERROR)
 
 
-class Turns:
-    """The turns of one store. The hash of the conflicting key selects a turn."""
+async def release(backend: Backend, request: bytes) -> None:
+    with contextlib.suppress(TenureError):
+        await backend.send_async(request, LONGEST_S)
 
-    def __init__(self) -> None:
-        self._for_threads = PerProcess(lambda: tuple(ThreadTurn() for _ in range(TURN_COUNT)))
-        # Keyed by (loop id, number). The references are weak, because an unused turn would keep its event loop alive.
-        self._for_tasks: WeakValueDictionary[tuple[int, int], TaskTurn] = WeakValueDictionary()
 
-    def for_thread(self, key: bytes | None) -> ThreadTurn:
-        """Return the turn for threads that conflicted on `key`."""
-        return self._for_threads.get()[hash(key) % TURN_COUNT]
-
-    def for_task(self, key: bytes | None) -> TaskTurn:
-        """Return the turn for the running event loop's tasks that conflicted on `key`."""
-        name = (id(asyncio.get_running_loop()), hash(key) % TURN_COUNT)
-        if (turn := self._for_tasks.get(name)) is None or turn.is_abandoned:
-            turn = self._for_tasks[name] = TaskTurn()
-        return turn
+def turn_of_last_block(backends: Sequence[Backend]) -> Turn | None:
+    """Return the turn that this task's last block has left, if the block that begins now may be its retry."""
+    with contextlib.suppress(IndexError):
+        turn, left_at = (left_turn.get() or []).pop()
+        if turn.backend in backends and now_s() < left_at + RETRY_WITHIN_S:
+            return turn
+    return None

@@ -15,6 +15,7 @@ from functools import partial
 from unittest import mock
 
 import pytest
+from tests.harness.product_timeouts import short_turns  # noqa: F401 - a fixture
 
 from tenure.errors import Closed, Conflict, InvalidArgument, Timeout
 
@@ -373,6 +374,7 @@ def use_listing(world):
 USES = 4 * [use_block, use_run] + 2 * [use_snapshot, use_listing] + [use_generator]
 
 
+@pytest.mark.usefixtures("short_turns")
 def test_transactions_snapshots_and_listings_agree_with_the_model(deployment, kind, search):
     store, _ = deployment
 

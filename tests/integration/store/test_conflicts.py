@@ -5,10 +5,13 @@ import math
 from functools import partial
 
 import pytest
+from tests.harness.product_timeouts import short_turns  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S
 from tests.integration.store.ways import WAYS
 
 from tenure.errors import Timeout
+
+pytestmark = pytest.mark.usefixtures("short_turns")
 
 RUNS = {
     "blocking": lambda store, function, **options: store.run(function, **options),

@@ -169,8 +169,7 @@ def add_after_one_conflict(store):
 
 
 @only("member", "connection")
-def test_thread_does_not_wait_for_a_turn_whose_holder_waits_for_its_lock(store, monkeypatch):
-    monkeypatch.setattr(turns, "STALL_S", 0.05)
+def test_thread_does_not_wait_for_a_turn_whose_holder_waits_for_its_lock(store):
     add, attempts = add_after_one_conflict(store)
     has_turn = threading.Event()
 
@@ -191,8 +190,7 @@ def test_thread_does_not_wait_for_a_turn_whose_holder_waits_for_its_lock(store, 
 
 
 @only("member")
-def test_tasks_do_not_wait_for_a_turn_whose_holder_waits_for_them(store, monkeypatch):
-    monkeypatch.setattr(turns, "STALL_S", 0.05)
+def test_tasks_do_not_wait_for_a_turn_whose_holder_waits_for_them(store):
     add, attempts = add_after_one_conflict(store)
     has_turn, others_are_done = asyncio.Event(), asyncio.Event()
 
@@ -214,7 +212,9 @@ def test_tasks_do_not_wait_for_a_turn_whose_holder_waits_for_them(store, monkeyp
 
 
 @only("member")
-def test_many_tasks_on_one_key_need_at_most_two_attempts_each(store):
+def test_many_tasks_on_one_key_need_at_most_two_attempts_each(store, monkeypatch):
+    for name in ("SHORTEST_S", "FIRST_WAIT_S"):  # a slow machine must not make a task lose its turn or leave the queue
+        monkeypatch.setattr(turns, name, HANG_S)
     attempts = []
 
     def add(transaction):

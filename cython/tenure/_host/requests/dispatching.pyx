@@ -196,7 +196,7 @@ cdef void propose_locally(Forwarder* f) noexcept nogil:
     if f.payloads.size == 0:
         return
     if f.evaluator != NULL:
-        evaluator_propose(f.evaluator, f.payloads.data, f.callers.data, f.payloads.size, clock_now_ns())
+        propose_in_lanes(f.evaluator, f.payloads.data, f.callers.data, lane_of_caller, f.payloads.size, clock_now_ns())
     else:
         member_propose(f.member, f.payloads.data, f.callers.data, f.payloads.size, clock_now_ns())
 

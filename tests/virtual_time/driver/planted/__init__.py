@@ -1,6 +1,6 @@
 """Deliberate bugs, with which test_checks.py shows that each check can fail. `--plant NAME` adds one to a run."""
 
-from tests.virtual_time.driver.planted import data, lifecycle, membership, services, unsupported  # noqa: F401
+from tests.virtual_time.driver.planted import data, lifecycle, membership, services, turns, unsupported  # noqa: F401
 from tests.virtual_time.driver.planted.planting import BUGS
 
 

@@ -1,0 +1,241 @@
+"""The rules by which turns hold back writes, in the compiled store and in the one for `memory://`."""
+
+import itertools
+import struct
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tenure._api.codec_python import encode_lock
+from tenure._api.covers import MAX_COVER_BYTES, TURN_ENDED, Cover, range_of_key, turn_name
+from tenure._memory.machine import PlainMachine
+from tenure._redis.codec import encode
+from tenure._store import deduplication, driver, locks, transaction
+from tenure._store.machine import KeyValueMachine
+from tenure.testing._compiled import CompiledMachine
+
+UNORDERED_LANE = 0xFFFF
+compiled_only = pytest.mark.parametrize("leader", [CompiledMachine], indirect=True)
+keys = st.lists(st.sampled_from([0, 1, 255]), max_size=3).map(bytes)
+ranges = st.lists(st.tuples(keys, st.none() | keys), max_size=6)
+
+
+class Leader:
+    """Offers requests at a time that only the test advances."""
+
+    def __init__(self, machine) -> None:
+        self.machine, self.now_ms = machine, machine.now_ms() + 3_600_000
+        self.answers = {}  # by ticket, in the order in which they were given
+        self._numbers = itertools.count(1)
+
+    def offer(self, request: bytes, *, lane: int = UNORDERED_LANE) -> int:
+        ticket = deduplication.in_lane(next(self._numbers), lane)
+        if (answer := self.machine.offer(ticket, request, self.now_ms)) is not None:
+            self.answers[ticket] = answer
+        self.advance(0)
+        return ticket
+
+    def advance(self, by_ms: int) -> None:
+        self.now_ms += by_ms
+        self.answers |= self.machine.catch_up(self.now_ms)
+
+    def command(self, text: str, *, database: int = 0, **options) -> int:
+        return self.offer(encode(text.encode().split(), database), **options)
+
+    def waits(self, text: str, **options) -> bool:
+        return self.command(text, **options) not in self.answers
+
+    def take(self, *covered, name=b"", ttl_ms=250, note=None):
+        """Take a turn, and return its proof. `covered` are keys and ranges."""
+        cover = Cover(0).extended(range_of_key(one) if isinstance(one, bytes) else one for one in covered)
+        name, holder = turn_name(name), next(self._numbers)
+        ticket = self.offer(encode_lock(locks.ACQUIRE, name, holder, ttl_ms, 0, note or cover.encode()))
+        return name, locks.decode(self.answers[ticket]), holder
+
+    def release(self, proof) -> None:
+        self.offer(locks.encode(locks.RELEASE, proof[0], proof[2]))
+
+    def commit(self, key: bytes, *proofs, reads=()) -> int:
+        return self.offer(transaction.encode(0, 1 << 60, dict(reads), [], {key: (b"new", 0)}, proofs))
+
+    def status(self, ticket: int) -> int:
+        return transaction.decode(self.answers[ticket])[0]
+
+
+@pytest.fixture(params=[CompiledMachine, PlainMachine])
+def leader(request):
+    return Leader(request.param())
+
+
+@given(ranges, ranges, keys)
+def test_cover_has_exactly_the_keys_of_its_ranges(first, second, key):
+    cover = Cover(0).extended(first).extended(second)
+    is_read = any(low <= key and (end is None or key < end) for low, end in [*first, *second])
+    assert Cover.decode(cover.encode()).contains(key) == is_read
+    leader = Leader(CompiledMachine())
+    leader.take(*first, *second)
+    assert (leader.offer(encode([b"SET", key, b"v"])) not in leader.answers) == is_read
+
+
+def test_turn_of_many_keys_covers_none_between_them(leader):
+    leader.take(*(b"row/%04d" % number for number in range(0, 4000, 2)))
+    assert [leader.waits(f"SET row/{number} v") for number in (1000, 1001, 3998, 3999)] == [True, False, True, False]
+    assert not leader.waits("SET row/10000 v")
+
+
+def test_turn_of_all_keys_spares_reads_own_keys_locks_and_other_databases(leader):
+    leader.command("SET k v")
+    leader.take((b"", None))
+    assert not leader.waits("GET k")
+    assert not leader.waits("TENURE.COUNT tenure:limit:1:k 1 1000")
+    assert not leader.waits("SET k v", database=1)
+    assert not leader.waits("FLUSHDB", database=1)
+    assert leader.offer(locks.encode(locks.ACQUIRE, b"nightly", 1, 1000)) in leader.answers
+    assert leader.offer(locks.encode(locks.ACQUIRE, b"\0key:worker", 2, 1000, 0, b"", b"up")) in leader.answers
+    assert leader.offer(locks.encode(locks.RELEASE, b"\0key:worker", 2)) in leader.answers
+
+
+@pytest.mark.parametrize("command", ["SET k 2", "INCRBY k 1", "DEL j k", "MSET j 1 k 2", "PEXPIRE k 900", "FLUSHDB"])
+def test_write_waits_without_effect_until_the_turn_is_released(leader, command):
+    leader.command("SET k 1")
+    proof = leader.take(b"k")
+    write = leader.command(command)
+    assert write not in leader.answers
+    assert leader.answers[leader.command("MGET j k")] == b"*2\r\n_\r\n$1\r\n1\r\n"
+    leader.release(proof)
+    assert write in leader.answers
+
+
+@compiled_only
+@pytest.mark.parametrize(
+    ("command", "waits"),
+    [("RENAME j k", True), ("RENAME k i", True), ("COPY j k REPLACE", True), ("COPY k i", False), ("SWAPDB 0 1", True)],
+)
+def test_moves_wait_if_they_change_a_covered_key(leader, command, waits):
+    leader.command("MSET j 1 k 2")
+    leader.take(b"k")
+    assert leader.waits(command) == waits
+
+
+def test_read_that_removes_an_expired_key_does_not_wait(leader):
+    leader.command("SET k v PX 10")
+    leader.take(b"k")
+    leader.now_ms += 20
+    assert not leader.waits("GET k")
+
+
+@pytest.mark.parametrize(("ttl_ms", "wait_ms"), [(250, 250), (60_000, 2000)])
+def test_abandoned_turn_ends_with_its_ttl_or_after_two_seconds(leader, ttl_ms, wait_ms):
+    leader.take(b"k", ttl_ms=ttl_ms)
+    write = leader.command("SET k v")
+    leader.advance(wait_ms - 1)
+    assert write not in leader.answers
+    leader.advance(1)
+    assert write in leader.answers
+
+
+def test_commit_releases_its_turn_and_later_turns_prolong_no_wait(leader):
+    proof = leader.take(b"k")
+    write = leader.command("SET k v")
+    leader.take(b"k", name=b"later")
+    assert leader.status(leader.commit(b"k", proof)) == TURN_ENDED
+    assert write in leader.answers
+    assert leader.waits("SET k v")
+
+
+def test_write_does_not_wait_behind_one_that_waits_for_another_turn(leader):
+    leader.take(b"j", name=b"j")
+    proof = leader.take(b"k", name=b"k")
+    earlier, later = leader.command("SET j v"), leader.command("SET k v")
+    leader.release(proof)
+    assert (earlier in leader.answers, later in leader.answers) == (False, True)
+
+
+def test_overlapping_turns_commit_oldest_first(leader):
+    older, younger = leader.take(b"j", b"k", name=b"j"), leader.take(b"j", b"k", name=b"k")
+    second = leader.commit(b"j", younger)
+    assert second not in leader.answers
+    first = leader.commit(b"k", older)
+    assert (leader.status(first), leader.status(second)) == (TURN_ENDED, TURN_ENDED)
+    assert not leader.waits("MSET j 1 k 1")
+
+
+def test_conflict_keeps_the_turn(leader):
+    proof = leader.take(b"k")
+    assert leader.status(leader.commit(b"k", proof, reads={b"missing": True})) == transaction.CHANGED
+    assert leader.waits("SET k v")
+
+
+def test_commit_needs_its_locks_but_not_its_turn(leader):
+    proof = leader.take(b"k")
+    assert leader.status(leader.commit(b"k", (b"nightly", 1, 1), proof)) == transaction.NOT_HELD
+    leader.advance(250)
+    assert leader.status(leader.commit(b"k", proof)) == transaction.DONE
+
+
+def test_write_that_its_caller_gave_up_is_never_applied(leader):
+    proof = leader.take(b"k")
+    leader.machine.forget(leader.command("SET k v"))
+    leader.release(proof)
+    assert leader.answers[leader.command("EXISTS k")] == b":0\r\n"
+
+
+@compiled_only
+@pytest.mark.parametrize("is_forwarded", [False, True])
+def test_only_the_commands_of_its_own_connection_wait_behind_a_write(leader, is_forwarded):
+    numbers = itertools.count(1)
+
+    def send(lane, *words):
+        if not is_forwarded:
+            return leader.offer(encode(words), lane=lane)
+        return leader.offer(deduplication.encode(7, deduplication.in_lane(next(numbers), lane), 0, encode(words)))
+
+    proof = leader.take(b"k")
+    pipeline = [send(0, b"SET", b"k", b"v"), send(0, b"SET", b"j", b"v"), send(0, b"GET", b"k")]
+    unordered = send(UNORDERED_LANE, b"SET", b"k", b"w")
+    assert send(1, b"SET", b"i", b"v") in leader.answers
+    assert send(UNORDERED_LANE, b"SET", b"i", b"w") in leader.answers
+    assert leader.answers.keys().isdisjoint([*pipeline, unordered])
+    leader.release(proof)
+    assert list(leader.answers)[-4:] == [*pipeline, unordered]
+    assert leader.answers[pipeline[-1]] == b"$1\r\nv\r\n"
+
+
+@compiled_only
+def test_blocking_command_still_blocks_after_it_has_waited_for_a_turn(leader):
+    leader.take(b"k")
+    leader.command("SET k v", lane=1)
+    pop = leader.command("BLPOP jobs 0", lane=1)
+    leader.advance(250)
+    assert pop not in leader.answers
+    leader.command("RPUSH jobs one")
+    assert b"one" in leader.answers[pop]
+
+
+def test_next_leader_enforces_an_inherited_turn():
+    author = driver.Driver(KeyValueMachine(), 1 << 20)
+    author.begin(driver.KINDS)
+    cover = Cover(0).extended([range_of_key(b"k")]).encode()
+    author.evaluate(1, encode_lock(locks.ACQUIRE, turn_name(b"k"), 1, 250, 0, cover), 1000)
+    author.apply(author.take_entry())
+    author.begin(driver.KINDS)
+    assert author.evaluate(1, encode([b"SET", b"k", b"v"]), 1000)[0] == driver.BLOCKED
+
+
+@compiled_only
+def test_only_a_turn_may_have_a_long_note(leader):
+    leader.take(note=bytes(MAX_COVER_BYTES))
+    for name, size in [(turn_name(b"k"), MAX_COVER_BYTES + 1), (b"nightly", 1025)]:
+        with pytest.raises(ValueError, match="code"):
+            leader.offer(encode_lock(locks.ACQUIRE, name, 1, 250, 0, bytes(size)))
+
+
+@compiled_only
+@pytest.mark.parametrize(
+    "note",
+    [b"\0", struct.pack("<BI", 0, 2**32 - 1), struct.pack("<BIII", 0, 1, 13, 2**31), struct.pack("<BIII", 0, 1, 9, 1)],
+)
+def test_malformed_cover_holds_back_nothing(leader, note):
+    leader.take(note=note)
+    assert not leader.waits("SET k v")
