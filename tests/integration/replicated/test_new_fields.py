@@ -1,6 +1,5 @@
 """A deployment changes the fields of stored objects."""
 
-
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import STABLE

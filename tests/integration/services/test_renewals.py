@@ -11,6 +11,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._api.codec import locks
 from tenure._api.locks import backlog, renewal_batches, renewals
+from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import LockHeld, Timeout
 from tenure.testing import Sandbox
@@ -82,3 +83,30 @@ def test_new_acquisitions_wait_while_many_locks_are_behind_with_their_renewals(m
             wait_until(lambda: renewals.renewals().backlog._notifier._wakers)
             goes_on.set()
         waiter.result().release()
+
+
+def test_only_a_few_large_batches_are_sent_at_a_time(monkeypatch):
+    store, sending, counts = Sandbox().store, set(), []
+    send = store._backend.send_async
+
+    async def send_slowly(request, timeout_s):
+        sending.add(request)
+        counts.append(len(sending))
+        await asyncio.sleep(0)
+        sending.remove(request)
+        return await send(request, timeout_s)
+
+    def make_due():
+        for acquisition in held:
+            acquisition.renew_at = 0.0
+        renewals.renewals().request_scan()
+
+    monkeypatch.setattr(renewal_batches, "MAX_BATCH_LOCKS", backlog.LARGE_BATCH_LOCKS)
+    monkeypatch.setattr(store._backend, "send_async", send_slowly)
+    with contextlib.ExitStack() as stack:
+        names = map(str, range(backlog.MANY_LOCKS))
+        held = [stack.enter_context(store.lock(name, ttl=HOUR))._own_acquisition() for name in names]
+        latest = max(acquisition.valid_until for acquisition in held)
+        background().post(make_due)
+        wait_until(lambda: all(acquisition.valid_until > latest for acquisition in held))
+    assert (len(counts), max(counts)) == (25, backlog.MAX_LARGE_BATCHES)

@@ -2,8 +2,13 @@
 
 Each further lock would delay the renewals more, until old locks are lost. A process is *behind* while a renewal is
 unanswered although the next one is already due. Only a process with many locks can be the cause of that.
+
+Large batches also wait for each other here. If they all queued at the leader, they would time out together under
+overload, and their retries would add to it.
 """
 
+import asyncio
+import contextlib
 lazy from collections.abc import Sized
 
 from tenure._api.locks.acquisitions import RENEWALS_PER_TTL
@@ -14,6 +19,7 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.locks.acquisitions import Acquisition
 
 MANY_LOCKS = 1000
+LARGE_BATCH_LOCKS, MAX_LARGE_BATCHES = 40, 8  # the limit is for each backend
 
 
 class Backlog:
@@ -23,6 +29,7 @@ class Backlog:
         self._held = held
         self._late_from: dict[int, tuple[Backend, float]] = {}  # by the id of a batch
         self._notifier = Notifier()
+        self._slots: dict[Backend, asyncio.Semaphore] = {}
 
     def begin(self, batch: list[Acquisition]) -> None:
         """Record that a batch (see `renewal_batches`) is being renewed."""
@@ -33,10 +40,18 @@ class Backlog:
                 late_from = valid_until - (RENEWALS_PER_TTL - 2) * options.renew_interval_s
                 self._late_from[id(batch)] = options.backend, late_from
 
+    def slot_for(self, batch: list[Acquisition]) -> contextlib.AbstractAsyncContextManager[None]:
+        """Return what a batch must hold while it is being sent."""
+        if len(batch) < LARGE_BATCH_LOCKS or id(batch) not in self._late_from:
+            return contextlib.nullcontext()
+        return self._slots.setdefault(batch[0].options.backend, asyncio.Semaphore(MAX_LARGE_BATCHES))
+
     def end(self, batch: list[Acquisition]) -> None:
         """Record that a batch's renewal was answered or has failed."""
         if (record := self._late_from.pop(id(batch), None)) is not None and not self._is_behind(record[0]):
             self._notifier.notify()
+        if not self._late_from:
+            self._slots.clear()  # they are bound to the event loop, which ends with the background thread
 
     def wait(self, acquisition: Acquisition, deadline: float) -> None:
         """Wait until the process can renew one more lock. Raises `Timeout` at the deadline."""
