@@ -1,4 +1,4 @@
-"""`HeldWrites`: the writes that wait for turns. The rules are those of `_store/turns.pyx`.
+"""`HeldWrites`: the writes that wait for turns. The rules are those of `_store/held_writes.pyx`.
 
 The compiled store undoes a request that turns out to change a covered key. This one looks at the keys that it names.
 """

@@ -1,0 +1,265 @@
+"""Makes a request wait if it changes a key that a turn covers (turns.pyx).
+
+Such a request is undone, and blocks. It waits only for turns that are older than its own turn, or else than its arrival. So
+nothing deadlocks, and later turns never prolong a wait. No answer depends on a turn: commits are checked as always, and a
+turn that is lost or ignored costs only a retry. See docs/internals/design/0030-turns.md.
+"""
+
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdlib cimport free
+from libc.string cimport memcpy
+
+from tenure._core.blob cimport BLOB_HEADER_BYTES
+from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_NO_MEMORY
+from tenure._core.literals cimport equals_literal, starts_with_literal
+from tenure._core.vec cimport Vec
+from tenure._store.state.compiled cimport (
+    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_FLUSH, EFFECT_JUMP, EFFECT_MESSAGE,
+    EFFECT_MOVE, EFFECT_RENEWAL, EFFECT_SWAP, EFFECT_TIME, Change, Store, Waiter, blocked_add, blocked_find_retrying,
+    blocked_remove, blocked_signal_key, decode_change, ephemeral_key_of, expiry_of, is_expired, key_find, store_undo,
+    value_bytes,
+)
+from tenure._store.tree.compiled cimport (
+    INTERNAL_DATABASE, Cursor, Item, Key, Reader, Root, Savepoint, cursor_next, decode_varint, key_compare, make_reader,
+    versions_save,
+)
+
+cdef enum:
+    MAX_TURN_MS = 2000          # no turn holds back a write for longer, whatever its TTL
+    COVER_HEADER_BYTES = 5
+
+cdef Key TURN_WAIT_KEY = Key(b"turn", len(b"turn"))     # never exists; the end of any turn signals it
+
+cdef struct TurnWait:
+    # The note of a request that waits for turns.
+    uint64_t rank               # the highest token that the request waits for
+    uint64_t lane               # the connection whose order the request must keep; 0 if none
+
+
+# ---------------------------------------------------------------------------------------------------------------- covers
+
+cdef inline uint32_t cover_number(Key cover, size_t offset) noexcept nogil:
+    cdef uint32_t number
+    memcpy(&number, cover.bytes + offset, sizeof(number))
+    return number
+
+
+cdef bint cover_contains(Key cover, uint32_t database, Key key) noexcept nogil:
+    """Whether the key is covered. A client wrote `cover`, so only its first COVER_HEADER_BYTES are known to exist."""
+    cdef size_t low = 0, high = cover_number(cover, 1), middle
+    cdef uint32_t first, end
+    if <uint8_t>cover.bytes[0] != database or COVER_HEADER_BYTES + 4 * (high + 1) > cover.size:
+        return False
+    if starts_with_literal(key.bytes, key.size, b"tenure:"):
+        return False            # rate limits, schedules and caches must not wait for a listing that includes their keys
+    while low < high:
+        middle = (low + high) // 2
+        first = cover_number(cover, COVER_HEADER_BYTES + 4 * middle)
+        end = cover_number(cover, COVER_HEADER_BYTES + 4 * middle + 4)
+        if not first <= end <= cover.size:
+            return False
+        if key_compare(Key(cover.bytes + first, end - first), key) <= 0:
+            low = middle + 1
+        else:
+            high = middle
+    return low % 2 == 1
+
+
+cdef bint is_change_covered(const Change* c, Key cover) noexcept nogil:
+    cdef uint8_t database = <uint8_t>cover.bytes[0]
+    if c.kind == EFFECT_FLUSH:
+        return c.number == database or c.number == ALL_DATABASES
+    if c.kind == EFFECT_SWAP:
+        return c.database == database or c.target_or_type == database
+    if (c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY) and cover_contains(cover, c.target_or_type, c.second_key):
+        return True
+    return c.kind != EFFECT_COPY and cover_contains(cover, c.database, c.key)
+
+
+cdef int64_t end_of_covering_turns(const Store* s, const Change* c, uint64_t rank) noexcept nogil:
+    """Return when the last turn ends that covers the change and has a token up to `rank`; 0 if there is none."""
+    cdef Cursor at
+    cdef const Item* item = first_turn(s, &at)
+    cdef int64_t granted_ms, end_ms, until_ms = 0
+    cdef LockValue held
+    cdef Key value
+    while item != NULL:
+        value = value_bytes(s.versions.base, item)
+        if value.size >= NOTE_OFFSET + COVER_HEADER_BYTES:
+            memcpy(&held, value.bytes, sizeof(held))
+            memcpy(&granted_ms, value.bytes + sizeof(held), sizeof(granted_ms))
+            end_ms = min(expiry_of(item), granted_ms + MAX_TURN_MS)
+            if held.token <= rank and end_ms > max(until_ms, s.head.now_ms) and is_change_covered(
+                    c, Key(value.bytes + NOTE_OFFSET, value.size - NOTE_OFFSET)):
+                until_ms = end_ms
+        cursor_next(&at)
+        item = turn_at(&at)
+    return until_ms
+
+
+# -------------------------------------------------------------------------------------------------- a request's effects
+
+cdef Reader read_request_effects(const Store* s, Change* c) noexcept nogil:
+    cdef size_t first = max(s.request_offset, <size_t>BLOB_HEADER_BYTES + 1)
+    c.kind = EFFECT_ATOMIC_WRITE
+    return make_reader(s.entry.data + first, s.entry.size - first) if s.entry.size > first else make_reader(NULL, 0)
+
+
+cdef bint next_key_change(Reader* r, Change* c) noexcept nogil:
+    """Advance to the next effect that a transaction could conflict with. Returns False at the end."""
+    while r.at < r.end:
+        decode_change(r, c)
+        if r.failed:
+            return False
+        if c.kind not in (EFFECT_ATOMIC_WRITE, EFFECT_TIME, EFFECT_MESSAGE, EFFECT_DATE, EFFECT_JUMP, EFFECT_RENEWAL):
+            return True
+    return False
+
+
+cdef inline bint is_internal_change(const Change* c) noexcept nogil:
+    return c.kind != EFFECT_FLUSH and c.kind != EFFECT_SWAP and c.database == INTERNAL_DATABASE
+
+
+cdef const Item* find_live_item(const Store* s, const Root* root, const Change* c) noexcept nogil:
+    cdef const Item* item = key_find(s.versions.base, root, c.database, c.key)
+    if item != NULL and is_expired(item, s.head.now_ms):
+        return NULL
+    return item
+
+
+cdef uint64_t examine_lock_effects(const Store* s, const Root* before, uint64_t rank, bint* ends_turn) noexcept nogil:
+    """Return the rank of the request that was just evaluated. `rank` is that of its arrival."""
+    cdef Change c
+    cdef Reader r = read_request_effects(s, &c)
+    cdef const Item* turn
+    cdef LockValue held
+    while next_key_change(&r, &c):
+        if not is_internal_change(&c):
+            continue
+        if ephemeral_key_of(c.key).bytes != NULL:
+            rank = 0            # a lock request never waits, since its own release could overtake it
+        elif c.kind == EFFECT_DROP and is_turn_key(c.key):
+            ends_turn[0] = True
+            turn = find_live_item(s, before, &c)
+            if turn != NULL:
+                memcpy(&held, value_bytes(s.versions.base, turn).bytes, sizeof(held))
+                rank = min(rank, held.token - 1)
+    return rank
+
+
+cdef int64_t end_of_wait_for_effects(const Store* s, const Root* before, uint64_t rank) noexcept nogil:
+    """Return until when the request that was just evaluated must wait; 0 if its effects may stay."""
+    cdef Change c
+    cdef Reader r = read_request_effects(s, &c)
+    cdef int64_t until_ms
+    while next_key_change(&r, &c):
+        if is_internal_change(&c):
+            continue
+        until_ms = end_of_covering_turns(s, &c, rank)
+        # Even a read removes the expired keys that it meets, and that changes nothing for a transaction.
+        if until_ms and (c.kind != EFFECT_DROP or find_live_item(s, before, &c) != NULL):
+            return until_ms
+    return 0
+
+
+# ------------------------------------------------------------------------------------------------------------- waiting
+
+cdef uint64_t lane_of_request(uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
+    """Identify the connection whose order a request must keep; 0 if it has none.
+
+    The ticket has the lane of a connection to this member. A forwarded request has its lane in its number.
+    """
+    cdef uint64_t session, number, mask = (1 << LANE_BITS) - 1
+    cdef Reader r
+    if has_lane(ticket):
+        return 1 + (ticket & mask)
+    if size <= DEDUP_HEADER_BYTES or request[0] != LANGUAGE_DEDUPLICATED:
+        return 0
+    memcpy(&session, request + 1, sizeof(session))
+    r = make_reader(request + DEDUP_HEADER_BYTES, size - DEDUP_HEADER_BYTES)
+    number = decode_varint(&r)
+    return <uint64_t>1 << 63 | (session ^ (number & mask)) if has_lane(number) else 0
+
+
+cdef inline bint waits_for_turns(const Waiter* waiter) noexcept nogil:
+    return (
+        waiter.database == INTERNAL_DATABASE and waiter.key_count == 1
+        and equals_literal(waiter.keys[0].bytes, waiter.keys[0].size, b"turn"))
+
+
+cdef int64_t end_of_wait_in_lane(const Store* s, uint64_t ticket, uint64_t lane) noexcept nogil:
+    """Return the deadline of the lane's last earlier request that waits for turns; 0 if there is none."""
+    cdef size_t low = 0, high = s.head.blocked.waiters.size if lane else 0, middle
+    cdef const Waiter* waiter
+    cdef TurnWait wait
+    while low < high:
+        middle = (low + high) // 2
+        if s.head.blocked.waiters.data[middle].ticket < ticket:
+            low = middle + 1
+        else:
+            high = middle
+    while low:
+        low -= 1
+        waiter = s.head.blocked.waiters.data[low]
+        if waits_for_turns(waiter):
+            memcpy(&wait, waiter.note.bytes, sizeof(wait))
+            if wait.lane == lane:
+                return max(waiter.deadline_ms, s.head.now_ms + 1)
+    return 0
+
+
+cdef void drop_unneeded_turn_marker(Store* s) noexcept nogil:
+    cdef Cursor at
+    cdef size_t i
+    if first_turn(s, &at) != NULL:
+        return
+    for i in range(s.head.blocked.waiters.size):
+        if waits_for_turns(s.head.blocked.waiters.data[i]):
+            return
+    blocked_remove(&s.head.blocked, TURN_MARKER_TICKET)
+
+
+cdef TurnWait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
+    """Return the rank and the lane that the request got on arrival."""
+    cdef const Waiter* waited = blocked_find_retrying(&s.head.blocked, ticket)
+    cdef TurnWait wait = TurnWait(0, 0)     # a BLPOP that was woken keeps its position, and waits for no turn
+    if waited == NULL:
+        return TurnWait(s.versions.head.version, lane_of_request(ticket, request, size))
+    if waits_for_turns(waited):
+        memcpy(&wait, waited.note.bytes, sizeof(wait))
+        free(s.head.blocked.retrying)       # a blocking command must not take this waiter for its own
+        s.head.blocked.retrying = NULL
+    return wait
+
+
+cdef int evaluate_beside_turns(
+        Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
+    """Like `dispatch_evaluate`, but return EVALUATION_BLOCKED if the request must wait for a turn."""
+    cdef TurnWait wait = resume_turn_wait(s, ticket, request, size)
+    cdef bint ends_turn = False
+    cdef Savepoint before
+    cdef int code
+    s.head.now_ms = max(s.head.now_ms, now_ms)
+    cdef int64_t until_ms = end_of_wait_in_lane(s, ticket, wait.lane)
+    if until_ms == 0:
+        versions_save(s.versions, &before)
+        code = dispatch_evaluate(s, ticket, request, size, now_ms, answer)
+        if code != EVALUATION_DONE:
+            return code
+        until_ms = end_of_wait_for_effects(s, &before.root, examine_lock_effects(s, &before.root, wait.rank, &ends_turn))
+        if until_ms == 0:
+            if ends_turn:
+                blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
+            drop_unneeded_turn_marker(s)
+            return code
+        s.write_offset = s.request_offset
+        store_undo(s, &before)
+        s.can_undo_request = False
+        answer.clear()
+    cdef Key note = Key(<const char*>&wait, sizeof(wait))
+    if blocked_add(&s.head.blocked, ticket, until_ms, True, INTERNAL_DATABASE, &TURN_WAIT_KEY, 1, note):
+        return EVALUATION_BLOCKED
+    return EVALUATION_NO_MEMORY
+
+
+beside_turns.evaluate = evaluate_beside_turns
