@@ -1,6 +1,7 @@
 """Editing settings in a browser: secrets, types, quotes, and undoing a value that the service rejects."""
 
 import dataclasses
+from typing import Annotated
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
@@ -58,7 +59,7 @@ def test_secret_survives_an_empty_save_and_can_be_restored_without_being_sent(pa
     assert member["mail/password"] == b"correct horse"
 
     save(page, "mail/password", "short")
-    expect(row_of(page, "setting", "mail/password")).to_contain_text("a password needs eight characters")
+    expect(row_of(page, "setting", "mail/password")).to_contain_text("the model's own code rejected it")
     press(page, "Restore the previous value", "mail/password")
     expect(page.locator("#setting-message")).to_have_text("mail/password has its previous value again.")
     assert member["mail/password"] == b"correct horse"
@@ -112,3 +113,16 @@ def test_rejected_value_is_reported_in_view_and_can_be_restored(page, member, me
     expect(row).to_contain_text("not set")
     expect(row).to_be_focused()
     wait_until(lambda: not tenure.feed_of(shop).errors)
+
+
+@pytest.mark.parametrize(
+    ("hint", "text", "reason"),
+    [(Annotated[int, pydantic.Field(le=100)], "999", "at most 100"), (pydantic.PositiveInt, "-1", "more than 0")],
+)
+def test_value_outside_its_limits_is_refused_in_the_dialog(page, member, member_page, hint, text, reason):
+    member["shop/page_size"] = b"50"
+    member.settings("shop/", pydantic.create_model("Limited", page_size=(hint, 20)))
+    unlock(page, member_page)
+    save(page, "shop/page_size", text)
+    expect(page.locator("#editor-error")).to_contain_text(reason)
+    assert member["shop/page_size"] == b"50"
