@@ -221,7 +221,10 @@ class MemberDetails(ServiceSummary, total=False):
     counters: dict[str, int]
     histograms: dict[str, Histogram]
     lease_reads: dict[str, dict[str, int]]  # "hits" and "misses", for "python" and "dynamodb"
-    recent_reads: dict[str, int]  # "hits" and "misses" of Python, Redis and DynamoDB clients in the last minute
+    # "hits" and "misses" of processes with shared=True. Not in `lease_reads`, where an older worker's `Collector` would
+    # fail on an unknown name.
+    worker_reads: dict[str, int]
+    recent_reads: dict[str, int]  # "hits" and "misses" of workers and all other clients in the last minute
     memory: Memory
     store: StoreMemory
     disk: Disk

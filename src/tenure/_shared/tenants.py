@@ -128,11 +128,14 @@ class MemberTenant:
         deadline = monotonic_s() + DATA_LOCK_TIMEOUT_S
         while True:
             try:
-                return open_engine(directory, arguments, [lambda _: LocalFrontEnd(channel_listener), self._export])
+                engine = open_engine(directory, arguments, [lambda _: LocalFrontEnd(channel_listener), self._export])
             except DirectoryLocked:
                 if monotonic_s() > deadline:
                     raise
-            time.sleep(RETRY_S)
+                time.sleep(RETRY_S)
+            else:
+                engine._worker_read_counts = None if self.exporter is None else self.exporter.read_counts
+                return engine
 
     def _export(self, facts: HostFacts) -> Exporter | None:
         self.exporter, self.not_exported = create_exporter(cast("KeyValueMachine", facts.state_machine))

@@ -29,6 +29,8 @@ LEASE_READ_HELP = {
     ("python", "misses"): "reads in the member's process that asked a quorum: Python, DynamoDB, `linearizable_read`",
     ("dynamodb", "hits"): "consistent DynamoDB reads served under a lease or a grant",
     ("dynamodb", "misses"): "consistent DynamoDB reads that waited for other members",
+    ("worker", "hits"): "with shared=True: reads that this member's workers served under a lease or a grant",
+    ("worker", "misses"): "with shared=True: reads by this member's workers that had to ask other members",
 }
 # Help texts for Prometheus and the manual.
 GRANT_HELP = {
@@ -179,7 +181,7 @@ def read_metrics(report: MemberStatus) -> Iterator[Family]:
     for name, left_ns in (("lease", report.get("lease_remaining_ns")), ("grant", report.get("grant_remaining_ns"))):
         if left_ns is not None:
             yield scalar_metric(f"{name}_remaining_seconds", "gauge", TIME_REMAINING_HELP[name], left_ns / 1e9)
-    for reader, counts in report.get("lease_reads", {}).items():
+    for reader, counts in (report.get("lease_reads", {}) | {"worker": report.get("worker_reads", {})}).items():
         for name, count in counts.items():
             yield scalar_metric(f"{reader}_lease_{name}_total", "counter", LEASE_READ_HELP[reader, name], count)
     counters = report.get("counters", {})

@@ -19,7 +19,11 @@ class RecentReads:
 
     def _totals(self) -> tuple[int, int]:
         python, redis = sum_read_counts(self._engine.groups)["python"], self._engine.redis_counters
-        return python["hits"] + redis.get("lease_hits", 0), python["misses"] + redis.get("lease_misses", 0)
+        hits, misses = (0, 0) if (of_workers := self._engine._worker_read_counts) is None else of_workers()
+        return (
+            hits + python["hits"] + redis.get("lease_hits", 0),
+            misses + python["misses"] + redis.get("lease_misses", 0),
+        )
 
     def sample(self) -> None:
         """Record the totals, unless the last sample is recent. Call this at least every few seconds."""

@@ -32,7 +32,7 @@ QUERIES = [
     for panel in json.loads(DASHBOARD.read_text())["panels"]
     for target in panel["targets"]
 ]
-[WORKERS_HIT_RATE] = [query for query in QUERIES if "tenure_shared_" in query]
+[WORKERS_HIT_RATE] = [query for query in QUERIES if "tenure_worker_" in query]
 APPLICATION = """
 import os, prometheus_client, tenure, tenure.prometheus
 
@@ -169,4 +169,4 @@ def test_the_hit_rate_shows_whether_workers_read_under_a_lease(tmp_path):
         wait_until(lambda: 0.9 < hit_rates()[servers["lease"]] <= 1, "nearly all reads are hits")
         assert hit_rates()[servers["read_index"]] == 0
         of_members = evaluate(prometheus, "max_over_time(tenure_python_lease_hits_total[10m])")
-        assert {value for _, value in of_members} == {0}, "a member does not count the hits of its workers"
+        assert {value for _, value in of_members} == {0}, "the hits of workers are counted separately"

@@ -186,6 +186,7 @@ def full_report() -> dict[str, Any]:
     peer = {"id": 2, "address": "host:1", "connected": False, "for_s": 1.0, "trouble": "refused"}
     notice = {"code": "waiting", "members": [2], "message": ""}
     latency = {"lease_read": {"p50_ns": 1, "p99_ns": 1}}
+    report["worker_reads"] = {"hits": 1, "misses": 1}
     report["groups"] = [dict(report)]
     return report | {"peers": [peer], "notices": [notice], "latencies": latency, "certificates": {"member.crt": 1}}
 

@@ -57,7 +57,7 @@ from tenure._store.tree.compiled cimport (
 from tenure._store.views.compiled cimport Journal, View, is_from_this_process, journal_bytes, journal_notify, view_check
 from tenure._store.views.mapping cimport (
     HOLD_CELLS, MemberWords, SlotPage, alive_guard, alive_unguard, clock_offset_ns, is_alive, mark_member_dead,
-    member_words_init, round_wake, seal_size, slot_file_new, slot_page_map, slots_init,
+    member_words_init, round_wake, seal_size, slot_file_new, slot_hits, slot_misses, slot_page_map, slots_init,
 )
 from tenure._store.views.prefix_filter cimport filter_matches, filter_wake
 from tenure._store.views.compiled import LAYOUT
@@ -95,6 +95,8 @@ cdef struct Attachment:
     uint64_t stalled_version
     int64_t stalled_ns          # when the pin on version `stalled_version` was first seen
     uint64_t stalled_bytes      # the store's memory use at `stalled_ns`
+    uint64_t hits               # the part of `page.counts` that the export's totals include
+    uint64_t misses
 
 ctypedef Attachment* AttachmentPointer
 
@@ -113,6 +115,8 @@ cdef struct Export:
     atomic[AttachmentPointer] new_attachments
     atomic[uint64_t] attached_count
     atomic[uint64_t] revoked_count
+    atomic[uint64_t] hits        # the lease hits of all processes that were ever attached, as of the last sweep
+    atomic[uint64_t] misses
     # Only the loop thread uses the fields below.
     bint is_open
     Member* member               # null if a `Driver` runs the store instead of a host
@@ -155,9 +159,19 @@ cdef void attachment_free(Attachment* a) noexcept nogil:
     free(a)
 
 
+cdef void gather_read_counts(Export* x, Attachment* a) noexcept nogil:
+    """Add the process's new lease hits and misses to the totals, which never decrease."""
+    # Without a GIL, two threads that share a counter can set it back.
+    cdef uint64_t hits = max(a.hits, slot_hits(&a.page.counts)), misses = slot_misses(&a.page.counts)
+    x.hits.fetch_add(hits - a.hits, memory_order_relaxed)  # relaxed: statistics
+    x.misses.fetch_add(misses - a.misses, memory_order_relaxed)  # relaxed: statistics
+    a.hits, a.misses = hits, misses
+
+
 cdef void detach(Export* x, Attachment** link) noexcept nogil:
     cdef Attachment* a = link[0]
     link[0] = a.next
+    gather_read_counts(x, a)
     attachment_free(a)
     x.attached_count.fetch_sub(1, memory_order_relaxed)  # relaxed: statistics
 
@@ -381,6 +395,7 @@ cdef void export_tick(void* self, int64_t monotonic_ns) noexcept nogil:
             # The process still holds its lock, so it is alive. Update which states the store keeps for it:
             # `scan_attachment_pins` does that too, but an idle store never calls it.
             sync_holds(x.store.versions, link[0])
+            gather_read_counts(x, link[0])
             link = &link[0].next
             continue
         for i in range(link[0].holds.size):
@@ -618,6 +633,10 @@ cdef class Exporter(FrontEnd):
         if failure != 0:
             raise OSError(failure, os.strerror(failure))
         return descriptors.store_fd, descriptors.slots_fd
+
+    def read_counts(self) -> tuple:
+        """Return the lease hits and misses of all readers, including those that have exited, as of the last periodic check."""
+        return self.x.hits.load(memory_order_relaxed), self.x.misses.load(memory_order_relaxed)  # relaxed: statistics
 
     @property
     def attached(self) -> int:
