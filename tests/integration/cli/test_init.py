@@ -113,6 +113,15 @@ def test_commented_settings_are_valid_when_enabled():
     assert (checked.returncode, checked.stderr) == (0, "")
 
 
+@pytest.mark.parametrize("mode", [None, "lease", "everywhere", "read_index"])
+def test_init_writes_the_read_mode_and_says_which(mode):
+    output = tenure("init", "shop", "a", "b", "c", *(["--reads", mode] if mode else []))
+    assert settings()["config"].get("reads") == mode
+    assert (f'Reads use the mode "{mode}"' if mode else "the other members ask it for every read") in output
+    checked = tenure_process("serve", "--check", str(SETTINGS))
+    assert (checked.returncode, checked.stderr) == (0, "")
+
+
 def test_members_on_loopback_get_consecutive_ports_and_local_directories():
     tenure("init", "shop", "127.0.0.1", "localhost", "127.0.0.1")
     members = settings()["members"].values()

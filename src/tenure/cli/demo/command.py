@@ -1,7 +1,7 @@
 """`tenure demo`: runs a cluster of three members on this machine and shows it at work.
 
 Three `tenure serve` processes, each with its own directory and log, form a Raft cluster. The leader generates a small
-mixed load in-process, so the latencies match what a server would see. `--fail-leader` stops the leader midway and shows
+mixed load in-process, so the latencies match what a server would see. `--fail-leader` stops the leader and shows
 its lease expiring before a successor takes over. See `groups.py` for `--groups`.
 
 Exit codes: 0 success, 1 failure (explained at the end of the output), 130 interrupted.
@@ -56,7 +56,11 @@ def run_postgresql_demo(url: str, seconds: float | None, rate: float, *, kills_c
 
 @click.command("demo")
 @click.option("--seconds", type=click.FloatRange(MIN_DURATION_S), help="How long to run. [default: until Ctrl-C]")
-@click.option("--fail-leader", is_flag=True, help="Stop the leader halfway and show how another member takes over.")
+@click.option(
+    "--fail-leader",
+    is_flag=True,
+    help=f"Stop the leader after {FAIL_AFTER_S:.0f} s and show how another member takes over.",
+)
 @click.option(
     "--how",
     type=click.Choice(["pause", "kill"]),
