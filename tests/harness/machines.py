@@ -35,7 +35,11 @@ def app(environ, start_response):
 
 
 class Machine:
-    """One machine, with the service in `service.py` in its home folder."""
+    """One machine, with the service in `service.py` in its home folder.
+
+    Attributes:
+        prefix: the arguments that run a program in the machine's network.
+    """
 
     def __init__(self, network: netns.Namespaces, id: int, folder: Path, names: Names) -> None:
         self.id, self.name, self.address = id, f"machine-{id}", network.host(id)
@@ -43,6 +47,7 @@ class Machine:
         self.home = self.root / "home"
         self.home.mkdir(parents=True)
         (self.home / "service.py").write_text(SERVICE)
+        self.prefix = network.command(id)
         self._network = network
         self._started: list[Process] = []
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("TENURE_")}
@@ -56,7 +61,7 @@ class Machine:
         return SYSTEM_FOLDER.sub(lambda folder: f"{self.root}{folder[0]}", text)
 
     def _command(self, script: str) -> list[str]:
-        return [*self._network.command(self.id), "bash", "-euc", self._localized(script)]
+        return [*self.prefix, "bash", "-euc", self._localized(script)]
 
     def run(self, script: str, *, code: int = 0) -> str:
         """Run a script, check its exit code, and return its output."""

@@ -1,4 +1,4 @@
-"""The admin page's write actions: toggling a flag, requesting a run and revoking a lock.
+"""The admin page's write actions: toggling a flag, requesting or cancelling a run, and revoking a lock.
 
 An action never overwrites data that has changed since the page listed it. Actions are logged with the client's address,
 but without values that could be secret. All functions are thread-safe.
@@ -10,7 +10,7 @@ from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
 from tenure._api.locks.acquisitions import is_listed
 from tenure._api.locks.revocation import MAX_TOKEN, revoke
-from tenure._api.schedules.records import RECORD_PREFIX
+from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 from tenure._api.schedules.run_now import request_run
 from tenure._observation.inspection import INTERNAL_DATABASE, inspect
 from tenure._process.clock import now_s
@@ -65,6 +65,17 @@ def request_extra_run(groups: Groups, request: Mapping[str, object], client: str
     logger.info("%s requested a run of the schedule %r", client, name, extra={"event": "run_asked", "who": client})
     if not request_run(backend_for_key(groups, RECORD_PREFIX + name), name, INSPECT_TIMEOUT_S):
         raise wire.HttpRefusal("no schedule has this name.", http_code="not_found")
+    return {}
+
+
+def cancel_extra_run(groups: Groups, request: Mapping[str, object], client: str) -> dict[str, object]:
+    """Withdraw the request for an extra run, unless a process has already started that run."""
+    wire.check_known_fields(request, "id")
+    name = hex_field(request, "id")
+    logger.info("%s cancelled a run of the schedule %r", client, name, extra={"event": "run_cancelled", "who": client})
+    backend = backend_for_key(groups, RECORD_PREFIX + name)
+    if not outcome(backend.send(encode([b"DEL", REQUEST_PREFIX + name]), INSPECT_TIMEOUT_S)):
+        raise wire.HttpRefusal("the run has already started, or was already cancelled.", http_code="conflict")
     return {}
 
 

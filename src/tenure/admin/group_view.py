@@ -166,7 +166,12 @@ def merge_lapses(reports: list[ObservedMember]) -> list[Lapse]:
     }
     for succession in (lapse for lapse in reported if lapse["cause"] in LEADER_CHANGE_CAUSES):
         if own := last_of_term.get((succession.get("group"), succession["term"])):
-            own["ago_s"], own["duration_s"] = succession["ago_s"], succession["duration_s"]
+            # The lease may have ended long before the successor last heard from its holder, as when the followers were
+            # paused. The two reports are of different instants, so the holder's own duration limits that correction.
+            duration_s = succession["duration_s"]
+            ended_ago_s = succession["ago_s"] - duration_s
+            own["duration_s"] = max(duration_s, min(own["duration_s"], own["ago_s"] - ended_ago_s))
+            own["ago_s"] = ended_ago_s + own["duration_s"]
             own["next_leader"] = succession["next_leader"]
             own["quorum_reads"] += succession["quorum_reads"]
         else:

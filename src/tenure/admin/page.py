@@ -6,6 +6,7 @@ always rejected, even from a local browser. See docs/internals/design/0015-admin
 """
 
 import ipaddress
+import re
 from functools import partial
 from importlib import resources
 from urllib.parse import urlsplit
@@ -15,7 +16,7 @@ lazy from email.message import Message
 from tenure._observation.store_report import StoreReport
 from tenure.admin import contents, edits, values
 from tenure.admin.group_view import GroupView
-from tenure.admin.setting_edits import SettingEditor
+from tenure.admin.setting_edits import SettingEditor, read_current_setting
 from tenure.admin.store_view import store_view
 from tenure.admin.wire import HttpRefusal
 lazy from tenure._api.groups import Groups
@@ -26,12 +27,11 @@ __all__: list[str] = []
 
 MEDIA_TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 # With Trusted Types, the browser rejects plain strings assigned to `innerHTML` and similar properties.
-SECURITY_HEADERS = {
-    "Content-Security-Policy": (
-        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; base-uri 'none'; "
-        "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
-    ),
-}
+SECURITY_POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src {connections}; img-src data:; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+)
+POLICY_ADDRESS = re.compile(r"[A-Za-z0-9.-]+:[0-9]+")  # a policy cannot name other addresses, such as those of IPv6
 NO_TOKEN_ERROR = (
     "This store's data needs a password, so keys and backups need an admin token, but this endpoint has none. Create "
     "one with `tenure secret FILE`, and configure it as admin_token_file, or pass it to `tenure page --token-file`."
@@ -63,6 +63,8 @@ class Page:
             if isinstance(report, StoreReport)
             else GroupView(report, control, https=https).current
         )
+        self._control = control
+        self._scheme = "https" if https else "http"
         self._on_loopback = is_loopback(host)
         self._name = name
         self._has_token = has_token
@@ -70,6 +72,7 @@ class Page:
         self._listing_routes: dict[str, Callable[[Groups, Mapping[str, object]], dict[str, object]]] = {
             "/page/keys": contents.list_keys,
             "/page/value": values.read_value,
+            "/page/current-setting": read_current_setting,
             "/page/service": partial(contents.list_service_state, can_restore=editor.can_restore),
         }
         self._edit_routes: dict[str, Callable[[Groups, Mapping[str, object], str], dict[str, object]]] = {
@@ -77,6 +80,7 @@ class Page:
             "/page/setting": editor.edit,
             "/page/restore": editor.restore,
             "/page/run": edits.request_extra_run,
+            "/page/cancel-run": edits.cancel_extra_run,
             "/page/revoke": edits.revoke_lock,
         }
         self.files = {
@@ -89,6 +93,23 @@ class Page:
     def group(self, *, shows_names: bool) -> dict[str, object]:
         """Return the group's state for the page."""
         return self._view(shows_names=shows_names) | {"needs_token": self._has_token}
+
+    def security_headers(self) -> dict[str, str]:
+        """Return the headers for the page's files. They let the page ask the members who leads, and nothing else."""
+        connections = ["'self'", *(f"{origin}/page/leader" for origin in self._member_origins())]
+        return {"Content-Security-Policy": SECURITY_POLICY.format(connections=" ".join(connections))}
+
+    def leader(self, origin: str | None) -> tuple[dict[str, object], dict[str, str]]:
+        """Return the response and headers that name the leader. Of other sites, only members' pages may read it."""
+        if isinstance(self._report, StoreReport):
+            return {"leader": None}, {}
+        engine = self._report.coordinator.engine
+        headers = {"Access-Control-Allow-Origin": origin} if origin and origin in self._member_origins() else {}
+        return {"member_id": engine.member_id, "leader": engine.leader}, headers
+
+    def _member_origins(self) -> list[str]:
+        addresses = [] if self._control is None else list(self._control.admins.values())
+        return [f"{self._scheme}://{address.lower()}" for address in addresses if POLICY_ADDRESS.fullmatch(address)]
 
     def check_source(self, headers: Message) -> None:
         """Reject data requests from other web sites and, if the endpoint has no token, from other machines.

@@ -15,7 +15,7 @@ from tenure._api.holders import notice_request
 from tenure._api.settings.secrets import mark_name
 from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import inspect
-from tenure._observation.service import declared_field, digest_of, is_invalid, is_secret, is_setting
+from tenure._observation.service import declared_field, digest_of, is_invalid, is_secret, is_setting, value_json
 from tenure._observation.setting_values import editable_text, type_error
 from tenure._process.clock import now_s
 from tenure.admin import wire
@@ -88,6 +88,9 @@ class SettingEditor:
         log_request(client, "delete" if value is None else "change", key)
         field, is_hidden = declared_field(setting.inspection, key), is_secret(setting.inspection, key)
         if digest_of(setting.value, is_secret=is_hidden) != request.get("digest"):
+            # An earlier attempt may have stored the value, but timed out. For a secret, success would confirm a guess.
+            if setting.value == value and (value is None or not is_hidden):
+                return {}
             raise wire.HttpRefusal(CONFLICT_ERROR, http_code="conflict")
         check_edit(field._replace(is_secret=is_hidden), setting.value, value)
         setting.replace(value)
@@ -133,6 +136,14 @@ class SettingEditor:
             self._edits.pop(key, None)
 
 
+def read_current_setting(groups: Groups, request: Mapping[str, object]) -> dict[str, object]:
+    """Return a setting's newest value, with the digest that an edit of it needs. A listing may be out of date."""
+    wire.check_known_fields(request, "id")
+    setting = StoredSetting(groups, key := hex_field(request, "id"))
+    field = declared_field(setting.inspection, key)._replace(is_secret=is_secret(setting.inspection, key))
+    return value_json(field, setting.value) | {"is_secret": field.is_secret}
+
+
 def check_edit(field: Field, stored: bytes | None, value: bytes | None) -> None:
     """Raise `InvalidArgument` if replacing `stored` with `value` is certainly a mistake."""
     if value is None:
@@ -140,6 +151,8 @@ def check_edit(field: Field, stored: bytes | None, value: bytes | None) -> None:
             raise InvalidArgument("this setting has no default, so it cannot be deleted.", field="value")
     elif not value and editable_text(field, stored) is None:  # the editor opened empty, and nothing was typed
         raise InvalidArgument('nothing was entered. To store empty text, enter "".', field="value")
+    elif field.is_secret and not value.decode(errors="replace").strip():
+        raise InvalidArgument("not saved, because a secret must not be blank.", field="value")
     elif (error := type_error(field, value)) is not None:
         raise InvalidArgument(f"not saved, because the type is {field.type}: {error}", field="value")
 

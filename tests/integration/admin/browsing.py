@@ -46,6 +46,13 @@ def press(page, action, name):
     page.get_by_role("button", name=f"{action}: {name}", exact=True).press("Enter")
 
 
+def hold_requests(page, route):
+    """Keep the page's requests to a route from leaving. Returns the list in which they collect."""
+    held = []
+    page.route(f"**/page/{route}", lambda request: held.append(request))  # noqa: PLW0108 - no built-in methods
+    return held
+
+
 def save(page, name, text):
     """Edit a setting with the keyboard."""
     press(page, "Edit", name)

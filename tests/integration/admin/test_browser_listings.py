@@ -5,12 +5,14 @@ import json
 import threading
 
 import pytest
+import redis
 from tests.harness.waiting import HANG_S
 from tests.integration.services.runs import run_here
 
+import tenure
 from tenure._api import problems
 
-from .browsing import MARKUP, expect, press, row_of, unlock
+from .browsing import MARKUP, expect, picture, press, row_of, unlock
 
 pytestmark = pytest.mark.uninstrumented
 
@@ -92,3 +94,63 @@ def test_focus_stays_with_a_job_while_its_row_changes_and_moves(page, member, me
     expect(page.locator("#schedule-rows tbody tr").first).to_contain_text("no paper")
     assert row.evaluate("row => row.contains(document.activeElement)")
     expect(page.locator("#schedule-message")).to_be_empty()
+
+
+@pytest.mark.parametrize("section", ["lock", "key"])
+def test_next_and_previous_show_the_start_of_their_page(page, member, member_page, section):
+    member.set_many({f"item:{number:03}": b"" for number in range(110)})
+    with contextlib.ExitStack() as stack:
+        for number in range(110):
+            stack.enter_context(member.lock(f"item:{number:03}", ttl=600))
+        unlock(page, member_page)
+        for action, first in (("Next", "item:050"), ("Next", "item:100"), ("Previous", "item:050")):
+            page.locator(f"#{section}s").get_by_role("button", name=action).click()
+            expect(row_of(page, section, first)).to_be_in_viewport(ratio=1)
+
+
+def test_run_that_no_process_starts_is_explained_and_can_be_cancelled(page, member, member_page):
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as program:
+        run_here(program.every(10**9, name="report")(lambda: None))
+    row = row_of(page, "schedule", "report")
+    unlock(page, member_page)
+    page.once("dialog", lambda dialog: dialog.accept())
+    press(page, "Run now", "report")
+    expect(row).to_contain_text("No process runs this job")
+    picture(page, "unclaimed", "#schedules")
+    press(page, "Cancel", "report")
+    expect(page.locator("#schedule-message")).to_have_text("The requested run of report was cancelled.")
+    expect(row).not_to_contain_text("No process")
+    assert "tenure:schedule-request:report" not in member
+
+
+def test_lost_keys_and_permits_are_listed_under_their_own_names(page, member, member_page):
+    for number in range(10):  # the summary has no room for more
+        problems.report(member._backend, "lock_lost", b"lock %d" % number, "lost", lasting=True)
+    unlock(page, member_page)
+    for name, claim in (
+        ("workers/7", member.ephemeral("workers/7", b"up", ttl=3)),
+        ("pool", member.semaphore("pool", 2, ttl=3)),
+    ):
+        with contextlib.suppress(tenure.errors.LockLost), claim:
+            page.once("dialog", lambda dialog: dialog.accept())
+            press(page, "Revoke", name)
+            expect(row_of(page, "problem", name)).to_contain_text("was lost")
+    expect(page.locator("body")).not_to_contain_text(r"\x00")
+
+
+def test_sorted_set_opens_with_its_scores(page, member, member_page):
+    with redis.Redis.from_url(f"redis://{member.engine.redis_address}") as client:
+        client.zadd("ranking", {"ada": 1.5, MARKUP: 20})
+    unlock(page, member_page)
+    press(page, "Open", "ranking")
+    expect(page.locator("#viewer-text")).to_have_text(f"ada: 1.5\n{MARKUP}: 20\n")
+
+
+def test_long_value_with_a_long_name_can_be_opened(page, member, member_page):
+    endings = ("first", "second")
+    member.set_many({"n" * 3000 + ending: b"x" * 2000 + ending.encode() for ending in endings})
+    unlock(page, member_page)
+    for position, ending in enumerate(endings):
+        page.get_by_role("button", name="Open").nth(position).click()
+        expect(page.locator("#viewer-text")).to_have_text("x" * 2000 + ending)
+        page.keyboard.press("Escape")

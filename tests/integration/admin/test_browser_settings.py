@@ -8,7 +8,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 
-from .browsing import expect, press, row_of, save, unlock
+from .browsing import MARKUP, expect, hold_requests, picture, press, row_of, save, unlock
 
 pytestmark = pytest.mark.uninstrumented
 pydantic = pytest.importorskip("pydantic")
@@ -126,3 +126,99 @@ def test_value_outside_its_limits_is_refused_in_the_dialog(page, member, member_
     save(page, "shop/page_size", text)
     expect(page.locator("#editor-error")).to_contain_text(reason)
     assert member["shop/page_size"] == b"50"
+
+
+def test_deleting_a_secret_needs_a_confirmation(page, member, member_page):
+    member["mail/password"] = b"correct horse"
+    member.settings("mail/", Mail)
+    unlock(page, member_page)
+    press(page, "Edit", "mail/password")
+    page.get_by_role("button", name="Use the default").click()  # Playwright dismisses the question
+    expect(page.locator("#editor-error")).to_be_empty()
+    expect(page.locator("#editor")).to_be_visible()
+    assert member["mail/password"] == b"correct horse"
+    page.once("dialog", lambda dialog: dialog.accept())
+    page.get_by_role("button", name="Use the default").click()
+    expect(page.locator("#setting-message")).to_contain_text("mail/password was deleted")
+    assert "mail/password" not in member
+
+
+def test_new_secret_is_masked_and_must_not_be_blank(page, member, member_page):
+    member["mail/password"] = b"correct horse"
+    member.settings("mail/", Mail)
+    unlock(page, member_page)
+    save(page, "mail/password", " ")
+    expect(page.locator("#editor-value")).to_have_attribute("type", "password")
+    expect(page.locator("#editor-error")).to_contain_text("a secret must not be blank")
+    assert member["mail/password"] == b"correct horse"
+
+
+@pytest.mark.parametrize(("text", "outcome"), [("30", "shop/page_size was saved."), ("3O", "the type is int")])
+def test_save_that_outlasts_its_dialog_reports_its_outcome(page, member, member_page, text, outcome):
+    member.settings("shop/", Shop)
+    held = hold_requests(page, "setting")
+    unlock(page, member_page)
+    save(page, "shop/page_size", text)
+    expect(page.locator("#editor-error")).to_have_text("Saving…")
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.locator("#setting-message")).to_have_text("shop/page_size is still being saved…")
+    wait_until(lambda: page.title() and held)[0].continue_()  # Playwright delivers requests only during its calls
+    expect(page.locator("#setting-message")).to_contain_text(outcome)
+
+
+def test_conflict_shows_the_current_value_which_can_then_be_replaced(page, member, member_page):
+    member.settings("shop/", Shop)
+    unlock(page, member_page)
+    press(page, "Edit", "shop/banner")
+    member["shop/banner"] = MARKUP.encode()
+    page.locator("#editor-value").fill("mine")
+    page.keyboard.press("Enter")
+    expect(page.locator("#editor-error")).to_contain_text("has changed since")
+    expect(page.locator("#editor-current code")).to_have_text(MARKUP)
+    assert member["shop/banner"] == MARKUP.encode()
+    picture(page, "conflict", "#editor")
+    page.keyboard.press("Enter")
+    expect(page.locator("#setting-message")).to_have_text("shop/banner was saved.")
+    assert member["shop/banner"] == b"mine"
+
+
+def test_conflict_does_not_show_a_secret(page, member, member_page):
+    member.settings("mail/", Mail)
+    unlock(page, member_page)
+    press(page, "Edit", "mail/password")
+    member["mail/password"] = b"correct horse"
+    page.locator("#editor-value").fill("correct horse")  # a right guess must look like a wrong one
+    page.keyboard.press("Enter")
+    expect(page.locator("#editor-current code")).to_have_text("**********")
+
+
+def test_save_can_be_repeated_after_its_answer_was_lost(page, member, member_page):
+    def lose_answer(request):
+        request.fetch()
+        request.abort("timedout")
+
+    member.settings("shop/", Shop)
+    page.route("**/page/setting", lose_answer, times=1)
+    unlock(page, member_page)
+    save(page, "shop/page_size", "30")
+    expect(page.locator("#editor-error")).to_contain_text("may have been stored")
+    assert member["shop/page_size"] == b"30"
+    page.keyboard.press("Enter")
+    expect(page.locator("#setting-message")).to_have_text("shop/page_size was saved.")
+
+
+def test_forgetting_the_token_removes_names_and_errors_without_an_update(page, member, member_page):
+    member["shop/page_size"] = b"500"
+    member.settings("shop/", Shop)
+    unlock(page, member_page)
+    expect(page.locator("#summary")).to_contain_text("shop/page_size")
+    expect(row_of(page, "setting", "shop/page_size")).to_be_visible()
+    with page.expect_request("**/page/group"):
+        hold_requests(page, "group")
+    page.get_by_role("button", name="Forget the token").click()
+    assert "page_size" not in page.content()
+    assert "at most 100" not in page.content()
+    with page.expect_request(lambda request: "authorization" not in request.headers):
+        page.unroute("**/page/group")  # an answer that was requested with the token arrives late
+    assert "page_size" not in page.content()
+    expect(page.locator("#summary h2")).to_have_text("A setting is invalid")

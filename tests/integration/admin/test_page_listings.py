@@ -89,7 +89,8 @@ def test_values_of_every_type_are_read_whole_in_parts(member, member_page, monke
         client.zadd("sorted", {item: int(item) for item in items})
         client.hset("hash", mapping=dict.fromkeys(items, "x"))
         assert read(b"text") == "€uro\n" * 5 + r"\xff"
-        assert read(b"list").split() == read(b"sorted").split() == sorted(read(b"set").split()) == items
+        assert read(b"list").split() == sorted(read(b"set").split()) == items
+        assert read(b"sorted").splitlines() == [f"{item}: {int(item)}" for item in items]
         assert sorted(read(b"hash").splitlines()) == [f"{item}: x" for item in items]
 
         request = {"id": b"text".hex(), "database": 2}

@@ -1,5 +1,7 @@
 """The HTTP routes used by the admin page, and their access control."""
 
+import contextlib
+import http.client
 import json
 import os
 import socket
@@ -229,3 +231,14 @@ def test_a_forked_child_does_not_keep_the_port():
         [sys.executable, "-c", FORK], env=environment(), capture_output=True, timeout=HANG_S, check=False
     )
     assert done.returncode == 0, done.stderr
+
+
+def test_only_the_pages_of_members_may_read_who_leads(cluster, endpoints):
+    def allowed(origin):
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", endpoints[1].port)) as connection:
+            connection.request("GET", "/page/leader", headers={"Origin": origin})
+            return connection.getresponse().getheader("Access-Control-Allow-Origin")
+
+    assert allowed(origin := f"http://127.0.0.1:{endpoints[2].port}") == origin
+    assert allowed("http://other.test") is None
+    assert ask(endpoints[1], "/page/leader")[1].keys() == {"member_id", "leader"}

@@ -33,12 +33,25 @@ export function isWorking(group) {
 }
 
 // `group` is the endpoint's last answer, and `time` is when it came. Both are undefined if it has never answered.
-export function showSilence(group, time) {
+// `witness` is what another member says about the leader now, if any could be asked.
+export function showSilence(group, time, witness) {
   const others = group?.members?.filter((member) => member.page) ?? [];
   const age = time ? `The numbers below are from ${time.toLocaleTimeString()}. ` : "";
+  const leads = group?.members ? describeLeader(ownReport(group), witness) : "";
   const advice = others.length ? "The other members may still be working:" : "The page of another process may tell you more.";
   const links = others.map((member) => linkTo(member, `Member ${member.id} at ${member.admin}`));
-  showSummary("bad", `${group?.members ? `Member ${group.member_id}` : "This endpoint"} does not answer`, `${age}This page keeps trying. ${advice}`, links);
+  showSummary("bad", `${group?.members ? `Member ${group.member_id}` : "This endpoint"} does not answer`, `${leads}${age}This page keeps trying. ${advice}`, links);
+  if (!group?.members) return;
+  const role = ({ id }) => (id === group.member_id ? ["bad", "does not answer"] : id === witness?.leader ? ROLES.leader : ["", "role unknown"]);
+  show("members", group.members.map((member) => memberCard(member, ownReport(group), role(member))));
+}
+
+function describeLeader(own, witness) {
+  const leader = own.groups ? "leader of the first group" : "leader";
+  if (witness?.leader === own.member_id) return `Member ${witness.member_id} still takes it for the ${leader}. `;
+  if (witness?.leader) return `Member ${witness.leader} is the ${leader} now. `;
+  if (witness) return `Member ${witness.member_id} knows no ${leader} yet. `;
+  return own.leader ? `Member ${own.leader} was the ${leader}, but this page cannot find out who leads now. ` : "";
 }
 
 export function showGroup(group) {
@@ -81,8 +94,7 @@ function summarize(own, { members, headline, problems }) {
   }
 }
 
-function memberCard(member, own) {
-  const [tone, role] = roleOf(member, own);
+function memberCard(member, own, [tone, role] = roleOf(member, own)) {
   const title = `Member ${member.id}`;
   const name = element("h2", member.page ? linkTo(member, title) : title, member.id === own.member_id && element("span.note", " (this one)"));
   const facts = [["Address", member.address ?? "unknown"], ...(member.report ? factsOf(member.report) : [])];
@@ -143,9 +155,10 @@ function readsOf({ state, lease_remaining_ns, grant_remaining_ns }) {
 }
 
 // Without recent reads, this falls back to the totals. Those of Python include the reads of DynamoDB clients.
-function hitsOf({ recent_reads: recent, lease_reads: { python }, redis = {} }) {
+function hitsOf({ recent_reads: recent, lease_reads: { python }, worker_reads: workers = {}, redis = {} }) {
   const isRecent = recent && recent.hits + recent.misses > 0;
-  const { hits, misses } = isRecent ? recent : { hits: python.hits + (redis.lease_hits ?? 0), misses: python.misses + (redis.lease_misses ?? 0) };
+  const total = (name) => python[name] + (workers[name] ?? 0) + (redis[`lease_${name}`] ?? 0);
+  const [hits, misses] = ["hits", "misses"].map((name) => (isRecent ? recent[name] : total(name)));
   if (!hits && !misses) return element("span.note", "no reads counted yet");
   const share = hits / (hits + misses);
   const percentage = hits && misses ? Math.min(99.9, Math.max(0.1, 100 * share)).toFixed(1) : 100 * share; // never rounded to all or none

@@ -29,6 +29,9 @@ export function noteHealth(isWorking) {
   workingSince = isWorking ? (workingSince ?? performance.now()) : null;
 }
 
+// The milliseconds for which the store has been working without a break, as far as this page has seen.
+export const workingMs = () => (workingSince === null ? 0 : performance.now() - workingSince);
+
 export function review() {
   for (const [id, current] of messages) {
     const [tone = "", text] = current() || [];

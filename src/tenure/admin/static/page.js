@@ -1,24 +1,35 @@
 // Asks the endpoint for the state of its group or store once a second, while the page is visible.
 
-import { byId } from "./elements.js";
+import { byId, show } from "./elements.js";
 import { refreshContents } from "./gate.js";
 import { isWorking, showGroup, showSilence } from "./group.js";
 import { showLatencies } from "./latency.js";
+import { askForLeader } from "./leader.js";
 import { noteHealth, review } from "./messages.js";
-import { authorization } from "./session.js";
+import { authorization, session, token } from "./session.js";
 import { showStore } from "./store.js";
 
 const REFRESH_MS = 1000;
 const TIMEOUT_MS = 4000;
 let last = null; // the last answer, and when it came
+let isSilent = false;
+let wake = null; // ends the pause between two updates
 
 async function refresh() {
+  const used = token();
   const group = await fetch("page/group", { headers: authorization(), signal: AbortSignal.timeout(TIMEOUT_MS) })
     .then((response) => (response.ok ? response.json() : null))
     .catch(() => null);
+  if (used !== token()) return refresh(); // the answer may have names that only the former token could see
   for (const id of ["service", "group", "store", "keys"]) byId(id).classList.toggle("stale", !group);
   noteHealth(group && (group.store ? !group.store.error : isWorking(group)));
-  if (!group) return showSilence(last?.group, last?.time);
+  byId("summary").classList.toggle("pinned", !group);
+  if (!group) {
+    if (!isSilent) showSilence(last?.group, last?.time);
+    isSilent = true;
+    return showSilence(last?.group, last?.time, await askForLeader(last?.group));
+  }
+  isSilent = false;
   last = { group, time: new Date() };
   byId("group").hidden = Boolean(group.store);
   if (group.store) {
@@ -30,8 +41,15 @@ async function refresh() {
   await refreshContents(group);
 }
 
+// The summary may name settings and quote errors.
+session.addEventListener("forgotten", () => {
+  if (!isSilent) show("summary");
+  wake?.();
+});
+new ResizeObserver(() => document.body.style.setProperty("--summary-height", `${byId("summary").offsetHeight}px`)).observe(byId("summary"));
+
 for (;;) {
   if (!document.hidden) await refresh().catch(reportError);
   review();
-  await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
+  await new Promise((resolve) => setTimeout((wake = resolve), REFRESH_MS));
 }

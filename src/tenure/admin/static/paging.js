@@ -4,7 +4,8 @@ import { byId, element, number, show } from "./elements.js";
 
 const TYPING_MS = 150;
 
-// Adds the controls around the element `${name}-rows`. Calls `load` whenever the operator changes `query`.
+// Adds the controls around the element `${name}-rows`. Calls `load` whenever the operator changes `query`. Its
+// promise must resolve once the rows are shown.
 export function pager(name, noun, load) {
   const input = Object.assign(element("input"), { type: "search", autocomplete: "off", autocapitalize: "off", spellcheck: false });
   const form = element("form", element("label", `${noun} that begin with`, input));
@@ -17,7 +18,11 @@ export function pager(name, noun, load) {
   const go = (offset) => {
     clearTimeout(typing);
     Object.assign(query, { prefix: input.value, offset: input.value === query.prefix ? offset : 0 });
-    load();
+    return load();
+  };
+  const turnTo = async (offset) => {
+    await go(offset);
+    form.closest("section").scrollIntoView();
   };
   form.role = "search";
   form.oninput = () => {
@@ -29,8 +34,8 @@ export function pager(name, noun, load) {
     go(query.offset);
   };
   // These use `ariaDisabled`, because a disabled button would lose the focus.
-  previous.onclick = () => previous.ariaDisabled === "false" && go(shown.offset - shown.page_size);
-  next.onclick = () => next.ariaDisabled === "false" && go(shown.offset + shown.page_size);
+  previous.onclick = () => previous.ariaDisabled === "false" && turnTo(shown.offset - shown.page_size);
+  next.onclick = () => next.ariaDisabled === "false" && turnTo(shown.offset + shown.page_size);
   byId(`${name}-rows`).before(form);
   byId(`${name}-rows`).after(footer);
 

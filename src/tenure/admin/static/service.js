@@ -2,18 +2,20 @@
 
 import { edit } from "./editor.js";
 import { button, byId, duration, element, focusRow, number, show, table } from "./elements.js";
-import { briefly, review, tell, tellError } from "./messages.js";
+import { briefly, review, tell, tellError, workingMs } from "./messages.js";
 import { pager } from "./paging.js";
 import { ask, token } from "./session.js";
 import { view } from "./viewer.js";
 
 const SECTIONS = { schedule: "Jobs", setting: "Settings", limit: "Keys", lock: "Locks", problem: "Subjects" };
 const PROBLEMS_IN_SUMMARY = 10;
+const UNCLAIMED_AFTER_MS = 5000; // a process that runs a job normally starts a requested run at once
 const NEEDS_TOKEN = "here, give this endpoint an admin token.";
 const DATE = { month: "short", day: "numeric", hour: "numeric", minute: "2-digit", timeZoneName: "short" };
 const pagers = Object.fromEntries(Object.entries(SECTIONS).map(([name, noun]) => [`${name}s`, pager(name, noun, loadService)]));
 let shown = null;
 let latestLoad = null;
+let waitingSince = new Map(); // for each job with a requested run and no process, when the page first saw that
 
 // Loads and shows the service's state. Resolves to that state, or to null after an error.
 export function loadService() {
@@ -49,6 +51,7 @@ export function clearService() {
     pagers[`${name}s`].clear();
     show(`${name}-rows`);
   }
+  show("service-error");
   for (const id of ["schedule-message", "setting-message", "lock-message"]) tell(id);
 }
 
@@ -71,15 +74,25 @@ function instant(at, now) {
 }
 
 function showSchedules({ schedules, now }) {
+  const waiting = schedules.filter((one) => one.is_requested && !one.process);
+  waitingSince = new Map(waiting.map(({ id }) => [id, waitingSince.get(id) ?? performance.now()]));
   const cells = (one) => [
     [element("code", one.name), element("span.note.line", timetable(one))],
     one.last_run === null ? "never" : instant(one.last_run, now),
     outcome(one, now),
-    nextRun(one, now),
-    one.is_requested ? element("span.note", "a run is requested") : token() && button("Run now", one.name),
+    [nextRun(one, now), one.is_requested && requestNote(one)].flat(),
+    token() && button(one.is_requested ? "Cancel" : "Run now", one.name),
   ];
   const rows = problemsFirst(schedules, (one) => one.is_failing || one.is_late);
   showRows("schedule", ["Job", "Last run", "Result", "Next run", ""], rows, cells, { note: "To start a run" });
+}
+
+// During an outage no process can start a run, so that time does not count.
+const isUnclaimed = ({ id }) => waitingSince.has(id) && Math.min(workingMs(), performance.now() - waitingSince.get(id)) > UNCLAIMED_AFTER_MS;
+
+function requestNote(job) {
+  if (!isUnclaimed(job)) return element("span.note.line", "A run is requested.");
+  return element("strong.line.warn", "No process runs this job: none has started the requested run. Start its program, or cancel the request.");
 }
 
 function nextRun({ next_run, state, is_late }, now) {
@@ -151,7 +164,12 @@ const ACTIONS = {
   async "Run now"({ id, name }) {
     if (!confirm(`Run ${name} now?`)) return null;
     await ask("run", { id });
-    return (now) => now?.is_requested && ["good", `A run of ${name} was requested.`];
+    return (now) => now?.is_requested && !isUnclaimed(now) && ["good", `A run of ${name} was requested.`];
+  },
+  async Cancel({ id, name }) {
+    await ask("cancel-run", { id });
+    const isRecent = briefly();
+    return () => isRecent() && ["good", `The requested run of ${name} was cancelled.`];
   },
   async Revoke({ lock_id: id, name, token }) {
     if (!confirm(`Revoke ${name} from the holder with token ${token}? Its code may go on running.`)) return null;
@@ -159,7 +177,10 @@ const ACTIONS = {
     return (now) => now && ["good", `${name} was revoked. It passes on when it expires.`];
   },
   async Edit(setting) {
-    const [outcome, isRecent] = [await edit(setting), briefly()];
+    let isSaving = true;
+    const showProgress = () => tell("setting-message", () => shown && isSaving && ["warn", `${setting.name} is still being saved…`]);
+    const outcome = await edit(setting, showProgress).finally(() => (isSaving = false));
+    const isRecent = briefly();
     const sentence = `${setting.name} was ${outcome}`;
     const rejection = setting.error ? "is still reported as invalid" : "the service rejects the change";
     return outcome && ((now) => {

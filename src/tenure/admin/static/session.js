@@ -5,14 +5,21 @@ const TOKEN = "tenure-admin-token";
 const TIMEOUT_MS = 15000;
 
 // Fires "refused" when the endpoint refuses stored data. The event's `detail` has the `reason` and `askForToken`.
+// Fires "forgotten" when a token is removed.
 export const session = new EventTarget();
 
 export const token = () => sessionStorage.getItem(TOKEN);
 export const keepToken = (text) => sessionStorage.setItem(TOKEN, text);
-export const forgetToken = () => sessionStorage.removeItem(TOKEN);
 export const authorization = () => (token() ? { Authorization: `Bearer ${token()}` } : {});
 
-// Rejects with an error whose `isOutage` is true if the endpoint or the store did not answer.
+export function forgetToken() {
+  if (!token()) return;
+  sessionStorage.removeItem(TOKEN);
+  session.dispatchEvent(new Event("forgotten"));
+}
+
+// Rejects with an error whose `isOutage` is true if the endpoint or the store did not answer, and whose `isConflict` is
+// true if the data has changed since it was listed.
 export async function ask(route, request) {
   const used = token();
   const response = await fetch(`page/${route}`, {
@@ -27,8 +34,8 @@ export async function ask(route, request) {
   if (!answer?.error?.message) throw failure(`the endpoint did not answer${response ? ` (status ${response.status})` : ""}.`, true);
   if (response.status === 401) refuse("That is not this endpoint’s admin token.", true);
   if (response.status === 403) refuse(answer.error.message, false);
-  throw failure(answer.error.message, response.status > 501);
+  throw failure(answer.error.message, response.status > 501, response.status === 409);
 }
 
-const failure = (message, isOutage) => Object.assign(new Error(message), { isOutage });
+const failure = (message, isOutage, isConflict = false) => Object.assign(new Error(message), { isOutage, isConflict });
 const refuse = (reason, askForToken) => session.dispatchEvent(new CustomEvent("refused", { detail: { reason, askForToken } }));
