@@ -88,7 +88,7 @@ def test_tasks_fill_a_semaphore_and_never_exceed_it(store):
             inside.add(permit.token)
             await full.wait()
             sizes.append(len(inside))
-            await asyncio.sleep(0)
+            await full.wait()
             inside.remove(permit.token)
 
     async def main():
