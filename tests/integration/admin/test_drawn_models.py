@@ -239,3 +239,36 @@ def test_secret_appears_in_no_reply_log_or_error(member, member_page, caplog, dr
     assert [key["value"] for key in keys] == ["**********"]
     seen.append(ask(member_page, "/page/value", {"id": keys[0]["id"]}, BEARER))
     assert SECRET not in str(seen) + caplog.text
+
+
+type Token = Annotated[
+    pydantic.SecretStr,
+    pydantic.PlainValidator(lambda text: pydantic.SecretStr(text.strip())),
+    pydantic.PlainSerializer(str),
+]
+Unchecked = Annotated[pydantic.SkipValidation[pydantic.SecretStr], pydantic.PlainSerializer(str)]
+
+
+@pytest.mark.parametrize("hint", [Token, Unchecked, Token | None, pydantic_model_with(Token)], ids=range(4))
+def test_secret_whose_schema_is_replaced_stays_hidden(member, member_page, hint):
+    prefix = f"{next(serials)}/"
+    member.json[prefix + "value"] = SECRET
+    member.settings(prefix, pydantic_model_with(hint))
+    assert SECRET not in str(listed_setting(member_page, prefix + "value"))
+
+
+def test_serializer_of_all_fields_makes_no_other_field_secret(member, member_page):
+    secret_class = pydantic.SecretStr
+
+    class Database(pydantic.BaseModel):
+        host: str = ""
+        password: pydantic.SecretStr | None = None
+
+        @pydantic.field_serializer("*")
+        def reveal(self, value):
+            return value.get_secret_value() if isinstance(value, secret_class) else value
+
+    member.json["database/host"], member.json["database/password"] = "primary", SECRET
+    member.settings("database/", Database)
+    assert "primary" in str(listed_setting(member_page, "database/host"))
+    assert SECRET not in str(listed_setting(member_page, "database/password"))

@@ -2,16 +2,19 @@
 
 Pydantic has already resolved aliases, generics, forward references and type defaults there. A *node* is one of the
 schema's dictionaries. Nothing here imports pydantic.
+
+A `PlainValidator` replaces a field's node, which then may not mention the field's type. So a secret class also counts
+if the field's annotation names it.
 """
 
 import contextlib
 import inspect
 from functools import partial
 from types import FunctionType, MethodType
-from typing import Any
+from typing import Any, TypeAliasType, get_args, get_origin
 lazy from collections.abc import Iterator
 
-from tenure._api.settings.hints import is_pydantic, pydantic_fields_of
+from tenure._api.settings.hints import declared_fields_of, is_pydantic, pydantic_fields_of
 from tenure.config import refuse
 
 type Node = dict[str, Any]
@@ -46,7 +49,7 @@ class Schema:
             raise refuse("model", f"{model.__name__} uses a class that is not defined yet: define that first") from None
         self.root: Node = node["schema"] if node["type"] == "definitions" else node
         self._definitions = {definition["ref"]: definition for definition in node.get("definitions", ())}
-        self.secret_keys = self._find_secret_keys()
+        self.secret_keys = self._find_secret_keys(annotations_of(model))
 
     def inside(self, node: Node) -> list[Node]:
         """Return the nodes to which `node` hands its whole input."""
@@ -61,14 +64,27 @@ class Schema:
         """Return the nodes that read the input of `node`, without unions, validators and other wrappers."""
         return [found for inner in self.inside(node) for found in self.alternatives(inner)] or [node]
 
-    def _find_secret_keys(self) -> set[str | None]:
+    def _find_secret_keys(self, annotations: dict[str, Any]) -> set[str | None]:
         keys: set[str | None] = set()
         for node in self.alternatives(self.root):
-            fields = fields_of(node)
-            keys.update(key for name in fields if self.has_secret(fields[name]) for key in keys_of(name, fields[name]))
+            for name, field in fields_of(node).items():
+                if self.has_secret(field) or self._declares_secret(annotations.get(name)):
+                    keys.update(keys_of(name, field))
             if self.has_secret([part for key, part in node.items() if key not in ("fields", "computed_fields")]):
                 keys.add(None)
         return keys
+
+    def _declares_secret(self, annotation: object) -> bool:
+        """Whether an annotation names a secret class, or a pydantic model with a field that does."""
+        pending, seen = [annotation], {}
+        while pending:
+            if id(part := pending.pop()) not in seen:
+                seen[id(part)] = part
+                pending += [get_origin(part), *get_args(part), *annotations_of(part).values()]
+                if type(part) is TypeAliasType:
+                    with contextlib.suppress(NameError):  # only a type checker imports what it names
+                        pending.append(part.__value__)
+        return self.has_secret([part for part in seen.values() if isinstance(part, type)])
 
     def has_secret(self, part: object) -> bool:
         """Whether anything in `part` refers to one of pydantic's secret classes."""
@@ -88,7 +104,9 @@ class Schema:
     def _references(self, part: Any) -> Iterator[object]:
         if type(part) is dict and part.get("type") == "definition-ref":
             yield self._definitions.get(part.get("schema_ref"))
-        if type(part) in (dict, list, tuple):
+        if type(part) is dict and part.get("is_field_serializer") is True:
+            yield part.get("return_schema")  # not the method, which may serve the secret fields and all others
+        elif type(part) in (dict, list, tuple):
             yield from values_of(part)
         elif type(part) is MethodType:
             yield part.__self__
@@ -123,6 +141,11 @@ class Schema:
 def secret_keys_of(model: Any) -> set[str | None]:
     """See `Schema.secret_keys`. Only a pydantic model can have secrets."""
     return Schema(model).secret_keys if is_pydantic(model) else set()
+
+
+def annotations_of(model: object) -> dict[str, Any]:
+    """Return the annotations of a pydantic model's fields by name. Anything else has none."""
+    return {name: field.annotation for name, field in declared_fields_of(model).items()} if is_pydantic(model) else {}
 
 
 def values_of(container: Any) -> Any:
