@@ -1,7 +1,7 @@
 """A cached function returns the classes that its annotation declares, and no annotation makes a call fail."""
 
 import enum
-from typing import NamedTuple, TypedDict
+from typing import Literal, NamedTuple, TypedDict
 
 import pytest
 from tests.integration.store.ways import empty_memory
@@ -46,6 +46,8 @@ def miss_and_hit(hint, result):
         (Size | None, Size.SMALL),
         (Size | None, None),
         (Point, Point(1, Colour.RED)),
+        (Literal[Colour.RED, "none"], Colour.RED),
+        (dict[Size, int], {Size.SMALL: 1}),
         (tuple[int, str], (1, "a")),
         (tuple[Size, ...], (Size.SMALL,)),
         (Shape, {"corners": [Point(1, Colour.RED)]}),
@@ -59,8 +61,20 @@ def test_result_has_the_declared_classes(hint, result):
 
 @pytest.mark.parametrize(
     ("hint", "result"),
-    [(Size, "large"), (Size | str, "small"), (Point, [1, "red"]), (Point, {"x": 1}), ("Undefined", [1]), ("1 / 0", 1)],
+    [
+        (Size, "large"),
+        (Size | str, "small"),
+        (Point, [1, "red"]),
+        (Point, {"x": 1}),
+        ("Undefined", [1]),
+        ("1 / 0", 1),
+        (dict[Size, int], {"small": 1}),
+    ],
     ids=str,
 )
 def test_wrong_annotation_changes_nothing(hint, result):
     assert list(map(repr, miss_and_hit(hint, result))) == [repr(result)] * 2
+
+
+def test_named_tuple_that_is_declared_as_a_tuple_comes_back_as_one():
+    assert miss_and_hit(list[tuple[int, Colour]], [Point(1, Colour.RED)]) == [[(1, Colour.RED)]] * 2

@@ -8,7 +8,7 @@ import contextlib
 import json
 from enum import Enum
 from functools import partial
-from typing import Any, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Any, Literal, get_args, get_origin, get_type_hints, is_typeddict
 lazy from collections.abc import Callable
 
 from tenure._api.settings.hints import allowed_types
@@ -37,14 +37,16 @@ def has_same_keys(result: object, loaded: object) -> bool:
 
 
 def is_faithful(result: object, restored: object) -> bool:
-    """Whether each part of `restored` is either plain data, or has the class that this part has in `result`."""
+    """Whether each part of `restored` is plain data, or has the class that it has in `result`, or is its tuple."""
     pending: list[tuple[Any, Any]] = [(result, restored)]
     while pending:
         one, other = pending.pop()
-        if type(other) is not type(one) and (type(other) not in PLAIN_TYPES or not is_storable(one)):
+        is_plain = type(other) in PLAIN_TYPES or (type(other) is tuple and isinstance(one, tuple))
+        if type(other) is not type(one) and not (is_plain and is_storable(one)):
             return False
         if isinstance(one, dict | frozendict):
             pending += zip(one.values(), other.values(), strict=True)
+            pending += (keys for keys in zip(one, other, strict=True) if isinstance(keys[1], Enum))
         elif isinstance(one, list | tuple):
             pending += zip(one, other, strict=True)
     return True
@@ -71,12 +73,18 @@ def build_restorer(hint: Any, classes: list[type] | None = None, outer: tuple[An
     for alternative in () if hint in outer else allowed_types(hint):
         kind, arguments = get_origin(alternative) or alternative, get_args(alternative)
         restore: Restorer | None = None
-        if is_typeddict(kind):
+        if kind is Literal and classes is not None:
+            enums += (named := [type(member) for member in arguments if isinstance(member, Enum)])
+            classes += named
+        elif is_typeddict(kind):
             fields = {name: inner(field) for name, field in get_type_hints(kind).items()}
             restore = partial(restore_fields, fields)
         elif hasattr(kind, "items") and arguments:
             value = arguments[1] if len(arguments) > 1 else Any  # `Counter` declares only its keys
             restore = partial(restore_dict, allowed_types(arguments[0]), inner(value))
+            if classes is not None and isinstance(key := arguments[0], type) and issubclass(key, Enum):
+                classes.append(key)
+                restore = partial(restore_member_keys, [key], restore)
         elif classes is not None and hasattr(kind, "_fields"):
             hints = get_type_hints(kind)
             restore = partial(restore_items, [inner(hints.get(name, Any)) for name in kind._fields])
@@ -106,6 +114,10 @@ def restore_member(enums: list[type[Enum]], value: Any) -> Any:
         with contextlib.suppress(ValueError):
             return kind(value)
     return value
+
+
+def restore_member_keys(enums: list[type[Enum]], restore: Restorer, value: dict[str, Any]) -> dict[Any, Any]:
+    return {restore_member(enums, key): item for key, item in restore(value).items()}
 
 
 def restore_fields(fields: dict[str, Restorer], value: dict[str, Any]) -> dict[str, Any]:
