@@ -272,3 +272,24 @@ def test_serializer_of_all_fields_makes_no_other_field_secret(member, member_pag
     member.settings("database/", Database)
     assert "primary" in str(listed_setting(member_page, "database/host"))
     assert SECRET not in str(listed_setting(member_page, "database/password"))
+
+
+class CheckedDefault(pydantic.BaseModel):
+    password: Annotated[pydantic.SecretStr, pydantic.AfterValidator(quote)] = pydantic.Field(
+        SECRET, validate_default=True
+    )
+
+
+class QuotedDefault(pydantic.BaseModel):
+    password: pydantic.SecretStr = pydantic.Field(default_factory=lambda: pydantic.SecretStr(SECRET))
+
+    @pydantic.model_validator(mode="after")
+    def check(self):
+        quote(self.password)
+
+
+@pytest.mark.parametrize("model", [CheckedDefault, QuotedDefault])
+def test_message_that_quotes_a_secret_default_is_withheld(member, model):
+    with pytest.raises(InvalidArgument, match="may quote a secret") as raised:
+        member.settings("database/", model, strict=True)
+    assert SECRET not in str(raised.value)

@@ -8,11 +8,37 @@ where the error is caught, so it covers the admin page, logs and exceptions alik
 import contextlib
 import json
 from typing import Any
-lazy from collections.abc import Mapping
+lazy from collections.abc import Mapping, Set
+
+from tenure._api.settings.hints import keys_read_for, pydantic_fields_of
+from tenure._process.signals import is_from_signal_handler
 
 WITHHELD_ERROR = "the model's own code rejected it, with a message that may quote a secret"
 QUOTE_LENGTH = 4
 QUOTING_PROBLEMS = frozenset({"value_error", "assertion_error", "union_tag_invalid"})
+
+
+def secrets_in(model: type, keys: Set[str | None], values: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return the secrets that the validators of `model` may see, by key: the stored `values`, or else the defaults."""
+    defaults = {
+        key: default_secret(field)
+        for name, field in pydantic_fields_of(model).items()
+        if name in keys
+        for key in keys_read_for(name, field)
+    }
+    return defaults | {key: value for key, value in values.items() if not keys.isdisjoint((key, None))}
+
+
+def default_secret(field: Any) -> bytes:
+    """Return the default of a secret field, which often comes from the environment. Empty if it is not a plain one."""
+    try:
+        default = field.get_default(call_default_factory=True)
+        secret = default.get_secret_value() if hasattr(default, "get_secret_value") else default
+    except Exception as error:  # a factory may raise anything
+        if is_from_signal_handler(error):
+            raise
+        return b""
+    return secret if isinstance(secret, bytes) else json.dumps(secret).encode() if isinstance(secret, str) else b""
 
 
 def problems_in(error: Any, secrets: Mapping[str, bytes]) -> list[Any]:
