@@ -7,7 +7,9 @@ passed by reference: classes, functions, enum members, constants, and the replic
 The state can always be pickled. An object that cannot is therefore no part of it, and is returned as it is.
 """
 
+import copyreg
 import enum
+import functools
 import io
 import itertools
 import pickle
@@ -28,6 +30,7 @@ lazy from tenure.replicated._constants import Constants
 IMMUTABLE_TYPES = SCALAR_TYPES | {datetime, time, uuid.UUID, object, sentinel}
 NAMED_TYPES = (type, types.FunctionType, types.ModuleType, enum.Enum)
 STAND_IN_OF: dict[object, type] = {stand_in.original: stand_in for stand_in in STAND_INS.values()}
+PICKLING_HOOKS = frozenset({"__new__", "__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getattr__"})
 MAX_DEPTH = 3  # how far containers are taken apart around an object that cannot be copied
 
 
@@ -40,13 +43,19 @@ class ResultCopier:
 
     def copy(self, result: Any, depth: int = 0) -> Any:
         """Return a copy of `result` that shares nothing mutable with the state."""
-        kind = type(result)
+        kind: Any = type(result)
         if kind in IMMUTABLE_TYPES or issubclass(kind, NAMED_TYPES):
             return result
         if kind in (list, tuple, set, frozenset) and IMMUTABLE_TYPES.issuperset(map(type, result)):
             return kind(result)
         if kind is dict and IMMUTABLE_TYPES.issuperset(map(type, itertools.chain(result, result.values()))):
             return result.copy()
+        if is_plain_class(kind) and result is not self._owner and (attributes := flat_attributes(result)) is not None:
+            if self._constants.contains(result):
+                return result
+            copy = object.__new__(kind)
+            vars(copy).update(attributes)
+            return copy
         try:
             return self._round_trip(result, shares_owner=depth > 0 or result is not self._owner)
         except Exception as error:
@@ -77,6 +86,22 @@ class ResultCopier:
         if issubclass(kind, ItemsView):
             return dict(self.copy(list(container), depth)).items()
         return container
+
+
+@functools.lru_cache(maxsize=1024)
+def is_plain_class(kind: type) -> bool:
+    """Whether pickle copies an instance by copying its `__dict__`, which is much faster to do directly."""
+    has_hooks = any(not PICKLING_HOOKS.isdisjoint(vars(base)) for base in kind.__mro__[:-1])
+    return kind.__basicsize__ == object.__basicsize__ and not has_hooks and kind not in copyreg.dispatch_table
+
+
+def flat_attributes(value: object) -> dict[str, object] | None:
+    """Return the attributes of a plain object, if all are immutable."""
+    attributes = getattr(value, "__dict__", None)
+    is_flat = type(attributes) is dict and all(
+        type(item) in IMMUTABLE_TYPES or isinstance(item, NAMED_TYPES) for item in attributes.values()
+    )
+    return attributes if is_flat else None
 
 
 def shared_object(index: int) -> Any:

@@ -102,3 +102,31 @@ def test_constants_and_objects_that_cannot_be_copied_keep_their_identity(shop, r
 
 def test_reference_to_the_replicated_object_does_not_copy_the_whole_state(shop):
     assert id(shop.read(lambda state: state.order).shop) == shop.read(id)
+
+
+@dataclasses.dataclass(frozen=True)
+class Price:
+    cents: int
+    size: Size
+
+
+@dataclasses.dataclass(slots=True)
+class Slotted:
+    names: list
+
+
+class SlottedChild(Slotted):
+    pass
+
+
+class Names(list):
+    pass
+
+
+@pytest.mark.parametrize("original", [Price(1, Size.SMALL), SlottedChild(["ann"]), Names(["ann"]), ValueError("a")])
+def test_object_with_only_immutable_attributes_is_copied_whole(shop, original):
+    copy = shop.read(lambda _: original)
+    assert (type(copy), repr(copy)) == (type(original), repr(original))
+    assert copy is not original
+    assert vars(copy) is not vars(original)
+    assert shop.read(lambda _: ADMIN) is ADMIN
