@@ -28,6 +28,7 @@ REST_S = 20.0  # how long such a caller takes no turn, so that it does not keep 
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
 RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task counts as its retry
 MIN_ATTEMPT_S = 0.001
+SHORTAGES = (MemoryError, OSError)  # raised when the process has run out of memory or file descriptors
 
 # The turn of a `with` block that has conflicted. It is in a list, so that only one of the tasks that inherit the
 # variable can pop it.
@@ -112,7 +113,7 @@ class Turn:
         if self._holder:
             backend, request = self.backend, locks.encode(locks.RELEASE, self._name, self._holder)
             self.record_end()
-            with contextlib.suppress(TenureError, RuntimeError):  # the lock then expires
+            with contextlib.suppress(TenureError, RuntimeError, *SHORTAGES):  # the lock then expires
                 backend.attach()
                 background().start(lambda: release(backend, request))
 
@@ -172,7 +173,7 @@ class Turn:
 
 
 async def release(backend: Backend, request: bytes) -> None:
-    with contextlib.suppress(TenureError):
+    with contextlib.suppress(TenureError, *SHORTAGES):
         await backend.send_async(request, LONGEST_S)
 
 

@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -283,3 +284,13 @@ def test_user_without_all_permissions_cannot_take_a_turn(tmp_path):
                 with pytest.raises(redis.exceptions.NoPermissionError):
                     client.execute_command(command, request)
         assert not held_turns(store)
+
+
+def test_turn_is_left_to_expire_if_the_process_has_no_descriptor_for_its_release():
+    async def send_async(request, timeout_s):
+        sent.append(request)
+        raise MemoryError("out of memory or file descriptors")
+
+    sent = []
+    asyncio.run(turns.release(SimpleNamespace(send_async=send_async), b"release"))
+    assert sent == [b"release"]
