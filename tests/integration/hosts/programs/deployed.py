@@ -58,6 +58,7 @@ async def asgi(scope, receive, send):
         await receive()
         await send({"type": "lifespan.shutdown.complete"})
     else:
+        await receive()  # Hypercorn 0.19.2 logs an error if an application answers without ever suspending
         await send({"type": "http.response.start", "status": 200, "headers": []})
         await send({"type": "http.response.body", "body": json.dumps(RELEASE).encode()})
 
