@@ -160,15 +160,16 @@ def test_invalid_acl_rule_gets_the_same_error_as_in_redis(users: Members, redis_
 
 def test_follower_clients_read_their_own_acl_and_config_changes(users: Members) -> None:
     with Wire(users.follower().port) as wire:
+        members_limit = wire.call("CONFIG", "GET", "maxmemory")[1]  # the default, to which 0 returns
         for _ in range(50):
             wire.pipeline("ACL SETUSER bob; ACL USERS; ACL DELUSER bob; ACL USERS")
             assert [wire.reply() for _ in range(4)][1::2] == [[b"default", b"alice", b"bob"], [b"default", b"alice"]]
             for policy in ("allkeys-lru", "noeviction"):
                 wire.pipeline(f"CONFIG SET maxmemory-policy {policy}; CONFIG GET maxmemory-policy")
                 assert [wire.reply(), wire.reply()] == [Status(b"OK"), [b"maxmemory-policy", policy.encode()]]
-            for limit in (2**30, 0):
+            for limit, shown in ((2**28, b"%d" % 2**28), (0, members_limit)):
                 replies = wire.run(f"MULTI; CONFIG SET maxmemory {limit}; CONFIG GET maxmemory; EXEC")
-                assert replies[-1] == [Status(b"OK"), [b"maxmemory", b"%d" % limit]]
+                assert replies[-1] == [Status(b"OK"), [b"maxmemory", shown]]
 
 
 def test_revoked_rights_apply_to_connected_clients(users: Members) -> None:
