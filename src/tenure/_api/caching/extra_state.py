@@ -1,6 +1,6 @@
 """Finds a value's *extra state*: what a function can see in the value, but its form (see `keys`) omits. Thread-safe.
 
-The rule is the same for every class. All attributes count, whoever set them, except for a dataclass's fields, which the
+The rule is the same for every class. All attributes count, except for a dataclass's fields, which the
 form has, and the values of a `cached_property`, which the function would compute itself. So does the class, if the form
 does not name it.
 """
