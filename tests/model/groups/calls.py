@@ -1,0 +1,269 @@
+"""The clients' calls, and the work that runs beside the leaders.
+
+A call has a meaning, which is what it does if it runs alone on one dictionary, and a program. A program is a generator
+that yields requests, `(group, method, *arguments)`, and receives their answers. It returns its result, or the next
+`Attempt`.
+"""
+
+from dataclasses import dataclass
+from itertools import permutations
+from typing import NamedTuple
+lazy from collections.abc import Callable
+
+from .data import group_of, is_range, select
+from .group import CONFLICT, DONE, Footprint, Part, Turn
+from .rules import holds
+
+NO_ANSWER, NO_EFFECT, UNKNOWN = "no answer", "no effect", "unknown"
+CHOOSE = "choose"  # takes the place of a group; the search answers with each of the arguments
+
+
+class Attempt(NamedTuple):
+    """All that a program remembers of its earlier attempts."""
+
+    number: int = 0
+    cover: frozenset = frozenset()  # empty if it takes no turns
+    conflict: str = ""  # the key after which a turn within one group is named
+    held: frozenset = frozenset()  # the groups in which it holds a turn
+
+
+@dataclass(frozen=True, eq=False)
+class Call:
+    """`meaning` maps the whole store to the result and the writes. It is None for work that no client observes."""
+
+    name: str
+    meaning: Callable | None
+    program: Callable
+    first_attempt: Attempt = Attempt()  # noqa: RUF009
+    must_succeed: bool = False
+
+
+# ----------------------------------------------------------------------------------------------- calls within one group
+
+
+def get(read):
+    def program(client, attempt):
+        if not holds("undecided_waits"):
+            found, claims = yield group_of(read), "peek", read
+            if not claims or claims[0][0] not in (yield claims[0][1], "get", "decisions"):
+                return found
+        return (yield group_of(read), "read", read)[0]
+
+    return Call(f"get {read}", lambda store: (select(store, read), {}), program)
+
+
+def put(key, value):
+    def program(client, attempt):
+        return (yield group_of(key), "put", frozendict({key: value}))
+
+    return Call(f"put {key}={value}", lambda store: (DONE, {key: value}), program)
+
+
+def flush(group):
+    def program(client, attempt):
+        return (yield group, "flush")
+
+    return Call(f"flush {group}", lambda store: (DONE, dict.fromkeys(select(store, str(group)))), program)
+
+
+def expire(key):
+    """The collector, or an eviction."""
+
+    def program(client, attempt):
+        yield group_of(key), "pass_time"
+        return DONE if (yield group_of(key), "expire", key) == DONE else NO_EFFECT
+
+    return Call(f"expire {key}", lambda store: (DONE, {key: None}), program)
+
+
+# --------------------------------------------------------------------------------------------------------- transactions
+
+
+def transaction(name, reads, function=lambda seen: {}, *, attempts=1, **options):
+    """Read the keys and ranges in order, and write what `function` returns for the items that were found.
+
+    If `attempts` is None, retry until it commits, and take turns after the first failure.
+    """
+
+    def meaning(store):
+        return (seen := select(store, *reads)), function(seen)
+
+    def program(client, attempt):
+        attempt = yield from take_turns(client, attempt)
+        seen, footprints, outcome = yield from read_at_one_instant(reads)
+        writes = function(seen) if outcome == DONE else {}
+        if writes:
+            id = client, name, attempt.number if holds("new_id") else 0
+            outcome = yield from commit(client, id, footprints, writes)
+        if outcome in {DONE, UNKNOWN} or attempt.number + 1 == attempts:
+            yield from release_turns(client, attempt)
+            return {DONE: seen, UNKNOWN: UNKNOWN}.get(outcome, NO_EFFECT)
+        if attempts is not None:
+            return attempt._replace(number=attempt.number + 1)
+        cover = attempt.cover | cover_of(reads, writes)
+        if cover != attempt.cover and holds("retake_all"):
+            attempt = yield from release_turns(client, attempt)
+        return attempt._replace(cover=cover, conflict=attempt.conflict or min(cover))
+
+    return Call(name, meaning, program, **options)
+
+
+def cover_of(reads, writes):
+    groups = {group_of(read) for read in reads} if reads and not holds("written_groups") else range(10)
+    return frozenset([*reads, *(key for key in writes if holds("cover_has_writes") and group_of(key) in groups)])
+
+
+def turns_of(client, attempt):
+    """Return the turns that an attempt needs by group, in the order in which it takes them."""
+    groups = sorted({group_of(read) for read in attempt.cover})
+    name = "groups" if len(groups) > 1 and holds("one_name") else attempt.conflict
+    if not holds("ascending"):
+        groups.sort(key=lambda group: group != group_of(attempt.conflict))
+    return {g: Turn(name, client, tuple(sorted(r for r in attempt.cover if group_of(r) == g))) for g in groups}
+
+
+def take_turns(client, attempt):
+    turns = turns_of(client, attempt)
+    for group, turn in turns.items():
+        if group not in attempt.held:
+            yield group, "take_turn", turn
+    return attempt._replace(held=frozenset(turns))
+
+
+def release_turns(client, attempt):
+    for group in sorted(attempt.held):
+        yield group, "release_turn", client
+    return attempt._replace(held=frozenset())
+
+
+def read_at_one_instant(reads):
+    """Return the items that were found, each group's footprint, and DONE or CONFLICT."""
+    seen, footprints = frozendict(), {}
+    for read in reads:
+        group = group_of(read)
+        found, version = yield group, "read", read
+        seen |= found
+        counts = frozendict({read: len(found)})
+        if (earlier := footprints.get(group)) is None:
+            looks = dict(footprints) if holds("new_group_looks") else {}
+            footprints[group] = Footprint(counts, version)
+        else:
+            looks = {group: Footprint(counts, earlier.since)} if holds("later_read_looks") else {}
+            footprints[group] = earlier._replace(counts=earlier.counts | counts)
+        for other, footprint in looks.items():
+            if (yield other, "look", footprint) != DONE:
+                return seen, footprints, CONFLICT
+    return seen, footprints, DONE
+
+
+def unclaimed_reads(footprints, writes):
+    """Return each group's footprint without the reads that the transaction's own claims protect."""
+
+    def is_claimed(read, count):
+        if is_range(read):
+            return not holds("range_is_unclaimed") and len(select(writes, read)) >= count > 0
+        return read in writes
+
+    left = {
+        group: Footprint(frozendict({r: n for r, n in counts.items() if not is_claimed(r, n)}), since)
+        for group, (counts, since) in footprints.items()
+    }
+    return {group: footprint for group, footprint in left.items() if footprint.counts}
+
+
+def commit(client, id, footprints, writes):
+    """Return DONE, UNKNOWN, or the reason why the transaction had no effect."""
+    written = sorted({group_of(key) for key in writes})
+    decider = written[-1]
+    shares = {group: (footprints.get(group, Footprint()), select(writes, str(group))) for group in written}
+    if {*written, *footprints} == {decider}:
+        return (yield decider, "commit", client, *shares[decider])
+
+    unclaimed = unclaimed_reads(footprints, writes)
+    is_short = unclaimed.keys() <= {decider} or not holds("short_form")
+    preparing = written[:-1] if is_short else written
+    looks = [] if is_short else [(group, "look", footprint, id) for group, footprint in unclaimed.items()]
+    ticket = yield decider, "get", "version"
+    order = (yield CHOOSE, *permutations(preparing)) if len(preparing) > 1 else preparing  # they are sent at once
+    prepares = [(g, "prepare", client, id, shares[g][0], Part(decider, ticket, shares[g][1])) for g in order]
+
+    outcome = DONE
+    for request in prepares + looks if holds("looks_follow_prepares") else looks + prepares:
+        if outcome == DONE or request in prepares:
+            answer = yield request
+            if outcome == DONE and (answer != NO_ANSWER or holds("all_prepared")):
+                outcome = answer
+    if outcome == DONE:
+        carried = shares[decider] if is_short else (Footprint(), frozendict())
+        outcome = yield decider, "decide", client, id, ticket, *carried
+        if outcome == NO_ANSWER and not holds("client_never_resolves"):
+            outcome = DONE if (yield decider, "resolve", id, ticket) else CONFLICT
+        if outcome == NO_ANSWER and holds("unknown_stays"):
+            return UNKNOWN
+    for group in preparing:
+        if outcome != DONE or group != decider:
+            yield group, "finish", client, id, outcome == DONE
+    return outcome
+
+
+def backup(*groups):
+    """It is meant to see one instant, which is true only while every write spans the groups."""
+
+    def program(client, attempt):
+        found = frozendict()
+        for batch in [groups] if holds("backup_drains_all") else [[group] for group in reversed(groups)]:
+            for group in batch:
+                yield group, "lock_for_backup"
+                yield group, "await_no_claims"
+            for group in batch:
+                found |= yield group, "get", "data"
+        for group in groups:
+            if not (yield group, "unlock_for_backup") and holds("backup_checks_lock"):
+                return NO_EFFECT
+        return found
+
+    return Call("backup", lambda store: (store, {}), program)
+
+
+# --------------------------------------------------------------------------------------------------- beside the leaders
+
+
+def resolver(group):
+    """It has no clock, so it may take any part for abandoned at any time."""
+
+    def program(client, attempt):
+        for id, part in sorted((yield group, "get", "parts").items()):
+            commits = holds("decider_is_asked") and (yield part.decider, "resolve", id, part.ticket)
+            yield group, "finish", None, id, commits
+
+    return Call(f"resolver {group}", None, program)
+
+
+def forgetter(group):
+    """The resolver's other job, which drops the decisions that no part needs."""
+
+    def program(client, attempt):
+        decisions = (yield group, "get", "decisions") if holds("decisions_first") else None
+        needed = set()
+        for other in range(group) if holds("decision_is_kept") else ():
+            needed.update((yield other, "get", "parts"))
+        if decisions is None:
+            decisions = yield group, "get", "decisions"
+        yield group, "forget", decisions - needed
+
+    return Call(f"forgetter {group}", None, program)
+
+
+def backup_lock_expires(group):
+    def program(client, attempt):
+        yield group, "unlock_for_backup"
+
+    return Call("the backup lock expires", None, program)
+
+
+def turns_expire(holder, *groups):
+    def program(client, attempt):
+        for group in groups:
+            yield group, "release_turn", holder
+
+    return Call("a turn expires", None, program)
