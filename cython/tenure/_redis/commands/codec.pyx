@@ -2,17 +2,22 @@
 
 `encode` builds the request that a coordinator dispatches. `decode` returns Python objects, and raises `ReplyError` for an error
 reply. Importing the folder's module registers the Redis language and all its commands with the store.
+
+`encode_command` and `append_strings` serve `tenure.connect`, whose commands and replies travel over a socket.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.list cimport PyList_Append
 from libc.stdint cimport int32_t, uint32_t
 from libc.stdlib cimport free, malloc
+from libc.string cimport memcpy
 
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
     ARGUMENTS_ON_STACK = 8
     MAX_REPLY_DEPTH = 64        # the maximum nesting depth of a reply
+    MAX_LENGTH_DIGITS = 9       # `append_strings` leaves longer strings to its caller
 
 
 class ReplyError(Exception):
@@ -113,3 +118,74 @@ def decode(bytes reply not None) -> object:
     if isinstance(said, ReplyError):
         raise said
     return said
+
+
+cdef inline Py_ssize_t resp_header_bytes(Py_ssize_t number) noexcept nogil:
+    cdef Py_ssize_t size = 4
+    while number >= 10:
+        number //= 10
+        size += 1
+    return size
+
+
+cdef inline char* write_line_end(char* at) noexcept nogil:
+    at[0] = c"\r"
+    at[1] = c"\n"
+    return at + 2
+
+
+cdef inline char* write_resp_header(char* at, char kind, size_t number) noexcept nogil:
+    cdef char* end = at + resp_header_bytes(number) - 2
+    cdef char* digit = end
+    at[0] = kind
+    while digit != at + 1:
+        digit -= 1
+        digit[0] = <char>(c"0" + number % 10)
+        number //= 10
+    return write_line_end(end)
+
+
+def encode_command(arguments) -> bytes:
+    """Encode a command's name and arguments, which are bytes, as a RESP array of bulk strings."""
+    cdef tuple words = tuple(arguments)
+    cdef Py_ssize_t size = resp_header_bytes(len(words))
+    for word in words:
+        if not isinstance(word, bytes):
+            raise TypeError(f"expected bytes, not {type(word).__name__}")
+        size += resp_header_bytes(len(<bytes>word)) + len(<bytes>word) + 2
+    cdef bytes command = PyBytes_FromStringAndSize(NULL, size)
+    cdef char* at = write_resp_header(command, c"*", len(words))
+    for word in words:
+        size = len(<bytes>word)
+        at = write_resp_header(at, c"$", size)
+        memcpy(at, <const char*><bytes>word, size)
+        at = write_line_end(at + size)
+    return command
+
+
+def append_strings(bytes data not None, size_t offset, elements, most) -> int:
+    """Append up to `most` bulk strings and nulls that begin at `offset`, and return the offset after the last one.
+
+    This stops at anything else, and at anything incomplete or malformed.
+    """
+    cdef const char* text = data        # ends with a zero byte, at which every scan stops
+    cdef size_t total = len(data), at, size
+    cdef Py_ssize_t left = min(most, len(data))     # a malformed reply may announce any number
+    while left > 0 and offset + 3 <= total:
+        at = offset + 1
+        size = 0
+        if text[offset] == c"$":
+            while c"0" <= text[at] <= c"9" and at <= offset + MAX_LENGTH_DIGITS:
+                size = 10 * size + text[at] - c"0"
+                at += 1
+            if at == offset + 1 or at + size + 4 > total or text[at] != c"\r" or text[at + 1] != c"\n":
+                break
+            PyList_Append(elements, PyBytes_FromStringAndSize(text + at + 2, size))
+            offset = at + size + 4
+        elif text[offset] == c"_" and text[at] == c"\r" and text[at + 1] == c"\n":
+            PyList_Append(elements, None)
+            offset += 3
+        else:
+            break
+        left -= 1
+    return offset
