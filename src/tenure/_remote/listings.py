@@ -1,7 +1,5 @@
 """Fetches a whole listing over a connection, and takes a turn if its pages keep changing."""
 
-lazy from collections.abc import Iterator
-
 from tenure._api.checked_state import CheckedState
 from tenure._api.turns import Reads, Turn
 from tenure.errors import Conflict
@@ -13,7 +11,7 @@ MAX_ATTEMPTS = 6  # enough to reach the longest turn
 
 async def list_in_turn(
     backend: Backend, bounds: KeyRange, reverse: bool, limit: int | None, values: bool, deadline: float | None
-) -> Iterator[tuple[bytes, bytes]]:
+) -> list[tuple[bytes, bytes]]:
     """Return the pairs of a range at one instant. Raises `Conflict` if no turn is long enough."""
     turn, attempts = Turn(backend), 0
     try:

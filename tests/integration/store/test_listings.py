@@ -1,7 +1,9 @@
 """Listings return what a sorted dictionary would, and copy little more than they return."""
 
 import asyncio
+import contextlib
 import random
+import sys
 import tracemalloc
 from itertools import islice
 from unittest import mock
@@ -15,9 +17,10 @@ from tests.integration.store.ways import WAYS, attached, connection, plain_sandb
 import tenure
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import encode
+from tenure._api.pages import Pages
 from tenure._api.reads import PinningBackend
 from tenure._remote.backend import RemoteBackend
-from tenure.errors import Conflict
+from tenure.errors import Conflict, Timeout
 from tenure.testing import Sandbox
 
 TAG = b"{a}"  # keeps a transaction in one group
@@ -177,6 +180,43 @@ def test_listing_continues_after_its_first_page_in_the_same_state(tmp_path, reve
 def test_listing_continues_after_a_first_page_that_large_values_cut_short(filled):
     assert [key for key, _ in filled.items("large/", limit=2)] == [b"large/0", b"large/1"]
     assert [key for key, _ in filled.items("large/", reverse=True)] == [b"large/2", b"large/1", b"large/0"]
+
+
+@pytest.mark.parametrize("way", ["member", "groups", "connection", "snapshot"])
+def test_listing_runs_python_code_for_each_page_and_not_for_each_key(tmp_path, way):
+    events = []
+    with WAYS["member" if way == "snapshot" else way].open(tmp_path) as store:
+        store.set_many({b"{%d}%04d" % (0, number): b"" for number in range(2000)})
+        store.set_many({b"{%d}%04d" % (1, number): b"" for number in range(2000)})
+        source = store.snapshot() if way == "snapshot" else store
+        sys.setprofile(lambda frame, event, argument: events.append(event))
+        try:
+            listed = list(source.items())
+        finally:
+            sys.setprofile(None)
+    assert len(listed) == 4000
+    assert events.count("call") < 1000
+
+
+@pytest.mark.parametrize("reverse", [False, True])
+@pytest.mark.parametrize("limit", [None, 700])
+def test_listing_over_groups_loses_nothing_when_any_page_fails(tmp_path, reverse, limit):
+    pairs, calls, next_page = [(b"%04d" % number, b"") for number in range(1000)], [], Pages.__next__
+
+    def fail_every_third(pages):
+        calls.append(pages)
+        if len(calls) % 3 == 0:
+            raise Timeout("injected")
+        return next_page(pages)
+
+    with WAYS["groups"].open(tmp_path) as store, mock.patch.object(Pages, "__next__", fail_every_third):
+        for part in store._groups.split([key for key, _ in pairs]):
+            store.set_many(dict.fromkeys(part, b""))
+        listing, listed = store.items(reverse=reverse, limit=limit), []
+        for _ in range(100):
+            with contextlib.suppress(Timeout):
+                listed.extend(listing)
+    assert listed == sorted(pairs, reverse=reverse)[:limit]
 
 
 def test_keys_uses_an_overridden_items_method(filled):

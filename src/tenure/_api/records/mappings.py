@@ -1,7 +1,7 @@
 """`Records` and `AsyncRecords`: the typed mappings that `store.records` returns. Thread-safe."""
 
 from typing import Any, overload
-lazy from collections.abc import AsyncIterator, Callable, Iterator
+lazy from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 
 from tenure._api.commands import REQUIRED
 from tenure._api.listings import AsyncMap
@@ -80,6 +80,28 @@ class Records[M](StoreRecords[M], WritableRecords[M]):
         codec = self._codec
         stored = self._source.get(key := codec.key_of(id), max_age=max_age, timeout=timeout)
         return default if stored is None else codec.decode(key, stored)
+
+    def get_many(
+        self, ids: Iterable[str], *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> list[M | None]:
+        """Return the records with these ids, all read at the same instant.
+
+        Args:
+            ids: the records' keys without the prefix.
+            max_age: allow a result up to this many seconds old, so that it can come from local memory. By default, the
+                read sees every acknowledged write.
+            timeout: seconds to wait for an answer. Defaults to the store's timeout (normally 10 s).
+
+        Returns:
+            One record for each id, in the same order; None for an id that has no record.
+
+        Raises:
+            InvalidArgument: a stored value does not fit the model. The message names the key and the field.
+            Timeout: no answer arrived in time, for example because the group has no leader.
+            TenureError: any other failure, such as `Closed`. All are in `tenure.errors`.
+        """
+        keys = self._codec.keys_of(ids)
+        return self._codec.decode_many(keys, self._source.get_many(keys, max_age=max_age, timeout=timeout))
 
     def keys(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> Iterator[str]:
         """Return an iterator over a consistent snapshot of the ids, in the byte order of their UTF-8.
@@ -250,6 +272,13 @@ class AsyncRecords[M](StoreRecords[M]):
         """Return the record with this id, or `default` if there is none. See `Records.get`."""
         stored = await self._source.get(key := self._codec.key_of(id), max_age=max_age, timeout=timeout)
         return default if stored is None else self._codec.decode(key, stored)
+
+    async def get_many(
+        self, ids: Iterable[str], *, max_age: Duration | None = None, timeout: Duration | None = None
+    ) -> list[M | None]:
+        """Return the records with these ids, all read at the same instant. See `Records.get_many`."""
+        keys = self._codec.keys_of(ids)
+        return self._codec.decode_many(keys, await self._source.get_many(keys, max_age=max_age, timeout=timeout))
 
     def keys(self, *, max_age: Duration | None = None, timeout: Duration | None = None) -> AsyncIterator[str]:
         """Asynchronously iterate over a consistent snapshot of the ids. See `Records.keys`."""

@@ -1,7 +1,7 @@
 """`SnapshotRecords` and `TransactionRecords`: records as a snapshot or a transaction sees them."""
 
 from typing import Any, overload
-lazy from collections.abc import Callable, Iterator
+lazy from collections.abc import Callable, Iterable, Iterator
 
 from tenure._api.commands import REQUIRED, value_or_default
 from tenure.config import refuse
@@ -34,6 +34,18 @@ class SnapshotRecords[M]:
         """
         stored = self._source.get(key := self._codec.key_of(id))
         return default if stored is None else self._codec.decode(key, stored)
+
+    def get_many(self, ids: Iterable[str]) -> list[M | None]:
+        """Return the records with these ids, in the same order, with None for each id that has no record.
+
+        Args:
+            ids: the records' keys without the prefix.
+
+        Raises:
+            InvalidArgument: a stored value does not fit the model.
+        """
+        keys = self._codec.keys_of(ids)
+        return self._codec.decode_many(keys, self._source.get_many(keys))
 
     def keys(self) -> Iterator[str]:
         """Return an iterator over the ids, in the byte order of their UTF-8."""

@@ -1,0 +1,150 @@
+"""Lists keys page by page, so that no Python code runs for a single key.
+
+The iterators here are not finished by an error: the next step tries the same page again. See `listings.py`.
+"""
+
+from bisect import bisect_left
+from itertools import chain, groupby
+from typing import Self
+lazy from collections.abc import Iterator
+
+from tenure._api.checked_state import FULL_PAGE, LARGE_PAGE, CheckedState
+from tenure._api.codec import pin
+from tenure._api.listings import key_of
+from tenure._api.views import EXTRA_KEYS_PER_SKIP, FIRST_PAGE, LATER_PAGES
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.listings import Bounds, Pairs
+lazy from tenure._api.views import PinnedState
+
+type Page = list[tuple[bytes, bytes]]
+
+
+def list_pairs(
+    state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool, eager: bool = False
+) -> Pairs:
+    """List at most `limit` pairs of one state. See `Pages` for the arguments."""
+    if type(state) is not pin:
+        return pairs_of(Pages(state, bounds, reverse, limit, values, eager), [])
+    # Most listings fit in one page. For those, preparing the later pages would take longer than reading the first.
+    first, end = bounds
+    size = FIRST_PAGE if limit is None or limit > FIRST_PAGE else limit
+    page, more = state.page(first, end, reverse, size, 0, values)
+    if more is None or len(page) == limit:
+        return iter(page)
+    rest = (first, more) if reverse else (more, end)
+    return pairs_of(Pages(state, rest, reverse, None if limit is None else limit - len(page), values), page)
+
+
+def merge_pages(groups: Groups, listings: list[Iterator[Page]], reverse: bool, limit: int | None) -> Pairs:
+    """Merge one listing for each group. Each must already honour `reverse` and `limit`."""
+    return pairs_of(listings[0] if len(listings) == 1 else MergedPages(groups, listings, reverse, limit), [])
+
+
+def pairs_of(pages: Iterator[Page], first_page: Page) -> Pairs:
+    """Return an iterator over the pairs of `first_page`, and then over those of `pages`."""
+    rows: Pairs | None = iter(first_page)  # unlike a list, its iterator releases the values once it is exhausted
+
+    def turn_page() -> Pairs:
+        nonlocal rows
+        rows = None if (page := next(pages, None)) is None else iter(page)
+        yield from ()
+
+    def parts() -> Iterator[Pairs]:
+        while rows is not None:
+            yield rows
+            yield turn_page()
+
+    # `chain` ends if `parts` raises, but moves on to the next part if a part does.
+    return chain.from_iterable(parts())
+
+
+class Pages:
+    """An iterator over the pages of a range in one state, with at most `limit` pairs in all. A page may be empty.
+
+    The first page is small, in case the caller stops early. Without a replica, `eager` makes it a full one. If `values`
+    is false, the values may be empty.
+    """
+
+    __slots__ = ("_extra", "_limit", "_rest", "_reverse", "_size", "_state", "_values")
+
+    def __init__(
+        self, state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool, eager: bool = False
+    ) -> None:
+        self._state, self._reverse, self._limit, self._values = state, reverse, limit, values
+        self._rest: Bounds | None = bounds
+        self._size = FULL_PAGE if eager and type(state) is CheckedState else FIRST_PAGE
+        self._extra = 0
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Page:
+        if self._rest is None or (limit := self._limit) == 0:
+            raise StopIteration
+        (first, end), size = self._rest, self._size
+        if type(self._state) is CheckedState:
+            wanted, next_size = size if limit is None else min(limit + self._extra, FULL_PAGE), max(size, LARGE_PAGE)
+        else:  # pages are cheap in local memory, so read ahead about as much as the caller has taken
+            wanted, next_size = size if limit is None else min(size, limit), min(2 * size, LATER_PAGES)
+        page, more = self._state.page(first, end, self._reverse, wanted, 0, self._values)
+        self._size, self._extra = next_size, self._extra + EXTRA_KEYS_PER_SKIP * (wanted - len(page))
+        self._rest = None if more is None else (first, more) if self._reverse else (more, end)
+        if limit is not None:
+            del page[limit:]
+            self._limit = limit - len(page)
+        return page
+
+
+class MergedPages:
+    """An iterator that merges the pages of several groups, with at most `limit` pairs in all."""
+
+    __slots__ = ("_groups", "_limit", "_reverse", "_unmerged")
+
+    def __init__(self, groups: Groups, listings: list[Iterator[Page]], reverse: bool, limit: int | None) -> None:
+        self._groups, self._reverse, self._limit = groups, bool(reverse), limit
+        # For each group that has not ended: its listing, and the pairs that were fetched but not merged yet.
+        self._unmerged: dict[Backend, tuple[Iterator[Page], Page]] = {
+            backend: (listing, []) for backend, listing in zip(groups.backends, listings, strict=True)
+        }
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Page:
+        if self._limit == 0 or not (fetched := self._refill()):
+            raise StopIteration
+        # No group can have a further key up to this one.
+        last = (max if self._reverse else min)(pairs[-1][0] for pairs in fetched.values())
+        is_beyond = last.__gt__ if self._reverse else last.__lt__
+        taken, page = {}, []
+        for backend, pairs in fetched.items():
+            count = bisect_left(pairs, True, key=lambda pair: is_beyond(pair[0]))
+            taken[backend] = pairs[:count]
+            page += taken[backend]
+            del pairs[:count]
+        page.sort(key=key_of, reverse=self._reverse)
+        if len(set(map(key_of, page))) < len(page):
+            page = self._without_duplicates(page, taken)
+        if self._limit is not None:
+            del page[self._limit :]
+            self._limit -= len(page)
+        return page
+
+    def _refill(self) -> dict[Backend, Page]:
+        """Return at least one unmerged pair for each group that has any left."""
+        for backend, (listing, pairs) in list(self._unmerged.items()):
+            if not pairs:
+                pairs.extend(next(filter(None, listing), ()))
+            if not pairs:
+                del self._unmerged[backend]
+        return {backend: pairs for backend, (_, pairs) in self._unmerged.items()}
+
+    def _without_duplicates(self, page: Page, taken: dict[Backend, Page]) -> Page:
+        """Keep one pair for each key.
+
+        A duplicate arises when a Redis client stores a key in the first group although another group owns the key. As
+        in `get`, the value in the owning group wins.
+        """
+        values, owner_of = {backend: dict(pairs) for backend, pairs in taken.items()}, self._groups.owner_of
+        return [(key, values.get(owner_of(key), {}).get(key, next(copies)[1])) for key, copies in groupby(page, key_of)]
