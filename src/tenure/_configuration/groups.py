@@ -36,6 +36,7 @@ class Layout:
 
 def split_by_group(members: Members) -> tuple[Members, ...]:
     """Split the members by group, or return () if none sets `group`. Raises `InvalidArgument` for a bad layout."""
+    check_preferred_leaders(members)
     if all(member.group is None for member in members.values()):
         return ()
     owners: dict[tuple[str, int], int] = {}
@@ -64,6 +65,19 @@ def split_by_group(members: Members) -> tuple[Members, ...]:
             "dynamodb", "tables are spread over all groups, so each group needs a member with a `dynamodb` address"
         )
     return groups
+
+
+def check_preferred_leaders(members: Members) -> None:
+    """Raise `InvalidArgument` unless each group has at most one preferred leader."""
+    preferred: dict[object, int] = {}
+    for id, member in members.items():
+        field = f"members.{id}.preferred_leader"
+        if type(member.preferred_leader) is not bool:
+            raise refuse(field, f"expected true or false, not {member.preferred_leader!r}")
+        if member.preferred_leader and (type(member.group) is not int or member.learner):
+            raise refuse(field, "applies only to a voter with a `group`: remove it, and use `tenure transfer-leader`")
+        if member.preferred_leader and preferred.setdefault(member.group, id) != id:
+            raise refuse(field, f"member {preferred[member.group]} of the same group has it too: remove one")
 
 
 def build_layout(members: Members, member_id: int, in_file: object, in_flag: str | None) -> Layout | None:

@@ -8,7 +8,7 @@ class MemberAddresses:
     """One member's addresses, each as "host:port". Only `peer` is required.
 
     Fields that end in `listen` give the local bind address, if it differs from the one that others connect to. `group`
-    is only used in a multi-group store (see `groups.py`).
+    and `preferred_leader` are only used in a multi-group store (see `groups.py`).
     """
 
     peer: str
@@ -22,3 +22,4 @@ class MemberAddresses:
     dynamodb: str | None = None
     dynamodb_listen: str | None = None
     group: int | None = None
+    preferred_leader: bool = False

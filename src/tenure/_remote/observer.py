@@ -51,6 +51,7 @@ class Sighting(NamedTuple):
         users: a leader's Redis users, as ACL LIST shows them, or None if unknown.
         identity: the cluster identity that the member last reported; see `parse_identity`.
         replaced: the replaced clusters that the member knows of.
+        last_index: the index of a follower's newest log entry.
     """
 
     seen: Seen
@@ -58,6 +59,7 @@ class Sighting(NamedTuple):
     users: frozenset[bytes] | None = None
     identity: int | None = None
     replaced: Replaced = frozenset()
+    last_index: int = 0
 
 
 class Contact(NamedTuple):
@@ -142,7 +144,8 @@ class Observer:
                 seen = Seen.LEADING
             fields = parse_hello_fields(role[3 if seen is Seen.LEADING else 5 :])  # after Redis's standard fields
             self._identity = parse_identity(fields)
-            self._report(Sighting(seen, "", users, self._identity, parse_replaced(fields)))
+            last_index = 0 if seen is Seen.LEADING else role[4]
+            self._report(Sighting(seen, "", users, self._identity, parse_replaced(fields), last_index))
             with contextlib.suppress(TimeoutError):  # wait for the next poll, or until the member disconnects
                 async with asyncio.timeout(POLL_INTERVAL_S):
                     await self._reader.read(1)

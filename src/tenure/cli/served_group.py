@@ -7,6 +7,7 @@ from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
 from tenure._remote.observer import Contact
 from tenure._remote.store import make_tls_context
+from tenure.cli.preferred_leader import PreferredLeader
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
 from tenure.engine._network.addresses import parse_dial_address
@@ -15,6 +16,7 @@ lazy from tenure._configuration.settings_file import Settings
 lazy from tenure._observation import schema
 lazy from tenure.adapters.dynamodb.routing import Router
 lazy from tenure.config import Config
+lazy from tenure.engine.protocol import Engine
 
 __all__ = ["ServedGroup", "check_start"]
 
@@ -69,6 +71,13 @@ class ServedGroup:
         contact = Contact(layout.store, settings.redis_password, self._peer_tls_context, answer_s, has_tls)
         self.map = GroupMap(self._addresses("redis"), settings.member_id, contact, settings.directory)
         self.map.start()
+        preferred = [id for id, member in layout.members[layout.share.group].items() if member.preferred_leader]
+        self._preferred = PreferredLeader(preferred[0]) if preferred else None
+
+    def tend_leadership(self, engine: Engine) -> None:
+        """Hand leadership to the group's preferred leader if that is due. Call this several times a second."""
+        if (preferred := self._preferred) is not None:
+            preferred.tend(engine, self.map.sighting(preferred.id))
 
     def _addresses(self, name: str) -> list[dict[int, tuple[str, int]]]:
         return [

@@ -104,6 +104,44 @@ def test_secrets_are_private_and_distinct_and_the_authority_key_is_not_for_the_m
     assert len(set(contents().values())) == len(contents()) == 9
 
 
+def test_each_machine_gets_a_member_of_every_group_and_leads_its_share():
+    output = tenure("init", "shop", "a", "b", "c:8000", "--groups", 12)
+    assert output.startswith('Created the cluster "shop" with 12 groups of 3 members: a, b, c.\n')
+    assert "TENURE_URL=tenures://a:7121,b:7121,c:8010+a:7122,b:7122,c:8011+" in output
+    assert "warning" not in output
+    members = settings()["members"].values()
+    placed = [(member["group"], member["peer"][0]) for member in members]
+    assert placed == [(group, host) for group in range(12) for host in "abc"]
+    assert "".join(member["peer"][0] for member in members if member.get("preferred_leader")) == "abc" * 4
+    assert len({member[name] for member in members for name in ("peer", "redis", "admin")}) == 3 * 36
+    checked = tenure_process("serve", "--check", str(SETTINGS))
+    assert (checked.returncode, checked.stdout.count("the settings are valid"), checked.stderr) == (0, 36, "")
+
+
+def test_groups_on_one_machine_get_distinct_ports_and_a_warning():
+    tenure("init", "shop", "127.0.0.1", "localhost", "--groups", 2)
+    assert [member["peer"][-4:] for member in settings()["members"].values()] == ["7111", "7112", "7113", "7114"]
+    assert "stops if a fails" in tenure("init", "shop", "a", "--groups", 3, "--output", "other")
+    assert "expected a lower port" in tenure("init", "shop", "a:65515", "--groups", 2, "--output", "high", code=2)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("preferred_leader = true", 'preferred_leader = "no"', "expected true or false"),
+        ("preferred_leader = true", "preferred_leader = true\nlearner = true", "only to a voter with a `group`"),
+        ("\ngroup =", "\n# group =", "only to a voter with a `group`"),
+        ("[members.2]", "[members.2]\npreferred_leader = true", "member 1 of the same group has it too"),
+    ],
+)
+def test_preferred_leader_that_cannot_apply_is_refused(old, new, message):
+    tenure("init", "shop", "a", "b", "c", "--groups", 2)
+    edit(old, new)
+    checked = tenure_process("serve", "--check", str(SETTINGS))
+    assert checked.returncode == 2
+    assert message in checked.stderr
+
+
 def test_commented_settings_are_valid_when_enabled():
     tenure("init", "shop", "a", "b", "c")
     for setting in ("election_timeout_s", "promise_s", "call_timeout_s", 'reads = "everywhere"', "redis_password_file"):
