@@ -16,10 +16,10 @@ lazy from collections.abc import Iterable, Iterator
 
 from tenure.migration.connection import Interrupted, call_with_retries
 from tenure.migration.copying import is_expiring, matches
+from tenure.migration.key_watch import KeyWatch
 from tenure.migration.parts import PART_BYTES
 from tenure.migration.report import MigrationError
 from tenure.migration.server import BATCH_KEYS
-from tenure.migration.target_watch import TargetWatch
 from tenure.migration.unfinished import CHECKPOINT_KEY
 from tenure.migration.values import size_bytes
 from tenure.migration.written_keys import WrittenKeys
@@ -61,7 +61,7 @@ class Comparison:
         self._check = check
         self._written = WrittenKeys(self._target, source)
         self._has_database = functools.cache(lambda server, database: server.has_database(database))
-        self._watch: TargetWatch | None = None  # None while there are no valid results
+        self._watch: KeyWatch | None = None  # None while there are no valid results
         self._sweep: Iterator[None] | None = None
         self._sweep_at = 0.0
         self._changed: collections.OrderedDict[bytes, float] = collections.OrderedDict()  # key -> time, oldest first
@@ -181,7 +181,7 @@ class Comparison:
             return
         self._wait_for_member()  # otherwise the last writes of the initial copy would count as changes
         try:
-            self._watch = call_with_retries(lambda: TargetWatch(self._target.url))
+            self._watch = call_with_retries(lambda: KeyWatch(self._target.url))
         except Interrupted:
             raise
         except MigrationError as error:

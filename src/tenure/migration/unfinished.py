@@ -16,6 +16,7 @@ COPYING = b"copying"
 UNFINISHED_IMPORT_MESSAGE = (
     "an import with --follow has not switched over, so writes may be missing and some keys do not expire"
 )
+STILL_WRITING_MESSAGE = "clients are still writing to the source; waiting for them to stop before switching over"
 FINISH_IMPORT_HINT = "switch over (if `tenure import --follow` has exited, run it again first)"
 
 

@@ -1,6 +1,7 @@
-"""`TargetWatch`: detects key changes in the target, using client-side caching invalidation messages.
+"""`KeyWatch`: detects key changes on a server, using client-side caching invalidation messages.
 
-Clients must not write to the target of an import. If one does anyway, the changed keys must be compared again.
+An import watches its target, because keys that a client has changed there must be compared again. It also watches a
+source that has no replication stream.
 """
 
 from tenure.migration.connection import Connection, Interrupted
@@ -8,12 +9,12 @@ from tenure.migration.large_values import first_error
 from tenure.migration.report import MigrationError
 
 
-class TargetWatch:
+class KeyWatch:
     """A connection that is notified of every changed key. Notifications name the key but not its database."""
 
-    def __init__(self, url: str) -> None:
-        """Start watching. Raises `MigrationError` if the target refuses."""
-        self._connection = connection = Connection(url)
+    def __init__(self, url: str, node: str | None = None) -> None:
+        """Start watching. Raises `MigrationError` if the server refuses."""
+        self._connection = connection = Connection(url, 0, node)
         replies = connection.run([(b"CLIENT", b"ID")])
         if not first_error(replies):
             tracking = (b"CLIENT", b"TRACKING", b"ON", b"BCAST", b"REDIRECT", b"%d" % replies[0])
