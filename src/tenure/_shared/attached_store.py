@@ -17,9 +17,10 @@ class AttachedStore(Store):
 
     def _take_ownership(self, backend: Backend) -> None:
         super()._take_ownership(backend)
-        self._kept_aio, self._kept_json = self._new_aio(), JsonValues(self)
-        self._find_aio = weakref.ref(self._kept_aio)
+        self.aio, self._kept_json = self._new_aio(), JsonValues(self)
+        self._find_aio = weakref.ref(self.aio)
 
     def _prepare_to_close(self) -> None:
-        self._kept_aio = self._kept_json = None  # break the cycle, so that the descriptors are freed promptly
+        vars(self).pop("aio", None)  # break the cycles, so that the descriptors are freed promptly
+        self._kept_json = None
         super()._prepare_to_close()

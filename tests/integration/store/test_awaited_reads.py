@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import inspect
 import math
 import weakref
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 import uvloop
@@ -273,3 +275,11 @@ def test_a_busy_store_keeps_its_asyncio_view_until_it_is_closed(tmp_path, monkey
         views = [weakref.ref(store.aio) for _ in range(4)]
         assert [view() is store.aio for view in views] == [False, False, True, True]
     assert views[-1]() is None
+
+
+def test_awaited_get_is_an_ordinary_coroutine_function(tmp_path):
+    with tenure.open(tmp_path, config=STABLE) as store:
+        assert inspect.iscoroutinefunction(store.aio.get)
+        assert inspect.iscoroutine(read := store.aio.get("key", b"default"))
+        assert asyncio.run(read) == b"default"
+        assert asyncio.run(mock.create_autospec(store.aio, **{"get.return_value": b"mock"}).get("key")) == b"mock"
