@@ -6,10 +6,12 @@ dictionary and a synced file. The call and its floor alternate, and the table sh
 """
 
 import asyncio
+import hashlib
 import itertools
 import json
 import os
 import random
+import re
 import statistics
 import tempfile
 import time
@@ -76,7 +78,44 @@ ROWS = {
     "records.items, 100": ("list(users.items())", "[User(**value) for _, value in store.json.items('users/')]"),
     "records.set": ("users.set('0', user)", "store.json.set('users/0', vars(user))"),
     "records.update": ("users.update('0', count_visit)", "read(); write()"),
+    "records.get_many, 100": (
+        "users.get_many(ids)",
+        "[User(**value) for value in store.json.get_many([f'users/{id}' for id in ids])]",
+    ),
+    "records.get, 300 kB": ("ledgers.get('0')", "[Entry(**entry) for entry in store.json.get('ledgers/0')['entries']]"),
+    "records.set, 300 kB": (
+        "ledgers.set('0', ledger)",
+        "store.json.set('ledgers/0', {'entries': list(map(vars, ledger.entries))})",
+    ),
+    "records.update, 300 kB": (
+        "ledgers.update('0', replace)",
+        "store.json.set('ledgers/0', {'entries': [vars(Entry(**one)) for one in store.json['ledgers/0']['entries']]})",
+    ),
+    "aio.records.get": ("await aio_users.get('0')", "User(**await store.aio.json.get('users/0'))"),
     "cached, a hit": ("square(7)", "read()"),
+    "cached, a hit, awaited": ("await square_async(7)", "await read_async()"),
+    "cached, a hit of 300 kB": ("report()", "json.loads(store.get('document'))"),
+    "cached, 3,000 in an argument": ("total(many)", "read(); hashlib.sha256(json.dumps(many).encode())"),
+    "cached, a miss": ("square(next(ttls))", "read(); write()"),
+    "snapshot, items, 3,000": (
+        "with store.snapshot() as view: list(view.items('many/'))",
+        "read(); copy(many_pairs)",
+    ),
+    "transaction, items, 3,000": ("store.run(lambda view: list(view.items('many/')))", "read(); copy(many_pairs)"),
+    "transaction, get_many, 300": (
+        "store.run(partial(rewrite_together, many[:300]))",
+        "store.get_many(many[:300]); store.set_many(many_pairs[:300])",
+    ),
+    "transaction, with a turn": ("store.run(partial(conflict_once, store, []))", "read(); write(); read(); write()"),
+    "semaphore, 300 holders": ("with store.semaphore('crowd', 400): pass", "write(); write()"),
+    "ticket, detach and release": ("claim.release(claim.acquire().detach())", "write(); write()"),
+    "ticket, renew": ("job.renew(ticket)", "write()"),
+    "ticket, require": (
+        "store.run(partial(rewrite_under, job, few[:1], ticket=(ticket,)))",
+        "store.run(partial(rewrite, few[:1]))",
+    ),
+    "watch.place": ("watch.place", "store.get('key', max_age=5)"),
+    "watch, open and close": ("store.watch('few/', after=watch.place).close()", "read()"),
 }
 
 
@@ -92,18 +131,46 @@ class User:
     tags: list[str]
 
 
+@dataclass(frozen=True)
+class Entry:
+    id: int
+    name: str
+    tags: list[str]
+    score: float
+
+
+@dataclass(frozen=True)
+class Ledger:
+    entries: list[Entry]
+
+
 def rewrite(keys, transaction) -> None:
     for key in keys:
         transaction[key] = transaction[key]
 
 
-def rewrite_under(lock, keys, transaction) -> None:
-    transaction.require(lock)
+def rewrite_together(keys, transaction) -> None:
+    for key, value in zip(keys, transaction.get_many(keys), strict=True):
+        transaction[key] = value
+
+
+def conflict_once(store, attempts: list, transaction) -> None:
+    transaction.increment("contended")
+    if not attempts:
+        attempts.append(store.increment("contended"))
+
+
+def rewrite_under(lock, keys, transaction, ticket=()) -> None:
+    transaction.require(lock, *ticket)
     rewrite(keys, transaction)
 
 
 def count_visit(user: User) -> User:
     return replace(user, visits=user.visits + 1)
+
+
+def make_document() -> list[dict]:
+    return [{"id": number, "name": f"user {number}", "tags": ["a", "b"], "score": number / 7} for number in range(4000)]
 
 
 def prepare(store, file: int) -> dict:
@@ -112,9 +179,7 @@ def prepare(store, file: int) -> dict:
     few, many = ([f"{name}/{luck.getrandbits(40):x}" for _ in range(n)] for name, n in (("few", 7), ("many", 3000)))
     few_pairs, many_pairs = ([(key, luck.randbytes(luck.randrange(200))) for key in keys] for keys in (few, many))
     blob = luck.randbytes(300_000)
-    document = [
-        {"id": number, "name": f"user {number}", "tags": ["a", "b"], "score": number / 7} for number in range(4000)
-    ]
+    document = make_document()
     store.set_many([*few_pairs, *many_pairs, ("key", b"value"), ("expiring", b""), ("blob", blob)])
     store.json.set_many({"flag": True, "document": document})
     user = User("Ann", 7, ["new", "beta"])
@@ -123,6 +188,24 @@ def prepare(store, file: int) -> dict:
     @store.cached(ttl=600)
     def square(number):
         return number * number
+
+    @store.cached(ttl=600)
+    async def square_async(number):
+        return number * number
+
+    @store.cached(ttl=600)
+    def report():
+        return make_document()
+
+    @store.cached(ttl=600)
+    def total(keys):
+        return len(keys)
+
+    ledgers, ledger = store.records("ledgers/", Ledger), Ledger([Entry(**entry) for entry in document])
+    ledgers["0"] = ledger
+    for _ in range(300):
+        store.semaphore("crowd", 400, ttl=3600).acquire().detach()
+    job = store.lock("job", ttl=3600)
 
     async def read_async():
         return store.get("key")
@@ -136,6 +219,11 @@ def prepare(store, file: int) -> dict:
         "flags": store.settings("flags/", Flags), "plain_flags": Flags(), "watch": store.watch("watched"),
         "users": store.records("users/", User), "User": User, "user": user, "count_visit": count_visit,
         "held": store.lock("ledger", ttl=3600).acquire(), "rewrite_under": rewrite_under,
+        "ids": [str(number) for number in range(100)], "aio_users": store.aio.records("users/", User),
+        "ledgers": ledgers, "ledger": ledger, "Entry": Entry, "replace": replace, "hashlib": hashlib,
+        "square_async": square_async, "report": report, "total": total,
+        "rewrite_together": rewrite_together, "conflict_once": conflict_once,
+        "claim": store.lock("claim", ttl=60), "job": job, "ticket": job.acquire().detach(),
         "ttls": itertools.count(600),  # repeating a TTL within a millisecond would change nothing, and write nothing
     }  # fmt: skip
 
@@ -159,10 +247,10 @@ async def compare(call: str, floor: str, names: dict, rounds: int) -> tuple[floa
 def main() -> None:
     parser = options.parser(__doc__)
     parser.add_argument("--rounds", type=int, default=15)
-    parser.add_argument("--only", default="", help="time only the rows whose name contains this")
+    parser.add_argument("--only", default="", help="time only the rows whose name matches this regular expression")
     parser.add_argument("--kinds", nargs="+", choices=deployments.KINDS, default=deployments.KINDS)
     arguments = options.parse(parser, rounds=1, kinds=["leader"])
-    cells: dict[str, list[str]] = {name: [] for name in ROWS if arguments.only in name}
+    cells: dict[str, list[str]] = {name: [] for name in ROWS if re.search(arguments.only, name)}
     for kind in arguments.kinds:
         with deployments.opened(kind) as store, tempfile.TemporaryFile() as file:
             names = prepare(store, file.fileno())

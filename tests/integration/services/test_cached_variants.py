@@ -17,7 +17,7 @@ from tests.harness.waiting import HANG_S
 
 import tenure
 from tenure._api.caching import computation, functions
-from tenure._api.caching.keys import KeyBuilder
+from tenure._api.caching.keys import KeyBuilder, form_of, forms_of
 from tenure._api.databases import Database
 from tenure.testing import Sandbox
 
@@ -230,3 +230,9 @@ def test_side_entries_are_read_from_memory(tmp_path, monkeypatch):
         results = [call(request) for call in calls for request in requests]
         monkeypatch.setattr(functions, "Computation", None)
         assert [call(request) for call in calls for request in requests] == results
+
+
+@pytest.mark.parametrize("mode", ["given", "plain", "unique", "state", "common"])
+@pytest.mark.parametrize("items", [["b", "é'", ""], [2, -1, 10**30], [1, True], [1, "1"], []])
+def test_form_of_a_collection_is_made_of_the_forms_of_its_items(items, mode):
+    assert list(forms_of(items, mode)) == [form_of(item, mode) for item in items]
