@@ -168,6 +168,11 @@ def own_clients() -> dict[str, list[bytes]]:
             *inline("+ 1 GET k"),
             *(array(b"TENURE.CALL", request) for request in (extend, extend, withdraw)),
         ],
+        "look": [
+            array(b"TENURE.CALL", write),
+            *inline("DEL a; RPUSH l e"),
+            array(b"TENURE.LOOK", footprint, b"a", b"l"),
+        ],
         "transaction": [array(b"TENURE.CALL", write), array(b"TENURE.READ", footprint, b"a", b"", b"+", b"9")],
         "repetition": [numbered, numbered, *inline("+ 1 COLLECT; + 999999 COLLECT")],
         "locks": [

@@ -8,7 +8,7 @@ from itertools import chain, groupby
 from typing import Self
 lazy from collections.abc import Iterator
 
-from tenure._api.checked_state import FULL_PAGE, LARGE_PAGE, CheckedState
+from tenure._api.checked_state import FULL_PAGE, LARGE_PAGE
 from tenure._api.codec import pin
 from tenure._api.listings import key_of
 from tenure._api.views import EXTRA_KEYS_PER_SKIP, FIRST_PAGE, LATER_PAGES
@@ -66,14 +66,15 @@ class Pages:
     is false, the values may be empty.
     """
 
-    __slots__ = ("_extra", "_limit", "_rest", "_reverse", "_size", "_state", "_values")
+    __slots__ = ("_extra", "_is_remote", "_limit", "_rest", "_reverse", "_size", "_state", "_values")
 
     def __init__(
         self, state: PinnedState, bounds: Bounds, reverse: bool, limit: int | None, values: bool, eager: bool = False
     ) -> None:
         self._state, self._reverse, self._limit, self._values = state, reverse, limit, values
         self._rest: Bounds | None = bounds
-        self._size = FULL_PAGE if eager and type(state) is CheckedState else FIRST_PAGE
+        self._is_remote = type(state) is not pin and getattr(state, "is_remote", False)
+        self._size = FULL_PAGE if eager and self._is_remote else FIRST_PAGE
         self._extra = 0
 
     def __iter__(self) -> Self:
@@ -83,7 +84,7 @@ class Pages:
         if self._rest is None or (limit := self._limit) == 0:
             raise StopIteration
         (first, end), size = self._rest, self._size
-        if type(self._state) is CheckedState:
+        if self._is_remote:
             wanted, next_size = size if limit is None else min(limit + self._extra, FULL_PAGE), max(size, LARGE_PAGE)
         else:  # pages are cheap in local memory, so read ahead about as much as the caller has taken
             wanted, next_size = size if limit is None else min(size, limit), min(2 * size, LATER_PAGES)

@@ -9,7 +9,7 @@ import contextlib
 import secrets
 from contextvars import ContextVar
 from typing import NamedTuple
-lazy from collections.abc import Iterator, Sequence
+lazy from collections.abc import Iterator, Mapping, Sequence
 
 from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
@@ -28,11 +28,13 @@ REST_S = 20.0  # how long such a caller takes no turn, so that it does not keep 
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
 RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task counts as its retry
 MIN_ATTEMPT_S = 0.001
+# With different names, each of two transactions could hold the older turn in one group, and block the other there.
+SPANNING_TURN_NAME = turn_name(b"\0groups")
 SHORTAGES = (MemoryError, OSError)  # raised when the process has run out of memory or file descriptors
 
 # The turn of a `with` block that has conflicted. It is in a list, so that only one of the tasks that inherit the
 # variable can pop it.
-left_turn: ContextVar[list[tuple[Turn, float]] | None] = ContextVar("tenure.left_turn", default=None)
+left_turn: ContextVar[list[tuple[Turns, float]] | None] = ContextVar("tenure.left_turn", default=None)
 
 
 class Reads(NamedTuple):
@@ -52,10 +54,12 @@ class Turn:
 
     Attributes:
         proof: the lock's name, token and holder while it is held, for the commit; otherwise None.
+        spans_groups: whether the transaction takes turns in other groups too.
     """
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
+        self.spans_groups = False
         self.proof: tuple[bytes, int, int] | None = None
         self._name = b""
         self._holder = 0  # 0 unless the group may list this turn as held or waiting
@@ -100,10 +104,6 @@ class Turn:
         self._length_s = min(max(2 * self._length_s, 4 * took_s), LONGEST_S)
         return False
 
-    def leave_for_next_block(self) -> None:
-        """Let this task's next block take the turn. Otherwise a program's own retries would lose to every `run`."""
-        left_turn.set([(self, now_s())])
-
     def record_end(self) -> None:
         """Record that the lock was released."""
         self.proof, self._holder = None, 0
@@ -144,6 +144,8 @@ class Turn:
             self._is_too_large = True
             note = self._cover.encode()
         self._holder = secrets.randbits(64) | 1
+        if self.spans_groups:
+            self._name = SPANNING_TURN_NAME
         return encode_lock(
             locks.ACQUIRE, self._name, self._holder, int(self._length_s * 1000), int(wait_s * 1000), note
         )
@@ -172,15 +174,61 @@ class Turn:
             raise Timeout(ALWAYS_CONFLICTED_ERROR)
 
 
+class Turns:
+    """The turns of one transaction or read: one in each group that its attempts have used.
+
+    They are taken in the order of the groups, and kept or released together, so two callers never wait for each other.
+
+    Attributes:
+        by_group: the turns, in that order.
+    """
+
+    def __init__(self) -> None:
+        self.by_group: dict[Backend, Turn] = {}
+
+    def record_conflict(self, order: Sequence[Backend], reads: Mapping[Backend, Reads], key: bytes | None) -> None:
+        """Record that an attempt with these `reads` has conflicted on `key`. `order` has all groups of the store."""
+        if not reads.keys() <= self.by_group.keys():
+            self.end()
+            kept = self.by_group if len(reads) > 1 or len(self.by_group) > 1 else {}
+            self.by_group = {
+                backend: kept.get(backend) or Turn(backend) for backend in order if backend in reads or backend in kept
+            }
+        for backend, turn in self.by_group.items():
+            turn.spans_groups = len(self.by_group) > 1
+            turn.record_conflict(backend, reads.get(backend, Reads(0, ())), key if backend in reads else None)
+        if any(turn.proof is None for turn in self.by_group.values()):
+            self.end()
+
+    def take(self, deadline: float | None) -> None:
+        """Wait for all turns. See `Turn.take`."""
+        for turn in self.by_group.values():
+            turn.take(deadline)
+
+    async def take_async(self, deadline: float | None) -> None:
+        """The asyncio version of `take`."""
+        for turn in self.by_group.values():
+            await turn.take_async(deadline)
+
+    def end(self) -> None:
+        """Release all turns. Never waits."""
+        for turn in self.by_group.values():
+            turn.end()
+
+    def leave_for_next_block(self) -> None:
+        """Let this task's next block take the turns. Otherwise a program's own retries would lose to every `run`."""
+        left_turn.set([(self, now_s())])
+
+
 async def release(backend: Backend, request: bytes) -> None:
     with contextlib.suppress(TenureError, *SHORTAGES):
         await backend.send_async(request, LONGEST_S)
 
 
-def turn_of_last_block(backends: Sequence[Backend]) -> Turn | None:
-    """Return the turn that this task's last block has left, if the block that begins now may be its retry."""
+def turns_of_last_block(backends: Sequence[Backend]) -> Turns | None:
+    """Return the turns that this task's last block has left, if the block that begins now may be its retry."""
     with contextlib.suppress(IndexError):
-        turn, left_at = (left_turn.get() or []).pop()
-        if turn.backend in backends and now_s() < left_at + RETRY_WITHIN_S:
-            return turn
+        turns, left_at = (left_turn.get() or []).pop()
+        if turns.by_group.keys() <= set(backends) and now_s() < left_at + RETRY_WITHIN_S:
+            return turns
     return None

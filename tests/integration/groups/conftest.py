@@ -1,5 +1,6 @@
 import pytest
 from tests.harness.served_groups import ACCESS_KEY, SECRET_KEY, ServedGroups
+from tests.integration.groups.layouts import in_one_process
 
 ADMIN_TOKEN = "a-token-for-the-tests-of-groups"
 
@@ -18,3 +19,15 @@ def shop(tmp_path_factory):
     settings = {name: name for name in files}
     with ServedGroups(folder, (1, 1, 2), front_ends=("redis", "dynamodb"), settings=settings) as store:
         yield store
+
+
+@pytest.fixture(scope="module", params=["one process", "processes"])
+def stores(request, tmp_path_factory):
+    """Two clients of a store with three groups: the one under test, and one for everybody else."""
+    if request.param == "one process":
+        with in_one_process(tmp_path_factory.mktemp("groups")) as both:
+            yield both
+    else:
+        shop = request.getfixturevalue("shop")
+        with shop.connect() as one, shop.connect() as other:
+            yield one, other

@@ -4,8 +4,8 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy, memset
 
 from tenure._store.tree.compiled cimport (
-    FORM_BLOB, FORM_PLAIN, SORT_PREFIX_BYTES, StoredBlob, byteswap64, digest_bytes, item_content, item_value, put_bytes,
-    put_varint, space_offset,
+    FORM_BLOB, FORM_PLAIN, IS_RESERVED, SORT_PREFIX_BYTES, StoredBlob, byteswap64, digest_bytes, item_content, item_value,
+    key_class, put_bytes, put_varint, space_offset,
 )
 
 
@@ -28,6 +28,8 @@ cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
     if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, key.size, 2):
         return False
     log_key_effect(h, EFFECT_DROP, database, key)
+    if database == 0 and not is_expired(item, <int64_t>h.versions.head.time_ms) and not key_class(item) & IS_RESERVED:
+        h.versions.head.last_deletion = h.versions.head.version
     note_removal(h, database, item)
     remove_item(h, database, key, True)
     return True

@@ -101,6 +101,9 @@ cdef struct Root:
     uint64_t index              # the index of the log entry that produced this state
     uint64_t time_ms            # the latest reading of the group's clock that was logged up to this state
     int64_t date_offset_ms      # add this to the group's time to get the date (Unix time as the group sees it)
+    # The last version that dropped an unexpired key of database 0, other than a reserved one. Later drops in the journal are
+    # expiries. Not dumped, since the journal begins again after a load.
+    uint64_t last_deletion
     Database databases[KEYSPACE_COUNT]
     KeyClassSizes class_sizes[DATABASE_COUNT]
 

@@ -1,0 +1,186 @@
+"""`get_many`, listings and `len` over several groups, each of which shows one instant.
+
+An attempt reads each group, and then looks at all but the last (`looks.py`). Looks alone would starve beside busy
+writers, so later attempts hold back those writers with turns. Turns do not stop expiries, so the last attempts accept
+them: the result may then include a key that has expired during the call.
+
+While a member runs a release without looks, the groups are read one after another, as that release would.
+"""
+
+lazy from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from tenure._api import reads
+from tenure._api.checked_state import CheckedState
+from tenure._api.codec import UNDECIDED
+from tenure._api.commands import is_unrecognized, refusal, seconds_until
+from tenure._api.covers import range_of_key
+from tenure._api.footprints import Footprint
+from tenure._api.looks import find_instant
+from tenure._api.pages import Pages, merge_pages, pairs_of
+from tenure._api.spanning_state import SpanningState
+from tenure._api.turns import Reads, Turns
+from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
+from tenure.errors import Conflict, InvalidArgument, Timeout
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.listings import Bounds, Pairs
+lazy from tenure._api.pages import Page
+lazy from tenure._api.views import PinnedState
+lazy from tenure._api.waits import Waits
+
+type Values = list[bytes | None]
+
+FIRST_ATTEMPT_IN_TURNS = 3
+FIRST_LENIENT_ATTEMPT = 4
+# A look recognizes expiries only if the group has deleted no key at all, so from here on turns cover all keys.
+FIRST_ATTEMPT_ALONE = 6
+MAX_ATTEMPTS = 14
+NO_FOOTPRINT = Footprint(0, {}).encode()
+LOOK_FIELDS = 3  # the numbers after the values, in the reply to TENURE.LOOK
+RESTLESS_ERROR = "the keys changed during every attempt to read them at one instant: read fewer keys at a time"
+
+
+async def retry_in_turns[T](
+    waits: Waits,
+    groups: Groups,
+    covered: Callable[[Backend], Sequence[KeyRange]],
+    attempt: Callable[[bool], Awaitable[T]],
+    deadline: float | None,
+) -> T:
+    """Repeat `attempt(is_lenient)` until it raises no `Conflict`. `covered` returns what it reads in a group."""
+    turns, number = Turns(), 1
+    try:
+        while True:
+            try:
+                return await attempt(number >= FIRST_LENIENT_ATTEMPT)
+            except Conflict as conflict:
+                if (number := number + 1) > MAX_ATTEMPTS:
+                    raise Timeout(RESTLESS_ERROR) from conflict
+            if number >= FIRST_ATTEMPT_IN_TURNS:
+                reads_by_group = {
+                    backend: Reads(0, ranges if number < FIRST_ATTEMPT_ALONE else [reads.ALL_KEYS])
+                    for backend in groups.backends
+                    if (ranges := covered(backend))
+                }
+                turns.record_conflict(groups.backends, reads_by_group, None)
+                await waits.take(turns, deadline)
+    finally:
+        turns.end()
+
+
+async def read_together[T](
+    waits: Waits,
+    groups: Groups,
+    covered: Mapping[Backend, Callable[[], Sequence[KeyRange]]],
+    read: Callable[[Backend], Awaitable[tuple[T, Footprint]]],
+    deadline: float | None,
+) -> list[T]:
+    """Return the result of `read` for each group in `covered`, all of one instant."""
+
+    async def attempt(is_lenient: bool) -> list[T]:
+        results, footprints = [], {}
+        for backend in covered:
+            result, footprints[backend] = await read(backend)
+            results.append(result)
+        try:
+            await find_instant(waits, footprints, deadline, newest=backend, is_lenient=is_lenient)
+        except InvalidArgument as error:
+            if not is_unrecognized(error):
+                raise
+        return results
+
+    return await retry_in_turns(waits, groups, lambda backend: covered.get(backend, list)(), attempt, deadline)
+
+
+def in_all_groups(groups: Groups, bounds: Bounds) -> dict[Backend, Callable[[], Sequence[KeyRange]]]:
+    return dict.fromkeys(groups.backends, lambda: [bounds])
+
+
+async def values(waits: Waits, groups: Groups, parts: list[list[bytes]], deadline: float | None) -> list[Values] | None:
+    """Return the values of each part, which has the keys of one group. None if a member's release has no looks."""
+    keys_of = {groups.owner_of(part[0]): part for part in parts}
+
+    async def read(backend: Backend) -> tuple[Values, Footprint]:
+        keys = keys_of[backend]
+        if (view := await waits.fence(backend, deadline, b"MGET")) is not None:
+            version = view.version
+            if (found := view.get_many(keys, False)) is not UNDECIDED:
+                return found, Footprint(
+                    version, {key: value is not None for key, value in zip(keys, found, strict=True)}
+                )
+        reply = await waits.query(backend, [b"TENURE.LOOK", NO_FOOTPRINT, *keys], seconds_until(deadline))
+        stored = reply[:-LOOK_FIELDS]
+        footprint = Footprint(
+            reply[-LOOK_FIELDS], {key: value is not None for key, value in zip(keys, stored, strict=True)}
+        )
+        if view is not None and 0 in stored:
+            raise refusal("WRONGTYPE")
+        return [None if value == 0 else value for value in stored], footprint
+
+    covered = {backend: lambda keys=keys: list(map(range_of_key, keys)) for backend, keys in keys_of.items()}
+    try:
+        return await read_together(waits, groups, covered, read, deadline)
+    except InvalidArgument as error:
+        if is_unrecognized(error):
+            return None
+        raise
+
+
+async def local_states(
+    waits: Waits, groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, deadline: float | None
+) -> list[PinnedState]:
+    """Return a state of each group in local memory, in which the keys within `bounds` are those of one instant."""
+
+    async def read(backend: Backend) -> tuple[PinnedState, Footprint]:
+        state = await waits.newest_state(backend, seconds_until(deadline), 0, bounds, reverse, limit)
+        return state, Footprint(state.version, {}, [(*bounds, state.count_live(*bounds))])
+
+    return await read_together(waits, groups, in_all_groups(groups, bounds), read, deadline)
+
+
+def count_keys(groups: Groups) -> int:
+    """Count the keys of all groups."""
+
+    async def read(backend: Backend) -> tuple[int, Footprint]:
+        state = reads.newest_state(backend, None)
+        count = state.count_keys() if isinstance(state, CheckedState) else state.count_live(*reads.ALL_KEYS)
+        return count, Footprint(state.version, {}, [(*reads.ALL_KEYS, count)])
+
+    return sum(run_blocking(read_together(BLOCKING, groups, in_all_groups(groups, reads.ALL_KEYS), read, None)))
+
+
+def list_remotely(
+    groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, values: bool, deadline: float | None
+) -> Pairs | None:
+    """Begin a listing over connections. Only its first page is retried. None if a member's release has no looks."""
+
+    async def attempt(is_lenient: bool) -> Pairs:
+        state = SpanningState(groups, deadline)
+        state.is_lenient = is_lenient
+        pages = Pages(state, bounds, reverse, limit, values, eager=True)
+        first_page = next(pages, [])
+        state.time_each_read(timeout_s)
+        return pairs_of(pages, first_page)
+
+    timeout_s = seconds_until(deadline)
+    try:
+        return run_blocking(retry_in_turns(BLOCKING, groups, lambda _: [bounds], attempt, deadline))
+    except InvalidArgument as error:
+        if is_unrecognized(error):
+            return None
+        raise
+
+
+async def list_remotely_async(
+    groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, values: bool, deadline: float | None
+) -> Pairs:
+    """Fetch a whole listing over connections."""
+
+    async def read(backend: Backend) -> tuple[Page, Footprint]:
+        state = CheckedState(backend, None)
+        state.deadline = deadline
+        return await state.items_async(*bounds, reverse, limit, values), state.footprint()
+
+    pages = await read_together(ASYNCIO, groups, in_all_groups(groups, bounds), read, deadline)
+    return merge_pages(groups, [iter([page]) for page in pages], reverse, limit)

@@ -1,0 +1,290 @@
+"""`SpanningState`: one instant of a store with several groups, for a transaction or a listing.
+
+A group is opened by the first read that needs it, so a transaction needs no group that it does not use. The invariant
+is that all reads so far were true at one instant:
+
+1. The first read in a group moves the instant to that read, and the other groups are looked at (`looks.py`).
+2. A later read must be untouched in its group around the instant. Otherwise the instant moves to a new read.
+
+An asyncio block cannot wait for a look. It therefore begins with two states of each group, one from before its instant
+and one from after, and its instant never moves.
+"""
+
+import copy
+lazy from collections.abc import Callable, Collection, Iterable, Sequence
+
+from tenure._api import reads
+from tenure._api.checked_state import CheckedState
+from tenure._api.codec import pin
+from tenure._api.commands import deadline_after, seconds_until
+from tenure._api.covers import range_of_key
+from tenure._api.footprints import Footprint
+from tenure._api.looks import CHANGED_ERROR, find_instant, look, look_locally
+from tenure._api.pages import merge_pages
+from tenure._api.views import ReadView
+from tenure._api.waits import BLOCKING, run_blocking
+from tenure.errors import Conflict, InvalidArgument, SpansGroups
+lazy from tenure._api.backend import Backend
+lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.pages import Page
+lazy from tenure._api.views import PinnedState
+
+type Fetch[T] = Callable[
+    [PinnedState], tuple[T, Collection[bytes], Sequence[KeyRange]]
+]  # also returns what it has read
+
+NO_GROUP_ERROR = "this transaction has no group yet: read or write a key first, or select a group with `of(key)`"
+NO_VERSION_ERROR = "a transaction that uses several groups has no single version: use `of(key)` to select a group"
+
+
+class GroupReads:
+    """What was read in one group.
+
+    Attributes:
+        state: the state that answers the reads.
+        later: a local state from after the instant, or None if `state` is the instant.
+        since: without a local state, a version from before the instant.
+        keys: the keys that were read, or that a failed read has asked for.
+        ranges: the same for ranges.
+    """
+
+    __slots__ = ("keys", "later", "ranges", "since", "state")
+
+    def __init__(self, state: PinnedState, later: pin | None = None) -> None:
+        self.state, self.later, self.since = state, later, 0
+        self.keys: set[bytes] = set()
+        self.ranges: list[KeyRange] = []
+
+    def footprint(self) -> Footprint:
+        """Return the footprint of all reads."""
+        state = self.state
+        return state.footprint() if isinstance(state, CheckedState) else self.local_footprint(self.keys, self.ranges)
+
+    def local_footprint(self, keys: Iterable[bytes], ranges: Iterable[KeyRange]) -> Footprint:
+        """Return the footprint of some reads from a local state."""
+        state = self.state
+        counted = [(first, end, state.count_live(first, end)) for first, end in ranges]
+        return Footprint(state.version, {key: state.ttl_ms(key) is not None for key in keys}, counted)
+
+    def read_ranges(self) -> list[KeyRange]:
+        """Return everything that the reads depend on, for a turn."""
+        failed = self.state.read_ranges() if isinstance(self.state, CheckedState) else []
+        return [*map(range_of_key, self.keys), *self.ranges, *failed]
+
+
+class SpanningState:
+    """Reads database 0 of several groups at one instant. Implements `PinnedState`. Not thread-safe.
+
+    Attributes:
+        opened: the groups that were read.
+        written: the groups in which the transaction writes, or requires a lock.
+        conflict: the `Conflict` that a read has raised; None if there was none.
+        is_lenient: whether the reads belong to a listing that accepts expiries; see `find_instant`.
+    """
+
+    conflict: Conflict | None = None
+    is_lenient = False
+    _timeout_s: float | None = None
+
+    def __init__(self, groups: Groups, deadline: float | None, fixed: dict[Backend, GroupReads] | None = None) -> None:
+        """`fixed` has the states of an asyncio block, from `fix_instant`."""
+        self._groups, self._deadline, self._fixed = groups, deadline, fixed
+        self.opened: dict[Backend, GroupReads] = {}
+        self.written: set[Backend] = set()
+        self._has_instant = True  # False from the read that moves the instant until the looks have passed
+
+    def backends_in_use(self) -> list[Backend]:
+        """Return the groups that were read or written, in order."""
+        return [backend for backend in self._groups.backends if backend in self.opened or backend in self.written]
+
+    def time_each_read(self, timeout_s: float | None) -> None:
+        """Give each further read `timeout_s` seconds of its own, in place of the common deadline."""
+        self._deadline, self._timeout_s = None, timeout_s
+
+    @property
+    def is_remote(self) -> bool:
+        """Whether each read is a round trip."""
+        return self._groups.backends[0].view() is None
+
+    @property
+    def version(self) -> int:
+        """The version of the only group in use. Raises `SpansGroups` if there is none, or more than one."""
+        if len(backends := self.opened.keys() | self.written) != 1:
+            raise SpansGroups(NO_VERSION_ERROR if backends else NO_GROUP_ERROR, groups=len(self._groups.backends))
+        if not self.opened:
+            self._read(backends, lambda state: (None, (), ()))
+        return self.opened[backends.pop()].state.version
+
+    def fix_version(self) -> int:
+        """Return `version`. See `CheckedState.fix_version`."""
+        version = self.version
+        (group,) = self.opened.values()
+        return group.state.fix_version() if isinstance(group.state, CheckedState) else version
+
+    # ----------------------------------------------------------------------------------------------------------- reads
+
+    def get(self, key: bytes, database: int = 0) -> bytes | None:
+        """Return the value of a key, or None."""
+        return self._values_in(self._groups.owner_of(key), [key])[0]
+
+    def get_many(self, keys: list[bytes]) -> list[bytes | None]:
+        """Return the value of each key, or None."""
+        found: dict[bytes, bytes | None] = {}
+        for part in self._groups.split(keys):
+            found.update(zip(part, self._values_in(self._groups.owner_of(part[0]), part), strict=True))
+        return [found[key] for key in keys]
+
+    def _values_in(self, backend: Backend, keys: list[bytes]) -> list[bytes | None]:
+        def fetch(state: PinnedState) -> tuple[list[bytes | None] | InvalidArgument, list[bytes], tuple[()]]:
+            try:
+                return [state.get(keys[0])] if len(keys) == 1 else ReadView(state).get_many(keys), keys, ()
+            except InvalidArgument as error:  # a key holds a collection, which must be true at the instant too
+                if error.details.get("reason") != "wrong_type":
+                    raise
+                return copy.copy(error), keys, ()
+
+        (values,) = self._read((backend,), fetch)
+        if isinstance(values, InvalidArgument):
+            raise copy.copy(values)
+        return values
+
+    def ttl_ms(self, key: bytes, database: int = 0) -> int | None:
+        """Return the remaining TTL of a key. See `PinnedState.ttl_ms`."""
+        return self._read((self._groups.owner_of(key),), lambda state: (state.ttl_ms(key), (key,), ()))[0]
+
+    def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
+        """Count the keys of a range that was read."""
+        return sum(
+            self.opened[owner].state.count_live(first, end) for owner in self._groups.owners_of_range(first, end)
+        )
+
+    def page(
+        self,
+        first: bytes,
+        end: bytes | None,
+        backwards: bool = False,
+        most: int = 1000,
+        database: int = 0,
+        values: bool = True,
+    ) -> tuple[Page, bytes | None]:
+        """Return one page of a range, with up to `most` pairs from each group, and the next page's bound."""
+
+        def fetch(state: PinnedState) -> tuple[tuple[Page, bytes | None], tuple[()], list[KeyRange]]:
+            pairs, more = state.page(first, end, backwards, most, 0, values)
+            seen = (first, end) if more is None else (more, end) if backwards else (first, more)
+            return (pairs, more), (), [seen] if end != b"" else []
+
+        pages = self._read(self._groups.owners_of_range(first, end), fetch)
+        if len(pages) == 1:
+            return pages[0]
+        merged = list(merge_pages(self._groups, [iter([pairs]) for pairs, _ in pages], backwards, None))
+        if not (bounds := [more for _, more in pages if more is not None]):
+            return merged, None
+        bound = max(bounds) if backwards else min(bounds)
+        return [pair for pair in merged if (pair[0] >= bound) == bool(backwards)], bound
+
+    # ----------------------------------------------------------------------------------------------------- the instant
+
+    def _read[T](self, backends: Iterable[Backend], fetch: Fetch[T]) -> list[T]:
+        """Call `fetch` with the state of each group, and make its reads part of the instant."""
+        if self.conflict is not None:
+            raise copy.copy(self.conflict)
+        if self._timeout_s is not None:
+            self._deadline = deadline_after(self._timeout_s)
+        results, newest = [], None
+        try:
+            for backend in backends:
+                newest = None if backend in self.opened else backend
+                group = self._open(backend) if newest is not None else self.opened[backend]
+                if isinstance(group.state, CheckedState):
+                    results.append(self._read_remotely(backend, group, group.state, fetch))
+                else:
+                    results.append(self._read_locally(backend, group, fetch))
+            if not self._has_instant and len(self.opened) > 1:
+                self._find_instant(newest)
+        except Conflict as conflict:
+            self.conflict = copy.copy(conflict)  # without the traceback, which refers to this object
+            raise
+        self._has_instant = True
+        return results
+
+    def _open(self, backend: Backend) -> GroupReads:
+        group = GroupReads(self._newest_state(backend)) if self._fixed is None else self._fixed[backend]
+        self.opened[backend], self._has_instant = group, False
+        return group
+
+    def _newest_state(self, backend: Backend) -> PinnedState:
+        return reads.newest_state(backend, seconds_until(self._deadline))
+
+    def _read_remotely[T](self, backend: Backend, group: GroupReads, state: CheckedState, fetch: Fetch[T]) -> T:
+        state.deadline = self._deadline
+        try:
+            result, keys, ranges = fetch(state)
+            group.keys.update(keys)
+            if self._has_instant and len(self.opened) > 1 and state.version != group.since:
+                self._has_instant = False  # until the look has passed
+                whole = state.footprint()
+                known = {key: whole.keys[key] for key in keys if key in whole.keys}
+                latest = Footprint(group.since, known, whole.ranges[-1:] if ranges else ())
+                self._has_instant = run_blocking(look(BLOCKING, backend, latest, self._deadline)).passes
+        except BaseException:
+            self._has_instant = False
+            raise
+        return result
+
+    def _read_locally[T](self, backend: Backend, group: GroupReads, fetch: Fetch[T]) -> T:
+        result, keys, ranges = fetch(group.state)
+        if not self._is_true_at_instant(group, keys, ranges):
+            if self._fixed is not None:
+                raise self._conflict_on(group, keys, ranges)
+            self._renew(backend, group)
+            result, keys, ranges = fetch(group.state)
+        group.keys.update(keys)
+        group.ranges += ranges
+        return result
+
+    def _is_true_at_instant(self, group: GroupReads, keys: Collection[bytes], ranges: Sequence[KeyRange]) -> bool:
+        later = group.later
+        if later is None or len(self.opened) == 1 or later.version == group.state.version:
+            return True
+        return look_locally(later, group.local_footprint(keys, ranges)).passes
+
+    def _conflict_on(self, group: GroupReads, keys: Collection[bytes], ranges: Sequence[KeyRange]) -> Conflict:
+        group.keys.update(keys)
+        group.ranges += ranges
+        return Conflict(CHANGED_ERROR, key=next(iter([*keys, *(first for first, _ in ranges)]), None))
+
+    def _renew(self, backend: Backend, group: GroupReads) -> None:
+        """Continue with the group's newest state. Raises `Conflict` if an earlier read has changed."""
+        state, footprint = self._newest_state(backend), group.footprint()
+        assert isinstance(state, pin)
+        if (position := look_locally(state, footprint).changed) >= 0:
+            raise Conflict(CHANGED_ERROR, key=footprint.key_at(position))
+        group.state, group.later, self._has_instant = state, None, False
+
+    def _find_instant(self, newest: Backend | None) -> None:
+        if self._fixed is not None:
+            for group in self.opened.values():
+                if not self._is_true_at_instant(group, group.keys, group.ranges):
+                    raise self._conflict_on(group, list(group.keys), list(group.ranges))
+            return
+        footprints = {backend: group.footprint() for backend, group in self.opened.items()}
+        looks = run_blocking(
+            find_instant(BLOCKING, footprints, self._deadline, newest=newest, is_lenient=self.is_lenient)
+        )
+        for backend, group in self.opened.items():
+            group.since, group.later = footprints[backend].version, looks[backend].state if backend in looks else None
+
+
+async def fix_instant(groups: Groups, deadline: float | None) -> dict[Backend, GroupReads]:
+    """Pin each group before and after one instant: the moment at which the last group is pinned."""
+    fixed = {
+        backend: GroupReads(await reads.newest_state_async(backend, seconds_until(deadline)))
+        for backend in groups.backends
+    }
+    for backend in groups.backends[:-1]:
+        view = backend.view(leased=True) or await backend.fence_async(deadline)
+        if view is not None and view.version != fixed[backend].state.version:
+            fixed[backend].later = pin(view)
+    return fixed

@@ -1,0 +1,3 @@
+from tenure._store.views.held_state import Snapshot
+
+def look_at(state: Snapshot, footprint: bytes) -> tuple[int, int, int]: ...
