@@ -1,0 +1,128 @@
+"""Decides what counts as an object's value when members compare their states. `_core/graph_digest.pyx` does the walk.
+
+The value is what pickle would store, without what may differ between members that behave alike: cached properties,
+attributes that have their default, pydantic's record of the fields that were set, the memory layout of arrays, and the
+insides of Python's iterators.
+"""
+
+import collections
+import collections.abc
+import copyreg
+import datetime
+import decimal
+import enum
+import functools
+import itertools
+import types
+from dataclasses import MISSING
+from typing import Any
+lazy from collections.abc import Callable
+
+from tenure._core.graph_digest import GraphDigest
+from tenure.replicated._fields import PICKLING_METHODS, fields_of, is_model, layout_of
+from tenure.replicated._pickling import ATOMS, Reducers
+from tenure.replicated._stored_iterators import StoredIterator
+
+type ValueFunction = Callable[[Any], Any]
+
+DIGEST_VERSION = 1  # members with different versions are not compared
+# The digests must fit in the smallest message, of about 8 KiB.
+MAX_NAMES, MAX_NAME_BYTES, OTHER_NAMES = 64, 80, "(further attributes)"
+
+NAMED = (type, types.FunctionType)
+PLAIN_MAPPINGS = (collections.defaultdict, collections.OrderedDict, collections.Counter)
+EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
+IMMUTABLE = (*ATOMS, tuple, frozenset, frozendict, enum.Enum, decimal.Decimal, datetime.date, datetime.timedelta)
+
+
+def digests_of(owner: object, attributes: dict[str, Any], pause: Callable[[], None]) -> dict[str, int]:
+    """Return the digest of each of these attributes of `owner`. Calls `pause` periodically."""
+
+    def describe(cls: type) -> tuple[str, ValueFunction, dict[str, object]]:
+        if cls is type(owner):
+            return "", lambda value: () if value is owner else vars(value), {}
+        if changes_when_loaded(cls):
+            return "iterator", lambda _: (), {}
+        return "" if issubclass(cls, type) else cls.__qualname__, value_function(cls), defaults_of(cls)
+
+    digest, digests = GraphDigest(describe, pause), collections.Counter[str]()
+    for name in sorted(attributes):
+        if not is_cache(getattr(type(owner), name, None)):
+            is_listed = len(digests) < MAX_NAMES and len(name.encode(errors="replace")) <= MAX_NAME_BYTES
+            digests[name if is_listed else OTHER_NAMES] += digest.of((name, attributes[name]))
+    return dict(digests)
+
+
+def changes_when_loaded(cls: type) -> bool:
+    """Whether `cls` is one of Python's iterators, which come back from a pickle with another type or other parts."""
+    is_pythons = cls.__module__ in ("builtins", "itertools") or issubclass(cls, StoredIterator)
+    return is_pythons and hasattr(cls, "__next__") and cls is not itertools.count
+
+
+def is_cache(class_attribute: object) -> bool:
+    return type(class_attribute).__name__ == "cached_property"
+
+
+@functools.lru_cache(maxsize=1024)
+def value_function(cls: Any) -> ValueFunction:
+    """Return a function that turns an instance into a tuple, a dict or an unordered collection."""
+    if issubclass(cls, NAMED):
+        return lambda value: (value.__qualname__,)
+    if cls in PLAIN_MAPPINGS or issubclass(cls, collections.abc.Set):  # pickle would list a set in its own order
+        return lambda value: value
+    if (cls.__module__, cls.__name__) == ("numpy", "ndarray"):
+        return value_of_array
+    if is_model(cls) and layout_of(cls):
+        return value_of_model
+    is_plain = all(getattr(cls, name, None) is getattr(object, name, None) for name in PICKLING_METHODS)
+    has_slots = any(vars(base).get("__slots__") for base in cls.__mro__)
+    is_compiled = any(isinstance(vars(base).get("__new__"), types.BuiltinFunctionType) for base in cls.__mro__[:-1])
+    if is_plain and cls.__dictoffset__ and not (has_slots or is_compiled or cls in copyreg.dispatch_table):
+        return vars
+    if layout_of(cls) and not is_compiled and not cls.__dictoffset__:
+        return functools.partial(value_of_fields, [field.name for field in fields_of(cls) or ()])
+    return functools.partial(reduced_value, Reducers()[cls])
+
+
+def value_of_array(array: Any) -> tuple[object, ...]:
+    if array.dtype.kind in "OVT" or array.dtype.char in "gG":  # its memory has pointers or padding
+        return str(array.dtype), array.shape, array.astype(complex if array.dtype.char in "gG" else object).tolist()
+    return str(array.dtype), array.shape, array.ravel().view("u1").data
+
+
+def value_of_model(model: Any) -> Any:
+    extra, private = model.__pydantic_extra__, model.__pydantic_private__
+    return vars(model) | (extra or {}) | (private or {}) if extra or private else vars(model)
+
+
+def value_of_fields(names: list[str], value: object) -> dict[str, Any]:
+    return {name: item for name in names if (item := getattr(value, name, MISSING)) is not MISSING}
+
+
+def reduced_value(reduce: ValueFunction, value: object) -> Any:
+    if isinstance(parts := reduce(value), str):
+        return (parts,)
+    if len(parts) == 2:
+        return (parts[1],)
+    _, arguments, state, items, pairs = (*parts, None, None)[:5]
+    if type(state) is tuple and len(state) == 2 and type(state[1]) is dict and isinstance(state[0], dict | None):
+        state = (state[0] or {}) | state[1]  # the attributes in `__dict__` and in slots
+    named = state if type(state) is dict else {} if state is None else {"": state}
+    return {**named, (0,): arguments, (1,): items and list(items), (2,): pairs and dict(pairs)}
+
+
+@functools.lru_cache(maxsize=1024)
+def defaults_of(cls: type) -> dict[str, object]:
+    """Map each attribute to its default, or to `NotImplemented` if it is a cache."""
+    if issubclass(cls, (*NAMED, *IMMUTABLE)) or cls in PLAIN_MAPPINGS:
+        return {}
+    body = {name: value for base in reversed(cls.__mro__) for name, value in vars(base).items() if name[:2] != "__"}
+    defaults = {name: value for name, value in body.items() if issubclass(type(value), IMMUTABLE)}
+    for field in fields_of(cls) or ():
+        if field.default is not MISSING and issubclass(type(field.default), IMMUTABLE):
+            defaults[field.name] = field.default
+        elif field.factory in EMPTY_FACTORIES:
+            defaults[field.name] = field.factory()
+    if hasattr(cls, "__attrs_attrs__"):
+        defaults["_attrs_cached_hash"] = NotImplemented
+    return defaults | {name: NotImplemented for name, value in body.items() if is_cache(value)}
