@@ -46,6 +46,8 @@ cdef enum SubmissionKind:
     SUBMIT_HASHED = 33          # `hash`: the hash of a Python machine's state at index `argument`
     # Whether the dump at index `argument` can be loaded. Accepted regardless of `generation`.
     SUBMIT_CHECKED = 34
+    SUBMIT_MESSAGE = 35         # `payload`: a message for the Python machine of the member `argument`
+    SUBMIT_REPLACED = 36        # a Python machine has adopted another member's state, which no snapshot has yet
 
 cdef enum MachineFlag:
     FROM_ENVIRONMENT = 1        # SUBMIT_RAISED: see `PythonMachine.is_from_environment`

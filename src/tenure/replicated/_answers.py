@@ -38,6 +38,11 @@ class AnswerTable:
         self._large_bytes = 0
         self._evicted_up_to_index = 0
 
+    @property
+    def size_bytes(self) -> int:
+        """An estimate of the size of `dump`, on the high side."""
+        return len(self._slots) * SMALL_ANSWER_BYTES + self._large_bytes
+
     def find(self, slot: int, number: int, after_index: int) -> bytes | None:
         """Return the answer for a duplicate or outdated request, or None if the request is new."""
         last = self._slots.get(slot)

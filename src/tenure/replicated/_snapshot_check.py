@@ -14,6 +14,7 @@ import types
 from typing import Any
 lazy from collections.abc import Callable, Iterable
 
+from tenure._process.greenlets import unpatched
 from tenure._process.signatures import unevaluated_signature
 from tenure._process.user_code import is_user_module
 from tenure.replicated._unpickling import Reader
@@ -25,7 +26,7 @@ ARGUMENT_METHODS = ("__getnewargs__", "__getnewargs_ex__")
 class SnapshotLoadTester:
     """Test-loads snapshots.
 
-    The apply thread calls `build_load_check`; the checks may run on any thread, one at a time.
+    The apply thread calls `build_load_check`; the checks may run on any thread.
     """
 
     def __init__(self, root: type, initial_values: bytes, initial_classes: list[type]) -> None:
@@ -34,6 +35,7 @@ class SnapshotLoadTester:
         self._initial_values = initial_values
         self._initial_classes = initial_classes
         self._stand_in: object = None
+        self._using_stand_in = unpatched("_thread", "allocate_lock")()
 
     def build_load_check(self, data: bytes, classes: list[type]) -> Callable[[], None]:
         """Return a function that raises if `data` would fail to unpickle. `classes` lists the classes in `data`."""
@@ -41,7 +43,8 @@ class SnapshotLoadTester:
 
         def check() -> None:
             check_replaceable(unsafe.intersection(classes))
-            self.load(data, unsafe)
+            with self._using_stand_in:
+                self.load(data, unsafe)
 
         return check
 

@@ -8,6 +8,7 @@ import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import SHORT_PROMISES, STABLE
 
+from tenure.engine._machines.checkpoints import Checkpoints
 from tenure.replicated import Replicated
 
 from .stock import Stock
@@ -23,6 +24,12 @@ def stock(tmp_path):
 def three():
     with LocalCluster(3, machine=Stock, config=SHORT_PROMISES) as cluster:
         yield cluster
+
+
+@pytest.fixture
+def without_checkpoints(monkeypatch):
+    """Makes a restart or a rollback replay all calls, as it does for a large state."""
+    monkeypatch.setattr(Checkpoints, "renew", lambda *_: None)
 
 
 @pytest.fixture(params=["blocking", "asyncio"])

@@ -199,6 +199,7 @@ def advice(caplog, what):
 
 
 @pytest.mark.parametrize("occasion", ["snapshot", "rollback", "close"])
+@pytest.mark.usefixtures("without_checkpoints")
 def test_class_attribute_that_becomes_state_is_logged_once_per_start(load, tmp_path, caplog, occasion):
     cls = load().Bank
     with Replicated(cls, tmp_path, config=STABLE) as member:

@@ -14,6 +14,8 @@ from tenure.replicated import Replicated
 
 from .stock import Stock, left
 
+pytestmark = pytest.mark.usefixtures("without_checkpoints")
+
 PROGRAM = """
 import dataclasses
 

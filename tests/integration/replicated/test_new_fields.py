@@ -103,6 +103,7 @@ def test_log_is_replayed_if_shutdown_snapshot_lacks_a_required_field(start):
 
 
 @pytest.mark.parametrize("makes", [1, 2])
+@pytest.mark.usefixtures("without_checkpoints")
 def test_shutdown_snapshot_is_used_if_replay_fails_or_diverges(start, caplog, makes):
     """The old command now raises. pydantic's error is a declared one, so replay would silently drop the call."""
     store(start, "close", makes=makes)

@@ -10,7 +10,7 @@ from tenure._core.applied_index import AppliedIndex
 from tenure._host.python.machine_edge import DUMP, ENTRIES, RESTORE
 from tenure.config import Config
 from tenure.engine._machines import apply_thread
-from tenure.engine._machines.apply_thread import ApplyPump
+from tenure.engine._machines.apply_thread import ApplyPump, Parts
 from tenure.engine._machines.guarded_machine import GuardedMachine
 from tenure.engine._machines.rollbacks import Rollbacks
 from tenure.engine._machines.snapshots import SnapshotTaker
@@ -81,7 +81,7 @@ def run(machine, *work, applied=0):
     edge = FakeEdge(lifecycle, *work)
     checked = CheckedMachine(machine)
     guard = GuardedMachine(machine, applied, applied=AppliedIndex(), lifecycle=lifecycle, config=Config(), member=1)
-    ApplyPump(
+    parts = Parts(
         edge,
         lifecycle,
         checked,
@@ -92,7 +92,8 @@ def run(machine, *work, applied=0):
         snapshots=SnapshotTaker(edge, checked, Config(), member=1),
         config=Config(),
         member=1,
-    ).run()
+    )
+    ApplyPump(parts).run()
     lifecycle.close(graceful=False)
     return edge.told
 

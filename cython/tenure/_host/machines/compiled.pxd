@@ -2,6 +2,7 @@
 
 include "code_notes.pxd"
 include "hung_apply.pxd"
+include "machine_messages.pxd"
 include "python_machine.pxd"
 include "skip_entries.pxd"
 include "skipped_commands.pxd"

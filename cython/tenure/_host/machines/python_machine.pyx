@@ -19,6 +19,7 @@ from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memset
 
+from tenure._core.blob cimport blob_release
 from tenure._core.compiled cimport (
     MACHINE_END, MACHINE_NO_MEMORY, MACHINE_OK, PUSHED, StateMachine, applied_publish, queue_capacity, queue_push,
     queue_size, wakeup_notify,
@@ -153,6 +154,7 @@ cdef bint enqueue_batch(Member* m, ApplyBatch* batch) noexcept nogil:
 cdef void apply_batch_free(ApplyBatch* batch) noexcept nogil:
     if batch != NULL:
         entries_release(&batch.entries)
+        blob_release(batch.message)
         free(batch)
 
 
@@ -241,6 +243,7 @@ cdef void begin_restore(Member* m, uint64_t index, uint64_t term, bint back) noe
     m.python.generation += 1
     m.python.restoring = True
     m.python.is_rolling_back = back
+    m.python.is_stuck = False
     m.python.restore_index = m.python.dispatched_index = index
     m.python.restore_term = term
     # cancel log compaction until the next snapshot: the entries after `index` must be replayed

@@ -18,12 +18,12 @@ from tenure._core.blob cimport Blob, blob_new
 from tenure._core.compiled cimport PUSH_CLOSED, PUSH_FULL, PushResult, clock_monotonic_ns, wakeup_wait
 from tenure._host.compiled cimport (
     AWAITS_CHECK, DUMP_AFTER_ROLLBACK, FROM_ENVIRONMENT, PASSED_CHECK, SUBMIT_APPLIED, SUBMIT_CHECKED, SUBMIT_DUMPED,
-    SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_RAISED, Submission, host_submit_report, submission_free,
+    SUBMIT_FAIL, SUBMIT_HASHED, SUBMIT_MESSAGE, SUBMIT_RAISED, SUBMIT_REPLACED, Submission, host_submit_report, submission_free,
 )
 from tenure._host.machines.compiled cimport DUMP_CHUNKS_MAGIC, apply_batch_free, code_note_add, dump_chunks_add, dump_chunks_new
 from tenure._host.state.compiled cimport (
-    BATCH_DUMP, BATCH_ENTRIES, BATCH_RESTORE, OUTCOME_NO_ANSWER, OUTCOME_OK, OUTCOME_REFUSED, ApplyBatch, ApplyResult,
-    MachineSettings,
+    BATCH_DUMP, BATCH_ENTRIES, BATCH_MESSAGE, BATCH_RESTORE, BATCH_STUCK, OUTCOME_NO_ANSWER, OUTCOME_OK, OUTCOME_REFUSED,
+    ApplyBatch, ApplyResult, MachineSettings,
 )
 from tenure._host.state.gauges cimport gauge_get, gauge_set
 from tenure._raft.compiled cimport log_term, raft_last_index
@@ -39,6 +39,7 @@ cdef enum:
     MAX_GATHERED_BYTES = 1 << 20
 
 ENTRIES, DUMP, RESTORE = 0, int(BATCH_DUMP), int(BATCH_RESTORE)
+MESSAGE, STUCK = int(BATCH_MESSAGE), int(BATCH_STUCK)
 
 
 cdef object foreign_snapshot_error():
@@ -167,10 +168,10 @@ cdef class MachineEdge:
 
     def configure(
             self, *, uint64_t fingerprint, uint64_t skip_up_to, uint64_t start_index, int64_t backlog_limit_ns,
-            bint has_own_start) -> None:
+            bint is_object) -> None:
         """Set the fields of `MachineSettings` (_host/state/member_state.pxd)."""
         self.core.member.python.settings = MachineSettings(
-            fingerprint, skip_up_to, start_index, backlog_limit_ns, has_own_start)
+            fingerprint, skip_up_to, start_index, backlog_limit_ns, is_object)
 
     def remember(self, uint64_t passed, uint64_t term, uint64_t fingerprint) -> None:
         """Restore state kept outside the log: an index that a leader has applied, and one term's code fingerprint."""
@@ -191,6 +192,16 @@ cdef class MachineEdge:
         """The term of the first leader that this process has known; 0 if none yet."""
         return gauge_get(&self.core.member.python.first_term)
 
+    @property
+    def leader(self) -> int:
+        """The id of the leader, as far as this member knows; 0 if none."""
+        return gauge_get(&self.core.member.gauges.leader)
+
+    @property
+    def log_end(self) -> int:
+        """The index of the newest entry in the log."""
+        return gauge_get(&self.core.member.gauges.last_index)
+
     cdef ApplyBatch* pop(self) noexcept:
         """Return the next batch, or null.
 
@@ -201,7 +212,7 @@ cdef class MachineEdge:
         while True:
             batch = self.ahead if self.ahead != NULL else <ApplyBatch*>self.core.pop(&self.core.host.shared.applies)
             self.ahead = NULL
-            if batch == NULL or batch.generation != self.generation or not self.raised:
+            if batch == NULL or batch.generation != self.generation or not self.raised or batch.kind >= BATCH_MESSAGE:
                 return batch
             apply_batch_free(batch)
 
@@ -225,6 +236,9 @@ cdef class MachineEdge:
             Batches that have piled up are joined until there are `enough` entries.
         DUMP: None. The machine is to take a snapshot, and pass it to `dumped`.
         RESTORE: (index, term, whether the restore is a rollback) of the snapshot to restore. Index 0: the initial state.
+        MESSAGE: (the id of the member that called `send`, its message).
+        STUCK: the index of a command that has raised here, although a leader has applied it. No further entries come
+            until the machine calls `went_wrong` or `fail`, or must restore a snapshot.
         """
         cdef ApplyBatch* batch = self.pop()
         cdef list entries = []
@@ -235,6 +249,10 @@ cdef class MachineEdge:
             if batch == NULL:
                 return None
         try:
+            if batch.kind == BATCH_MESSAGE:
+                return MESSAGE, (batch.sender, PyBytes_FromStringAndSize(batch.message.bytes(), batch.message.size))
+            if batch.kind == BATCH_STUCK:
+                return STUCK, batch.index
             if batch.generation != self.generation:
                 self.generation = batch.generation
                 self.raised = False
@@ -357,6 +375,19 @@ cdef class MachineEdge:
         cdef Submission* s = self.prepare(SUBMIT_HASHED, index)
         s.hash = state_hash
         self.submit(s)
+
+    def send(self, uint64_t member, bytes message not None) -> None:
+        """Send a message to another member's machine. It may be lost, but it does not arrive after later entries."""
+        cdef Submission* s = self.prepare(SUBMIT_MESSAGE, member)
+        s.payload = blob_or_null(message)
+        if s.payload == NULL:
+            submission_free(s)
+        else:
+            self.submit(s)
+
+    def replaced(self) -> None:
+        """Ask for a DUMP, even if the last snapshot has the same index. The request may be lost."""
+        self.submit(self.prepare(SUBMIT_REPLACED, 0))
 
     def fail(self, int code) -> None:
         """Stop the member with the error `code`, because the machine cannot continue."""

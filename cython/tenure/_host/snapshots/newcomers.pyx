@@ -28,7 +28,7 @@ cdef uint64_t needed_snapshot_index(const Member* m, uint64_t peer, uint64_t aft
     """Return the index that a snapshot must cover for a peer whose log ends at `after`, or 0 if it needs no snapshot."""
     if after < m.python.settings.start_index and has_code_changed(m):
         return m.python.settings.start_index
-    return 1 if after == 0 and m.python.settings.has_own_start and not is_fresh_founder(m, peer) else 0
+    return 1 if after == 0 and not m.python.settings.is_object and not is_fresh_founder(m, peer) else 0
 
 
 cdef bint hold_back_for_snapshot(Member* m, const Message* message) noexcept nogil:

@@ -35,6 +35,7 @@ class Rollbacks:
 
     Attributes:
         undecided_index: the index of the last command that raised. Starts at 0, and is reset if the command is skipped.
+        failed_name: the name of that command.
     """
 
     def __init__(
@@ -45,7 +46,7 @@ class Rollbacks:
         self._note_exception = note_exception
         self._member = member
         self._skip_up_to = skip_up_to
-        self._name = self._explanation = self._exception_name = ""
+        self.failed_name = self._explanation = self._exception_name = ""
         self._began_s = self._replay_began_s = 0.0
         self._recent: collections.deque[tuple[float, float]] = collections.deque(maxlen=4096)  # (start, end)
         self.undecided_index = 0
@@ -55,12 +56,15 @@ class Rollbacks:
         """Log the exception, and keep its description for the caller."""
         machine, member = self._machine.machine, self._member
         if isinstance(machine, ObjectMachine):
-            self._name = machine.name_of(command) or type(machine.owner).__name__
+            self.failed_name = machine.name_of(command) or type(machine.owner).__name__
             remedy = machine.remedy_for(command, error)
         else:
-            self._name, remedy = self._machine.name, "To reject a command, raise Refused before changing any state"
+            self.failed_name, remedy = (
+                self._machine.name,
+                "To reject a command, raise Refused before changing any state",
+            )
         self._exception_name = type(error).__name__
-        description = f"{self._name} raised {summarize_error(error)}"
+        description = f"{self.failed_name} raised {summarize_error(error)}"
         self._explanation = f"{description}. {remedy}"
         self._note_exception(command.index, description)
         self.undecided_index, self._began_s = command.index, now_s()
@@ -68,7 +72,7 @@ class Rollbacks:
             "member %d: %s raised an exception for the command at index %d; all members skip it, unless a leader "
             "has already applied it",
             member,
-            self._name,
+            self.failed_name,
             command.index,
             exc_info=error,
             extra={"event": "command_failed", "member": member, "index": command.index},
@@ -116,7 +120,7 @@ class Rollbacks:
             return ()
         message = (
             f"member {self._member} has rolled back {len(spans)} commands in {WINDOW_S:g} s, which delays or rejects "
-            f"other calls. Most recently, {self._name} raised {self._exception_name}: stop making such calls, or "
+            f"other calls. Most recently, {self.failed_name} raised {self._exception_name}: stop making such calls, or "
             "reject them before changing any state, by raising Refused or an exception that @command(raises=...) "
             "declares"
         )

@@ -8,11 +8,13 @@ from tenure._process.fork_gate import get_logger
 from tenure._process.signals import is_from_signal_handler
 from tenure.config import refuse
 from tenure.engine._directory import closing_snapshots
-from tenure.engine._machines.apply_thread import ApplyPump
+from tenure.engine._machines.apply_thread import ApplyPump, Parts
 from tenure.engine._machines.code_history import CodeHistory
 from tenure.engine._machines.fingerprint import ReachableCode
 from tenure.engine._machines.guarded_machine import GuardedMachine
+from tenure.engine._machines.messages import Peers
 from tenure.engine._machines.object_machine import ObjectMachine
+from tenure.engine._machines.object_pump import ObjectPump
 from tenure.engine._machines.rollbacks import Rollbacks
 from tenure.engine._machines.snapshots import SnapshotTaker
 from tenure.engine._machines.starting_state import start_machine, usable_closing_snapshots
@@ -40,6 +42,7 @@ class MachineRunner:
     """
 
     guard: GuardedMachine
+    _object_pump: ObjectPump | None = None
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class MachineRunner:
             skip_up_to=skip_up_to,
             start_index=0 if wrapper is None else self._closed[0].last_index if self._closed else edge.first_index,
             backlog_limit_ns=round(config.call_timeout_s * (1 if wrapper is None else MAX_BACKLOG_FRACTION) * 1e9),
-            has_own_start=wrapper is None,
+            is_object=wrapper is not None,
         )
         self._rollbacks = Rollbacks(machine, note_exception, member=self._member, skip_up_to=skip_up_to)
         self.snapshots = SnapshotTaker(edge, machine, config, member=self._member)
@@ -88,6 +91,7 @@ class MachineRunner:
         if wrapper is not None:
             assert self._reachable_code is not None
             wrapper.open(self._reachable_code, self._member)
+            machine.hashes = False  # `state_hash` replaces the digests, whose difference stops no member
             lifecycle.at_end(wrapper.close)
         start = start_machine(machine, self._edge, self._directory, self._closed, sync=self._sync)
         self.guard = guard = GuardedMachine(
@@ -98,7 +102,7 @@ class MachineRunner:
             config=self._config,
             member=self._member,
         )
-        pump = ApplyPump(
+        parts = Parts(
             self._edge,
             lifecycle,
             machine,
@@ -110,6 +114,11 @@ class MachineRunner:
             config=self._config,
             member=self._member,
         )
+        if wrapper is None:
+            pump = ApplyPump(parts)
+        else:
+            peers = Peers(self._core, self._edge, (self._history.fingerprint, wrapper.digest_version))
+            pump = self._object_pump = ObjectPump(parts, peers, self._directory)
         lifecycle.at_end(guard.changes.notify)
         lifecycle.last_step(
             lifecycle.pump("tenure-apply", pump.run),
@@ -122,10 +131,12 @@ class MachineRunner:
 
         Called after the host and the apply thread have stopped, while the directory is still locked.
         """
-        (index, term), loaded_index = pump.position, pump.closed_index
+        index, term = pump.position
         self._history.save_applied_index(index)
-        gauges = self._core.gauges()
-        is_sound = self.guard.is_whole and failure_name(gauges["failed"]) is None
+        if not isinstance(pump, ObjectPump):
+            return
+        gauges, loaded_index = self._core.gauges(), pump.closed_index
+        is_sound = pump.can_be_saved and failure_name(gauges["failed"]) is None
         if left_s and is_sound and self._config.snapshot_every and index > max(loaded_index, gauges["snapshot_index"]):
             where = (self._directory, index, term, self._history.fingerprint)
             store = partial(closing_snapshots.write, *where, loaded_index=loaded_index, sync=self._sync)
@@ -133,7 +144,7 @@ class MachineRunner:
 
     def notices(self) -> tuple[Notice, ...]:
         """Return the state machine's current notices."""
-        own = () if self._object_machine is None else self._object_machine.notices()
+        own = () if self._object_pump is None else self._object_pump.notices()
         return (*self._rollbacks.notices(), *self.snapshots.notices(), *own)
 
 

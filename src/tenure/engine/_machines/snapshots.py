@@ -14,6 +14,7 @@ from tenure._process.restarts import Supervisor
 from tenure.config import UsualValue
 from tenure.engine._machines.object_machine import ObjectMachine
 from tenure.engine._machines.rollbacks import summarize_error
+from tenure.engine._machines.time_shares import OutOfTime
 from tenure.engine._runtime.greenlets import new_thread
 from tenure.engine.protocol import Notice
 lazy from tenure._host.python.machine_edge import MachineEdge
@@ -35,10 +36,6 @@ class SnapshotFailure(NamedTuple):
     is_lasting: bool
 
 
-class OutOfTime(BaseException):
-    """Aborts a snapshot. Not an `Exception`, so that a user's `__getstate__` does not catch it."""
-
-
 class SnapshotTaker:
     """Takes regular snapshots on the apply thread, and the closing snapshot on the shutdown thread.
 
@@ -46,7 +43,8 @@ class SnapshotTaker:
 
     Attributes:
         failure: why the last snapshot failed, or None. Each failure is a new object.
-        cost_s: the CPU time of the last snapshot, including the test load.
+        dump_s: the CPU time of the last snapshot.
+        cost_s: the same, including the test load.
     """
 
     def __init__(self, edge: MachineEdge, machine: CheckedMachine, config: Config, *, member: int) -> None:
@@ -54,7 +52,7 @@ class SnapshotTaker:
         self._machine = machine
         self._config = config
         self._member = member
-        self._dump_s = 0.0
+        self.dump_s = 0.0
         self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
         self.failure: SnapshotFailure | None = None
         self.cost_s = 0.0
@@ -74,7 +72,7 @@ class SnapshotTaker:
             self._record_failure(index, "written", error)
             return
         self._edge.dumped(index, pieces, check is not None)
-        self._dump_s = time.thread_time() - began_s
+        self.dump_s = time.thread_time() - began_s
         if check is None:
             self.failure = None
             return
@@ -89,7 +87,7 @@ class SnapshotTaker:
             try:
                 check()
             finally:
-                self.cost_s = self._dump_s + time.thread_time() - began_s
+                self.cost_s = self.dump_s + time.thread_time() - began_s
         except BaseException as error:  # noqa: BLE001 - the host must get an answer
             self._record_failure(index, "loaded", error)
             return
@@ -152,7 +150,7 @@ class SnapshotTaker:
                     "such a state"
                 )
             else:
-                check_time(self._dump_s)
+                check_time(self.dump_s)
                 if (pieces := machine.closing_snapshot(check_time)) is not None:
                     store(pieces, lambda: check_time(-reserve_s))
                     return

@@ -1,0 +1,185 @@
+"""The leader's part in comparing the members of a replicated object: it begins each round, and gives the verdict.
+
+The leader applies each entry before any follower does. So when it names the index that it has just reached, no follower
+has passed that index, and the check needs no log entry. All members then compute their digests at the same time.
+
+A round stays open until the next begins, so that a member that was cut off from an idle group is still compared.
+"""
+
+import dataclasses
+lazy from collections.abc import Callable
+
+from tenure._process.backoff import Backoff
+from tenure._process.clock import monotonic_ns, monotonic_s
+from tenure._process.fork_gate import get_logger
+from tenure.engine._machines.messages import Adopt, Check
+from tenure.engine._machines.verdicts import choose_donor, differing_names, is_majority
+from tenure.engine._membership.status import format_members
+from tenure.engine.protocol import Notice
+lazy from tenure.engine._machines.messages import Digests, Peers, Report
+lazy from tenure.engine._machines.reports import Reporter
+
+logger = get_logger("tenure.engine")
+
+INTERVAL_S = 1.0
+MAX_REPEAT_S = 300.0  # the longest pause between rounds on an unchanged state, after one that left a doubt
+# How long to wait for a missing report. A member with a large state may be taking a snapshot, which takes several times
+# as long as its digests.
+PATIENCE_S, PATIENCE_FACTOR = 5.0, 20
+DEPLOYMENT_S = 300.0  # for this long, two versions of the code count as a deployment
+
+
+@dataclasses.dataclass
+class Round:
+    """One comparison.
+
+    Attributes:
+        final_s: from this time on, missing reports are not waited for.
+        told: the members that were told to adopt another state.
+    """
+
+    check: Check
+    term: int
+    members: frozenset[int]
+    voters: frozenset[int]
+    final_s: float
+    reports: dict[int, Report]
+    told: set[int] = dataclasses.field(default_factory=set)
+
+    @property
+    def is_final(self) -> bool:
+        return self.reports.keys() >= self.members or monotonic_s() >= self.final_s
+
+    @property
+    def lacks_digests(self) -> bool:
+        """Whether a member with the leader's code could not compute its digests."""
+        return any(report.digests is None and report.code == self.check.code for report in self.reports.values())
+
+
+class Comparisons:
+    """Leads the comparisons on the apply thread, while this member is the leader. Any thread may call `notices`.
+
+    Attributes:
+        due_s: when `step` has work again.
+    """
+
+    def __init__(self, name: str, peers: Peers, reporter: Reporter, adopt: Callable[[int, Adopt], None]) -> None:
+        """`name` is that of the user's class. `adopt` handles a verdict against this member."""
+        self._name, self._peers, self._reporter, self._adopt = name, peers, reporter, adopt
+        self._round: Round | None = None
+        self._repeats = Backoff(INTERVAL_S, MAX_REPEAT_S)
+        self._repeat_s = self.due_s = 0.0
+        self._agreed_term = 0  # the last term in which a majority had this leader's state
+        self._unstable: set[str] = set()  # the attributes that a repair does not make equal
+        self._unstable_notices: tuple[Notice, ...] = ()
+        self._other_code: tuple[float, tuple[int, ...]] | None = None  # when to report which members
+
+    def step(self, index: int, term: int) -> bool:
+        """Advance the last round, or begin one. The state must be at `index`. Returns whether a round was begun."""
+        now_s, last = monotonic_s(), self._round
+        self.due_s = now_s + INTERVAL_S
+        if self._peers.leader != self._peers.own_id:
+            self._round = self._other_code = None
+            return False
+        is_unlimited = False
+        if last is not None and last.term == term:
+            self._judge(last)
+            for member in last.members - last.reports.keys():
+                self._peers.send(member, last.check)
+            is_in_doubt = bool(last.told or last.lacks_digests) and now_s >= self._repeat_s
+            if not last.is_final or (index == last.check.at_index and not is_in_doubt):
+                return False
+            is_unlimited = (
+                last.check.is_unlimited and bool(last.told) and index == last.check.at_index
+            )  # verifies a repair
+        return now_s >= self._reporter.share.due_s and self._begin(index, term, is_unlimited=is_unlimited)
+
+    def on_snapshot(self, index: int, term: int, *, is_slow: bool) -> None:
+        """Compare a large state right after a regular snapshot, for which calls have had to wait anyway."""
+        is_large = is_slow or (self._round is not None and self._round.lacks_digests)
+        if is_large and self._peers.leader == self._peers.own_id:
+            self._begin(index, term, is_unlimited=True)
+
+    def _begin(self, index: int, term: int, *, is_unlimited: bool) -> bool:
+        (members, voters), own_id = self._peers.members(), self._peers.own_id
+        if len(members) <= 1:
+            return False
+        check = Check(monotonic_ns(), self._peers.code, index, is_unlimited)
+        for member in members - {own_id}:
+            self._peers.send(member, check)
+        reports = {own_id: self._reporter.report(own_id, check, index)}
+        if self._round is None or self._round.check.at_index != index:
+            self._repeats.reset()
+        now_s = monotonic_s()
+        self._repeat_s, self.due_s = now_s + self._repeats.next_s(), now_s + INTERVAL_S
+        final_s = now_s + PATIENCE_S + PATIENCE_FACTOR * self._reporter.share.cost_s
+        self._round = Round(check, term, members, voters, final_s, reports)
+        return True
+
+    def on_report(self, member: int, report: Report) -> None:
+        """Add a member's report to the round."""
+        current = self._round
+        if current is not None and current.check.number == report.number and member not in current.reports:
+            current.reports[member] = report
+            self._judge(current)
+
+    def _judge(self, current: Round) -> None:
+        if (own_id := self._peers.own_id) != self._peers.leader:
+            return
+        self._note_other_code(current)
+        digests = {member: report.digests for member, report in current.reports.items() if report.digests is not None}
+        by_lineage = {current.reports[member].lineage: own for member, own in digests.items()}
+        for member, own in digests.items():
+            if (given := by_lineage.get(current.reports[member].adopted_lineage)) is not None:
+                self._note_unstable(member, differing_names(own, given))
+        digests = {member: self._without_unstable(own) for member, own in digests.items()}
+        if (donor := choose_donor(digests, current.voters, own_id, is_final=current.is_final)) is None:
+            return
+        differences = {member: differing_names(own, digests[donor]) for member, own in digests.items()}
+        may_contradict_callers = donor != own_id or self._agreed_term != current.term
+        if donor == own_id and is_majority({id for id, names in differences.items() if not names}, current.voters):
+            self._agreed_term = current.term
+        for member, names in differences.items():
+            if names and member not in current.told:
+                current.told.add(member)
+                verdict = Adopt(current.check.number, donor, sorted(names), may_contradict_callers)
+                if member == own_id:
+                    self._adopt(own_id, verdict)
+                else:
+                    self._peers.send(member, verdict)
+
+    def _without_unstable(self, digests: Digests) -> Digests:
+        return {name: digest for name, digest in digests.items() if name not in self._unstable}
+
+    def _note_unstable(self, member: int, names: set[str]) -> None:
+        if names <= self._unstable:
+            return
+        self._unstable |= names
+        attributes = " and ".join(f"{self._name}.{name}" for name in sorted(self._unstable))
+        message = (
+            f"{attributes} differed on member {member} again right after a repair, so differences there are no longer "
+            "repaired. Either reads change the value, or it is pickled differently in each process. If that does no "
+            "harm, as with a cache, leave the value out in __getstate__ or in a state_hash method"
+        )
+        logger.error("%s", message, extra={"event": "not_repaired", "member": member})
+        self._unstable_notices = (Notice("not_repaired", (member,), message),)
+
+    def _note_other_code(self, current: Round) -> None:
+        codes = {member: report.code for member, report in sorted(current.reports.items())}
+        if others := tuple(member for member, code in codes.items() if code != self._peers.code):
+            report_s = monotonic_s() + DEPLOYMENT_S if self._other_code is None else self._other_code[0]
+            self._other_code = (0.0 if len(set(codes.values())) > 2 else report_s, others)
+        elif current.is_final:
+            self._other_code = None
+
+    def notices(self) -> tuple[Notice, ...]:
+        """Return the notices about differences that the members do not repair."""
+        other_code = self._other_code
+        if other_code is None or monotonic_s() < other_code[0]:
+            return self._unstable_notices
+        message = (
+            f"the code of {self._name} on {format_members(other_code[1])} is not the leader's, so the states are not "
+            "compared. Finish the deployment, and run the same Python everywhere. If the code is the same, the class "
+            "uses a constant that differs between processes, such as the host's name: pass it as an argument instead"
+        )
+        return (*self._unstable_notices, Notice("not_compared", other_code[1], message))

@@ -1,0 +1,76 @@
+"""Limits the time that the apply thread spends on checkpoints, comparisons and repairs, while calls wait for it."""
+
+import contextlib
+import time
+lazy from collections.abc import Callable, Iterator
+
+from tenure._process.backoff import Backoff
+from tenure._process.clock import monotonic_s
+
+SHARE = 0.01  # of one processor, for each kind of job
+SAVINGS_S = 0.05  # how much of its share a quiet member may save up
+MAX_PAUSE_S = 0.035  # the manual promises 50 ms; the rest is for noticing the limit, and for writing a file
+MAX_IDLE_JOB_S = 0.25  # while no call waits; the job still competes with the program's other threads
+FIRST_RETRY_S, MAX_RETRY_S = 1.0, 600.0
+
+
+class OutOfTime(BaseException):
+    """Aborts a snapshot or a digest. Not an `Exception`, so that a user's `__getstate__` does not catch it."""
+
+
+class TimeLimit:
+    """The limit of one job, which must call `check` often."""
+
+    def __init__(self, are_calls_waiting: Callable[[], bool]) -> None:
+        self._are_calls_waiting = are_calls_waiting
+        self._pause_end_s = monotonic_s() + MAX_PAUSE_S
+        self._began_s = self._checked_s = time.thread_time()
+
+    def check(self) -> None:
+        """Raise `OutOfTime` if the job must stop."""
+        self._checked_s = time.thread_time()
+        if monotonic_s() > self._pause_end_s and (
+            self._are_calls_waiting() or self._checked_s - self._began_s > MAX_IDLE_JOB_S
+        ):
+            raise OutOfTime
+
+    @property
+    def was_overlooked(self) -> bool:
+        """Whether the job has ended with a step that was too long to be interrupted, such as a `state_hash`."""
+        return time.thread_time() - self._checked_s > MAX_PAUSE_S
+
+
+class TimeShare:
+    """The processor time of one recurring job.
+
+    Attributes:
+        due_s: when the job may run again.
+        cost_s: what its last run took.
+    """
+
+    def __init__(self) -> None:
+        self.due_s = self.cost_s = 0.0
+        self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
+
+    @property
+    def failures(self) -> int:
+        """How many runs in a row have failed."""
+        return self._backoff.failures
+
+    @contextlib.contextmanager
+    def spending(self) -> Iterator[None]:
+        """Charge the block to the share."""
+        began_s = time.thread_time()
+        try:
+            yield
+        finally:
+            self.cost_s = time.thread_time() - began_s
+            self.due_s = max(self.due_s, monotonic_s() - SAVINGS_S / SHARE) + self.cost_s / SHARE
+
+    def succeeded(self) -> None:
+        """End the pauses that `failed` has begun."""
+        self._backoff.reset()
+
+    def failed(self) -> None:
+        """Pause the job for longer each time, since the next run will probably be in vain too."""
+        self.due_s = max(self.due_s, monotonic_s() + self._backoff.next_s())

@@ -1,0 +1,58 @@
+"""The limits on the time of checkpoints and comparisons."""
+
+import types
+
+import pytest
+
+from tenure.engine._machines import time_shares
+from tenure.engine._machines.time_shares import OutOfTime, TimeLimit, TimeShare
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = types.SimpleNamespace(wall_s=1000.0, processor_s=0.0)
+
+    def work(seconds):
+        clock.wall_s += seconds
+        clock.processor_s += seconds
+
+    clock.work = work
+    monkeypatch.setattr(time_shares, "monotonic_s", lambda: clock.wall_s)
+    monkeypatch.setattr(time_shares, "time", types.SimpleNamespace(thread_time=lambda: clock.processor_s))
+    return clock
+
+
+@pytest.mark.parametrize("cost_s", [0.0003, 0.03])
+def test_job_takes_a_hundredth_of_the_time_plus_its_savings(clock, cost_s):
+    share, end_s = TimeShare(), clock.wall_s + 100
+    while clock.wall_s < end_s:
+        clock.wall_s += 0.001
+        if clock.wall_s >= share.due_s:
+            with share.spending():
+                clock.work(cost_s)
+    assert 1.0 < clock.processor_s < 1.1
+
+
+def test_job_that_keeps_failing_is_tried_less_and_less_often(clock):
+    share, pauses = TimeShare(), []
+    for _ in range(3):
+        share.failed()
+        pauses.append(share.due_s - clock.wall_s)
+    assert pauses == [1, 2, 4]
+
+
+@pytest.mark.parametrize(("are_calls_waiting", "limit_s"), [(True, 0.035), (False, 0.25)])
+def test_job_may_take_longer_while_no_call_waits(clock, are_calls_waiting, limit_s):
+    limit = TimeLimit(lambda: are_calls_waiting)
+    clock.work(limit_s - 0.001)
+    limit.check()
+    assert not limit.was_overlooked
+    clock.work(0.002)
+    with pytest.raises(OutOfTime):
+        limit.check()
+
+
+def test_long_step_without_a_check_is_noticed_afterwards(clock):
+    limit = TimeLimit(lambda: True)
+    clock.work(0.04)
+    assert limit.was_overlooked
