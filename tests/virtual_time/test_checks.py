@@ -41,6 +41,8 @@ PLANTED_BUGS = [
     ("a read sees part of a transaction", "read_keys_at_different_times", calm("Bank")),
     ("a replicated class gave a stale result", "read_initial_state", calm("Commands", "class")),
     ("a failed command was not rolled back", "skip_rollback", calm("Commands", "class")),
+    ("equal members have raised an alarm", "draw_digests", calm("Commands", "class")),
+    ("the members' states differ", "never_repair", calm("Differences", "class")),
     ("a job was handed out twice, or not moved", "pop_without_removing", calm("Queues")),
     ("a job was popped for no client", "reply_null_to_pops", calm("Queues")),
     ("a pipeline was reordered", "reverse_pipelines", calm("Queues")),

@@ -6,7 +6,7 @@ import random
 
 from tests.virtual_time.driver import threads
 from tests.virtual_time.driver.calls import Call
-from tests.virtual_time.driver.findings import Abandoned, all_stacks, counts, note, violation
+from tests.virtual_time.driver.findings import Abandoned, all_stacks, counts, events, note, violation
 from tests.virtual_time.driver.machine import Machine, Phase
 from tests.virtual_time.driver.world import wait_until
 
@@ -29,11 +29,12 @@ class Cluster:
         calm_at: the time from which all calls must succeed.
         voters_before_change: the voters before a membership change that must still take effect.
         replaceable_directories: those of members that may get a new id, because they lost their data.
+        may_differ: whether the calls make the members of a replicated class differ.
     """
 
     max_lag_entries = 30  # of a healthy member
     cancel_chance = 0.0
-    has_admin_endpoints = False
+    has_admin_endpoints = may_differ = False
 
     def __init__(self, choices: random.Random, deployment: str, voter_count: int) -> None:
         self.random = choices
@@ -158,12 +159,21 @@ class Cluster:
         self.stop(self.machines)
 
     def _check_data(self) -> None:
-        has_state_hash = self.deployment != "class"
+        is_class = self.deployment == "class"
         for workload in self.workloads:
-            for machine in [self.random.choice(self.members)] if has_state_hash else self.members:
+            for machine in self.members if is_class else [self.random.choice(self.members)]:
                 threads.run_on(machine.number, workload.check, machine.api)
-        if has_state_hash and not wait_until(self._have_equal_states, 20):
+        if not wait_until(self._have_equal_objects if is_class else self._have_equal_states, 60 if is_class else 20):
             violation("the members' states differ", self.describe())
+        if not self.may_differ and (alarms := events.keys() & {"states_differ", "not_repaired"}):
+            violation("equal members have raised an alarm", events[min(alarms)])
+        counts["repairs reported"] += "states_differ" in events
+
+    def _have_equal_objects(self) -> bool:
+        states = [dict(vars(machine.engine.state_machine.owner)) for machine in self.members]
+        if "Ledger.scribbles" in events.get("not_repaired", ""):  # a read has changed it right after a repair
+            states = [state | {"scribbles": None} for state in states]
+        return all(other == states[0] for other in states)
 
     def _have_equal_states(self) -> bool:
         hashes = [[group.state_machine.state_hash for group in machine.engine.groups] for machine in self.members]

@@ -15,6 +15,7 @@ MAX_DETAILS_CHARACTERS = 4000
 
 violations: dict[tuple[str, str], str] = {}  # the details of the first occurrence of each check and subject
 counts: collections.Counter[str] = collections.Counter()
+events: dict[str, str] = {}  # the last log message of each event
 
 
 class Abandoned(Exception):
@@ -70,6 +71,7 @@ class LogRecorder(logging.Handler):
 
     def handle(self, record: logging.LogRecord) -> None:  # unlike `emit`, this runs without the handler's lock
         note(f"{record.levelname} {record.getMessage()}")
+        events[getattr(record, "event", "")] = record.getMessage()
         if record.exc_info:
             error = record.exc_info[1]
             # Apart from restarts, this logger shows only what a task or a callback has not handled.

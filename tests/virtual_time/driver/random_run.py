@@ -16,6 +16,7 @@ from tests.virtual_time.driver.request import Request
 from tests.virtual_time.driver.world import MICROSECOND, MILLISECOND, SECOND, now, wait_until
 
 from tenure import errors
+from tenure.engine._machines.checkpoints import Checkpoints
 
 # The founders are the nodes from 1 to 5. Each membership change can use one further node of each kind.
 MAX_MEMBERSHIP_CHANGES = 3
@@ -45,6 +46,7 @@ class RandomRun(Cluster):
         self._choose_faults()
         self._choose_settings()
         self._choose_hardware()
+        self._thin_out_checkpoints()
         self._create_machines()
 
     def _sample(self, population, sizes: list[int]) -> list:
@@ -101,6 +103,12 @@ class RandomRun(Cluster):
             f"{state.deschedules_per_million_calls} of a million calls stall for up to "
             f"{state.max_deschedule_ns / MILLISECOND} ms, Python is preempted: {is_preempting}"
         )
+
+    def _thin_out_checkpoints(self) -> None:
+        """Simulated processor time is so cheap that a replicated class would otherwise never replay a call."""
+        choices, renew = self.choices_for("checkpoints"), Checkpoints.renew
+        chance = choices.choice([0, 0.02, 0.1])
+        Checkpoints.renew = lambda *arguments: renew(*arguments) if choices.random() < chance else None
 
     def _create_machines(self) -> None:
         self.member_nodes = list(range(1, self.voter_count + 1))

@@ -3,7 +3,7 @@
 A fault is a function `fault(run, victim, choices)` that strikes, sleeps and heals. It runs in a thread of the driver.
 """
 
-from tests.virtual_time.driver.faults import clocks, network, operations, processes, resources
+from tests.virtual_time.driver.faults import clocks, comparisons, network, operations, processes, resources
 
 ALL = (
     network.isolate,
@@ -34,6 +34,7 @@ ALL = (
     operations.move_member,
     operations.change_address,
     operations.copy_id,
+    comparisons.interrupt_comparison,
 )
 # These may make calls on other machines fail, so gentle runs leave them out.
 AFFECTING_OTHERS = {
@@ -42,6 +43,7 @@ AFFECTING_OTHERS = {
     resources.fail_allocations,
     processes.blackout,
     processes.chase_leaders,
+    comparisons.interrupt_comparison,
 }
 # These also strike machines that run no member.
 ALSO_FOR_CLIENTS = {
@@ -56,4 +58,4 @@ ALSO_FOR_CLIENTS = {
     processes.kill,
     processes.restart,
 }
-USING_NEW_MACHINES = {operations.move_member, operations.change_address}
+USING_NEW_MACHINES = {operations.move_member, operations.change_address, comparisons.interrupt_comparison}

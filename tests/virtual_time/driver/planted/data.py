@@ -1,5 +1,6 @@
 """Bugs in reading and writing."""
 
+import itertools
 import random
 
 from tests.virtual_time.driver.ledger import Ledger
@@ -8,7 +9,9 @@ from tests.virtual_time.driver.workloads.redis_connection import RedisConnection
 
 import tenure
 from tenure import errors
+from tenure.engine._machines.repairs import Repairs
 from tenure.replicated import Replicated
+from tenure.replicated._machine import ReplicatedMachine
 
 # ---- the store
 
@@ -79,6 +82,19 @@ def skip_rollback(call, replicated, command, token, *arguments):
     if command is Ledger.add_and_fail:
         call(replicated, Ledger.add, token, b"")
     return call(replicated, command, token, *arguments)
+
+
+numbers = itertools.count()
+
+
+@instead_of(ReplicatedMachine, "digests")
+def draw_digests(digests, machine, check_time):
+    return {"entries": next(numbers)}
+
+
+@instead_of(Repairs, "on_verdict")
+def never_repair(on_verdict, repairs, verdict, checked_index):
+    pass
 
 
 # ---- the Redis protocol; these change the commands on their way to the server

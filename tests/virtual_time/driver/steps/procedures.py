@@ -7,7 +7,7 @@ from tests.virtual_time.driver import threads
 from tests.virtual_time.driver.calls import Call
 from tests.virtual_time.driver.ledger import Ledger
 from tests.virtual_time.driver.request import Request
-from tests.virtual_time.driver.steps import backups
+from tests.virtual_time.driver.steps import backups, repairs
 from tests.virtual_time.driver.steps.faults import FAULTS
 from tests.virtual_time.driver.steps.host import Host
 from tests.virtual_time.driver.steps.trial import Trial
@@ -218,6 +218,11 @@ SCENARIOS = {
         (demote_one_in_rollback, "class", 2),
         (demote_one_in_rollback, "class", 3),
         (demote_two_in_rollback, "class", 3),
+        (repairs.repair_follower, "class", 3),
+        (repairs.repair_leader, "class", 3),
+        (repairs.repair_leader, "class", 5),
+        (repairs.donate, "class", 3),
+        (repairs.repair_stuck_follower, "class", 3),
         (backups.send_backup, "open", 1),
         (backups.send_backup, "class", 1),
         (backups.save_backup, "open", 1),

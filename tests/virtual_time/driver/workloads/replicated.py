@@ -1,4 +1,4 @@
-"""The workload of a replicated class."""
+"""The workloads of a replicated class."""
 
 from tests.virtual_time.driver.findings import violation
 from tests.virtual_time.driver.ledger import Ledger
@@ -52,3 +52,33 @@ class Commands(Workload):
         for token, call in self.calls.items():
             if call.ok and entries[call.value - 1 : call.value] != [token]:
                 violation("a write got the wrong reply", f"{token}: {call.value}", subject="command")
+
+
+class Differences(Commands):
+    """Members that have come to differ are made equal again, and their repairs lose no call."""
+
+    def __init__(self, cluster) -> None:
+        super().__init__(cluster)
+        self.ways = cluster.random.sample(["stamp", "single_out", "scribble"], cluster.random.choice([1, 1, 2, 3]))
+        self.chance = cluster.random.choice([0.02, 0.1, 0.3])
+        cluster.may_differ = True
+
+    async def step(self, client) -> None:
+        def call_command(*arguments, timeout):
+            replicated = client.blocking_api.with_timeout(timeout)
+            return (replicated.aio if client.is_async else replicated).call(*arguments)
+
+        way = client.random.choice(self.ways) if client.random.random() < self.chance else None
+        if way == "stamp":
+            await client.perform(client.new_call(way), call_command, Ledger.stamp)
+        elif way == "single_out":
+            nodes = client.random.sample(range(1, 6), client.random.choice([1, 2]))
+            await client.perform(client.new_call(way), call_command, Ledger.single_out, *nodes)
+        elif way == "scribble":
+            await client.call("read", Ledger.scribble)
+        else:
+            await super().step(client)
+
+    def check(self, api) -> None:
+        api.call(Ledger.single_out)  # the members are compared only after a call
+        super().check(api)
