@@ -13,6 +13,9 @@ dataclass argument and result. `--beside FOLDER` compares these times with anoth
 
 `--sizes` measures snapshots instead, on one member with default settings and 100,000 or 1,000,000 dataclass entries,
 while 64 tasks make calls and one thread reads. It also supports `--beside`.
+
+`--checks` measures the rate and the longest pause of calls on three members with 1,000 to 1,000,000 such entries, which
+take checkpoints and compare their states. With `--beside`, it shows what that costs.
 """
 
 import asyncio
@@ -30,6 +33,7 @@ import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 lazy from collections.abc import Callable, Iterator
 
 import options
@@ -149,7 +153,7 @@ def serve(kind, id, members, directory, pipe) -> None:
 
 
 @contextlib.contextmanager
-def group(kind, *, by_processor: bool = False) -> Iterator[Measure]:
+def group(kind, *, by_processor: bool = False, parent: str | None = None) -> Iterator[Measure]:
     """Start three members, and yield a function that measures calls per wall-clock or CPU second."""
     context = multiprocessing.get_context("spawn")
     members = {id: f"127.0.0.1:{port}" for id, port in enumerate(free_ports(3), 1)}
@@ -172,7 +176,7 @@ def group(kind, *, by_processor: bool = False) -> Iterator[Measure]:
             time.sleep(0.05)
         raise TimeoutError("no member leads")
 
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory(dir=parent) as directory:
         try:
             for id in members:
                 pipe, theirs = context.Pipe()
@@ -314,6 +318,46 @@ def report_sizes(sizes: tuple[int, ...], snapshots: int, beside: str | None) -> 
             print(f"{entries:9,} entries: {name:35} {value:6.2f}{other}", flush=True)
 
 
+@contextlib.contextmanager
+def with_accounts(entries, id, members, directory):
+    """The calls keep their longest duration in the file `longest`."""
+    with Replicated(Accounts, directory, cluster="bench", member_id=id, members=members) as usual:
+        bank, longest_s = usual.with_timeout(600), 0.0
+
+        def deposit() -> None:
+            nonlocal longest_s
+            began_s = time.perf_counter()
+            bank.call(Accounts.deposit, 0)
+            if (spent_s := time.perf_counter() - began_s) > longest_s:
+                longest_s = spent_s
+                Path(directory, "longest").write_text(str(spent_s))
+
+        for first in range(0, entries, 10_000) if id == 1 else ():
+            bank.call(Accounts.open, first, min(entries, 10_000))
+        bank.wait_for(lambda state: len(state.accounts) == entries)
+        bank.engine.take_snapshot(timeout=600)
+        yield deposit, lambda: bank.engine.state is State.LEADER
+
+
+def report_checks(sizes: dict[int, float], rounds: int, beside: str | None) -> None:
+    """`sizes` has the length of a round for each number of entries. The mean counts, since snapshots are rare."""
+    for entries, seconds in sizes.items():
+        with contextlib.ExitStack() as stack:
+            groups = {}
+            for folder in (None, beside) if beside else (None,):
+                parent = stack.enter_context(tempfile.TemporaryDirectory())
+                with importing_from(folder):
+                    groups[parent] = stack.enter_context(group(partial(with_accounts, entries), parent=parent))
+            for callers in CALLERS:
+                rates = [[measure(callers, seconds) for measure in groups.values()] for _ in range(rounds)]
+                own, *other = map(statistics.fmean, zip(*rates, strict=True))
+                pauses = [max(float(path.read_text()) for path in Path(one).glob("*/*/longest")) for one in groups]
+                text = f"{entries:9,} entries, {callers:2} callers: {own:7,.0f}/s, longest call {pauses[0]:.3f} s"
+                if beside:
+                    text += f"; beside {other[0]:7,.0f}/s, {pauses[1]:.3f} s; ratio of the rates {own / other[0]:.2f}"
+                print(text, flush=True)
+
+
 def report_costs(beside: str | None, rounds: int, seconds: float) -> None:
     for name, kind in (("scalars", replicated), ("dataclasses", with_dataclasses)):
         with group(kind, by_processor=True) as call, contextlib.ExitStack() as stack:
@@ -352,13 +396,17 @@ def report_reads(rounds: int, count: int) -> None:
 def main() -> None:
     parser = options.parser(__doc__)
     parser.add_argument("--sizes", action="store_true", help="measure the snapshots of large states")
+    parser.add_argument("--checks", action="store_true", help="measure checkpoints and comparisons")
     parser.add_argument("--beside", metavar="FOLDER", help="the packages of another release")
     given = parser.parse_args()
     is_quick = given.quick
     rounds, seconds = (1, 0.05) if is_quick else (31, 0.2)
     if given.sizes or is_quick:
         report_sizes((100,) if is_quick else (100_000, 1_000_000), 1 if is_quick else 2, given.beside)
-    if given.sizes:
+    if given.checks or is_quick:
+        sizes = {100: 0.05} if is_quick else {1000: 1.0, 100_000: 2.0, 1_000_000: 5.0}
+        report_checks(sizes, 1 if is_quick else 5, given.beside)
+    if given.sizes or given.checks:
         return
     report_costs(given.beside, rounds, seconds)
     report_reads(rounds, 100 if is_quick else 10_000)
