@@ -78,6 +78,7 @@ cdef struct Call:
     int64_t now_ms              # the group's time
     Vec[char]* reply
     bint undecided              # a read cannot answer, and must run again as an atomic write
+    bint has_claimed_key        # the reason for `undecided` is a claim on a key that the command names
     bint store_full             # the store is full, or the value is too large: the call's changes must be undone
     bint out_of_memory          # the reply did not fit into memory, or exceeds MAX_REPLY_BYTES
     uint64_t ticket             # identifies a call that may block; 0 if it must not block
@@ -111,8 +112,13 @@ cdef inline bint has_expired(Call* c, int64_t expiry_ms) noexcept nogil:
         confirm_time(c)
     return True
 
-# Returns the key's item, or null if the key is missing or has expired. Records no access, hit or miss. A hash may still have
-# expired fields: see commands/live_fields.pxd.
+# Call this before a reply depends on the keys with first <= key < end (null bytes: no upper bound). If one is claimed
+# (_store/state/claims.pxd), the call becomes `undecided`, and the leader undoes it and makes it wait. Returns whether none is.
+cdef bint check_unclaimed_range(Call* c, Key first, Key end) noexcept nogil
+cdef void report_claim(Call* c, const Item* claim) noexcept nogil      # the same for a claim that was found; it may be null
+
+# Returns the key's item, or null if the key is missing or has expired. A claim is reported. Records no access, hit or miss. A
+# hash may still have expired fields: see commands/live_fields.pxd.
 cdef Item* peek_key(Call* c, Key key) noexcept nogil
 # Like `peek_key`, but records an access. A read-only command also counts a hit or a miss, and a miss emits `keymiss`.
 cdef Item* find_key(Call* c, Key key) noexcept nogil

@@ -1,8 +1,13 @@
-"""Makes a request wait if it changes a key that a turn covers (turns.pyx).
+"""Makes a request wait if it changes a key that a turn covers (turns.pyx), or reads or changes a claimed key.
 
 Such a request is undone, and blocks. It waits only for turns that are older than its own turn, or else than its arrival. So
 nothing deadlocks, and later turns never prolong a wait. No answer depends on a turn: commits are checked as always, and a
 turn that is lost or ignored costs only a retry. See docs/internals/design/0030-turns.md.
+
+Answers do depend on claims (state/claims.pxd), so every request obeys them. Reads report theirs with `store_meet_claim`, and
+changes are found in the request's effects. All waiters are retried in order whenever a transaction releases its claims. One
+that needs several keys, such as KEYS, could find another claim each time. From the second one on, it therefore *brakes*: no
+transaction may prepare while it waits, unless the claim is so old that its transaction must be stuck.
 """
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
@@ -10,30 +15,28 @@ from libc.stdlib cimport free
 from libc.string cimport memcpy
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES
-from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_NO_MEMORY
+from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_PAUSED
 from tenure._core.literals cimport equals_literal, starts_with_literal
 from tenure._core.vec cimport Vec
 from tenure._store.state.compiled cimport (
-    ALL_DATABASES, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP, EFFECT_FLUSH, EFFECT_JUMP, EFFECT_MESSAGE,
-    EFFECT_MOVE, EFFECT_RENEWAL, EFFECT_SWAP, EFFECT_TIME, Change, Store, Waiter, blocked_add, blocked_find_retrying,
-    blocked_remove, blocked_signal_key, decode_change, ephemeral_key_of, expiry_of, is_expired, key_find, store_undo,
-    value_bytes,
+    ALL_DATABASES, CLAIM_IGNORES, CLAIM_REFUSES, CLAIM_WAITS, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP,
+    EFFECT_FLUSH, EFFECT_JUMP, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_RENEWAL, EFFECT_SWAP, EFFECT_TIME, TRANSACTION_ID_BYTES,
+    Change, Store, Wait, Waiter, blocked_add, blocked_find_retrying, blocked_remove, blocked_signal_key, decode_change,
+    ephemeral_key_of, expiry_of, find_claim, find_claim_in_range, has_claims, is_expired, key_find, put_claim_refusal,
+    store_meet_claim, store_undo, value_bytes,
 )
 from tenure._store.tree.compiled cimport (
-    INTERNAL_DATABASE, Cursor, Item, Key, Reader, Root, Savepoint, cursor_next, decode_varint, key_compare, make_reader,
+    INTERNAL_DATABASE, Cursor, Item, Key, Reader, Root, cursor_next, decode_varint, digest_bytes, key_compare, make_reader,
     versions_save,
 )
 
 cdef enum:
     MAX_TURN_MS = 2000          # no turn holds back a write for longer, whatever its TTL
     COVER_HEADER_BYTES = 5
+    MAX_BRAKE_MS = 250
+    CLAIM_RETRY_MS = 250        # claims also end without a signal, if the log refuses the entry that made them
 
-cdef Key TURN_WAIT_KEY = Key(b"turn", len(b"turn"))     # never exists; the end of any turn signals it
-
-cdef struct TurnWait:
-    # The note of a request that waits for turns.
-    uint64_t rank               # the highest token that the request waits for
-    uint64_t lane               # the connection whose order the request must keep; 0 if none
+cdef Key TURN_WAIT_KEY = Key(b"turn", len(b"turn"))     # never exists; the end of any turn or claim signals it
 
 
 # ---------------------------------------------------------------------------------------------------------------- covers
@@ -191,7 +194,7 @@ cdef int64_t end_of_wait_in_lane(const Store* s, uint64_t ticket, uint64_t lane)
     """Return the deadline of the lane's last earlier request that waits for turns; 0 if there is none."""
     cdef size_t low = 0, high = s.head.blocked.waiters.size if lane else 0, middle
     cdef const Waiter* waiter
-    cdef TurnWait wait
+    cdef Wait wait
     while low < high:
         middle = (low + high) // 2
         if s.head.blocked.waiters.data[middle].ticket < ticket:
@@ -219,47 +222,134 @@ cdef void drop_unneeded_turn_marker(Store* s) noexcept nogil:
     blocked_remove(&s.head.blocked, TURN_MARKER_TICKET)
 
 
-cdef TurnWait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
-    """Return the rank and the lane that the request got on arrival."""
+cdef Wait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
+    """Return the note of a request that has waited, or the rank and the lane that a request gets on arrival."""
     cdef const Waiter* waited = blocked_find_retrying(&s.head.blocked, ticket)
-    cdef TurnWait wait = TurnWait(0, 0)     # a BLPOP that was woken keeps its position, and waits for no turn
+    cdef Wait wait
     if waited == NULL:
-        return TurnWait(s.versions.head.version, lane_of_request(ticket, request, size))
-    if waits_for_turns(waited):
-        memcpy(&wait, waited.note.bytes, sizeof(wait))
-        free(s.head.blocked.retrying)       # a blocking command must not take this waiter for its own
-        s.head.blocked.retrying = NULL
+        return Wait(s.versions.head.version, lane_of_request(ticket, request, size), 0, 0)
+    if not waits_for_turns(waited):
+        return Wait(0, 0, 0, 0)             # a BLPOP that was woken keeps its position, and waits for no turn
+    memcpy(&wait, waited.note.bytes, sizeof(wait))
+    free(s.head.blocked.retrying)           # a blocking command must not take this waiter for its own
+    s.head.blocked.retrying = NULL
+    wait.brakes_until_ms = 0
     return wait
 
 
-cdef int evaluate_beside_turns(
-        Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
-    """Like `dispatch_evaluate`, but return EVALUATION_BLOCKED if the request must wait for a turn."""
-    cdef TurnWait wait = resume_turn_wait(s, ticket, request, size)
-    cdef bint ends_turn = False
-    cdef Savepoint before
-    cdef int code
-    s.head.now_ms = max(s.head.now_ms, now_ms)
-    cdef int64_t until_ms = end_of_wait_in_lane(s, ticket, wait.lane)
-    if until_ms == 0:
-        versions_save(s.versions, &before)
-        code = dispatch_evaluate(s, ticket, request, size, now_ms, answer)
-        if code != EVALUATION_DONE:
-            return code
-        until_ms = end_of_wait_for_effects(s, &before.root, examine_lock_effects(s, &before.root, wait.rank, &ends_turn))
-        if until_ms == 0:
-            if ends_turn:
-                blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
-            drop_unneeded_turn_marker(s)
-            return code
-        s.write_offset = s.request_offset
-        store_undo(s, &before)
-        s.can_undo_request = False
-        answer.clear()
-    cdef Key note = Key(<const char*>&wait, sizeof(wait))
+cdef int add_turn_waiter(Store* s, uint64_t ticket, int64_t until_ms) noexcept nogil:
+    cdef Key note = Key(<const char*>&s.attempt.wait, sizeof(Wait))
+    add_turn_marker(s)                      # the waiter's lane must stay blocked after the last claim has gone
     if blocked_add(&s.head.blocked, ticket, until_ms, True, INTERNAL_DATABASE, &TURN_WAIT_KEY, 1, note):
         return EVALUATION_BLOCKED
     return EVALUATION_NO_MEMORY
 
 
+cdef void undo_attempt(Store* s, Vec[char]* answer) noexcept nogil:
+    s.write_offset = s.request_offset
+    store_undo(s, &s.attempt.before)
+    s.can_undo_request = False
+    answer.clear()
+
+
+# -------------------------------------------------------------------------------------------------------------- claims
+
+cdef const Item* claim_on_change(const char* base, const Root* root, const Change* c) noexcept nogil:
+    cdef const Item* claim = NULL
+    if c.kind == EFFECT_FLUSH or c.kind == EFFECT_SWAP:
+        if c.number in (0, ALL_DATABASES) if c.kind == EFFECT_FLUSH else c.database == 0 or c.target_or_type == 0:
+            claim = find_claim_in_range(base, root, Key(b"", 0), Key(NULL, 0), Key(NULL, 0))
+        return claim
+    if (c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY) and c.target_or_type == 0:
+        claim = find_claim(base, root, c.second_key)
+    return find_claim(base, root, c.key) if claim == NULL and c.database == 0 else claim
+
+
+cdef bint has_met_claim(Store* s) noexcept nogil:
+    """Whether the current request has read or changed a claimed key so far."""
+    cdef Change c
+    cdef Reader r = read_request_effects(s, &c)
+    if s.attempt.policy == CLAIM_IGNORES or not has_claims(&s.versions.head):
+        return False
+    while not s.attempt.has_met_claim and next_key_change(&r, &c):
+        store_meet_claim(s, claim_on_change(s.versions.base, &s.versions.head, &c))
+    return s.attempt.has_met_claim
+
+
+cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) noexcept nogil:
+    """Undo the current request, whose evaluation has returned `code`, and make it wait or refuse it."""
+    cdef Wait* wait = &s.attempt.wait
+    cdef uint64_t met = digest_bytes(s.attempt.claim.id, TRANSACTION_ID_BYTES, 0) | 1
+    if code == EVALUATION_PAUSED:
+        dispatch_resume(s, answer, True)
+    elif code == EVALUATION_BLOCKED:
+        blocked_remove(&s.head.blocked, ticket)
+    undo_attempt(s, answer)
+    if s.attempt.policy == CLAIM_REFUSES:
+        return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
+    if wait.first_claim == 0:
+        wait.first_claim = met
+    elif wait.first_claim != met:
+        wait.brakes_until_ms = s.attempt.claim.prepared_ms + MAX_BRAKE_MS
+    return add_turn_waiter(s, ticket, s.head.now_ms + CLAIM_RETRY_MS)
+
+
+cdef bint is_braked(const Store* s) noexcept nogil:
+    """Whether a request waits for claims that keep being replaced by others."""
+    cdef Wait wait
+    cdef size_t i
+    for i in range(s.head.blocked.waiters.size if has_turn_marker(s) else 0):
+        if waits_for_turns(s.head.blocked.waiters.data[i]):
+            memcpy(&wait, s.head.blocked.waiters.data[i].note.bytes, sizeof(wait))
+            if wait.brakes_until_ms > s.head.now_ms:
+                return True
+    return False
+
+
+# ---------------------------------------------------------------------------------------------------------- evaluating
+
+cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept nogil:
+    """Undo the request that was just evaluated, and make it wait, if it has changed a covered key."""
+    cdef const Root* before = &s.attempt.before.root
+    cdef bint ends_turn = False
+    cdef int64_t until_ms = end_of_wait_for_effects(s, before, examine_lock_effects(s, before, s.attempt.wait.rank, &ends_turn))
+    if until_ms:
+        undo_attempt(s, answer)
+        return add_turn_waiter(s, ticket, until_ms)
+    if ends_turn:
+        blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
+    drop_unneeded_turn_marker(s)
+    return EVALUATION_DONE
+
+
+cdef int evaluate_beside_turns(
+        Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
+    """Like `dispatch_evaluate`, but return EVALUATION_BLOCKED if the request must wait for a turn or a claim."""
+    s.attempt.wait = resume_turn_wait(s, ticket, request, size)
+    s.attempt.policy, s.attempt.has_met_claim = CLAIM_WAITS, False
+    s.head.now_ms = max(s.head.now_ms, now_ms)
+    cdef int64_t until_ms = end_of_wait_in_lane(s, ticket, s.attempt.wait.lane)
+    if until_ms:
+        return add_turn_waiter(s, ticket, until_ms)
+    versions_save(s.versions, &s.attempt.before)
+    cdef int code = dispatch_evaluate(s, ticket, request, size, now_ms, answer)
+    if has_met_claim(s):
+        return wait_for_claim(s, ticket, code, answer)
+    s.attempt.ticket = ticket if code == EVALUATION_PAUSED else 0
+    if code == EVALUATION_DONE and s.attempt.policy != CLAIM_IGNORES and has_turn_marker(s):
+        return wait_for_turns(s, ticket, answer)
+    return code
+
+
+cdef int resume_beside_claims(Store* s, Vec[char]* answer, bint give_up) noexcept nogil:
+    """Like `dispatch_resume`, but return EVALUATION_BLOCKED if the request has met a claim. Turns no longer stop it."""
+    cdef uint64_t ticket = s.attempt.ticket
+    cdef int code = dispatch_resume(s, answer, give_up)
+    if code == EVALUATION_PAUSED:
+        return code
+    s.attempt.ticket = 0
+    return wait_for_claim(s, ticket, code, answer) if ticket and not give_up and has_met_claim(s) else code
+
+
 beside_turns.evaluate = evaluate_beside_turns
+beside_turns.resume = resume_beside_claims

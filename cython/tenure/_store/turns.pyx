@@ -7,8 +7,8 @@ A *turn* is an ordinary lock (locks.pxd), whose name is a zero byte, "turn:" and
 Bound i lies between offsets i and i + 1. The bounds ascend, and alternately begin and end a range, so a key is covered if an
 odd number of bounds are at or below it. The final byte keeps the note from ending with a newline (see locks.pxd).
 
-While a turn or a request that waits for one may exist, the table of blocked requests begins with a *marker*, a waiter with
-ticket 0 that nothing wakes. Only then does held_writes.pyx examine requests. The marker ends with the leadership.
+While a turn, or a request that waits for a turn or a claim, may exist, the table of blocked requests begins with a *marker*, a
+waiter with ticket 0 that nothing wakes. Only then does held_writes.pyx look for turns. The marker ends with the leadership.
 """
 
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t

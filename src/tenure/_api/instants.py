@@ -11,11 +11,11 @@ lazy from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from tenure._api import reads
 from tenure._api.checked_state import CheckedState
-from tenure._api.codec import UNDECIDED
+from tenure._api.codec import UNDECIDED, pin
 from tenure._api.commands import is_unrecognized, refusal, seconds_until
 from tenure._api.covers import range_of_key
-from tenure._api.footprints import Footprint
-from tenure._api.looks import find_instant
+from tenure._api.footprints import NO_FOOTPRINT, Footprint
+from tenure._api.looks import CHANGED_ERROR, find_instant, wait_for_claims
 from tenure._api.pages import Pages, merge_pages, pairs_of
 from tenure._api.spanning_state import SpanningState
 from tenure._api.turns import Reads, Turns
@@ -36,8 +36,7 @@ FIRST_LENIENT_ATTEMPT = 4
 # A look recognizes expiries only if the group has deleted no key at all, so from here on turns cover all keys.
 FIRST_ATTEMPT_ALONE = 6
 MAX_ATTEMPTS = 14
-NO_FOOTPRINT = Footprint(0, {}).encode()
-LOOK_FIELDS = 3  # the numbers after the values, in the reply to TENURE.LOOK
+LOOK_FIELDS = 4  # the numbers after the values, in the reply to TENURE.LOOK
 RESTLESS_ERROR = "the keys changed during every attempt to read them at one instant: read fewer keys at a time"
 
 
@@ -127,13 +126,31 @@ async def values(waits: Waits, groups: Groups, parts: list[list[bytes]], deadlin
         raise
 
 
+def has_claims(state: PinnedState, bounds: Bounds = reads.ALL_KEYS) -> bool:
+    """Whether a local state may be out of date within `bounds`, because a transaction over groups is under way."""
+    return type(state) is pin and state.has_claims(*bounds)
+
+
+async def unclaimed_state(
+    waits: Waits, backend: Backend, bounds: Bounds, reverse: bool, limit: int | None, deadline: float | None
+) -> PinnedState:
+    """Return the newest state, without claims within `bounds`. Raises `Conflict` if new claims follow the old ones."""
+    state = await waits.newest_state(backend, seconds_until(deadline), 0, bounds, reverse, limit)
+    if has_claims(state, bounds):
+        await wait_for_claims(waits, backend, bounds, deadline)
+        state = await waits.newest_state(backend, seconds_until(deadline), 0, bounds, reverse, limit)
+        if has_claims(state, bounds):
+            raise Conflict(CHANGED_ERROR)
+    return state
+
+
 async def local_states(
     waits: Waits, groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, deadline: float | None
 ) -> list[PinnedState]:
     """Return a state of each group in local memory, in which the keys within `bounds` are those of one instant."""
 
     async def read(backend: Backend) -> tuple[PinnedState, Footprint]:
-        state = await waits.newest_state(backend, seconds_until(deadline), 0, bounds, reverse, limit)
+        state = await unclaimed_state(waits, backend, bounds, reverse, limit, deadline)
         return state, Footprint(state.version, {}, [(*bounds, state.count_live(*bounds))])
 
     return await read_together(waits, groups, in_all_groups(groups, bounds), read, deadline)
@@ -143,7 +160,7 @@ def count_keys(groups: Groups) -> int:
     """Count the keys of all groups."""
 
     async def read(backend: Backend) -> tuple[int, Footprint]:
-        state = reads.newest_state(backend, None)
+        state = await unclaimed_state(BLOCKING, backend, reads.ALL_KEYS, False, None, None)
         count = state.count_keys() if isinstance(state, CheckedState) else state.count_live(*reads.ALL_KEYS)
         return count, Footprint(state.version, {}, [(*reads.ALL_KEYS, count)])
 

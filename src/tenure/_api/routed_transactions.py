@@ -3,14 +3,19 @@
 from typing import Self
 lazy from collections.abc import Awaitable, Sequence
 
+from tenure._api import spans
 from tenure._api.commands import deadline_after
-from tenure._api.groups import require_single_owner
+from tenure._api.covers import range_of_key
+from tenure._api.footprints import Footprint
+from tenure._api.locks.acquisitions import split_stored_name
 from tenure._api.spanning_state import SpanningState, fix_instant
 from tenure._api.transactions import Transaction
-from tenure._api.turns import Reads
+from tenure._api.turns import Reads, Turns
+from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.groups import Groups
 lazy from tenure._api.views import WriteBuffer
+lazy from tenure._api.waits import Waits
 lazy from tenure.config import Duration
 
 
@@ -20,7 +25,7 @@ def state_of(buffer: WriteBuffer) -> SpanningState:
 
 
 class RoutedTransaction(Transaction):
-    """A transaction that may read all groups, at one instant.
+    """A transaction that may read and write all groups, at one instant.
 
     In a `with` block, the first read in a group waits for that group. Reads inside an `async with` block cannot wait,
     so entering that block waits for every group instead.
@@ -51,13 +56,36 @@ class RoutedTransaction(Transaction):
         return self._all.backends
 
     def _reads_by_group(self, buffer: WriteBuffer) -> dict[Backend, Reads]:
-        opened = state_of(buffer).opened
-        return {backend: Reads(0, group.read_ranges(), buffer.listed_ranges()) for backend, group in opened.items()}
+        state = state_of(buffer)
+        covered = {backend: group.read_ranges() for backend, group in state.opened.items()}
+        if len(state.backends_in_use()) > 1:  # the turn also keeps others from claiming the keys that are only written
+            for key in buffer.written_keys():
+                covered.setdefault(self._all.owner_of(key), []).append(range_of_key(key))
+        return {backend: Reads(0, ranges, buffer.listed_ranges()) for backend, ranges in covered.items()}
 
     def _commit(self, changes: WriteBuffer) -> int:
-        self._backend = require_single_owner(state_of(changes).backends_in_use())
-        return super()._commit(changes)
+        self._backend, *others = state_of(changes).backends_in_use()
+        return run_blocking(self._commit_parts(BLOCKING, changes)) if others else super()._commit(changes)
 
     def _commit_async(self, changes: WriteBuffer) -> Awaitable[int]:
-        self._backend = require_single_owner(state_of(changes).backends_in_use())
-        return super()._commit_async(changes)
+        self._backend, *others = state_of(changes).backends_in_use()
+        return self._commit_parts(ASYNCIO, changes) if others else super()._commit_async(changes)
+
+    async def _commit_parts(self, waits: Waits, changes: WriteBuffer) -> int:
+        groups, state = self._all, state_of(changes)
+        parts = {backend: spans.Part() for backend in state.backends_in_use()}
+        keys, ranges = changes.all_reads()
+        for backend, group in state.opened.items():
+            counted = [
+                (*bounds, group.state.count_live(*bounds))
+                for bounds in ranges
+                if backend in groups.owners_of_range(*bounds)
+            ]
+            existed = {key: was_there for key, was_there in keys.items() if groups.owner_of(key) is backend}
+            parts[backend].reads = Footprint(group.state.version, existed, counted)
+        for key, written in changes.all_writes().items():
+            parts[groups.owner_of(key)].writes[key] = written
+        for acquisition in self._required:
+            parts[groups.owner_of(split_stored_name(acquisition.options.name)[1])].required.append(acquisition)
+        self._turns = self._turns or Turns()
+        return (await spans.commit(waits, groups, parts, self._turns, self._deadline)).version

@@ -7,10 +7,11 @@ is that all reads so far were true at one instant:
 2. A later read must be untouched in its group around the instant. Otherwise the instant moves to a new read.
 
 An asyncio block cannot wait for a look. It therefore begins with two states of each group, one from before its instant
-and one from after, and its instant never moves.
+and one from after, and its instant never moves. Nor can it wait for a claim, so it raises `Conflict` at one.
 """
 
 import copy
+from typing import Self
 lazy from collections.abc import Callable, Collection, Iterable, Sequence
 
 from tenure._api import reads
@@ -19,14 +20,14 @@ from tenure._api.codec import pin
 from tenure._api.commands import deadline_after, seconds_until
 from tenure._api.covers import range_of_key
 from tenure._api.footprints import Footprint
-from tenure._api.looks import CHANGED_ERROR, find_instant, look, look_locally
+from tenure._api.groups import Groups
+from tenure._api.looks import CHANGED_ERROR, MAX_ROUNDS, find_instant, look, look_locally, wait_for_claims
 from tenure._api.pages import merge_pages
 from tenure._api.views import ReadView
 from tenure._api.waits import BLOCKING, run_blocking
 from tenure.errors import Conflict, InvalidArgument, SpansGroups
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
-lazy from tenure._api.groups import Groups
 lazy from tenure._api.pages import Page
 lazy from tenure._api.views import PinnedState
 
@@ -67,6 +68,13 @@ class GroupReads:
         counted = [(first, end, state.count_live(first, end)) for first, end in ranges]
         return Footprint(state.version, {key: state.ttl_ms(key) is not None for key in keys}, counted)
 
+    def first_claimed(self, keys: Iterable[bytes], ranges: Iterable[KeyRange]) -> KeyRange | None:
+        """Return the first of some reads from a local state that has met a claim."""
+        state = self.state
+        if type(state) is not pin or not state.has_claims():
+            return None
+        return next((read for read in [*map(range_of_key, keys), *ranges] if state.has_claims(*read)), None)
+
     def read_ranges(self) -> list[KeyRange]:
         """Return everything that the reads depend on, for a turn."""
         failed = self.state.read_ranges() if isinstance(self.state, CheckedState) else []
@@ -79,11 +87,13 @@ class SpanningState:
     Attributes:
         opened: the groups that were read.
         written: the groups in which the transaction writes, or requires a lock.
+        claimed: the group and the read whose claim has caused `conflict`, if the read could not wait for it.
         conflict: the `Conflict` that a read has raised; None if there was none.
         is_lenient: whether the reads belong to a listing that accepts expiries; see `find_instant`.
     """
 
     conflict: Conflict | None = None
+    claimed: tuple[Backend, KeyRange] | None = None
     is_lenient = False
     _timeout_s: float | None = None
 
@@ -94,9 +104,21 @@ class SpanningState:
         self.written: set[Backend] = set()
         self._has_instant = True  # False from the read that moves the instant until the looks have passed
 
+    @classmethod
+    def of_one_group(cls, backend: Backend, state: pin, deadline: float | None, *, can_wait: bool) -> Self:
+        """Wrap the newest state of a single group, so that its reads respect the claims in it."""
+        group = GroupReads(state)
+        wrapper = cls(Groups((backend,)), deadline, None if can_wait else {backend: group})
+        wrapper.opened[backend] = group
+        return wrapper
+
     def backends_in_use(self) -> list[Backend]:
         """Return the groups that were read or written, in order."""
         return [backend for backend in self._groups.backends if backend in self.opened or backend in self.written]
+
+    def read_ranges(self) -> list[KeyRange]:
+        """Return everything that the reads depend on, in all groups."""
+        return [read for group in self.opened.values() for read in group.read_ranges()]
 
     def time_each_read(self, timeout_s: float | None) -> None:
         """Give each further read `timeout_s` seconds of its own, in place of the common deadline."""
@@ -235,9 +257,13 @@ class SpanningState:
 
     def _read_locally[T](self, backend: Backend, group: GroupReads, fetch: Fetch[T]) -> T:
         result, keys, ranges = fetch(group.state)
-        if not self._is_true_at_instant(group, keys, ranges):
-            if self._fixed is not None:
+        rounds = 0
+        while (claimed := group.first_claimed(keys, ranges)) or not self._is_true_at_instant(group, keys, ranges):
+            if self._fixed is not None or (rounds := rounds + 1) > MAX_ROUNDS:
+                self.claimed = claimed and (backend, claimed)
                 raise self._conflict_on(group, keys, ranges)
+            if claimed:
+                run_blocking(wait_for_claims(BLOCKING, backend, claimed, self._deadline))
             self._renew(backend, group)
             result, keys, ranges = fetch(group.state)
         group.keys.update(keys)
@@ -256,10 +282,11 @@ class SpanningState:
         return Conflict(CHANGED_ERROR, key=next(iter([*keys, *(first for first, _ in ranges)]), None))
 
     def _renew(self, backend: Backend, group: GroupReads) -> None:
-        """Continue with the group's newest state. Raises `Conflict` if an earlier read has changed."""
+        """Continue with the group's newest state. Raises `Conflict` if an earlier read has changed, or is about to."""
         state, footprint = self._newest_state(backend), group.footprint()
         assert isinstance(state, pin)
-        if (position := look_locally(state, footprint).changed) >= 0:
+        result = look_locally(state, footprint)
+        if (position := max(result.changed, result.claimed)) >= 0:
             raise Conflict(CHANGED_ERROR, key=footprint.key_at(position))
         group.state, group.later, self._has_instant = state, None, False
 

@@ -14,8 +14,10 @@ lazy from collections.abc import Iterator, Mapping, Sequence
 from tenure._api.activity import activity_of, count
 from tenure._api.codec import locks
 from tenure._api.codec_python import encode_lock
+from tenure._api.commands import seconds_until
 from tenure._api.conflicts import ALWAYS_CONFLICTED_ERROR
 from tenure._api.covers import MAX_COVER_BYTES, MAX_TURN_MS, Cover, range_of_key, turn_name
+from tenure._api.footprints import claim_wait_command
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure.errors import CommandFailed, InvalidArgument, TenureError, Timeout
@@ -181,10 +183,12 @@ class Turns:
 
     Attributes:
         by_group: the turns, in that order.
+        claimed: a group, and keys in it whose claims the next attempt must outwait, because its reads cannot wait.
     """
 
     def __init__(self) -> None:
         self.by_group: dict[Backend, Turn] = {}
+        self.claimed: tuple[Backend, KeyRange] | None = None
 
     def record_conflict(self, order: Sequence[Backend], reads: Mapping[Backend, Reads], key: bytes | None) -> None:
         """Record that an attempt with these `reads` has conflicted on `key`. `order` has all groups of the store."""
@@ -209,6 +213,9 @@ class Turns:
         """The asyncio version of `take`."""
         for turn in self.by_group.values():
             await turn.take_async(deadline)
+        if self.claimed is not None:
+            (backend, bounds), self.claimed = self.claimed, None
+            await backend.query_async(claim_wait_command(bounds), seconds_until(deadline))
 
     def end(self) -> None:
         """Release all turns. Never waits."""

@@ -1,4 +1,4 @@
-"""`Waits`: lets one coroutine serve both APIs. The reads over several groups are written that way.
+"""`Waits`: lets one coroutine serve both APIs. Reads and commits over groups are written that way.
 
 The coroutine gets its waiting steps from a `Waits`. Those of `BLOCKING` never suspend, so `run_blocking` needs no loop.
 """
@@ -7,18 +7,22 @@ from typing import Any, NamedTuple
 lazy from collections.abc import Awaitable, Callable, Coroutine
 
 from tenure._api import reads, tracing
+from tenure._api.settings import own_writes
 from tenure._api.turns import Turns
+from tenure._process.background import background
 lazy from tenure._api.views import PinnedState
 lazy from tenure._store.views.reading import View
 
 
 class Waits(NamedTuple):
-    """The steps that may wait: `tracing.fence`, `tracing.query`, `reads.newest_state` and `Turns.take`."""
+    """The steps that may wait. `BLOCKING` shows which function each stands for."""
 
     fence: Callable[..., Awaitable[View | None]]
     query: Callable[..., Awaitable[Any]]
     newest_state: Callable[..., Awaitable[PinnedState]]
     take: Callable[[Turns, float | None], Awaitable[None]]
+    in_background: Callable[..., Awaitable[Any]]
+    wait_until_visible: Callable[..., Awaitable[None]]
 
 
 def without_suspending[T](function: Callable[..., T]) -> Callable[..., Awaitable[T]]:
@@ -33,8 +37,17 @@ BLOCKING = Waits(
     without_suspending(tracing.query),
     without_suspending(reads.newest_state),
     without_suspending(Turns.take),
+    without_suspending(lambda *arguments: background().run(*arguments)),
+    without_suspending(own_writes.wait_until_visible),
 )
-ASYNCIO = Waits(tracing.fence_async, tracing.query_async, reads.newest_state_async, Turns.take_async)
+ASYNCIO = Waits(
+    tracing.fence_async,
+    tracing.query_async,
+    reads.newest_state_async,
+    Turns.take_async,
+    lambda *arguments: background().run_async(*arguments),
+    own_writes.wait_until_visible_async,
+)
 
 
 def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:

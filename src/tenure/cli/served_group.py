@@ -5,12 +5,15 @@ lazy import ssl
 
 from tenure._api.groups import slots_of
 from tenure._remote.group_map import GroupMap
+from tenure._remote.groups import GroupRemote, StoreIdentityCheck
 from tenure._remote.observer import Contact
 from tenure._remote.store import make_tls_context
 from tenure.cli.preferred_leader import PreferredLeader
 from tenure.config import refuse
 from tenure.engine._directory.conversion import is_fresh
+from tenure.engine._directory.share import Share
 from tenure.engine._network.addresses import parse_dial_address
+from tenure.engine._network.member_passwords import current
 lazy from tenure._configuration.groups import Layout
 lazy from tenure._configuration.settings_file import Settings
 lazy from tenure._observation import schema
@@ -58,7 +61,7 @@ class PeerTlsContext:
 
 
 class ServedGroup:
-    """Monitors all groups of the store until `map.close` is called.
+    """Monitors all groups of the store until `close` is called.
 
     Attributes:
         map: the current addresses and leader of each group.
@@ -73,6 +76,30 @@ class ServedGroup:
         self.map.start()
         preferred = [id for id, member in layout.members[layout.share.group].items() if member.preferred_leader]
         self._preferred = PreferredLeader(preferred[0]) if preferred else None
+        self._password = settings.redis_password
+        self._remotes: list[GroupRemote] = []
+        self._credentials: object = None  # those that `_remotes` were created with
+
+    def close(self) -> None:
+        """Stop monitoring, and close the connections to the other groups."""
+        self.map.close()
+        for remote in self._remotes:
+            remote.close()
+
+    async def send(self, group: int, request: bytes, timeout_s: float) -> bytes:
+        """Send a request to a group, as a client would. Called only on the background thread."""
+        password, tls = credentials = (self._password and current(self._password), self._peer_tls_context())
+        if credentials != self._credentials:
+            outdated, identity_check = self._remotes, StoreIdentityCheck()
+            self._credentials = credentials
+            self._remotes = [
+                GroupRemote([*each.values()], password, tls, timeout_s) for each in self._addresses("redis")
+            ]
+            for number, remote in enumerate(self._remotes):
+                remote.assign_group(Share(number, len(self._remotes)), identity_check)
+            for remote in outdated:
+                await remote.close_async()
+        return await self._remotes[group].send_async(request, timeout_s)
 
     def tend_leadership(self, engine: Engine) -> None:
         """Hand leadership to the group's preferred leader if that is due. Call this several times a second."""

@@ -5,6 +5,7 @@ from typing import Any
 from tenure.engine.native import NativeEngine
 lazy from tenure._store.machine import KeyValueMachine
 lazy from tenure.engine._directory.share import Share
+lazy from tenure.engine._runtime.resolver import Send
 
 
 class ShareEngine(NativeEngine):
@@ -19,6 +20,10 @@ class ShareEngine(NativeEngine):
         """Return the cluster's random id, or 0 if this member has no log entry yet. Thread-safe."""
         assert self._redis.front is not None
         return self._redis.front.identity
+
+    def reach_other_groups(self, send: Send) -> None:
+        """Say how to ask the other groups about unfinished transactions over groups."""
+        self._resolver.send_elsewhere = send
 
     def set_map(self, encoded: bytes) -> None:
         """Set the group addresses that Redis clients see, as encoded by `cluster_replies.encode_map`. Thread-safe."""

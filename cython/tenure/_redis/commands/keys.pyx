@@ -5,8 +5,8 @@ from libc.stdio cimport snprintf
 
 from tenure._redis.compiled cimport (
     FLAG_COMPOUND, FLAG_DANGEROUS, FLAG_DENY_OOM, FLAG_FAST, FLAG_LINEAR, FLAG_NO_TOUCH, FLAG_READ, FLAG_SHORT_REPLY,
-    FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call, date_to_time, declare, emit_event, find_key, is_keyword,
-    parse_integer_or_reply, read_key, record_write_result, reply_error, reply_integer, reply_ok, reply_simple,
+    FLAG_WRITE, GROUP_GENERIC, GROUP_SERVER, Call, check_unclaimed_range, date_to_time, declare, emit_event, find_key,
+    is_keyword, parse_integer_or_reply, read_key, record_write_result, reply_error, reply_integer, reply_ok, reply_simple,
     reply_syntax_error, time_to_date, type_name,
 )
 from tenure._store.state.compiled cimport (
@@ -42,6 +42,7 @@ cdef void del_(Call* c) noexcept nogil:
 
 
 cdef void dbsize(Call* c) noexcept nogil:
+    check_unclaimed_range(c, Key(b"", 0), Key(NULL, 0))
     reply_integer(c, <int64_t>count_live_keys(c.base, c.root, c.database, Key(b"", 0), NULL))
 
 

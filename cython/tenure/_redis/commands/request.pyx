@@ -22,8 +22,8 @@ from tenure._redis.users.compiled cimport (
 )
 from tenure._store.compiled cimport LANGUAGE_REDIS, Language, add_language
 from tenure._store.state.compiled cimport (
-    Store, collect_expired_fields, expired_fields_count, field_expiries_find, last_change_version, store_begin_write,
-    store_find_key, store_undo, swap_version,
+    Store, collect_expired_fields, expired_fields_count, field_expiries_find, find_claim, last_change_version,
+    store_begin_write, store_find_key, store_meet_claim, store_undo, swap_version,
 )
 from tenure._store.tree.compiled cimport (
     INTERNAL_DATABASE, MAX_VARINT_BYTES, Item, Key, Reader, Root, Savepoint, decode_bytes, decode_varint, put_bytes,
@@ -289,6 +289,8 @@ cdef int evaluate_command(
 
 cdef uint64_t watched_version(Store* store, uint32_t database, Key key, bint* ok) noexcept nogil:
     """A number that changes when the key changes or one of its fields expires. `store_find_key` sets `ok`."""
+    if database == 0:
+        store_meet_claim(store, find_claim(store.versions.base, &store.versions.head, key))
     cdef const Item* item = store_find_key(store, database, key, ok)
     if item == NULL:
         return 0

@@ -10,10 +10,10 @@ from libc.string cimport memcmp, memset
 
 from tenure._core.vec cimport Vec
 from tenure._redis.compiled cimport (
-    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, confirm_time, declare,
-    find_typed, format_redis_float, has_expired, is_keyword, parse_integer_or_reply, parse_unsigned, pattern_error,
-    pattern_matches, pattern_prefix, random_below, reply_array, reply_bulk, reply_error, reply_nil, reply_syntax_error,
-    type_name,
+    FLAG_DANGEROUS, FLAG_READ, GROUP_GENERIC, GROUP_HASH, GROUP_SET, GROUP_SORTED_SET, Call, check_unclaimed_range,
+    confirm_time, declare, find_typed, format_redis_float, has_expired, is_keyword, parse_integer_or_reply, parse_unsigned,
+    pattern_error, pattern_matches, pattern_prefix, random_below, reply_array, reply_bulk, reply_error, reply_nil,
+    reply_syntax_error, type_name,
 )
 from tenure._redis.encodings.compiled cimport make_scan_cursor, member_of, scan_seek, score_of
 from tenure._store.state.compiled cimport (
@@ -74,6 +74,8 @@ cdef bint scan_keys(Call* c, Scan* s, Vec[Key]* found) noexcept nogil:
     cdef Cursor cursor
     cdef Item* item
     cdef Key key
+    if not check_unclaimed_range(c, Key(b"", 0), Key(NULL, 0)):
+        return False
     scan_seek(&cursor, c.base, database_key_tree(c), BY_KEY, s.cursor, s.prefix)
     s.cursor = 0
     while cursor.depth:
@@ -142,6 +144,7 @@ cdef const Item* random_live_key(Call* c) noexcept nogil:
 
 
 cdef void randomkey(Call* c) noexcept nogil:
+    check_unclaimed_range(c, Key(b"", 0), Key(NULL, 0))
     cdef const Item* item = random_live_key(c)
     if item == NULL:
         reply_nil(c)

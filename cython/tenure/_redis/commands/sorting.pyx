@@ -16,7 +16,7 @@ from tenure._redis.compiled cimport (
 from tenure._redis.encodings.compiled cimport member_of
 from tenure._store.state.compiled cimport (
     TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING, Element, ElementWalk, expiry_of, has_only_expired_fields,
-    key_find, value_bytes, walk_element, walk_first, walk_next,
+    is_claimed, key_find, value_bytes, walk_element, walk_first, walk_next,
 )
 from tenure._store.tree.compiled cimport Item, Key, key_compare
 
@@ -110,6 +110,8 @@ cdef const Item* read_without_removal(Call* c, Key key) noexcept nogil:
 
     A pattern can name any number of keys, so removing the expired ones could exceed the size limit of a log entry.
     """
+    if is_claimed(c.base, c.root, c.database, key):
+        return read_key(c, key)
     cdef const Item* item = key_find(c.base, c.root, c.database, key)
     if item != NULL and has_expired(c, expiry_of(item)):
         return NULL

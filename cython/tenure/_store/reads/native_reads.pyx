@@ -12,7 +12,7 @@ from libcpp.atomic cimport memory_order_release, memory_order_seq_cst
 
 from tenure._core.compiled cimport Fence, ReadSource, ReadTarget, target_cover
 from tenure._store.compiled cimport KeyValueMachine
-from tenure._store.state.compiled cimport TYPE_STRING, record_read, value_bytes
+from tenure._store.state.compiled cimport TYPE_STRING, is_claimed, record_read, value_bytes
 from tenure._store.tree.compiled cimport (
     NO_VERSION, Item, Key, ReaderSlot, Root, Shared, Slots, slot_is_intact, slots_try_pin, space_at, tree_find,
 )
@@ -54,6 +54,8 @@ cdef inline int64_t copy_value(
     # seq_cst: this load is ordered after the caller's store to `pin`, so either the writer sees the pin, or this load
     # sees the newest root
     cdef const Root* root = <const Root*>space_at(base, shared.published.load(memory_order_seq_cst))
+    if is_claimed(base, root, 0, key):
+        return TENURE_ASK
     cdef const Item* item = tree_find(base, root.databases[0].keys, key)
     if item == NULL:
         return TENURE_MISSING

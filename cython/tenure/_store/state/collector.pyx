@@ -22,7 +22,8 @@ cdef enum:
 cdef enum RemovalResult:
     REMOVAL_DONE
     REMOVAL_POSTPONED           # the log entry or the step is full; the removal waits for the next step
-    # out of memory, or the setting `max_unit_bytes` was lowered so far that the key and field do not fit into a log entry
+    # out of memory, or the setting `max_unit_bytes` was lowered so far that the key and field do not fit into a log entry,
+    # or the key is claimed
     REMOVAL_FAILED
 
 
@@ -59,6 +60,8 @@ cdef RemovalResult check_removal_size(const Store* s, Key key, uint64_t field_si
 
 
 cdef RemovalResult remove_key(Store* s, uint32_t database, Key key, uint64_t max_entry_bytes) noexcept nogil:
+    if is_claimed(s.versions.base, &s.versions.head, database, key):
+        return REMOVAL_FAILED
     cdef RemovalResult result = check_removal_size(s, key, 0, max_entry_bytes)
     return REMOVAL_FAILED if result == REMOVAL_DONE and not store_expire(s, database, key) else result
 
@@ -89,6 +92,8 @@ cdef RemovalResult remove_fields(
     cdef bint is_whole = count == elements_count(base, key_find(base, &s.versions.head, database, key))
     cdef Element first
     cdef ElementWalk w
+    if is_claimed(base, &s.versions.head, database, key):
+        return REMOVAL_FAILED
     walk_first(&w, base, ends)
     walk_element(&w, &first)
     cdef RemovalResult result = check_removal_size(s, key, 0 if is_whole else first.key.size, max_entry_bytes)

@@ -28,8 +28,10 @@ cdef enum:
     DATABASE_COUNT = 17         # 16 for clients, and one for the group's internal records
     INTERNAL_DATABASE = 16
     # The number of keyspaces (elements of `Root.databases`): the 17 databases, plus one for each client database, which
-    # stores the TTLs of that database's hash fields (state/field_ends.pxd).
-    KEYSPACE_COUNT = 33
+    # stores the TTLs of that database's hash fields (state/field_ends.pxd), plus one for claims (state/claims.pxd).
+    KEYSPACE_COUNT = 34
+    CLAIMS_KEYSPACE = 33
+    CLAIM_FILTER_WORDS = 8
 
 cdef enum TreeShape:
     # How a tree uses its items. Bits: OMITS_SORT_PREFIX = keys omit the 8-byte sort prefix; BORROWS_ITEMS = another tree
@@ -106,6 +108,8 @@ cdef struct Root:
     uint64_t last_deletion
     Database databases[KEYSPACE_COUNT]
     KeyClassSizes class_sizes[DATABASE_COUNT]
+    uint64_t claim_filter[CLAIM_FILTER_WORDS]   # a bit for the hash of each claimed key, and of some that were released
+    uint64_t released_claims                    # how many were released since the filter was rebuilt
 
 cdef struct Key:
     const char* bytes

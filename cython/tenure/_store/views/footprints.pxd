@@ -5,7 +5,7 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from tenure._store.tree.compiled cimport Key, Reader, Root
+from tenure._store.tree.compiled cimport Item, Key, Reader, Root
 
 cdef struct FootprintWalk:
     # Iterates over a footprint's keys, and then over its ranges.
@@ -25,6 +25,7 @@ cdef enum Activity:
 
 cdef struct Look:
     int64_t changed             # the position of the first read that has changed, keys before ranges; -1 if none has
+    int64_t claimed             # the same for the first read that includes another transaction's claim
     Activity activity
 
 cdef FootprintWalk walk_footprint(Reader r) noexcept nogil
@@ -36,5 +37,8 @@ cdef bint next_footprint_read(FootprintWalk* w) noexcept nogil      # False at t
 cdef uint64_t count_unchanged_reads(
     const char* base, const Root* root, uint32_t database, Reader* r, bint* changed) noexcept nogil
 
+# Returns the first claim on a footprint of database 0, except those of the transaction `own`; null if there is none.
+cdef const Item* find_footprint_claim(const char* base, const Root* root, Reader r, Key own, int64_t* position) noexcept nogil
 # Checks a footprint of database 0. Unlike `count_unchanged_reads`, this also notices a key that has come and gone.
+# The footprint is followed by a zero byte, and then by the id of the transaction whose claims are ignored, if any.
 cdef Look look_at_footprint(const char* base, const Root* root, const Journal* journal, Reader* r) noexcept nogil

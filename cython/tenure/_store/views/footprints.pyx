@@ -6,7 +6,8 @@ from libc.string cimport memset
 from tenure._core.literals cimport starts_with_literal
 from tenure._core.vec cimport Vec
 from tenure._store.state.compiled cimport (
-    EFFECT_DROP, count_live_keys, is_expired, key_find, last_change_version, swap_version,
+    EFFECT_DROP, count_live_keys, find_claim, find_claim_in_range, has_claims, is_claim_of, is_expired, key_find,
+    last_change_version, swap_version,
 )
 from tenure._store.tree.compiled cimport (
     BY_KEY, Cursor, Item, Key, Reader, Root, cursor_item, cursor_next, cursor_seek, decode_bytes, decode_varint, item_key,
@@ -124,6 +125,19 @@ cdef uint64_t count_unchanged_reads(
     return unchanged
 
 
+cdef const Item* find_footprint_claim(const char* base, const Root* root, Reader r, Key own, int64_t* position) noexcept nogil:
+    cdef FootprintWalk w = walk_footprint(r)
+    cdef const Item* claim
+    position[0] = 0
+    while has_claims(root) and next_footprint_read(&w):
+        claim = find_claim_in_range(base, root, w.first, w.end, own) if w.is_range else find_claim(base, root, w.first)
+        if claim != NULL and not is_claim_of(claim, own):
+            return claim
+        position[0] += 1
+    position[0] = -1
+    return NULL
+
+
 # ----------------------------------------------------------------------------------------------------------- the journal
 
 cdef bint is_in_footprint(FootprintIndex* index, Key key) noexcept nogil:
@@ -179,10 +193,13 @@ cdef bint has_only_present_keys(FootprintWalk w) noexcept nogil:
 
 
 cdef Look look_at_footprint(const char* base, const Root* root, const Journal* journal, Reader* r) noexcept nogil:
-    cdef FootprintWalk reads = walk_footprint(r[0])
+    cdef Reader start = r[0]
+    cdef FootprintWalk reads = walk_footprint(start)
     cdef bint changed = False
     cdef uint64_t position = count_unchanged_reads(base, root, 0, r, &changed)
-    cdef Look look = Look(<int64_t>position if changed else -1, ACTIVITY_NONE)
+    cdef Look look = Look(<int64_t>position if changed else -1, -1, ACTIVITY_NONE)
+    decode_varint(r)            # the number of writes
+    find_footprint_claim(base, root, start, Key(r.at, <uint32_t>(r.end - r.at)), &look.claimed)
     # The version of a key that exists shows whether it was touched, however much the journal has forgotten.
     if not r.failed and reads.version != root.version and (changed or not has_only_present_keys(reads)):
         look.activity = ACTIVITY_ANY if journal == NULL else activity_in_journal(root, journal, reads)
@@ -198,4 +215,4 @@ def look_at(Snapshot state not None, bytes footprint not None) -> tuple:
     cdef Look look = look_at_footprint(state.base, root, state.view.journal, &r)
     if r.failed:
         raise ValueError("malformed footprint")
-    return root.version, look.changed, <int>look.activity
+    return root.version, look.changed, look.claimed, <int>look.activity

@@ -5,6 +5,8 @@
 # A key that has expired only by a member's clock is UNDECIDED: another member may still show it. The group then confirms the
 # expiry: a request that reads the key either removes the key, or finds by the group's time that it has not expired.
 # Reads with `settled` ignore the clock, and use only the time recorded in the state.
+#
+# A claimed key (state/claims.pxd) is UNDECIDED too, even with `settled`. The leader answers a read of it once it is released.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libcpp.atomic cimport atomic, memory_order_relaxed

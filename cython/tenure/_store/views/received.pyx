@@ -3,9 +3,9 @@
 from libcpp.atomic cimport memory_order_release
 
 from tenure._store.state.compiled cimport (
-    EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_EXPIRY, EFFECT_FIELD_EXPIRY, EFFECT_MESSAGE,
-    EFFECT_MOVE, EFFECT_REMOVE, EFFECT_REMOVE_RANGE, EFFECT_RENEWAL, EFFECT_SPLICE, EFFECT_STRING, EFFECT_TIME, ENTRY_FORMAT,
-    ENTRY_HAS_MESSAGES, Change, decode_change,
+    EFFECT_ATOMIC_WRITE, EFFECT_CLAIM, EFFECT_COPY, EFFECT_DROP, EFFECT_ELEMENT, EFFECT_EXPIRY, EFFECT_FIELD_EXPIRY,
+    EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_REMOVE, EFFECT_REMOVE_RANGE, EFFECT_RENEWAL, EFFECT_SPLICE, EFFECT_STRING, EFFECT_TIME,
+    ENTRY_FORMAT, ENTRY_HAS_MESSAGES, Change, decode_change,
 )
 from tenure._store.tree.compiled cimport Reader
 
@@ -19,7 +19,7 @@ cdef inline void atomic_store_max(atomic[int64_t]* word, uint64_t number) noexce
 cdef void record_received_change(Shared* shared, uint64_t index, const Change* c) noexcept nogil:
     if c.kind in (
         EFFECT_STRING, EFFECT_DROP, EFFECT_EXPIRY, EFFECT_SPLICE, EFFECT_ELEMENT, EFFECT_REMOVE, EFFECT_REMOVE_RANGE,
-        EFFECT_FIELD_EXPIRY, EFFECT_RENEWAL,
+        EFFECT_FIELD_EXPIRY, EFFECT_RENEWAL, EFFECT_CLAIM,
     ):
         atomic_store_max(touched_slot(shared, c.key), index)
     elif c.kind == EFFECT_MOVE or c.kind == EFFECT_COPY:

@@ -9,6 +9,7 @@ from itertools import islice
 lazy from collections.abc import Set
 
 from tenure._api import reads
+from tenure._api.codec import UNDECIDED, pin
 from tenure._process.background import background
 from tenure._process.clock import now_s
 lazy from tenure._api.backend import Backend
@@ -52,7 +53,8 @@ class ExpiryTracker:
         self._expires_at = {key: due for key, due in self._expires_at.items() if key in known}
         self._unknown |= shown - known
         if self._unknown and (view := self._backend.view()) is not None:
-            answers |= {key: view.ttl_ms(key, True) for key in self._unknown}
+            for key in self._unknown:  # if a key is claimed, the watch will report its change
+                answers[key] = pin(view).ttl_ms(key) if (ttl := view.ttl_ms(key, True)) is UNDECIDED else ttl
             self._unknown.clear()
         elif self._unknown and (self._ttl_task is None or self._ttl_task.done()):
             self._ttl_task = background().spawn(self._ask())
