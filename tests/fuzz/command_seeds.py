@@ -11,6 +11,7 @@ from tenure._api.covers import Cover, turn_name
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis import codec
 from tenure._store import deduplication, locks, transaction
+from tenure._wire import spans
 
 HEADER = bytes(10)
 
@@ -155,7 +156,21 @@ def own_clients() -> dict[str, list[bytes]]:
     cover = Cover(0, (b"j", b"k", b"m")).encode()
     turn = locks.encode(locks.ACQUIRE, turn_name(b"k"), 5, 100, 0, cover)
     in_turn = transaction.encode(0, 0, {}, [], {b"j": (b"w", 0)}, [(turn_name(b"k"), 1, 5)])
+    one, two = bytes(16), b"2" * 16
+    part = transaction.encode(0, 0, {b"k": False}, [], {b"k": (b"v", 100), b"j": None})
+    prepare = array(b"TENURE.CALL", spans.encode(spans.PREPARE, one, 1, 0, 1000, tail=part))
+    steps = {
+        "finish": [spans.LIST_REQUEST, spans.encode(spans.FINISH, one, 1)],
+        "abort": [spans.encode(spans.RESOLVE, one, 0), spans.encode(spans.FINISH, one, 0), spans.PROBE_REQUEST],
+        "decide": [spans.encode(spans.CHECK, one, tail=fenced), spans.encode_decide(one, 0, [1], b"")],
+        "forget": [spans.encode_decide(two, 0, [1, 2], in_turn.replace(b"j", b"i")), spans.encode_forget([one, two])],
+    }
     return {
+        **{
+            f"claims-{name}": [prepare, *(array(b"TENURE.CALL", step) for step in requests), *inline("+ 999 MGET j k")]
+            for name, requests in steps.items()
+        },
+        "claims-waiting": [prepare, *inline("+ 999 COLLECT; KEYS *; SET k w; FLUSHALL"), prepare],
         "turns": [array(b"TENURE.TAKE", turn), *inline("SET k v"), array(b"TENURE.CALL", in_turn)],
         "permits": [
             *(array(b"TENURE.TAKE", request) for request in permits),

@@ -148,7 +148,7 @@ def test_misplaced_keys_and_the_counters_of_limits_bypass_the_group_check(sharde
         assert home.delete(f"tenure:limit:100000:{name}")
 
 
-def test_transaction_that_writes_must_stay_in_one_group(sharded, foreign) -> None:
+def test_transaction_that_writes_cannot_span_separate_engines(sharded, foreign) -> None:
     store = sharded.kv
     uses = [
         lambda txn: txn.set(foreign, b"1"),

@@ -139,8 +139,9 @@ def test_close_lets_a_running_job_keep_its_lock_in_another_group(shop, store, mo
 
 def test_single_group_operations_fail_with_a_hint_on_a_sharded_store(shop, store):
     both = dict.fromkeys((shop.name_in(0, "both"), shop.name_in(1, "both")), b"")
+    group = store.of(shop.name_in(0))
     calls = {
-        "{tag}": (lambda: store.set_many(both), lambda: store.run(lambda one: [one.set(key, b"") for key in both])),
+        "{tag}": (lambda: group.set_many(both), lambda: group.run(lambda one: [one.set(key, b"") for key in both])),
         "of(key)": (store.snapshot, store.watch, lambda: store.settings("a/", Flags), lambda: store.every(1, name="a")),
         "with one group": (lambda: tenure.admin.serve(store), lambda: Collector(store)),
     }
@@ -213,6 +214,9 @@ def test_delete_that_fails_after_one_group_has_deleted_keys_has_an_unknown_outco
     with half.spawn(1) as member, tenure.connect(half.addresses(), timeout=HANG_S) as store:
         member.wait_ready()
         store[first] = b"open"
+        with pytest.raises(Timeout):
+            store.delete(first, second, timeout=0.3)
+        store._groups.has_resolvers = False  # the call is then split, as during an upgrade
         store.of(second)._groups.backends[0]._timeout_s = 0.1  # only the group that is down gives up soon
         with pytest.raises(OutcomeUnknown, match=r"deleted some keys .*no member.* repeat it"):
             delete()

@@ -3,7 +3,7 @@
 A fault is a function `fault(run, victim, choices)` that strikes, sleeps and heals. It runs in a thread of the driver.
 """
 
-from tests.virtual_time.driver.faults import clocks, comparisons, network, operations, processes, resources
+from tests.virtual_time.driver.faults import clocks, commits, comparisons, network, operations, processes, resources
 
 ALL = (
     network.isolate,
@@ -35,6 +35,7 @@ ALL = (
     operations.change_address,
     operations.copy_id,
     comparisons.interrupt_comparison,
+    commits.interrupt_commit,
 )
 # These may make calls on other machines fail, so gentle runs leave them out.
 AFFECTING_OTHERS = {
@@ -44,6 +45,7 @@ AFFECTING_OTHERS = {
     processes.blackout,
     processes.chase_leaders,
     comparisons.interrupt_comparison,
+    commits.interrupt_commit,
 }
 # These also strike machines that run no member.
 ALSO_FOR_CLIENTS = {

@@ -1,6 +1,14 @@
 """Deliberate bugs, with which test_checks.py shows that each check can fail. `--plant NAME` adds one to a run."""
 
-from tests.virtual_time.driver.planted import data, lifecycle, membership, services, turns, unsupported  # noqa: F401
+from tests.virtual_time.driver.planted import (  # noqa: F401
+    data,
+    lifecycle,
+    membership,
+    services,
+    spans,
+    turns,
+    unsupported,
+)
 from tests.virtual_time.driver.planted.planting import BUGS
 
 

@@ -5,14 +5,17 @@ from functools import partial
 
 from tests.virtual_time.driver import threads
 from tests.virtual_time.driver.calls import Call
+from tests.virtual_time.driver.clients import Client
 from tests.virtual_time.driver.ledger import Ledger
 from tests.virtual_time.driver.request import Request
 from tests.virtual_time.driver.steps import backups, repairs
 from tests.virtual_time.driver.steps.faults import FAULTS
 from tests.virtual_time.driver.steps.host import Host
 from tests.virtual_time.driver.steps.trial import Trial
+from tests.virtual_time.driver.workloads.spans import Transfers
 from tests.virtual_time.driver.world import SECOND, Step, now, wait_until
 
+from tenure._api.waits import run_blocking
 from tenure.engine import Change, MemberChange
 
 
@@ -44,6 +47,18 @@ def serve(trial: Trial) -> None:
     trial.arm(trial.leader())
     for host in trial.members:
         trial.write(host, count=4)
+
+
+def commit_over_groups(trial: Trial) -> None:
+    """A leader coordinates transfers between groups, so a crash also leaves its own commit unfinished."""
+    trial.start_with_data()
+    trial.workloads.append(bank := Transfers(trial))
+    client = Client(victim := trial.leader(), seed=1, is_async=False)
+    trial.arm(victim)
+    for _ in range(3):
+        if victim.api is client.api:
+            threads.run_on(victim.number, run_blocking, bank.transfer(client))
+    time.sleep(2)  # the decisions are forgotten meanwhile
 
 
 def take_snapshot(trial: Trial) -> None:
@@ -198,6 +213,8 @@ SCENARIOS = {
         (close, "open", 3),
         (close, "class", 1),
         (serve, "open", 3),
+        (commit_over_groups, "groups", 1),
+        (commit_over_groups, "groups", 3),
         (take_snapshot, "open", 1),
         (take_snapshot, "class", 1),
         (install_snapshot, "open", 3),

@@ -1,0 +1,239 @@
+"""The steps of a transaction over groups in one group's store, and what other requests do at its claims."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from tests.unit.store.test_turns import Leader
+
+from tenure._api.codec import UNDECIDED, pin
+from tenure._api.footprints import Footprint, claim_wait_command
+from tenure._api.looks import look_locally
+from tenure._redis.codec import encode
+from tenure._store import locks, transaction
+from tenure._wire import spans
+from tenure._wire.spans import Status
+from tenure.errors import InvalidArgument
+from tenure.testing._compiled import CompiledMachine
+
+ONE, TWO, THREE = (bytes([number]) * spans.ID_BYTES for number in (1, 2, 3))
+ANY_VERSION = 1 << 60
+CLAIMS_LEVEL = 21
+NEW = {b"k": (b"new", 0)}
+
+
+class Group(Leader):
+    def __init__(self, level=CLAIMS_LEVEL) -> None:
+        super().__init__(CompiledMachine())
+        self.machine._host.agree(level)
+        self.view = self.machine.store.view
+
+    def step(self, request: bytes) -> spans.Answer:
+        return spans.decode(self.answers[self.offer(request)])  # a step never waits
+
+    def prepare(self, id=ONE, writes=NEW, *, reads=(), version=ANY_VERSION, proofs=()) -> spans.Answer:
+        part = transaction.encode(0, version, dict(reads), [], writes, proofs)
+        return self.step(spans.encode(spans.PREPARE, id, 1, 0, 1000, tail=part))
+
+    def decide(self, id, ticket, writes=NEW, *, proofs=()) -> spans.Answer:
+        return self.step(spans.encode_decide(id, ticket, [0], transaction.encode(0, 0, {}, [], writes, proofs)))
+
+    def finish(self, id=ONE, *, commits=True) -> None:
+        assert self.step(spans.encode(spans.FINISH, id, commits)).status == Status.DONE
+
+    def resolve(self, id, ticket) -> int:
+        return self.step(spans.encode(spans.RESOLVE, id, ticket)).number
+
+    def ticket(self) -> int:
+        return self.step(spans.PROBE_REQUEST).number
+
+    def parts(self) -> set[bytes]:
+        return spans.decode_list(self.answers[self.offer(spans.LIST_REQUEST)])
+
+    def reply(self, text: str) -> bytes:
+        return self.answers[self.command(text)]
+
+
+@pytest.fixture
+def group():
+    (group := Group()).command("MSET k old free 1")
+    return group
+
+
+@pytest.mark.parametrize(("commits", "value"), [(True, b"new"), (False, b"old")])
+def test_part_takes_effect_only_when_it_is_finished(group, commits, value):
+    assert group.prepare().status == Status.DONE
+    assert group.parts() == {ONE}
+    read = group.command("GET k")
+    assert read not in group.answers
+    group.finish(commits=commits)
+    assert (group.answers[read], group.parts()) == (b"$3\r\n%s\r\n" % value, set())
+    group.command("SET k later")
+    group.finish()
+    assert group.reply("GET k") == b"$5\r\nlater\r\n"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *("GET k", "MGET free k", "EXISTS absent", "TTL k", "TYPE k", "STRLEN k", "DUMP k", "TOUCH k", "LLEN absent"),
+        *("SET k v", "SET absent v", "APPEND k v", "DEL free k", "UNLINK k", "EXPIRE k 9", "PERSIST k", "GETDEL k"),
+        *("RENAME free k", "RENAME k other", "COPY k other", "COPY free absent", "MOVE k 1", "RPUSH absent e"),
+        *("KEYS *", "SCAN 0", "DBSIZE", "RANDOMKEY", "FLUSHDB", "FLUSHALL", "SWAPDB 0 1", "BLPOP absent 1"),
+    ],
+)
+def test_command_waits_for_a_claim_without_effect(group, command):
+    group.prepare(writes={**NEW, b"absent": None})
+    ticket = group.command(command)
+    assert ticket not in group.answers
+    assert group.reply("MGET free other") == b"*2\r\n$1\r\n1\r\n_\r\n"
+    group.finish()
+    group.advance(1001)
+    assert ticket in group.answers
+
+
+def test_script_and_commit_wait_for_a_claim(group):
+    group.prepare()
+    script = group.offer(encode([b"EVAL", b"redis.call('INCR', 'free'); return redis.call('GET', 'k')", b"0"]))
+    blind, reading = group.commit(b"k"), group.commit(b"other", reads={b"k": True})
+    assert not {script, blind, reading} & group.answers.keys()
+    group.finish()
+    assert (group.answers[script], group.reply("GET free")) == (b"$3\r\nnew\r\n", b"$1\r\n2\r\n")
+    assert {blind, reading} <= group.answers.keys()
+
+
+def test_ephemeral_key_waits_for_a_claim(group):
+    group.offer(locks.encode(locks.ACQUIRE, b"\0key:worker", 2, 1000, 0, b"", b"up"))
+    group.prepare(writes={b"worker": None, b"other": None})
+    release = group.offer(locks.encode(locks.RELEASE, b"\0key:worker", 2))
+    acquire = group.offer(locks.encode(locks.ACQUIRE, b"\0key:other", 3, 1000, 0, b"", b"up"))
+    assert not {release, acquire} & group.answers.keys()
+    group.finish()
+    assert ({release, acquire} <= group.answers.keys(), group.reply("EXISTS worker other")) == (True, b":1\r\n")
+
+
+def test_claim_spares_other_keys_databases_and_locks(group):
+    group.prepare()
+    assert not any(map(group.waits, ["GET free", "SET other v", "DEL free"]))
+    assert not any(group.waits(command, database=1) for command in ["SET k v", "KEYS *", "FLUSHDB"])
+    assert group.offer(locks.encode(locks.ACQUIRE, b"k", 1, 1000)) in group.answers
+    assert group.offer(encode(claim_wait_command((b"l", None)))) in group.answers
+
+
+def test_later_commands_of_a_connection_wait_behind_the_one_at_a_claim(group):
+    group.prepare()
+    tickets = [group.command(command, lane=7) for command in ("GET k", "SET free 2")]
+    assert not set(tickets) & group.answers.keys()
+    group.finish()
+    assert [ticket for ticket in group.answers if ticket in tickets] == tickets
+
+
+def test_prepare_checks_reads_locks_and_other_claims(group):
+    assert group.prepare(reads={b"free": True, b"k": False})[:2] == (Status.CHANGED, 1)
+    assert group.prepare(proofs=[(b"lock", 1, 1)])[:2] == (Status.NOT_HELD, 0)
+    assert group.parts() == set()
+    assert group.prepare(writes={b"k": None, b"absent": None}).amount == 1
+    assert group.prepare(TWO).status == Status.BUSY
+    assert group.prepare(TWO, {b"other": None}, reads={b"k": True}).status == Status.BUSY
+    assert group.decide(TWO, group.ticket()).status == Status.BUSY
+    assert group.parts() == {ONE}
+
+
+def test_steps_obey_older_turns_and_finish_passes_all(group):
+    older, newer = group.take(b"k", name=b"older"), group.take(b"k", name=b"newer")
+    for proofs in ([], [newer]):
+        assert group.prepare(proofs=proofs).status == Status.BUSY
+        assert group.decide(TWO, group.ticket(), proofs=proofs).status == Status.BUSY
+    assert group.prepare(proofs=[older]).status == Status.DONE
+    group.finish()
+    assert group.reply("GET k") == b"$3\r\nnew\r\n"
+
+
+def test_backup_lock_stops_only_prepare(group):
+    group.prepare()
+    group.offer(locks.encode(locks.ACQUIRE, spans.BACKUP_LOCK, 1, 1000))
+    assert group.prepare(TWO, {b"other": None}).status == Status.BUSY
+    assert group.decide(THREE, group.ticket(), {b"free": None}).status == Status.DONE
+    group.finish()
+    group.advance(1001)
+    assert group.prepare(TWO).status == Status.DONE
+
+
+def test_command_that_meets_claim_after_claim_brakes_further_ones(group):
+    group.prepare()
+    keys = group.command("KEYS *")
+    assert group.prepare(TWO, {b"a": None}).status == Status.DONE
+    group.finish()
+    assert group.prepare(THREE, {b"b": None}).status == Status.BUSY
+    group.finish(TWO)
+    assert keys in group.answers
+    assert group.prepare(THREE, {b"b": None}).status == Status.DONE
+
+
+def test_claim_in_doubt_does_not_keep_the_brake_on(group):
+    group.prepare()
+    group.command("KEYS *")
+    group.prepare(TWO, {b"a": None})
+    group.finish()
+    group.advance(251)
+    assert group.prepare(THREE, {b"b": None}).status == Status.DONE
+
+
+def test_group_below_the_level_of_claims_refuses_to_take_part():
+    group = Group(CLAIMS_LEVEL - 1)
+    assert group.prepare().status == group.step(spans.PROBE_REQUEST).status == Status.OLD_LEVEL
+    assert group.parts() == set()
+
+
+def test_resolve_and_decide_exclude_each_other(group):
+    ticket = group.ticket()
+    assert group.decide(ONE, ticket).status == Status.DONE
+    assert (group.resolve(ONE, ticket), group.resolve(TWO, ticket)) == (1, 0)
+    refusal = group.decide(TWO, ticket, {b"k": None})
+    assert (refusal.status, group.reply("GET k")) == (Status.TOO_OLD, b"$3\r\nnew\r\n")
+    assert group.decide(THREE, refusal.number).status == Status.DONE
+    assert group.decide(TWO, group.ticket() + 1).status == Status.TOO_OLD
+    group.step(spans.encode_forget([ONE]))
+    assert (group.resolve(ONE, ticket), group.resolve(THREE, ticket)) == (0, 1)
+
+
+def test_claimed_key_outlives_its_ttl_and_then_expires(group):
+    group.command("PEXPIRE k 10")
+    group.prepare(writes={b"k": (b"new", -1)})
+    group.advance(100)
+    exists = group.command("EXISTS k")
+    assert exists not in group.answers
+    group.finish()
+    assert group.answers[exists] == b":0\r\n"
+
+
+def test_local_readers_see_claims(group):
+    group.prepare(writes={b"k": None, b"m": (b"", 0)})
+    view = group.view
+    assert view.get(b"k") is view.get(b"m") is view.ttl_ms(b"k") is view.get_many([b"free", b"k"]) is UNDECIDED
+    assert view.get(b"free") == b"1"
+    state = pin(view)
+    assert [state.has_claims(*bounds) for bounds in [(b"a", b"k"), (b"l", b"n"), (b"n", None)]] == [False, True, False]
+    footprint = Footprint(state.version, {b"free": True}, [(b"l", None, 0)])
+    assert [look_locally(state, footprint, id).claimed for id in (b"", TWO, ONE)] == [1, 1, -1]
+
+
+def test_many_claims_come_and_go(group):
+    ids = [number.to_bytes(spans.ID_BYTES) for number in range(300)]
+    for id in ids:
+        assert group.prepare(id, {b"key" + id: (id, 0)}).status == Status.DONE
+    for number, id in enumerate(ids):
+        assert group.view.get(b"key" + id) is UNDECIDED
+        group.finish(id)
+        assert (group.view.get(b"key" + id), len(group.parts())) == (id, len(ids) - number - 1)
+
+
+@given(st.integers(0, 9), st.binary(max_size=40), st.booleans())
+def test_malformed_step_leaves_no_claim_without_a_part(step, tail, has_id):
+    group = Group()
+    request = spans.encode(step, ONE, tail=tail) if has_id else bytes([spans.LANGUAGE, step]) + tail
+    try:
+        group.offer(request)
+    except InvalidArgument, ValueError:
+        assert not group.parts()
+    group.finish()
+    assert not pin(group.view).has_claims()
