@@ -68,7 +68,7 @@ def open_sole_group(directory: Path, stored: MemberArguments, remedy: str) -> St
 
 def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
     """Back up all groups of the store in `directory`. Raises the same errors as `open_directory`."""
-    from tenure.migration.backup import Backup
+    from tenure.migration.backup import Backup, take_backup
 
     stored, groups = read_stored_arguments(directory)
     if groups == 1:
@@ -76,7 +76,7 @@ def write_backup(directory: Path, file: IO[bytes], timeout_s: float) -> None:
             Backup(store.engine, timeout_s, store).write(file)
     else:
         with open_groups(directory, stored, groups) as engine:
-            Backup(engine, timeout_s).write(file)
+            take_backup(engine, timeout_s).write(file)
 
 
 def open_groups(directory: Path, stored: MemberArguments, groups: int) -> NativeEngine:
