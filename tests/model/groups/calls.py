@@ -15,6 +15,7 @@ from .group import CONFLICT, DONE, Footprint, Part, Turn
 from .rules import holds
 
 NO_ANSWER, NO_EFFECT, UNKNOWN = "no answer", "no effect", "unknown"
+MAX_ROUNDS = 2
 CHOOSE = "choose"  # takes the place of a group; the search answers with each of the arguments
 
 
@@ -136,24 +137,51 @@ def release_turns(client, attempt):
     return attempt._replace(held=frozenset())
 
 
+def find_instant(footprints, newest=None, own=None):
+    """Look at the groups until a round passes. A footprint that is touched but true advances to the new version."""
+    groups = [group for group in footprints if group != newest]
+    for _ in range(MAX_ROUNDS):
+        touched = []
+        for group in groups:
+            answer = yield group, "look", footprints[group], own
+            if isinstance(answer, int):
+                footprints[group] = footprints[group]._replace(since=answer)
+                touched.append(group)
+            elif answer != DONE:
+                return answer
+        if not touched:
+            return DONE
+        groups = list(footprints) if holds("whole_round") else touched
+    return CONFLICT
+
+
 def read_at_one_instant(reads):
-    """Return the items that were found, each group's footprint, and DONE or CONFLICT."""
-    seen, footprints = frozendict(), {}
+    """Return the items that were found, each group's footprint, and DONE or the reason for giving up."""
+    seen, footprints, outcome = frozendict(), {}, DONE
     for read in reads:
         group = group_of(read)
         found, version = yield group, "read", read
         seen |= found
         counts = frozendict({read: len(found)})
         if (earlier := footprints.get(group)) is None:
-            looks = dict(footprints) if holds("new_group_looks") else {}
             footprints[group] = Footprint(counts, version)
+            if holds("new_group_looks"):
+                outcome = yield from find_instant(footprints, newest=group)
         else:
-            looks = {group: Footprint(counts, earlier.since)} if holds("later_read_looks") else {}
             footprints[group] = earlier._replace(counts=earlier.counts | counts)
-        for other, footprint in looks.items():
-            if (yield other, "look", footprint) != DONE:
-                return seen, footprints, CONFLICT
-    return seen, footprints, DONE
+            if holds("later_read_looks") and (yield group, "look", Footprint(counts, earlier.since)) != DONE:
+                outcome = yield from move_instant(footprints, group, earlier, version)
+        if outcome != DONE:
+            break
+    return seen, footprints, outcome
+
+
+def move_instant(footprints, group, earlier, version):
+    """Continue with the `version` of a later read, if the group's `earlier` reads are still true."""
+    if (answer := (yield group, "look", earlier)) != DONE and not isinstance(answer, int):
+        return answer
+    footprints[group] = footprints[group]._replace(since=version)
+    return (yield from find_instant(footprints))
 
 
 def unclaimed_reads(footprints, writes):
@@ -182,27 +210,27 @@ def commit(client, id, footprints, writes):
     unclaimed = unclaimed_reads(footprints, writes)
     is_short = unclaimed.keys() <= {decider} or not holds("short_form")
     preparing = written[:-1] if is_short else written
-    looks = [] if is_short else [(group, "look", footprint, id) for group, footprint in unclaimed.items()]
-    ticket = yield decider, "get", "version"
-    order = (yield CHOOSE, *permutations(preparing)) if len(preparing) > 1 else preparing  # they are sent at once
-    prepares = [(g, "prepare", client, id, shares[g][0], Part(decider, ticket, shares[g][1])) for g in order]
+    ticket = footprints[decider].since if decider in footprints else (yield decider, "get", "version")
+    looks = {} if is_short else unclaimed
 
-    outcome = DONE
-    for request in prepares + looks if holds("looks_follow_prepares") else looks + prepares:
-        if outcome == DONE or request in prepares:
-            answer = yield request
-            if outcome == DONE and (answer != NO_ANSWER or holds("all_prepared")):
-                outcome = answer
+    outcome = DONE if holds("looks_follow_prepares") else (yield from find_instant(looks, own=id))
+    for group in (yield CHOOSE, *permutations(preparing)) if len(preparing) > 1 else preparing:  # all are sent at once
+        answer = yield group, "prepare", client, id, shares[group][0], Part(decider, ticket, shares[group][1])
+        if outcome == DONE and (answer != NO_ANSWER or holds("all_prepared")):
+            outcome = answer
+    if outcome == DONE and holds("looks_follow_prepares"):
+        outcome = yield from find_instant(looks, own=id)
+    commits = False
     if outcome == DONE:
         carried = shares[decider] if is_short else (Footprint(), frozendict())
-        outcome = yield decider, "decide", client, id, ticket, *carried
-        if outcome == NO_ANSWER and not holds("client_never_resolves"):
-            outcome = DONE if (yield decider, "resolve", id, ticket) else CONFLICT
-        if outcome == NO_ANSWER and holds("unknown_stays"):
-            return UNKNOWN
+        outcome = yield decider, "decide", client, id, ticket, len(written) > 1, *carried
+        commits = outcome == DONE
+        if outcome == NO_ANSWER:
+            commits = holds("unknown_is_resolved") and (yield decider, "resolve", id, ticket)
+            outcome = UNKNOWN if holds("resolve_is_no_outcome") else DONE if commits else CONFLICT
     for group in preparing:
         if outcome != DONE or group != decider:
-            yield group, "finish", client, id, outcome == DONE
+            yield group, "finish", client, id, commits
     return outcome
 
 

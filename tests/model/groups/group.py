@@ -118,11 +118,12 @@ class Group(NamedTuple):
     # ---------------------------------------------------------------------------------------- transactions over groups
 
     def look(self, footprint, own=None):
+        """Answers with the group's version if the reads are true now, but may not have been all the time."""
         if self._claims(footprint.counts, own) and holds("look_sees_claims"):
             return self, BUSY if own is None or holds("look_never_waits") else WAIT
         scanned = [r for r in footprint.counts if holds("range_sees_journal" if is_range(r) else "look_sees_journal")]
         is_touched = any(version > footprint.since for version in select(self.changed_at, *scanned).values())
-        return self, CONFLICT if is_touched or self._has_changed(footprint) else DONE
+        return self, CONFLICT if self._has_changed(footprint) else self.version if is_touched else DONE
 
     def prepare(self, client, id, footprint, part):
         if (
@@ -137,7 +138,7 @@ class Group(NamedTuple):
         prepared = self._replace(parts=self.parts | {id: part})
         return (prepared, DONE) if holds("prepare_keeps_turn") else prepared.release_turn(client)
 
-    def decide(self, client, id, ticket, footprint, writes):
+    def decide(self, client, id, ticket, has_other_parts, footprint, writes):
         if ticket < self.horizon and holds("horizon"):
             return self, TOO_OLD
         if self._claims([*footprint.counts, *writes]) and holds("decide_sees_claims"):
@@ -146,7 +147,8 @@ class Group(NamedTuple):
             return self, BUSY if holds("decide_never_waits") else WAIT
         if self._has_changed(footprint):
             return self, CONFLICT
-        return self._end_part(id, True)._write(writes)._replace(decisions=self.decisions | {id}), DONE
+        decisions = self.decisions | {id} if has_other_parts else self.decisions
+        return self._end_part(id, True)._write(writes)._replace(decisions=decisions), DONE
 
     def finish(self, client, id, commits):
         if id in self.parts:

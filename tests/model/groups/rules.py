@@ -19,7 +19,8 @@ RULES = {
     "new_group_looks": Rule("After the first read in a group, the other groups are looked at again.", "audit"),
     "later_read_looks": Rule("A later read in a group must be untouched since the first.", "later_read"),
     "look_sees_claims": Rule("A look fails at another transaction's claim.", "audit"),
-    "look_sees_journal": Rule("A look fails if an absent key has come and gone.", "came_and_went"),
+    "look_sees_journal": Rule("A look does not pass if an absent key has come and gone.", "came_and_went"),
+    "whole_round": Rule("After a footprint has advanced, every group is looked at again.", "came_and_went"),
     # Committing
     "prepare_checks": Rule("PREPARE checks its group's reads.", "single_writes"),
     "prepare_sees_claims": Rule("PREPARE is refused at another transaction's claim.", "blind_rivals"),
@@ -27,8 +28,8 @@ RULES = {
     "looks_follow_prepares": Rule("Unclaimed reads are looked at after every PREPARE was answered.", "write_skew"),
     "short_form": Rule("The decider skips PREPARE only if all reads elsewhere are claimed.", "overtaken"),
     "all_prepared": Rule("DECIDE is sent only after every PREPARE has succeeded.", "single_reads"),
-    "unknown_stays": Rule("A client drops no part after an unanswered DECIDE.", "single_reads"),
-    "client_never_resolves": Rule("A client never learns its outcome from RESOLVE.", "single_reads"),
+    "unknown_is_resolved": Rule("After an unanswered DECIDE, a client ends its parts as RESOLVE says.", "single_reads"),
+    "resolve_is_no_outcome": Rule("A client never learns its outcome from RESOLVE.", "single_reads"),
     "once": Rule("A copy of a request has no effect, even if the request was refused.", "blind_write"),
     "new_id": Rule("Each attempt has a new id.", "second_attempt"),
     # The resolver
@@ -38,7 +39,7 @@ RULES = {
     "decisions_first": Rule("Decisions are listed before parts.", "single_reads"),
     # Ranges
     "range_sees_claims": Rule("A range includes the claims on keys that do not exist yet.", "phantom"),
-    "range_sees_journal": Rule("A look at a range fails if a key in it has come and gone.", "range_came_and_went"),
+    "range_sees_journal": Rule("A look at a range notices a key that has come and gone.", "range_came_and_went"),
     "range_is_unclaimed": Rule("A range is looked at again even if all of its keys are written.", "range_emptied"),
     # TTLs
     "expiry_skips_claims": Rule("A claimed key neither expires nor is evicted.", "expiry"),

@@ -147,6 +147,14 @@ def came_and_went():
     return Scenario([[audit_of("0a", "1b")], come_and_go()], frozendict({"1b": 1}))
 
 
+@scenario
+def came_and_went_before_a_commit():
+    """The keys are absent when they are read, but one or the other exists whenever the write could take effect."""
+    count = transaction("count", ["0a", "1b"], lambda seen: {"2c": len(seen)})
+    other = [put("0a", 1), get("2c"), put("1b", 1), put("0a", None), put("0a", 1), put("1b", None)]
+    return Scenario([[count], other], frozendict(), delays=1)
+
+
 # -------------------------------------------------------------------------------------------------------------- ranges
 
 
