@@ -16,8 +16,8 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.groups.test_recovery import recover
 from tests.integration.groups.test_tools import LONGEST, run
 
-from tenure._api.codec import locks
-from tenure._wire import spans
+from tenure._api import spans
+from tenure._api.codec import locks, pin
 from tenure.admin import backup_of_groups
 from tenure.cli.data_directory import open_directory
 from tenure.coordinator import ShardedCoordinator
@@ -105,6 +105,9 @@ def test_backup_starts_again_if_a_transaction_gets_between_its_snapshots(host, t
     store.set_many(dict.fromkeys(ACCOUNTS, b"100"))
     request, wait, has_happened = last._request_snapshot, last._await_snapshot, []
 
+    acquire, taken = backup_lock.BackupLock.acquire, []
+    monkeypatch.setattr(backup_lock.BackupLock, "acquire", lambda lock: (taken.append(lock), acquire(lock)))
+
     def move_all_money():
         has_happened.append(True)
         store.set_many(dict.fromkeys(ACCOUNTS, b"0") | {ACCOUNTS[0]: b"1200"})
@@ -113,8 +116,7 @@ def test_backup_starts_again_if_a_transaction_gets_between_its_snapshots(host, t
         if not has_happened:
             for group in engine.groups[:-1]:
                 group._await_snapshot(group._request_snapshot(deadline_ns), deadline_ns)
-            for group in backends_of(coordinator):
-                group.send(locks.encode(locks.FREE, spans.BACKUP_LOCK, 0), HANG_S)
+            taken[0].ask_all(locks.RELEASE)
             move_all_money()
         return request(deadline_ns)
 
@@ -133,6 +135,20 @@ def test_backup_starts_again_if_a_transaction_gets_between_its_snapshots(host, t
         monkeypatch.setattr(last, "_await_snapshot", begin_late)
     items = restored_items(save(engine, tmp_path / "backup"), tmp_path)
     assert (items[ACCOUNTS[0].encode()], total(items)) == (b"1200", 1200)
+
+
+def abandon_after_deciding(store, monkeypatch):
+    """Open the accounts with a client that never sends FINISH, so that all groups but one have only prepared parts."""
+    with monkeypatch.context() as patched:
+        patched.setattr(spans.Attempt, "_finish", lambda *_, **__: [])
+        store.set_many(dict.fromkeys(ACCOUNTS, b"100"))
+
+
+def test_backup_waits_for_the_transaction_of_a_dead_client(host, monkeypatch):
+    engine, coordinator = host
+    abandon_after_deciding(coordinator.kv, monkeypatch)
+    backup.take_backup(engine, HANG_S).write(io.BytesIO())
+    assert not any(pin(group.state_machine.view).has_claims() for group in engine.groups)
 
 
 def test_newer_snapshots_do_not_replace_those_of_the_backup(host, tmp_path):
@@ -210,6 +226,17 @@ def test_damage_in_any_group_stops_every_restore(saved, tmp_path):
         at = archive.getinfo("group-2.backup").header_offset + 100
     (tmp_path / "damaged").write_bytes(whole[:at] + bytes(20) + whole[at + 20 :])
     assert "not an intact backup" in run("restore", tmp_path / "damaged", tmp_path / "data", "--group", 0, exit_code=1)
+
+
+def test_backup_of_one_group_has_no_claims_that_nobody_would_resolve(shop, tmp_path, monkeypatch):
+    token = ("--token-file", shop.folder / "admin_token_file")
+    with shop.connect() as store:
+        store.delete(*ACCOUNTS)
+        abandon_after_deciding(store, monkeypatch)
+        run("backup", file := tmp_path / "one", "--admin", shop.address(1, "admin"), *token, *LONGEST)
+    assert restored_items(file, tmp_path, groups=1) == {
+        key.encode(): b"100" for key in ACCOUNTS if shop.group_of(key) == 0
+    }
 
 
 def test_backup_uses_another_member_but_needs_every_group(tmp_path, monkeypatch):
