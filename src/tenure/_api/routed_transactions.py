@@ -10,11 +10,11 @@ from tenure._api.footprints import Footprint
 from tenure._api.locks.acquisitions import split_stored_name
 from tenure._api.spanning_state import SpanningState, fix_instant
 from tenure._api.transactions import Transaction
-from tenure._api.turns import Reads, Turns
+from tenure._api.turns import Reads, Turns, left_turn
+from tenure._api.views import WriteBuffer
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.groups import Groups
-lazy from tenure._api.views import WriteBuffer
 lazy from tenure._api.waits import Waits
 lazy from tenure.config import Duration
 
@@ -37,10 +37,15 @@ class RoutedTransaction(Transaction):
 
     def __enter__(self) -> Self:
         self._all.check()
-        return self._enter_in_turn(deadline_after(self._timeout))
+        deadline = None if self._timeout is None else deadline_after(self._timeout)
+        if self._turns is not None or left_turn.get():
+            return self._enter_in_turn(deadline)
+        self._enter(deadline)
+        self._open_block(deadline)
+        return self
 
     def _open_block(self, deadline: float | None) -> None:
-        self._begin(SpanningState(self._all, deadline))
+        self._view = WriteBuffer(SpanningState(self._all, deadline))
 
     async def _open_block_async(self, deadline: float | None) -> None:
         fixed = await fix_instant(self._all, deadline)

@@ -96,6 +96,7 @@ class SpanningState:
     claimed: tuple[Backend, KeyRange] | None = None
     is_lenient = False
     _timeout_s: float | None = None
+    _unchecked: Backend | None = None  # the only opened group, if it is local and has no claims: the common case
 
     def __init__(self, groups: Groups, deadline: float | None, fixed: dict[Backend, GroupReads] | None = None) -> None:
         """`fixed` has the states of an asyncio block, from `fix_instant`."""
@@ -114,7 +115,7 @@ class SpanningState:
 
     def backends_in_use(self) -> list[Backend]:
         """Return the groups that were read or written, in order."""
-        return [backend for backend in self._groups.backends if backend in self.opened or backend in self.written]
+        return sorted(self.written.union(self.opened), key=self._groups.backends.index)
 
     def read_ranges(self) -> list[KeyRange]:
         """Return everything that the reads depend on, in all groups."""
@@ -148,7 +149,14 @@ class SpanningState:
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """Return the value of a key, or None."""
-        return self._values_in(self._groups.owner_of(key), [key])[0]
+        backend = self._groups.owner_of(key)
+        if not self.opened:
+            self._open(backend)
+        if backend is not self._unchecked:
+            return self._values_in(backend, [key])[0]
+        group = self.opened[backend]
+        group.keys.add(key)
+        return group.state.get(key)
 
     def get_many(self, keys: list[bytes]) -> list[bytes | None]:
         """Return the value of each key, or None."""
@@ -233,7 +241,9 @@ class SpanningState:
 
     def _open(self, backend: Backend) -> GroupReads:
         group = GroupReads(self._newest_state(backend)) if self._fixed is None else self._fixed[backend]
-        self.opened[backend], self._has_instant = group, False
+        is_plain = not self.opened and type(group.state) is pin and not group.state.has_claims()
+        self._unchecked, self._has_instant = backend if is_plain else None, not self.opened
+        self.opened[backend] = group
         return group
 
     def _newest_state(self, backend: Backend) -> PinnedState:

@@ -3,6 +3,8 @@
 The coroutine gets its waiting steps from a `Waits`. Those of `BLOCKING` never suspend, so `run_blocking` needs no loop.
 """
 
+import asyncio
+import time
 from typing import Any, NamedTuple
 lazy from collections.abc import Awaitable, Callable, Coroutine
 
@@ -10,6 +12,7 @@ from tenure._api import reads, tracing
 from tenure._api.settings import own_writes
 from tenure._api.turns import Turns
 from tenure._process.background import background
+lazy from tenure._api.backend import Backend
 lazy from tenure._api.views import PinnedState
 lazy from tenure._store.views.reading import View
 
@@ -23,6 +26,8 @@ class Waits(NamedTuple):
     take: Callable[[Turns, float | None], Awaitable[None]]
     in_background: Callable[..., Awaitable[Any]]
     wait_until_visible: Callable[..., Awaitable[None]]
+    send: Callable[[Backend, bytes, float | None], Awaitable[bytes]]
+    sleep: Callable[[float], Awaitable[None]]
 
 
 def without_suspending[T](function: Callable[..., T]) -> Callable[..., Awaitable[T]]:
@@ -39,6 +44,8 @@ BLOCKING = Waits(
     without_suspending(Turns.take),
     without_suspending(lambda *arguments: background().run(*arguments)),
     without_suspending(own_writes.wait_until_visible),
+    without_suspending(lambda backend, *arguments: backend.send(*arguments)),
+    without_suspending(lambda seconds: time.sleep(seconds)),  # noqa: PLW0108 - gevent may patch it later
 )
 ASYNCIO = Waits(
     tracing.fence_async,
@@ -47,6 +54,8 @@ ASYNCIO = Waits(
     Turns.take_async,
     lambda *arguments: background().run_async(*arguments),
     own_writes.wait_until_visible_async,
+    lambda backend, *arguments: backend.send_async(*arguments),
+    asyncio.sleep,
 )
 
 

@@ -28,18 +28,25 @@ def intercepting(store, handle):
     steps = []
     store._groups.tickets.clear()  # an earlier test may have made them too old, which would cost a second attempt
 
-    def replacement(group, original):
+    def replacements(group, original, original_async):
         async def send_async(request, timeout_s):
             if request[0] != spans.LANGUAGE or request == spans.PROBE_REQUEST:
-                return await original(request, timeout_s)
+                return await original_async(request, timeout_s)
             steps.append((group, request[1]))
-            return await handle(group, request[1], lambda: original(request, timeout_s))
+            return await handle(group, request[1], lambda: original_async(request, timeout_s))
 
-        return send_async
+        def send(request, timeout_s):
+            return (
+                asyncio.run(send_async(request, timeout_s))
+                if request[0] == spans.LANGUAGE
+                else original(request, timeout_s)
+            )
+
+        return {"send": send, "send_async": send_async}
 
     with contextlib.ExitStack() as stack:
         for group, backend in enumerate(store._groups.backends):
-            stack.enter_context(mock.patch.object(backend, "send_async", replacement(group, backend.send_async)))
+            stack.enter_context(mock.patch.multiple(backend, **replacements(group, backend.send, backend.send_async)))
         yield steps
 
 
@@ -251,6 +258,23 @@ def test_cancelled_commit_drops_its_parts(stores):
 
     assert asyncio.run(commit_and_cancel()) == [(0, PREPARE), (0, FINISH)]
     assert other.get_many([first, last]) == [None, None]
+
+
+@pytest.mark.parametrize(("step", "value"), [(PREPARE, None), (DECIDE, b"new")])
+def test_interrupted_commit_is_ended_without_waiting_for_the_groups(stores, step, value):
+    (store, other), (_, first, _, last) = stores, fresh_keys()
+
+    async def handle(group, current, send):
+        answer = await send()
+        if current == step:
+            raise KeyboardInterrupt
+        return answer
+
+    with intercepting(store, handle) as steps:
+        with pytest.raises(KeyboardInterrupt):
+            store.set_many({first: b"new", last: b"new"})
+        wait_until(lambda: steps[-1] == (0, FINISH))
+    assert other.get_many([first, last]) == [value] * 2
 
 
 def test_commit_waits_for_a_backup_until_its_timeout(stores):

@@ -1,5 +1,6 @@
 """Faults that strike at one step of a commit over groups."""
 
+import inspect
 import time
 
 from tests.virtual_time.driver import world
@@ -43,14 +44,21 @@ def set_trap(owner, name: str, step_of) -> None:
         spring(f"after {step}")
         return result
 
-    setattr(owner, name, call)
+    def call_blocking(*arguments):
+        spring(f"before {(step := step_of(*arguments))}")
+        result = original(*arguments)
+        spring(f"after {step}")
+        return result
+
+    setattr(owner, name, call if inspect.iscoroutinefunction(original) else call_blocking)
 
 
 def step_of_request(request: bytes) -> str | None:
     return STEPS.get(request[1]) if request[0] == spans.LANGUAGE else None
 
 
-set_trap(MemberBackend, "send_async", lambda backend, request, timeout_s: step_of_request(request))
+for method in ("send", "send_async"):
+    set_trap(MemberBackend, method, lambda backend, request, timeout_s: step_of_request(request))
 set_trap(Resolver, "_send", lambda resolver, group, request: step_of_request(request))
 set_trap(client, "find_instant", lambda *_: "look")
 

@@ -50,6 +50,13 @@ async def read_together(client, prefix: bytes, keys) -> list | None:
 class SpanningWorkload(Workload):
     deployments = ("groups",)
 
+    async def step(self, client) -> None:
+        await self.act(client)
+        await client.sleep(4 * self.cluster.mean_pause_s())  # these calls cost several times the usual processor time
+
+    async def act(self, client) -> None:
+        raise NotImplementedError
+
     def check(self, api) -> None:
         """The groups must resolve all parts, and then forget all decisions."""
 
@@ -72,7 +79,7 @@ class Transfers(SpanningWorkload):
         super().__init__(cluster)
         self.transfers = {}
 
-    async def step(self, client) -> None:
+    async def act(self, client) -> None:
         if client.random.random() < 0.6:
             await self.transfer(client)
         elif (balances := await read_together(client, b"accounts/", self.ACCOUNTS)) is not None:
@@ -115,7 +122,7 @@ class Twins(SpanningWorkload):
         super().__init__(cluster)
         self.highest = 0
 
-    async def step(self, client) -> None:
+    async def act(self, client) -> None:
         await client.random.choice([self.count, self.count, self.read_one, self.read_one, self.mark])(client)
 
     async def count(self, client) -> None:
@@ -164,7 +171,7 @@ class Duties(SpanningWorkload):
 
     SEATS = tuple(key_in(group, f"seats/{group}-") for group in range(GROUPS))
 
-    async def step(self, client) -> None:
+    async def act(self, client) -> None:
         seat, lists = client.random.choice(self.SEATS), client.random.random() < 0.5
 
         def change_seats(transaction) -> None:
