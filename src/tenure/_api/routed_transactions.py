@@ -53,8 +53,11 @@ class RoutedTransaction(Transaction):
         self._begin(SpanningState(self._all, deadline, fixed))
 
     def _write_buffer_for(self, key: bytes) -> WriteBuffer:
-        buffer = super()._write_buffer_for(key)
-        state_of(buffer).written.add(self._all.owner_of(key))
+        self._open()
+        buffer = self._view
+        assert buffer is not None
+        state = state_of(buffer)
+        state.written.add(state.owner_of(key))
         return buffer
 
     def _possible_backends(self) -> Sequence[Backend]:

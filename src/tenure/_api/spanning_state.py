@@ -96,6 +96,8 @@ class SpanningState:
     claimed: tuple[Backend, KeyRange] | None = None
     is_lenient = False
     _timeout_s: float | None = None
+    _last_key: bytes | None = None
+    _last_owner: Backend
     _unchecked: Backend | None = None  # the only opened group, if it is local and has no claims: the common case
 
     def __init__(self, groups: Groups, deadline: float | None, fixed: dict[Backend, GroupReads] | None = None) -> None:
@@ -113,9 +115,15 @@ class SpanningState:
         wrapper.opened[backend] = group
         return wrapper
 
+    def owner_of(self, key: bytes) -> Backend:
+        """Return the group of `key`. A transaction often writes the key that it has just read."""
+        if key != self._last_key:
+            self._last_owner, self._last_key = self._groups.owner_of(key), key
+        return self._last_owner
+
     def backends_in_use(self) -> list[Backend]:
         """Return the groups that were read or written, in order."""
-        return sorted(self.written.union(self.opened), key=self._groups.backends.index)
+        return list(filter(self.written.union(self.opened).__contains__, self._groups.backends))
 
     def read_ranges(self) -> list[KeyRange]:
         """Return everything that the reads depend on, in all groups."""
@@ -133,7 +141,7 @@ class SpanningState:
     @property
     def version(self) -> int:
         """The version of the only group in use. Raises `SpansGroups` if there is none, or more than one."""
-        if len(backends := self.opened.keys() | self.written) != 1:
+        if len(backends := self.written.union(self.opened)) != 1:
             raise SpansGroups(NO_VERSION_ERROR if backends else NO_GROUP_ERROR, groups=len(self._groups.backends))
         if not self.opened:
             self._read(backends, lambda state: (None, (), ()))
@@ -149,7 +157,7 @@ class SpanningState:
 
     def get(self, key: bytes, database: int = 0) -> bytes | None:
         """Return the value of a key, or None."""
-        backend = self._groups.owner_of(key)
+        backend = self.owner_of(key)
         if not self.opened:
             self._open(backend)
         if backend is not self._unchecked:

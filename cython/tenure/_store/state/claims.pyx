@@ -1,16 +1,25 @@
 """Finds, makes and releases claims, and keeps the filter that spares most readers the search. See `claims.pxd`."""
 
-from libc.stdint cimport uint64_t
-from libc.string cimport memcmp, memset
+from libc.stdint cimport uint8_t, uint64_t
+from libc.string cimport memcmp, memcpy, memset
 
 from tenure._store.tree.compiled cimport (
     BY_KEY, CLAIM_FILTER_WORDS, CLAIMS_KEYSPACE, Cursor, Item, Key, Root, cursor_first, cursor_item, cursor_next, cursor_seek,
-    digest_bytes, item_key, item_value, key_compare, put_bytes, put_varint, tree_count, tree_find,
+    item_key, item_value, key_compare, put_bytes, put_varint, tree_count, tree_find,
 )
 
 
 cdef inline uint64_t claim_filter_bit(Key key) noexcept nogil:
-    return digest_bytes(key.bytes, key.size, 0) % (64 * CLAIM_FILTER_WORDS)
+    """Hash the start, the middle and the end of a key. That is cheap, and a collision costs only a search."""
+    cdef uint64_t first = 0, middle = 0, last = 0
+    if key.size >= 8:
+        memcpy(&first, key.bytes, 8)
+        memcpy(&middle, key.bytes + (key.size - 8) // 2, 8)
+        memcpy(&last, key.bytes + key.size - 8, 8)
+    elif key.size:
+        first, middle, last = <uint8_t>key.bytes[0], <uint8_t>key.bytes[key.size // 2], <uint8_t>key.bytes[key.size - 1]
+    first = (first * 31 + middle) * 31 + last
+    return ((first ^ first >> 32) * <uint64_t>0x9E3779B97F4A7C15 >> 55) % (64 * CLAIM_FILTER_WORDS)
 
 
 cdef const Item* find_claim(const char* base, const Root* root, Key key) noexcept nogil:

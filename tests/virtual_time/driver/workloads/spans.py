@@ -1,14 +1,21 @@
 """Workloads for transactions over groups. Together they check what strict serializability promises."""
 
+import io
 import itertools
+from pathlib import Path
 
-from tests.virtual_time.driver.findings import counts, violation
+from tests.virtual_time.driver.findings import counts, note, violation
+from tests.virtual_time.driver.machine import CLUSTER_NAME, OPEN_ERRORS, host_of
 from tests.virtual_time.driver.workloads.workload import Workload, check_effects, split_tokens
-from tests.virtual_time.driver.world import wait_until
+from tests.virtual_time.driver.world import current_node, wait_until
 
 from tenure._api.codec import pin
 from tenure._api.groups import SLOTS, slot_of
+from tenure.coordinator import KeyValueMachine, ShardedCoordinator
+from tenure.engine import NativeEngine
 from tenure.engine._runtime.resolver import PREFIXES, records_of
+from tenure.migration import backup
+from tenure.migration.report import MigrationError
 
 GROUPS = 3
 
@@ -70,7 +77,10 @@ class SpanningWorkload(Workload):
 
 
 class Transfers(SpanningWorkload):
-    """A bank whose accounts are in all groups. Transfers are atomic and take effect once, and every audit adds up."""
+    """A bank whose accounts are in all groups. Transfers are atomic and take effect once, and every audit adds up.
+
+    The audits include backups, which are made during the faults and restored at the end.
+    """
 
     ACCOUNTS = tuple(key_in(number % GROUPS, f"accounts/{number}-") for number in range(6))
     RECEIPTS = b"receipts/"
@@ -78,9 +88,12 @@ class Transfers(SpanningWorkload):
     def __init__(self, cluster) -> None:
         super().__init__(cluster)
         self.transfers = {}
+        self.backups = []
 
     async def act(self, client) -> None:
-        if client.random.random() < 0.6:
+        if not client.is_async and client.random.random() < 0.04:
+            self.back_up(client.machine.engine)
+        elif client.random.random() < 0.6:
             await self.transfer(client)
         elif (balances := await read_together(client, b"accounts/", self.ACCOUNTS)) is not None:
             self.audit(balances)
@@ -88,6 +101,24 @@ class Transfers(SpanningWorkload):
     def audit(self, balances) -> None:
         if sum(int(balance or 0) for balance in balances) != 0:
             violation("a read sees part of a transaction", balances)
+
+    def back_up(self, engine) -> None:
+        try:
+            backup.take_backup(engine, 2).write(file := io.BytesIO())
+        except (MigrationError, *OPEN_ERRORS) as error:
+            note(f"a backup fails: {error!r}")
+        else:
+            self.backups.append(file.getvalue())
+
+    def audit_backup(self, number: int) -> None:
+        """Restore a backup as a store with one member."""
+        file, directory = Path(f"/dev/shm/{number}.backup"), Path(f"/dev/shm/restored-{number}")
+        file.write_bytes(self.backups[number])
+        backup.restore(file, directory, cluster=None, member_id=1, voters=[1])
+        member = {"member_id": 1, "members": {1: f"{host_of(current_node())}:7301"}, "groups": GROUPS}
+        with NativeEngine(KeyValueMachine(), directory=directory, cluster_id=CLUSTER_NAME, **member) as engine:
+            self.audit(ShardedCoordinator.over(engine).kv.get_many(list(self.ACCOUNTS)))
+        counts["backups audited"] += 1
 
     async def transfer(self, client) -> None:
         token, (source, target, witness) = client.new_token(), client.random.sample(self.ACCOUNTS, 3)
@@ -108,6 +139,8 @@ class Transfers(SpanningWorkload):
     def check(self, api) -> None:
         super().check(api)
         self.audit(api.get_many(list(self.ACCOUNTS)))
+        for number in self.cluster.random.sample(range(len(self.backups)), min(len(self.backups), 6)):
+            self.audit_backup(number)
         receipts = b"".join(value for _, value in api.items(self.RECEIPTS))
         check_effects("transaction over groups", self.transfers, split_tokens(receipts))
 
