@@ -54,7 +54,11 @@ PLANTED_BUGS = [
     ("a transaction starves", "keep_turns_short", calm("Turns")),
     ("a transaction starves", "commit_without_the_turn", calm("Turns")),
     ("transactions over groups are not serializable", "check_only_written_groups", calm("Duties", "groups")),
-    ("a read misses a transaction over groups", "read_past_claims", calm("Twins", "groups")),
+    (
+        "a read misses a transaction over groups",
+        "read_past_claims",
+        Case("random", only="groups,Twins,interrupt_commit"),
+    ),
     ("a transaction over groups leaves something behind", "keep_decisions", calm("Transfers", "groups")),
     ("too many holders at once", "grant_every_lock", calm("Locks")),
     ("too many holders at once", "count_no_permits", calm("Semaphores")),

@@ -26,6 +26,8 @@ from tests.integration.sharing.workers import OPEN, Worker, keepers
 
 import tenure
 from tenure._dev import file_faults
+from tenure._store import transaction
+from tenure._wire import spans
 from tenure.coordinator import Coordinator
 from tenure.engine import State
 from tenure.errors import Closed, InvalidArgument, OutcomeUnknown
@@ -125,6 +127,18 @@ def test_each_group_has_its_own_keys(guest):
         Coordinator(second, close_engine=False).kv.set("key", b"second")
         assert answer(guest, guest.Reader(second), b"key") == b"second"
         assert answer(guest, guest.Reader(first), b"key") == guest.MISSING
+
+
+def test_claimed_key_returns_ask_status(guest):
+    with LocalCluster(1, groups=2) as cluster:
+        engine, id = cluster.engines[1], bytes(spans.ID_BYTES)
+        part = transaction.encode(0, 0, {}, [], {b"key": (b"new", 0)})
+        engine.propose(spans.encode(spans.PREPARE, id, 1, 0, 10**9, tail=part))
+        reader = guest.Reader(engine)
+        assert answer(guest, reader, b"other") == guest.MISSING
+        assert reader.get(b"key") == reader.get(b"key", 10**12) == guest.ASK
+        engine.propose(spans.encode(spans.FINISH, id, 1))
+        assert answer(guest, reader, b"key") == b"new"
 
 
 def test_custom_state_machine_supports_lease_checks_but_not_key_reads(guest):

@@ -85,10 +85,11 @@ class Call:
 
     def _check_error(self, error: BaseException) -> None:
         note(self._describe())
-        lacked_memory = isinstance(error, MemoryError) and self.machine.node.strikes > self._strikes_before
+        was_struck = self.machine.node.strikes > self._strikes_before
+        lacked_memory = isinstance(error, MemoryError) and was_struck
         # A call that gets no thread first releases its lock, and the shortage may end meanwhile.
         has_shortage_ended = self.machine.lacked_resources_at != self._last_shortage
-        lacked_thread = has_shortage_ended and "can't start new thread" in str(error)
+        lacked_thread = (has_shortage_ended or was_struck) and "can't start new thread" in str(error)
         if not isinstance(error, EXPECTED_ERRORS) and not lacked_memory and not lacked_thread:
             unexpected(error)
             return

@@ -25,7 +25,7 @@ from tenure._redis.compiled cimport (
 )
 from tenure._redis.encodings.compiled cimport checksum
 from tenure._redis.scripting.compiled cimport close_spare_interpreters
-from tenure._store.state.compiled cimport EFFECT_KIND_COUNT, evict_step, store_become_leader, store_new, store_release
+from tenure._store.state.compiled cimport EFFECT_KIND_COUNT, evict_step, has_claims, store_become_leader, store_new, store_release
 from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
 import tenure._redis.commands.compiled  # no-cython-lint: registers the commands
@@ -193,6 +193,9 @@ cdef const char* execute(CommandRun* run) noexcept nogil:
     run.now_ms += 1
     if c.out_of_memory and run.reply.size <= MAX_REPLY_BYTES:
         return b"memory ran out in a small reply"
+    if c.undecided and has_claims(&run.pair.leader.versions.head):      # a member would make the command wait
+        run.accepted += 1
+        return commit(&run.pair)
     if not c.out_of_memory and (not skip_reply(run.reply.data, run.reply.size, &end) or end != run.reply.size):
         return b"the answer to a request is not one whole reply"
     run.accepted += run.reply.data[0] != c"-"

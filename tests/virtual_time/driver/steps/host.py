@@ -7,6 +7,8 @@ from tests.virtual_time.driver.findings import all_stacks, violation
 from tests.virtual_time.driver.machine import Machine
 from tests.virtual_time.driver.world import Step, wait_until
 
+from tenure._process.background import background
+
 
 class Host(Machine):
     """Its program tries again in the same process if opening fails, so a leaked lock or port would stop it."""
@@ -41,10 +43,11 @@ class Host(Machine):
         return self.is_up and all(group.status().counters["snapshots_installed"] for group in self.engine.groups)
 
     def _leftovers(self) -> str:
+        kept_sockets = 2 if background.__self__.get_if_created() else 0  # they wake the process's background thread
         counts = {
             "threads": self.count_other_threads(),
             "files": world.with_gil.sim_count_files(self.number),  # including the directory's lock
-            "sockets": world.with_gil.sim_count_sockets(self.number),
+            "sockets": world.with_gil.sim_count_sockets(self.number) - kept_sockets,
         }
         return " and ".join(name for name, count in counts.items() if count)
 
