@@ -294,6 +294,8 @@ def test_membership_report_is_fetched_again_after_a_lack_of_memory(tmp_path):
 
 ROLL_BACK_DURING_A_SHORTAGE = """
 from tenure.engine._machines.apply_thread import ApplyPump
+from tenure.engine._machines.checkpoints import Checkpoints
+Checkpoints.renew = lambda *_: None  # so that the rollback must read the snapshot's file
 restore, limits = ApplyPump._restore, resource.getrlimit(resource.RLIMIT_NOFILE)
 
 def restore_during_shortage(*arguments):
