@@ -163,7 +163,7 @@ def test_minority_adopts_the_majoritys_state_and_keeps_its_own_in_a_file(start, 
     for id, message in messages.items():
         assert message.startswith(f"member {id}: {cls.__name__}.{'prices' if cls is Shop else 'state_hash()'} differed")
         assert ("Callers may have received results that the adopted state contradicts" in message) is (1 in odd)
-        assert str(path := cluster.directory / str(id) / "differed-1.pickle") in message
+        assert (path := cluster.directory / str(id) / "differed-1.pickle").name in message
         assert pickle.loads(path.read_bytes()).prices == ["USD"]
 
 

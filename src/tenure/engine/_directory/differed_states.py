@@ -14,7 +14,7 @@ NEWEST_FILES = 3  # the oldest file is kept as well, since it is the closest to 
 
 
 def write(directory: str, data: bytes, *, sync: bool) -> str:
-    """Write the next file, prune the others, and return its path. Raises `StorageError` if it cannot be written."""
+    """Write the next file, prune the others, and return its name. Raises `StorageError` if it cannot be written."""
     names = (FILE_NAME_PATTERN.fullmatch(path.name) for path in Path(directory).glob("differed-*"))
     numbers = sorted(int(name[1]) for name in names if name)
     numbers.append(max(numbers, default=0) + 1)
@@ -23,4 +23,4 @@ def write(directory: str, data: bytes, *, sync: bool) -> str:
     for path in paths[1:-NEWEST_FILES]:
         with contextlib.suppress(OSError):
             path.unlink()
-    return str(paths[-1])
+    return paths[-1].name

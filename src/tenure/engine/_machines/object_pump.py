@@ -62,7 +62,7 @@ class ObjectPump(ApplyPump):
         self._reporter, self._repairs = self._agreement.reporter, self._agreement.repairs
         self._is_rolling_back = False  # from this thread's request until the host's answer
         self._is_snapshot_held = self._is_snapshot_outdated = False
-        self._has_answered = True
+        self._has_answered, self._rest_end_s = True, 0.0
         self._stuck_index = 0  # from the host's report until the repair begins
 
     @property
@@ -119,9 +119,15 @@ class ObjectPump(ApplyPump):
             self._take_snapshot()
         elif self._is_whole and not self._lifecycle.closing.is_set():
             if self._reporter.awaited is not None and self._reporter.answer(self._applied):
-                return
-            if monotonic_s() < self._agreement.comparisons.due_s or not self._run_regular_jobs():
-                self._checkpoints.renew(self._applied, self._term)
+                self._rest(self._reporter.share.cost_s)
+            elif (now_s := monotonic_s()) >= self._rest_end_s:
+                if now_s < self._agreement.comparisons.due_s or not self._run_regular_jobs():
+                    self._checkpoints.renew(self._applied, self._term)
+                self._rest(monotonic_s() - now_s)
+
+    def _rest(self, job_s: float) -> None:
+        """Let the calls that have waited for one job pass before the next."""
+        self._rest_end_s = monotonic_s() + job_s
 
     def _run_regular_jobs(self) -> bool:
         """Called about once a second. Returns whether a comparison has begun."""
@@ -159,6 +165,7 @@ class ObjectPump(ApplyPump):
             return False
         if self._is_whole:
             self._reporter.answer(self._applied)
+            self._rest(self._reporter.share.cost_s)
         return self._is_rolling_back or super()._apply(entries[count:])
 
     def _apply_commands(self, entries: Sequence[Entry], results: list[object]) -> bool:
@@ -207,7 +214,8 @@ class ObjectPump(ApplyPump):
         """Begin a rollback, or stop the member and return False."""
         if self._repairs.trial is not None and command.index <= self._guard.newest_index:
             self._end_batch_before(command.index, first, results)
-            self._repairs.abandon(f"a later call fails on that state ({summarize_error(error)})")
+            # The exception's message may be private, and the status needs no token.
+            self._repairs.abandon(f"a later call fails on that state ({type(error).__name__})")
             self._roll_back()
             return True
         if isinstance(error, ChangedAnswer):

@@ -42,7 +42,7 @@ class Repair:
         difference: describes what was found.
         results: says whether callers may have seen other results.
         stuck_index: the index of the command that this member cannot get past, or 0.
-        kept_in: the file that has the member's own state, from the trial on.
+        kept_in: the name of the file that has the member's own state, from the trial on.
     """
 
     download: Download
@@ -159,7 +159,7 @@ class Repairs:
         current, self.current = self.current, None
         self.share.succeeded()
         donor = current.download.donor
-        outcome = f"It has adopted the state of member {donor}, and kept its own in {current.kept_in}"
+        outcome = f"It has adopted the state of member {donor}, and kept its own in its directory, as {current.kept_in}"
         self._report(current, f"{outcome}. {current.results}", kind=current.results)
         return current.download.lineage
 
