@@ -28,7 +28,7 @@ cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
     if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, key.size, 2):
         return False
     log_key_effect(h, EFFECT_DROP, database, key)
-    if database == 0 and not is_expired(item, <int64_t>h.versions.head.time_ms) and not key_class(item) & IS_RESERVED:
+    if database == 0 and not 0 < expiry_of(item) <= <int64_t>h.versions.head.time_ms and not key_class(item) & IS_RESERVED:
         h.versions.head.last_deletion = h.versions.head.version
     note_removal(h, database, item)
     remove_item(h, database, key, True)
