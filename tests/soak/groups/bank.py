@@ -1,7 +1,7 @@
 """The bank's keys. An account's value is its balance and the id of the transfer that wrote it.
 
-Each transfer also replaces the account's receipt, a key that is named after that id and may be in any group. So
-transfers create and delete keys, which listings must see together with the balances.
+Each transfer also replaces the account's receipt, a key that is named after that id. So transfers create and delete
+keys, which listings must see together with the balances.
 """
 
 lazy from collections.abc import Mapping
@@ -26,7 +26,9 @@ def writer_of(value: bytes) -> str:
 
 
 def receipt(account: str, writer: str) -> str:
-    return f"{account}/receipt/{writer}"
+    """Most receipts are in their account's group. Otherwise few transfers would have a group that they only read."""
+    tag = account if ACCOUNTS.index(account) % 4 else writer
+    return f"{account}/receipt/{{{tag}}}/{writer}"
 
 
 def opening_items() -> dict[str, bytes]:

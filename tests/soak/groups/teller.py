@@ -24,6 +24,7 @@ from tenure.errors import Conflict, OutcomeUnknown, TenureError
 
 CALL_S = 3.0
 PAUSE_S = 0.01
+MAX_THINKING_S = 0.1
 
 
 class Teller:
@@ -84,7 +85,9 @@ class Teller:
     def _move_money(self, transaction: Any, items: Mapping[str, bytes]) -> None:
         """Transfer between the first two accounts. A third one is only read."""
         accounts, amount = list(items)[:2], self._random.randrange(1, 50)
-        id = self._record_reads(items, accounts)
+        is_first_attempt, id = not self._attempt, self._record_reads(items, accounts)
+        if is_first_attempt and len(items) > len(accounts):  # let others change the third account, and audit it
+            time.sleep(self._random.uniform(0, MAX_THINKING_S))
         for account, change in zip(accounts, (-amount, amount), strict=True):
             transaction.set(account, bank.value_of(bank.balance_in(items[account]) + change, id))
             transaction.delete(bank.receipt(account, bank.writer_of(items[account])))
