@@ -1,5 +1,6 @@
 """One backup holds all groups and no half transaction, whether they run in one process or in several."""
 
+import asyncio
 import contextlib
 import io
 import itertools
@@ -140,7 +141,7 @@ def test_backup_starts_again_if_a_transaction_gets_between_its_snapshots(host, t
 def abandon_after_deciding(store, monkeypatch):
     """Open the accounts with a client that never sends FINISH, so that all groups but one have only prepared parts."""
     with monkeypatch.context() as patched:
-        patched.setattr(spans.Attempt, "_finish", lambda *_, **__: [])
+        patched.setattr(spans.Attempt, "_finish", lambda *_, **__: asyncio.sleep(0))
         store.set_many(dict.fromkeys(ACCOUNTS, b"100"))
 
 
