@@ -3,7 +3,7 @@
 A transaction has a *part* in each group that it writes. One of these groups is its *decider*. Its *ticket* is a version of the
 decider. See docs/internals/design/0031-transactions-over-groups.md, and `_wire/spans.py` for the client's side.
 
-    request    language u8 = 5, step u8, then numbers and strings (tree/codec.pxd). A `transaction` (transaction.pxd) comes last.
+    request    language u8 = 5, step u8, then numbers and strings (tree/codec.pxd). A transaction (transaction.pxd) comes last.
                PREPARE   id, decider, ticket, patience in milliseconds, transaction: stores the writes, and claims their keys
                DECIDE    id, ticket, the other groups with parts, transaction: commits. Without a transaction, the part
                          that was prepared is applied

@@ -23,6 +23,7 @@ class ShareEngine(NativeEngine):
 
     def reach_other_groups(self, send: Send) -> None:
         """Say how to ask the other groups about unfinished transactions over groups."""
+        assert self._resolver is not None
         self._resolver.send_elsewhere = send
 
     def set_map(self, encoded: bytes) -> None:

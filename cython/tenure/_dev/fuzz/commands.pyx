@@ -25,7 +25,9 @@ from tenure._redis.compiled cimport (
 )
 from tenure._redis.encodings.compiled cimport checksum
 from tenure._redis.scripting.compiled cimport close_spare_interpreters
-from tenure._store.state.compiled cimport EFFECT_KIND_COUNT, evict_step, has_claims, store_become_leader, store_new, store_release
+from tenure._store.state.compiled cimport (
+    EFFECT_KIND_COUNT, evict_step, has_claims, store_become_leader, store_new, store_release,
+)
 from tenure._store.tree.compiled cimport Key, Root, versions_pin, versions_unpin
 
 import tenure._redis.commands.compiled  # no-cython-lint: registers the commands

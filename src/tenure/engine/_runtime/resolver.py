@@ -5,19 +5,19 @@ leader of a decider forgets the decisions that no part needs any more. Every ste
 former leader. See docs/internals/design/0031-transactions-over-groups.md.
 """
 
+import asyncio
 import contextlib
 from itertools import batched, count
 from typing import NamedTuple
-lazy import asyncio
 lazy from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
 
 from tenure._host.python.host_core import DELIVER
+from tenure._process.background import background
 from tenure._store.views.held_state import Snapshot
 from tenure._wire import spans
 from tenure.engine._runtime.submissions import DELIVER_ONCE
 from tenure.engine.protocol import Notice
 from tenure.errors import TenureError
-lazy from tenure._process.background import background
 lazy from tenure._store.machine import KeyValueMachine
 lazy from tenure.engine._runtime.lifecycle import Lifecycle
 lazy from tenure.engine._runtime.submissions import Submissions
@@ -47,11 +47,16 @@ class Resolver:
         send_elsewhere: reaches the groups that have no member in this process; None until they are known.
     """
 
-    def __init__(self, member_id: int, lifecycle: Lifecycle, groups: Mapping[int, LocalGroup]) -> None:
-        self._member_id, self._lifecycle, self._groups = member_id, lifecycle, groups
+    def __init__(self, member_id: int, lifecycle: Lifecycle) -> None:
+        self._member_id, self._lifecycle = member_id, lifecycle
+        self._groups: dict[int, LocalGroup] = {}
         self.send_elsewhere: Send | None = None
         self._is_running = False
         self._tasks: dict[tuple[int, bytes], asyncio.Task[None]] = {}  # by group and part; b"" stands for the sweep
+
+    def add_group(self, number: int, calls: Submissions, machine: KeyValueMachine) -> None:
+        """Take care of a group that has a member in this process. Must be called before the host starts."""
+        self._groups[number] = LocalGroup(calls, machine)
 
     def check(self) -> None:
         """Start working if there is a reason to. Never blocks."""
