@@ -14,20 +14,23 @@ import enum
 import functools
 import itertools
 import types
+import zlib
 from dataclasses import MISSING
 from typing import Any
-lazy from collections.abc import Callable
+lazy from collections.abc import Callable, Iterable
 
 from tenure._core.graph_digest import GraphDigest
-from tenure.replicated._fields import PICKLING_METHODS, fields_of, is_model, layout_of
+from tenure.replicated._fields import PICKLING_METHODS, fields_of, is_model, layout_of, name_of
+from tenure.replicated._new_fields import field_names
 from tenure.replicated._pickling import ATOMS, Reducers
 from tenure.replicated._stored_iterators import StoredIterator
 
 type ValueFunction = Callable[[Any], Any]
 
 DIGEST_VERSION = 1  # members with different versions are not compared
-# The digests must fit in the smallest message, of about 8 KiB.
+# The digests and layouts must fit in the smallest message, of about 8 KiB.
 MAX_NAMES, MAX_NAME_BYTES, OTHER_NAMES = 64, 80, "(further attributes)"
+MAX_LAYOUTS = 64
 
 NAMED = (type, types.FunctionType)
 PLAIN_MAPPINGS = (collections.defaultdict, collections.OrderedDict, collections.Counter)
@@ -35,14 +38,22 @@ EMPTY_FACTORIES = (list, dict, set, frozenset, tuple)
 IMMUTABLE = (*ATOMS, tuple, frozenset, frozendict, enum.Enum, decimal.Decimal, datetime.date, datetime.timedelta)
 
 
-def digests_of(owner: object, attributes: dict[str, Any], pause: Callable[[], None]) -> dict[str, int]:
-    """Return the digest of each of these attributes of `owner`. Calls `pause` periodically."""
+def digests_of(
+    owner: object, attributes: dict[str, Any], pause: Callable[[], None]
+) -> tuple[dict[str, int], dict[int, int]]:
+    """Return the digest of each of these attributes of `owner`, and the layouts of the classes in them.
+
+    Calls `pause` periodically.
+    """
+    layouts: dict[int, int] = {}
 
     def describe(cls: type) -> tuple[str, ValueFunction, dict[str, object]]:
         if cls is type(owner):
             return "", lambda value: () if value is owner else vars(value), {}
         if changes_when_loaded(cls):
             return "iterator", lambda _: (), {}
+        if (names := field_names(cls)) is not None:
+            layouts[checksum(name_of(cls))] = checksum(sorted(names))
         return "" if issubclass(cls, type) else cls.__qualname__, value_function(cls), defaults_of(cls)
 
     digest, digests = GraphDigest(describe, pause), collections.Counter[str]()
@@ -50,7 +61,11 @@ def digests_of(owner: object, attributes: dict[str, Any], pause: Callable[[], No
         if not is_cache(getattr(type(owner), name, None)):
             is_listed = len(digests) < MAX_NAMES and len(name.encode(errors="replace")) <= MAX_NAME_BYTES
             digests[name if is_listed else OTHER_NAMES] += digest.of((name, attributes[name]))
-    return dict(digests)
+    return dict(digests), dict(sorted(layouts.items())[:MAX_LAYOUTS])
+
+
+def checksum(names: Iterable[str]) -> int:
+    return zlib.crc32(repr(list(names)).encode()) >> 1  # pickle stores 31 bits in less space
 
 
 def changes_when_loaded(cls: type) -> bool:
@@ -85,6 +100,8 @@ def value_function(cls: Any) -> ValueFunction:
 
 
 def value_of_array(array: Any) -> tuple[object, ...]:
+    if not array.dtype.isnative:  # some of these come back from a pickle in the machine's byte order
+        array = array.astype(array.dtype.newbyteorder("="))
     if array.dtype.kind in "OVT" or array.dtype.char in "gG":  # its memory has pointers or padding
         return str(array.dtype), array.shape, array.astype(complex if array.dtype.char in "gG" else object).tolist()
     return str(array.dtype), array.shape, array.ravel().view("u1").data

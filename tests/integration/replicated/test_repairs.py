@@ -393,6 +393,37 @@ def test_members_with_other_code_are_not_repaired_but_named(deploy, monkeypatch,
         assert on_all(cluster, lambda site: site.host) == list(hosts)
 
 
+WITH_POSTPONED_ANNOTATIONS = """
+import pydantic
+
+Order = type(pydantic.BaseModel)("Order", (pydantic.BaseModel,), {"__module__": __name__, FIELDS})
+
+class Orders:
+    @command
+    def place(self):
+        self.order = Order()
+"""
+
+
+@pytest.mark.parametrize("upgraded", [1, 3])
+def test_new_field_that_the_fingerprint_misses_counts_as_other_code(deploy, upgraded):
+    """As after `from __future__ import annotations`, the fields leave no trace in the model's code."""
+    old, new = (
+        deploy(WITH_POSTPONED_ANNOTATIONS, ("FIELDS", fields)).Orders
+        for fields in ("'__annotations__': {}", "'__annotations__': {'tags': 'list'}, 'tags': []")
+    )
+    with LocalCluster(3, machine=old, config=CONFIG) as cluster:
+        cluster.stop(upgraded)
+        cluster.start(upgraded, state_machine=new())
+        on_all(cluster, lambda orders: None)
+        cluster.replicas[2].call(old.place)
+        await_round(cluster)
+        last = cluster.leading_engine()._runner._object_pump._agreement.comparisons._round
+        assert len({report.code for report in last.reports.values()}) == 1
+        assert last.other_code in ({upgraded}, {1, 2, 3} - {upgraded})
+        assert not last.told
+
+
 @pytest.mark.parametrize("data", [b"", b"junk", pickle.dumps(("Later", 1)), pickle.dumps(("Check", 1)), b"N."])
 def test_message_of_another_release_is_ignored(data):
     assert decode(data) is None

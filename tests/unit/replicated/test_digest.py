@@ -166,6 +166,7 @@ KINDS = {
             np.array(TOWNS, "T"),
             np.arange(9, dtype=np.longdouble) / 3,
             np.array(["2030-01-01"], "M8[D]"),
+            np.frombuffer(bytes(range(16)), ">u2")[::2],
         ],
         repr,
     ),
@@ -177,7 +178,7 @@ KINDS = {
 
 
 def digest(value):
-    return digests_of(Owner(), {"value": value}, lambda: None)["value"]
+    return digests_of(Owner(), {"value": value}, lambda: None)[0]["value"]
 
 
 def print_digests():
@@ -248,19 +249,20 @@ def test_different_values_have_different_digests():
 def test_references_to_the_object_and_its_caches_do_not_count():
     owner = Owner()
     owner.parts, owner.count = [owner], 1
-    before = digests_of(owner, vars(owner), lambda: None)
+    before, _ = digests_of(owner, vars(owner), lambda: None)
     assert owner.title
     owner.count = 2
-    after = digests_of(owner, vars(owner), lambda: None)
+    after, _ = digests_of(owner, vars(owner), lambda: None)
     assert [name for name in after if after[name] != before[name]] == ["count"]
 
 
 def test_digests_of_many_attributes_fit_in_the_smallest_message():
     attributes = {f"{number:080}": number for number in range(1000)} | {"long" * 5000: 0}
-    digests = digests_of(Owner(), attributes, lambda: None)
+    attributes["kinds"] = [collections.namedtuple(f"Kind{number}", "x")(1) for number in range(200)]
+    digests, layouts = digests_of(Owner(), attributes, lambda: None)
     assert len(digests) == MAX_NAMES + 1
-    assert len(pickle.dumps(digests)) < 7000
-    assert digests_of(Owner(), attributes | {f"{999:080}": 0}, lambda: None) != digests
+    assert len(pickle.dumps((digests, layouts))) < 7000
+    assert digests_of(Owner(), attributes | {f"{999:080}": 0}, lambda: None)[0] != digests
 
 
 @pytest.mark.parametrize(
@@ -278,7 +280,7 @@ def test_walk_of_a_large_value_can_be_interrupted(make):
 def test_container_that_is_emptied_during_a_pause_is_not_read_after_its_end(kind):
     items = kind({f"item {number}": [number] for number in range(99_999)})
     try:
-        changed = digests_of(Owner(), {"value": items}, items.clear)["value"]
+        changed = digests_of(Owner(), {"value": items}, items.clear)[0]["value"]
     except RuntimeError:
         changed = None
     assert not items

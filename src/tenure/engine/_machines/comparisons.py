@@ -55,6 +55,21 @@ class Round:
         """Whether a member with the leader's code could not compute its digests."""
         return any(report.digests is None and report.code == self.check.code for report in self.reports.values())
 
+    @property
+    def other_code(self) -> set[int]:
+        """The members whose code is not the leader's.
+
+        A fingerprint misses the fields of some classes, so the layouts count too. If the leader has no digests, the
+        first member that has some stands in for it.
+        """
+        layouts = next((report.layouts for report in self.reports.values() if report.digests is not None), {})
+        return {
+            member
+            for member, report in self.reports.items()
+            if report.code != self.check.code
+            or any(layouts.get(cls, own) != own for cls, own in report.layouts.items())
+        }
+
 
 class Comparisons:
     """Leads the comparisons on the apply thread, while this member is the leader. Any thread may call `notices`.
@@ -126,8 +141,9 @@ class Comparisons:
     def _judge(self, current: Round) -> None:
         if (own_id := self._peers.own_id) != self._peers.leader:
             return
-        self._note_other_code(current)
-        digests = {member: report.digests for member, report in current.reports.items() if report.digests is not None}
+        self._note_other_code(current, others := current.other_code)
+        reports = {member: report for member, report in current.reports.items() if member not in others}
+        digests = {member: report.digests for member, report in reports.items() if report.digests is not None}
         by_lineage = {current.reports[member].lineage: own for member, own in digests.items()}
         for member, own in digests.items():
             if (given := by_lineage.get(current.reports[member].adopted_lineage)) is not None:
@@ -159,16 +175,17 @@ class Comparisons:
         message = (
             f"{attributes} differed on member {member} again right after a repair, so differences there are no longer "
             "repaired. Either reads change the value, or it is pickled differently in each process. If that does no "
-            "harm, as with a cache, leave the value out in __getstate__ or in a state_hash method"
+            "harm, as with a cache, write a state_hash method without the value, or keep the value in a helper object "
+            "whose __getstate__ leaves it out"
         )
         logger.error("%s", message, extra={"event": "not_repaired", "member": member})
         self._unstable_notices = (Notice("not_repaired", (member,), message),)
 
-    def _note_other_code(self, current: Round) -> None:
-        codes = {member: report.code for member, report in sorted(current.reports.items())}
-        if others := tuple(member for member, code in codes.items() if code != self._peers.code):
+    def _note_other_code(self, current: Round, others: set[int]) -> None:
+        if others:
+            codes = {report.code for report in current.reports.values()}
             report_s = monotonic_s() + DEPLOYMENT_S if self._other_code is None else self._other_code[0]
-            self._other_code = (0.0 if len(set(codes.values())) > 2 else report_s, others)
+            self._other_code = (0.0 if len(codes) > 2 else report_s, tuple(sorted(others)))
         elif current.is_final:
             self._other_code = None
 

@@ -15,6 +15,7 @@ lazy from tenure._host.python.machine_edge import MachineEdge
 
 type Code = tuple[int, int]  # the fingerprint of a member's code, and the version of its digests
 type Digests = dict[str, int]  # by attribute
+type Layouts = dict[int, int]  # for the classes in a state: a checksum of the field names, by a checksum of the name
 
 MEMBERS_TIMEOUT_NS = 1_000_000_000
 
@@ -34,6 +35,7 @@ class Report(NamedTuple):
     number: int
     code: Code
     digests: Digests | None  # None if the member could not compute them, or runs other code
+    layouts: Layouts
     lineage: int
     adopted_lineage: int  # that of the state which this member has adopted at that very index, or 0
 

@@ -11,7 +11,7 @@ from tenure.engine._machines.rollbacks import summarize_error
 from tenure.engine._machines.time_shares import OutOfTime, TimeShare
 from tenure.engine.protocol import Notice
 lazy from tenure.engine._machines.guarded_machine import GuardedMachine
-lazy from tenure.engine._machines.messages import Check, Digests, Peers
+lazy from tenure.engine._machines.messages import Check, Digests, Layouts, Peers
 lazy from tenure.engine._machines.object_machine import ObjectMachine
 lazy from tenure.engine._machines.time_shares import TimeLimit
 
@@ -73,20 +73,20 @@ class Reporter:
         """Build the report for a check. The state is at `index`."""
         is_resting = self.share.failures and monotonic_s() < self.share.due_s and not check.is_unlimited
         can_compare = index == check.at_index and check.code == self._peers.code and not is_resting
-        digests = self._digests(is_unlimited=check.is_unlimited) if can_compare else None
+        digests, layouts = self._digests(is_unlimited=check.is_unlimited) if can_compare else (None, {})
         if digests is not None:
             self.checked_index = index
         adopted_lineage = self.adopted[1] if self.adopted[0] == index else 0
-        report = Report(check.number, self._peers.code, digests, self.lineage, adopted_lineage)
+        report = Report(check.number, self._peers.code, digests, layouts, self.lineage, adopted_lineage)
         self.sent = Sent(leader, check.at_index, report)
         return report
 
-    def _digests(self, *, is_unlimited: bool) -> Digests | None:
-        limit, digests = self._new_limit(), None
+    def _digests(self, *, is_unlimited: bool) -> tuple[Digests | None, Layouts]:
+        limit = self._new_limit()
         check_time = (lambda: None) if is_unlimited else limit.check
         try:
             with self.share.spending():
-                digests = self._guard.inspect(lambda: self._machine.digests(check_time))
+                result = self._guard.inspect(lambda: self._machine.digests(check_time))
         except OutOfTime:
             self._note_overrun()
         except BaseException as error:  # noqa: BLE001 - whatever the user's classes raise
@@ -97,7 +97,8 @@ class Reporter:
             else:
                 self.share.succeeded()
                 self.notices = ()
-        return digests
+            return result
+        return None, {}
 
     def _note_overrun(self) -> None:
         self.share.failed()

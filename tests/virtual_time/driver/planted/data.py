@@ -89,7 +89,7 @@ numbers = itertools.count()
 
 @instead_of(ReplicatedMachine, "digests")
 def draw_digests(digests, machine, check_time):
-    return {"entries": next(numbers)}
+    return {"entries": next(numbers)}, {}
 
 
 @instead_of(Repairs, "on_verdict")
