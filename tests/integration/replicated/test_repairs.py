@@ -174,6 +174,21 @@ def test_leader_wins_if_all_differ_so_that_no_acknowledged_id_is_lost(start):
     await_repair(cluster, 2, 3)
 
 
+def test_former_leader_is_told_that_callers_saw_results_that_are_lost(start, monkeypatch):
+    cluster = start()
+    with monkeypatch.context() as patches:
+        patches.setattr(comparisons.Comparisons, "step", lambda *_: False)
+        cluster.replicas[1].call(Shop.order)
+        cluster.engines[1].transfer_leadership(2)
+        cluster.stop(1)
+        monkeypatch.setattr(comparisons, "PATIENCE_S", 0)
+    await_repair(cluster, 3)
+    cluster.replicas[2].call(Shop.add)
+    await_round(cluster)
+    cluster.start(1)
+    assert "Callers may have received results that the adopted state contradicts" in await_repair(cluster, 1, 3)[1]
+
+
 def test_state_hash_decides_what_is_compared(start):
     cluster = start(HashedShop)
     cluster.replicas[1].call(HashedShop.order)

@@ -13,7 +13,7 @@ from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._process.fork_gate import get_logger
 from tenure.engine._machines.messages import Adopt, Check
-from tenure.engine._machines.verdicts import choose_donor, differing_names, is_majority
+from tenure.engine._machines.verdicts import choose_donor, differing_names
 from tenure.engine._membership.status import format_members
 from tenure.engine.protocol import Notice
 lazy from tenure.engine._machines.messages import Digests, Peers, Report
@@ -84,7 +84,8 @@ class Comparisons:
         self._round: Round | None = None
         self._repeats = Backoff(INTERVAL_S, MAX_REPEAT_S)
         self._repeat_s = self.due_s = 0.0
-        self._agreed_term = 0  # the last term in which a majority had this leader's state
+        # This leader's term and lineage when each member last had its state. While both last, callers get its results.
+        self._last_equal: dict[int, tuple[int, int]] = {}
         self._unstable: set[str] = set()  # the attributes that a repair does not make equal
         self._unstable_notices: tuple[Notice, ...] = ()
         self._other_code: tuple[float, tuple[int, ...]] | None = None  # when to report which members
@@ -152,12 +153,13 @@ class Comparisons:
         if (donor := choose_donor(digests, current.voters, own_id, is_final=current.is_final)) is None:
             return
         differences = {member: differing_names(own, digests[donor]) for member, own in digests.items()}
-        may_contradict_callers = donor != own_id or self._agreed_term != current.term
-        if donor == own_id and is_majority({id for id, names in differences.items() if not names}, current.voters):
-            self._agreed_term = current.term
+        reign = (current.term, current.reports[own_id].lineage)
         for member, names in differences.items():
-            if names and member not in current.told:
+            if not names and donor == own_id:
+                self._last_equal[member] = reign
+            elif names and member not in current.told:
                 current.told.add(member)
+                may_contradict_callers = donor != own_id or self._last_equal.get(member) != reign
                 verdict = Adopt(current.check.number, donor, sorted(names), may_contradict_callers)
                 if member == own_id:
                     self._adopt(own_id, verdict)
