@@ -174,6 +174,21 @@ def test_leader_wins_if_all_differ_so_that_no_acknowledged_id_is_lost(start):
     await_repair(cluster, 2, 3)
 
 
+def test_former_leader_is_told_that_callers_saw_results_that_are_lost(start, monkeypatch):
+    cluster = start()
+    with monkeypatch.context() as patches:
+        patches.setattr(comparisons.Comparisons, "step", lambda *_: False)
+        cluster.replicas[1].call(Shop.order)
+        cluster.engines[1].transfer_leadership(2)
+        cluster.stop(1)
+        monkeypatch.setattr(comparisons, "PATIENCE_S", 0)
+    await_repair(cluster, 3)
+    cluster.replicas[2].call(Shop.add)
+    await_round(cluster)
+    cluster.start(1)
+    assert "Callers may have received results that the adopted state contradicts" in await_repair(cluster, 1, 3)[1]
+
+
 def test_state_hash_decides_what_is_compared(start):
     cluster = start(HashedShop)
     cluster.replicas[1].call(HashedShop.order)
@@ -391,6 +406,37 @@ def test_members_with_other_code_are_not_repaired_but_named(deploy, monkeypatch,
             leading._other_code = (0, leading._other_code[1])
         wait_until(lambda: "such as the host's name" in notices(cluster, "not_compared").get(1, ""))
         assert on_all(cluster, lambda site: site.host) == list(hosts)
+
+
+WITH_POSTPONED_ANNOTATIONS = """
+import pydantic
+
+Order = type(pydantic.BaseModel)("Order", (pydantic.BaseModel,), {"__module__": __name__, FIELDS})
+
+class Orders:
+    @command
+    def place(self):
+        self.order = Order()
+"""
+
+
+@pytest.mark.parametrize("upgraded", [1, 3])
+def test_new_field_that_the_fingerprint_misses_counts_as_other_code(deploy, upgraded):
+    """As after `from __future__ import annotations`, the fields leave no trace in the model's code."""
+    old, new = (
+        deploy(WITH_POSTPONED_ANNOTATIONS, ("FIELDS", fields)).Orders
+        for fields in ("'__annotations__': {}", "'__annotations__': {'tags': 'list'}, 'tags': []")
+    )
+    with LocalCluster(3, machine=old, config=CONFIG) as cluster:
+        cluster.stop(upgraded)
+        cluster.start(upgraded, state_machine=new())
+        on_all(cluster, lambda orders: None)
+        cluster.replicas[2].call(old.place)
+        await_round(cluster)
+        last = cluster.leading_engine()._runner._object_pump._agreement.comparisons._round
+        assert len({report.code for report in last.reports.values()}) == 1
+        assert last.other_code in ({upgraded}, {1, 2, 3} - {upgraded})
+        assert not last.told
 
 
 @pytest.mark.parametrize("data", [b"", b"junk", pickle.dumps(("Later", 1)), pickle.dumps(("Check", 1)), b"N."])
