@@ -10,6 +10,7 @@ from tests.harness.local_cluster import LocalCluster
 from tests.harness.proxy import Proxy
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.services.programs import run_program
 
 import tenure
 from tenure._process.background import background
@@ -96,3 +97,19 @@ def test_calls_return_to_the_follower_when_the_leader_is_lost_and_waiters_do_not
             assert [store.increment("n") for _ in range(20)] == list(range(1, 21))
         waiter.result()
         assert queued.count(b"TENURE.QUEUE") == 1
+
+
+def test_calls_on_an_open_connection_succeed_if_no_file_descriptor_is_left_for_a_search():
+    program = """
+        import contextlib, resource
+        from tenure._remote.route import CALLS_PER_LEADER_SEARCH
+        store.get("the connection is open")
+        resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+        with contextlib.suppress(OSError):
+            while True:
+                os.dup(1)
+        for _ in range(CALLS_PER_LEADER_SEARCH):
+            store.get("key")
+    """
+    with LocalCluster(3, redis=True) as cluster:
+        run_program([engine.redis_address for engine in cluster.engines.values()], program)
