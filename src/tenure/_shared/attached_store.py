@@ -17,10 +17,9 @@ class AttachedStore(Store):
 
     def _take_ownership(self, backend: Backend) -> None:
         super()._take_ownership(backend)
-        self.aio, self._kept_json = self._new_aio(), JsonValues(self)
-        self._find_aio = weakref.ref(self.aio)
+        self._kept_aio, self._kept_json = self._new_aio(), JsonValues(self)
+        self._find_aio = weakref.ref(self._kept_aio)
 
     def _prepare_to_close(self) -> None:
-        vars(self).pop("aio", None)  # break the cycles, so that the descriptors are freed promptly
-        self._kept_json = None
+        self._kept_aio = self._kept_json = None  # break the cycle, so that the descriptors are freed promptly
         super()._prepare_to_close()

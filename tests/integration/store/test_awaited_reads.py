@@ -283,3 +283,19 @@ def test_awaited_get_is_an_ordinary_coroutine_function(tmp_path):
         assert inspect.iscoroutine(read := store.aio.get("key", b"default"))
         assert asyncio.run(read) == b"default"
         assert asyncio.run(mock.create_autospec(store.aio, **{"get.return_value": b"mock"}).get("key")) == b"mock"
+
+
+def test_asyncio_view_of_a_busy_store_can_be_mocked_and_overridden(tmp_path, monkeypatch):
+    class Overriding(tenure.Store):
+        @property
+        def aio(self):
+            return super().aio
+
+    monkeypatch.setattr(keyvalue, "KEEP_AIO_AFTER", 1)
+    assert mock.create_autospec(tenure.Store, instance=True).aio.get("key")
+    with tenure.open(tmp_path, config=STABLE) as store:
+        store.__class__ = Overriding
+        assert store.aio is store.aio
+        store.__class__ = tenure.Store
+        with mock.patch.object(tenure.Store, "aio") as fake:
+            assert store.aio is fake
