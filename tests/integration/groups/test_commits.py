@@ -376,7 +376,8 @@ def test_part_survives_a_restart_and_is_reported_until_its_decider_answers(tmp_p
                 store.get(first, timeout=0.1)
             (notice,) = (notice for notice in engine.status().notices if notice.code == "transaction_in_doubt")
             assert "group 0" in notice.message
-            assert "from group 2" in notice.message
+            ((id, _),) = resolver.parts_of(pin(engine.groups[0].state_machine.view))
+            assert f"from group 2 the outcome of the transaction {id.hex()[:8]}," in notice.message
         assert store[first] == b"new"
         decider = engine.groups[2].state_machine.view
         wait_until(lambda: not list(resolver.records_of(pin(decider), spans.DECISION_PREFIX)))

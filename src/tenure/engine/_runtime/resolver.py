@@ -29,6 +29,7 @@ ROUND_S = 0.25
 ROUNDS_PER_SWEEP = 4
 STEP_TIMEOUT_S = 2.0
 IN_DOUBT_MS = 5000  # the age at which a part causes a notice
+MAX_NAMED_IDS = 5
 IDS_PER_FORGET = 500
 PREFIXES = (spans.PART_PREFIX, spans.DECISION_PREFIX)
 
@@ -65,19 +66,21 @@ class Resolver:
 
     def notices(self) -> tuple[Notice, ...]:
         """Return a notice for each pair of a group and a decider that has kept it waiting."""
-        waits = set()
+        waits: dict[tuple[int, int], list[bytes]] = {}
         for number, group in self._groups.items():
             state = Snapshot(group.machine.view)
-            waits |= {(number, part.decider) for _, part in parts_of(state) if age_ms(state, part) >= IN_DOUBT_MS}
+            for id, part in parts_of(state):
+                if age_ms(state, part) >= IN_DOUBT_MS:
+                    waits.setdefault((number, part.decider), []).append(id)
         return tuple(
             Notice(
                 "transaction_in_doubt",
                 (self._member_id,),
-                f"group {number} has waited more than five seconds to learn from group {decider} whether a transaction "
-                "has committed, so calls on that transaction's keys time out; check that both groups have a leader, "
-                "and that their members can reach each other",
+                f"group {number} has waited more than five seconds to learn from group {decider} the outcome of "
+                f"{name_transactions(ids)}, so calls on the claimed keys time out; check that both groups have a "
+                "leader, and that their members can reach each other",
             )
-            for number, decider in sorted(waits)
+            for (number, decider), ids in sorted(waits.items())
         )
 
     def _states_with_work(self) -> Iterator[tuple[int, Snapshot]]:
@@ -142,6 +145,13 @@ class Resolver:
             elif self.send_elsewhere is not None:
                 reply = await self.send_elsewhere(number, request, STEP_TIMEOUT_S)
         return reply if reply and spans.decode(reply).status == spans.Status.DONE else None
+
+
+def name_transactions(ids: list[bytes]) -> str:
+    """Name transactions by their ids. Their keys may be private, and the status needs no token."""
+    named = ", ".join(id.hex()[:8] for id in ids[:MAX_NAMED_IDS])
+    more = f" and {len(ids) - MAX_NAMED_IDS} more" if len(ids) > MAX_NAMED_IDS else ""
+    return f"the transaction{'s' * (len(ids) > 1)} {named}{more}"
 
 
 def bounds_of(prefix: bytes) -> tuple[bytes, bytes]:
