@@ -227,6 +227,17 @@ def test_redis_client_waits_for_a_claim_in_order(shop):
         assert (replies[0].result(), store[first]) == (4, b"new+")
 
 
+def test_long_script_that_is_retried_at_a_claim_takes_effect_once(shop):
+    """The leader retries the script four times a second, and each time pauses it after its first write."""
+    _, first, _, last = fresh_keys()
+    script = "redis.call('INCR', KEYS[2]); for _ = 1, 3e6 do end; return redis.call('GET', KEYS[1])"
+    with shop.connect() as store, shop.wire(shop.leader_of(0)) as wire:
+        with dying(store, DECIDE), pytest.raises(OutcomeUnknown):
+            store.set_many({first: b"new", last: b"new"})
+        assert wire.call("EVAL", script, "2", first, count := f"{{{first}}}count") == b"new"
+        assert store[count] == b"1"
+
+
 @pytest.mark.parametrize(("last_step", "error", "value"), [(PREPARE, Timeout, None), (DECIDE, OutcomeUnknown, b"new")])
 def test_groups_resolve_what_a_dead_client_has_left(stores, last_step, error, value):
     (store, other), (_, first, _, last) = stores, fresh_keys()
