@@ -10,6 +10,7 @@ LANGUAGE = 5
 PREPARE, DECIDE, CHECK, FINISH, RESOLVE, FORGET, LIST, PROBE = range(1, 9)
 LIST_REQUEST, PROBE_REQUEST = bytes((LANGUAGE, LIST)), bytes((LANGUAGE, PROBE))
 ID_BYTES = 16
+LEVEL = 21  # the level that a group needs for claims (`_store/state/level.pxd`)
 BACKUP_LOCK = b"\0backup"  # while a group's lock of this name is held, PREPARE is answered with BUSY
 PART_PREFIX, DECISION_PREFIX = b"part", b"made"  # of the keys in the group's own database
 

@@ -7,6 +7,7 @@ from tenure._storage.records import Snapshot
 from tenure._storage.snapshot_file import SnapshotFolder
 from tenure._store.driver import KINDS, Driver
 from tenure._store.machine import KeyValueMachine
+from tenure._wire import spans
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.engine._directory.members_file import Roster
 from tenure.migration.backup import new_member_directory
@@ -31,13 +32,14 @@ def create_empty_store(
     driver.jump(after + 1)
     # Record the feature level now, or the store could not use the latest features until a trial period had passed.
     # A leader skips that period for a new store, but only if the store's data version is 0.
+    level = KINDS if share is None else max(KINDS, spans.LEVEL)
     driver.begin(KINDS)
-    driver.record_level(KINDS)
+    driver.record_level(level)
     driver.apply(driver.take_entry())
     # The origin string determines the cluster's identity. It includes the feature level, so that members that were
     # created with different initial states reject each other.
     with new_member_directory(
-        directory, roster, member_id, f"empty after {after} at level {KINDS}", [(INDEX, TERM)]
+        directory, roster, member_id, f"empty after {after} at level {level}", [(INDEX, TERM)]
     ) as built:
         snapshots = SnapshotFolder(built, roster.cluster_id.bytes)
         snapshots.write(0, Snapshot(INDEX, TERM, roster.base_voters), driver.dump(INDEX))

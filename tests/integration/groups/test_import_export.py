@@ -99,6 +99,13 @@ def test_store_restored_with_empty_option_has_all_features_enabled(target):
     wait_until(lambda: target.status(2)["state_hash"] == target.status(3)["state_hash"])
 
 
+def test_founded_groups_commit_together_without_a_trial(target):
+    keys = [target.name_in(group) for group in (0, 1)]
+    with target.connect() as store:
+        store.set_many(dict.fromkeys(keys, b"new"))
+        assert store.get_many(keys) == [b"new"] * 2
+
+
 def test_founders_with_different_feature_levels_reject_each_other(tmp_path, monkeypatch):
     shop = ServedGroups(tmp_path, (2,), config=SHORT_PROMISES)
     run("restore", "--empty", "--after", 1000, shop.file, "--id", 1)
