@@ -227,7 +227,8 @@ cdef bint finish_part(Store* s, Key id, bint commits) noexcept nogil:
         write = decode_write(&r)
         if r.failed:
             break
-        if (commits and not apply_claimed_write(s, &write)) or not put_claim(&s.head, write.key, Key(b"", 0)):
+        # The claim goes first, or deleting an absent key would be logged (`drop_key`).
+        if not put_claim(&s.head, write.key, Key(b"", 0)) or (commits and not apply_claimed_write(s, &write)):
             return False
     blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
     return drop_key(&s.head, INTERNAL_DATABASE, key)

@@ -17,12 +17,11 @@ from tenure.testing._compiled import CompiledMachine
 
 ONE, TWO, THREE = (bytes([number]) * spans.ID_BYTES for number in (1, 2, 3))
 ANY_VERSION = 1 << 60
-CLAIMS_LEVEL = 21
 NEW = {b"k": (b"new", 0)}
 
 
 class Group(Leader):
-    def __init__(self, level=CLAIMS_LEVEL) -> None:
+    def __init__(self, level=spans.LEVEL) -> None:
         super().__init__(CompiledMachine())
         self.machine._host.agree(level)
         self.view = self.machine.store.view
@@ -89,6 +88,28 @@ def test_command_waits_for_a_claim_without_effect(group, command):
     group.finish()
     group.advance(1001)
     assert ticket in group.answers
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *("SUNIONSTORE absent none", "SINTERSTORE absent none", "ZUNIONSTORE absent 1 none", "BITOP OR absent none"),
+        *("ZRANGESTORE absent none 0 1", "SORT none STORE absent"),
+    ],
+)
+def test_empty_result_deletes_the_key_that_a_transaction_creates(group, command):
+    group.prepare(writes={b"absent": (b"new", 0)})
+    ticket = group.command(command)
+    assert ticket not in group.answers
+    group.finish()
+    assert (group.answers[ticket], group.reply("EXISTS absent")) == (b":0\r\n", b":0\r\n")
+
+
+def test_commit_deletes_the_key_that_a_transaction_creates(group):
+    group.prepare(writes={b"absent": (b"new", 0)})
+    assert group.offer(transaction.encode(0, 0, {}, [], {b"absent": None})) not in group.answers
+    group.finish()
+    assert group.reply("EXISTS absent") == b":0\r\n"
 
 
 def test_script_and_commit_wait_for_a_claim(group):
@@ -179,7 +200,7 @@ def test_claim_in_doubt_does_not_keep_the_brake_on(group):
 
 
 def test_group_below_the_level_of_claims_refuses_to_take_part():
-    group = Group(CLAIMS_LEVEL - 1)
+    group = Group(spans.LEVEL - 1)
     assert group.prepare().status == group.step(spans.PROBE_REQUEST).status == Status.OLD_LEVEL
     assert group.parts() == set()
 

@@ -23,11 +23,14 @@ cdef bint put_string(Head* h, uint32_t database, Key key, int64_t expiry_ms, Key
 
 cdef bint drop_key(Head* h, uint32_t database, Key key) noexcept nogil:
     cdef const Item* item = find_in_head(h, database, key)
-    if item == NULL:
+    # A claimed key may be about to exist. The effect makes the leader undo the request, and retry it later (held_writes.pyx).
+    if item == NULL and not is_claimed(h.versions.base, &h.versions.head, database, key):
         return True
     if not check_value_size(h, database, 0, 0) or not reserve_for_effect(h, key.size, 2):
         return False
     log_key_effect(h, EFFECT_DROP, database, key)
+    if item == NULL:
+        return True
     if database == 0 and not 0 < expiry_of(item) <= <int64_t>h.versions.head.time_ms and not key_class(item) & IS_RESERVED:
         h.versions.head.last_deletion = h.versions.head.version
     note_removal(h, database, item)
