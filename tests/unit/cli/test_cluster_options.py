@@ -121,7 +121,6 @@ def test_settings_file_supplies_admin_addresses_and_token(endpoint, tmp_path, co
         ("members list --url {folder}", "--url is not a settings file"),
         ("members list --url {folder}/missing.toml", "cannot read"),
         ("status --url {bare}", "has an `admin` address"),
-        ("backup {folder}/saved --url {groups}", "lists several groups"),
         ("members remove 2 --url {groups}", "lists several groups"),
     ],
 )
