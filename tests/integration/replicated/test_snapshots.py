@@ -416,7 +416,7 @@ def test_replaying_calls_with_changed_code_logs_a_warning(tmp_path, caplog, how)
 def test_shutdown_snapshot_is_skipped_if_it_would_exceed_the_timeout(tmp_path, caplog):
     member = Replicated(Maker, tmp_path, config=STABLE)
     member.call(Maker.add, "hat")
-    member.engine._runner.snapshots.dump_s = STABLE.shutdown_timeout_s
+    member.engine._runner.snapshots._dump_s = STABLE.shutdown_timeout_s
     member.close()
     assert not closing_files(tmp_path)
     assert "would exceed the close timeout" in caplog.text

@@ -23,14 +23,14 @@ def clock(monkeypatch):
 
 
 @pytest.mark.parametrize("cost_s", [0.0003, 0.03])
-def test_job_takes_a_hundredth_of_the_time_plus_its_savings(clock, cost_s):
+def test_job_takes_half_a_percent_of_the_time_plus_its_savings(clock, cost_s):
     share, end_s = TimeShare(), clock.wall_s + 100
     while clock.wall_s < end_s:
         clock.wall_s += 0.001
         if clock.wall_s >= share.due_s:
             with share.spending():
                 clock.work(cost_s)
-    assert 1.0 < clock.processor_s < 1.1
+    assert 0.5 < clock.processor_s < 0.6
 
 
 def test_job_that_keeps_failing_is_tried_less_and_less_often(clock):

@@ -110,10 +110,11 @@ class Comparisons:
             )  # verifies a repair
         return now_s >= self._reporter.share.due_s and self._begin(index, term, is_unlimited=is_unlimited)
 
-    def on_snapshot(self, index: int, term: int, *, is_slow: bool) -> None:
-        """Compare a large state right after a regular snapshot, for which calls have had to wait anyway."""
-        is_large = is_slow or (self._round is not None and self._round.lacks_digests)
-        if is_large and self._peers.leader == self._peers.own_id:
+    def on_snapshot(self, index: int, term: int, *, is_busy: bool) -> None:
+        """Compare a large state at a regular snapshot, for which calls have to wait anyway."""
+        share = self._reporter.share
+        is_large = share.failures or (self._round is not None and self._round.lacks_digests)
+        if is_large and not (is_busy and monotonic_s() < share.paid_s) and self._peers.leader == self._peers.own_id:
             self._begin(index, term, is_unlimited=True)
 
     def _begin(self, index: int, term: int, *, is_unlimited: bool) -> bool:

@@ -18,7 +18,7 @@ from tenure.engine._machines.checkpoints import Checkpoints
 from tenure.engine._machines.downloads import POLL_S
 from tenure.engine._machines.object_machine import ChangedAnswer, ObjectMachine
 from tenure.engine._machines.rollbacks import is_from_environment, summarize_error
-from tenure.engine._machines.time_shares import MAX_PAUSE_S, TimeLimit
+from tenure.engine._machines.time_shares import TimeLimit
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import Refused
 from tenure.machine import Command
@@ -85,9 +85,10 @@ class ObjectPump(ApplyPump):
     # ------------------------------------------------------------------------------------------------ between calls
 
     def _new_limit(self) -> TimeLimit:
-        return TimeLimit(
-            lambda: not self._has_answered or self._edge.log_end > self._applied or self._lifecycle.closing.is_set()
-        )
+        return TimeLimit(self._are_calls_waiting)
+
+    def _are_calls_waiting(self) -> bool:
+        return not self._has_answered or self._edge.log_end > self._applied or self._lifecycle.closing.is_set()
 
     def _wait_end_ns(self) -> int:
         return super()._wait_end_ns() if self._repairs.current is None else monotonic_ns() + round(POLL_S * 1e9)
@@ -139,10 +140,9 @@ class ObjectPump(ApplyPump):
     def _take_snapshot(self) -> None:
         self._is_snapshot_held = self._is_snapshot_outdated = False
         self._checkpoints.on_snapshot()
+        if self._is_whole:  # first, since the snapshot's test load would compete with the digests
+            self._agreement.comparisons.on_snapshot(self._applied, self._term, is_busy=self._are_calls_waiting())
         super()._take_snapshot()
-        if self._is_whole:
-            is_slow = self._snapshots.dump_s > MAX_PAUSE_S or self._reporter.share.failures > 0
-            self._agreement.comparisons.on_snapshot(self._applied, self._term, is_slow=is_slow)
 
     def _advance_repair(self) -> None:
         if (copy := self._repairs.trial) is not None and self._is_at_position:

@@ -43,8 +43,7 @@ class SnapshotTaker:
 
     Attributes:
         failure: why the last snapshot failed, or None. Each failure is a new object.
-        dump_s: the CPU time of the last snapshot.
-        cost_s: the same, including the test load.
+        cost_s: the CPU time of the last snapshot, including the test load.
     """
 
     def __init__(self, edge: MachineEdge, machine: CheckedMachine, config: Config, *, member: int) -> None:
@@ -52,7 +51,7 @@ class SnapshotTaker:
         self._machine = machine
         self._config = config
         self._member = member
-        self.dump_s = 0.0
+        self._dump_s = 0.0
         self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
         self.failure: SnapshotFailure | None = None
         self.cost_s = 0.0
@@ -72,7 +71,7 @@ class SnapshotTaker:
             self._record_failure(index, "written", error)
             return
         self._edge.dumped(index, pieces, check is not None)
-        self.dump_s = time.thread_time() - began_s
+        self._dump_s = time.thread_time() - began_s
         if check is None:
             self.failure = None
             return
@@ -87,7 +86,7 @@ class SnapshotTaker:
             try:
                 check()
             finally:
-                self.cost_s = self.dump_s + time.thread_time() - began_s
+                self.cost_s = self._dump_s + time.thread_time() - began_s
         except BaseException as error:  # noqa: BLE001 - the host must get an answer
             self._record_failure(index, "loaded", error)
             return
@@ -150,7 +149,7 @@ class SnapshotTaker:
                     "such a state"
                 )
             else:
-                check_time(self.dump_s)
+                check_time(self._dump_s)
                 if (pieces := machine.closing_snapshot(check_time)) is not None:
                     store(pieces, lambda: check_time(-reserve_s))
                     return

@@ -7,7 +7,7 @@ lazy from collections.abc import Callable, Iterator
 from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_s
 
-SHARE = 0.01  # of one processor, for each kind of job
+SHARE = 0.005  # of one processor, for each kind of job; checkpoints and comparisons together may take 1%
 SAVINGS_S = 0.05  # how much of its share a quiet member may save up
 MAX_PAUSE_S = 0.035  # the manual promises 50 ms; the rest is for noticing the limit, and for writing a file
 MAX_IDLE_JOB_S = 0.25  # while no call waits; the job still competes with the program's other threads
@@ -45,11 +45,12 @@ class TimeShare:
 
     Attributes:
         due_s: when the job may run again.
+        paid_s: the same, without the pause after a failure.
         cost_s: what its last run took.
     """
 
     def __init__(self) -> None:
-        self.due_s = self.cost_s = 0.0
+        self.due_s = self.paid_s = self.cost_s = 0.0
         self._backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
 
     @property
@@ -65,7 +66,7 @@ class TimeShare:
             yield
         finally:
             self.cost_s = time.thread_time() - began_s
-            self.due_s = max(self.due_s, monotonic_s() - SAVINGS_S / SHARE) + self.cost_s / SHARE
+            self.due_s = self.paid_s = max(self.paid_s, monotonic_s() - SAVINGS_S / SHARE) + self.cost_s / SHARE
 
     def succeeded(self) -> None:
         """End the pauses that `failed` has begun."""
