@@ -96,8 +96,9 @@ class Resolver:
         self._is_running = True
         try:
             for number in count(1):
-                if not self._start_round(sweeps=number % ROUNDS_PER_SWEEP == 0):
-                    return
+                with contextlib.suppress(MemoryError):  # the next round does the same work
+                    if not self._start_round(sweeps=number % ROUNDS_PER_SWEEP == 0):
+                        return
                 await asyncio.sleep(ROUND_S)
         finally:
             self._is_running = False
