@@ -52,6 +52,7 @@ ENDS = {
     "snapshots": r"with dumps: p50 \d",
     "start": r"ratio +\d",
     "threads": r"a field of settings +\d",
+    "transactions_over_groups": r"set_many in four groups +[1-9]",
     "wal": r"64 entries of 1 KiB +off +\d",
     "watches": r"a change reaches settings +\d",
     "web_service": r"get\(\) +[1-9]",
