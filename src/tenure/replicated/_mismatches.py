@@ -53,7 +53,7 @@ class MismatchTracker:
             "received, so this member's state may differ. Either the code, a constant or Python's version has "
             "changed since the call was made, or a command depends on something outside the state, such as a global "
             "or a clock. "
-            'See "When answers differ" in docs/engine.md before you close this member'
+            'See "When answers differ" in docs/replicated.md before you close this member'
         )
         self.notices = (Notice("answers_differ", (self.member_id,), message),)
         logger.error("%s", message, extra={"event": "answers_differ", "member": self.member_id, "index": index})

@@ -40,7 +40,7 @@ def test_pages_referenced_in_the_code_exist() -> None:
 def test_sections_referenced_in_messages_exist() -> None:
     sources = "".join(path.read_text(encoding="utf-8") for path in ROOT.glob("src/**/*.py"))
     named = set(re.findall(rf'"([A-Z][\w ]+)" in ({PAGE})', sources))
-    assert named >= {("Deploying", "docs/engine.md"), ("When answers differ", "docs/engine.md")}, "as releases print"
+    assert named >= {("Deploying", "docs/replicated.md"), ("When answers differ", "docs/replicated.md")}
     for heading, page in named:
         assert heading.lower().replace(" ", "-") in anchors(ROOT / page), f"{page} has no section {heading}"
 

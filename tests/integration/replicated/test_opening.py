@@ -88,7 +88,7 @@ def test_unsupported_arguments_are_rejected_with_an_explanation(tmp_path, monkey
 def test_directory_locked_error_refers_to_the_manual(stock):
     with pytest.raises(DirectoryLocked, match='a single worker: see "Deploying"'):
         Replicated(Stock, stock.engine.directory)
-    assert "\n## Deploying\n" in (ROOT / "docs/engine.md").read_text()
+    assert "\n## Deploying\n" in (ROOT / "docs/replicated.md").read_text()
 
 
 def test_opening_a_key_value_directory_fails_without_damaging_it(tmp_path, monkeypatch):

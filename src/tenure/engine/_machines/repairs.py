@@ -30,7 +30,7 @@ logger = get_logger("tenure.engine")
 MIN_PART_BYTES, MAX_PART_BYTES = 4096, 256 << 10  # a frame holds twice `max_message_bytes`
 CAUSES = (
     "Either a command depends on something outside the state, such as a clock, uuid4 or the order of a set, or a read "
-    'or a deployment has changed the state. See "When members differ" in docs/engine.md'
+    'or a deployment has changed the state. See "When members differ" in docs/replicated.md'
 )
 
 
