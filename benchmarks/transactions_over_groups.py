@@ -3,16 +3,20 @@
 Reports the medians of interleaved rounds. Processor time includes all threads.
 """
 
+import asyncio
 import itertools
 import time
+from functools import partial
 from statistics import median
 from tempfile import TemporaryDirectory
+lazy from collections.abc import Callable
 
 import options
 
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.coordinator.sharded import SLOTS, slot_of
 from tenure.engine import NativeEngine
+lazy from tenure import Transaction
 
 GROUPS, ROUNDS = 4, 9
 
@@ -26,15 +30,26 @@ def measure(engine: NativeEngine, rounds: int, scale: int) -> None:
     spread, near = ([key_in(group * step, f"key{group}-") for group in range(GROUPS)] for step in (1, 0))
     store.set_many(dict.fromkeys(spread + near, b"100"))
 
-    def transfer(source: str, target: str) -> None:
-        store.run(lambda transaction: (transaction.increment(source, -1), transaction.increment(target)))
+    def transfer(keys: list[str], transaction: Transaction) -> None:
+        transaction.increment(keys[0], -1)
+        transaction.increment(keys[1])
 
-    calls = {
-        "get_many of 4 keys in one group": (lambda: store.get_many(near), 100 * scale),
-        "get_many of 4 keys in four groups": (lambda: store.get_many(spread), 100 * scale),
-        "transfer within a group": (lambda: transfer(*near[:2]), scale),
-        "transfer between two groups": (lambda: transfer(*spread[:2]), scale),
-        "set_many in four groups": (lambda: store.set_many(dict.fromkeys(spread, b"100")), scale),
+    def repeat(call: Callable[..., object], argument: object, count: int) -> None:
+        for _ in range(count):
+            call(argument)
+
+    async def transfer_in_task(keys: list[str], count: int) -> None:
+        for _ in range(count):
+            await store.aio.run(partial(transfer, keys))
+
+    calls: dict[str, tuple[Callable[[int], object], int]] = {
+        "get_many of 4 keys in one group": (partial(repeat, store.get_many, near), 100 * scale),
+        "get_many of 4 keys in four groups": (partial(repeat, store.get_many, spread), 100 * scale),
+        "transfer within a group": (partial(repeat, store.run, partial(transfer, near)), scale),
+        "transfer between two groups": (partial(repeat, store.run, partial(transfer, spread)), scale),
+        "awaited transfer within a group": (lambda count: asyncio.run(transfer_in_task(near, count)), scale),
+        "awaited transfer between two groups": (lambda count: asyncio.run(transfer_in_task(spread, count)), scale),
+        "set_many in four groups": (partial(repeat, store.set_many, dict.fromkeys(spread, b"100")), scale),
     }
 
     def readings() -> tuple[float, float, int]:
@@ -44,8 +59,7 @@ def measure(engine: NativeEngine, rounds: int, scale: int) -> None:
     for _ in range(rounds):
         for name, (call, count) in calls.items():
             before = readings()
-            for _ in range(count):
-                call()
+            call(count)
             results[name].append([(end - start) / count for start, end in zip(before, readings(), strict=True)])
     print(f"{'call':36} {'µs':>9} {'processor µs':>13} {'log entries':>12}")
     for name, rows in results.items():
