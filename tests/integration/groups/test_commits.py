@@ -5,11 +5,13 @@ import contextlib
 import math
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from unittest import mock
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.served_groups import ServedGroups
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.groups.layouts import GROUPS, fresh_keys, in_one_process
 
@@ -19,7 +21,17 @@ from tenure._wire import spans
 from tenure._wire.spans import DECIDE, FINISH, PREPARE
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.engine._runtime import resolver
-from tenure.errors import Conflict, LockNotHeld, OutcomeUnknown, Refused, SpansGroups, StoreFull, Timeout, TooLarge
+from tenure.errors import (
+    Conflict,
+    InvalidArgument,
+    LockNotHeld,
+    OutcomeUnknown,
+    Refused,
+    SpansGroups,
+    StoreFull,
+    Timeout,
+    TooLarge,
+)
 
 
 @contextlib.contextmanager
@@ -344,6 +356,16 @@ def test_limits_refuse_the_whole_write_and_a_large_delete_is_split(tmp_path):
         with pytest.raises(StoreFull):
             store.set_many({first: b"v", last: b"v"})
         assert (store.get_many([first, last]), store.delete(f"{{{first}}}0", last)) == ([None, None], 1)
+
+
+@pytest.mark.parametrize("size_bytes", [200_000, 40 << 20], ids=["log entry", "request"])
+def test_part_that_a_connection_cannot_carry_is_refused_with_the_remedy(tmp_path, size_bytes):
+    config = replace(STABLE, max_unit_bytes=1 << 16, max_message_bytes=1 << 16)
+    with ServedGroups(tmp_path, (1, 1), config=config) as shop, shop.connect() as store:
+        _, first, _, last = fresh_keys()
+        with pytest.raises(InvalidArgument, match="split it, or raise `max_unit_bytes`"):
+            store.set_many({first: b"", last: bytes(size_bytes)})
+        assert len(store) == 0
 
 
 def test_group_at_an_older_level_refuses_and_delete_is_split(stores):
