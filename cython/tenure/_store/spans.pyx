@@ -4,7 +4,7 @@ A transaction has a *part* in each group that it writes. One of these groups is 
 decider. See docs/internals/design/0031-transactions-over-groups.md, and `_wire/spans.py` for the client's side.
 
     request    language u8 = 5, step u8, then numbers and strings (tree/codec.pxd). A transaction (transaction.pxd) comes last.
-               PREPARE   id, decider, ticket, patience in milliseconds, transaction: stores the writes, and claims their keys
+               PREPARE   id, decider, ticket, timeout in milliseconds, transaction: stores the writes, and claims their keys
                DECIDE    id, ticket, the other groups with parts, transaction: commits. Without a transaction, the part
                          that was prepared is applied
                CHECK     id, transaction: checks its reads and required locks
@@ -15,7 +15,7 @@ decider. See docs/internals/design/0031-transactions-over-groups.md, and `_wire/
                PROBE     answers with a ticket
     answer     status u8, a number, how many existing keys the part deletes; after LIST, the ids follow
     state      in the group's own database:
-               "part" and the id -> decider, ticket, the group's time at PREPARE, patience, the writes
+               "part" and the id -> decider, ticket, the group's time at PREPARE, timeout, the writes
                "made" and the id -> the other groups with parts
                a zero byte and "horizon" -> a version u64. No transaction with a lower ticket may commit
 
@@ -173,7 +173,7 @@ cdef bint claim_writes(Store* s, Key id, Reader r) noexcept nogil:
 
 
 cdef StepAnswer prepare_part(Store* s, Key id, Reader* r) noexcept nogil:
-    cdef uint64_t decider = decode_varint(r), ticket = decode_varint(r), patience_ms = decode_varint(r)
+    cdef uint64_t decider = decode_varint(r), ticket = decode_varint(r), timeout_ms = decode_varint(r)
     cdef char name[RECORD_KEY_BYTES]
     cdef Key key = record_key(b"part", id, name)
     cdef const Item* backup = find_record(s, BACKUP_LOCK_KEY)
@@ -192,7 +192,7 @@ cdef StepAnswer prepare_part(Store* s, Key id, Reader* r) noexcept nogil:
         put_varint(&part, decider)
         put_varint(&part, ticket)
         put_varint(&part, <uint64_t>s.head.now_ms)
-        put_varint(&part, patience_ms)
+        put_varint(&part, timeout_ms)
         part.put(r.at, r.end - r.at)
         fits = claim_writes(s, id, r[0]) and put_string(
             &s.head, INTERNAL_DATABASE, key, NEVER, Key(part.data, <uint32_t>part.size))

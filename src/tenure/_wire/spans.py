@@ -47,7 +47,7 @@ class PartHeader(NamedTuple):
     decider: int
     ticket: int
     prepared_ms: int
-    patience_ms: int
+    timeout_ms: int
 
 
 def encode(step: int, id: bytes, *numbers: int, tail: bytes = b"") -> bytes:

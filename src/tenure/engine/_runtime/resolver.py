@@ -108,7 +108,7 @@ class Resolver:
         states = dict(self._states_with_work())
         for number, state in states.items():
             for id, part in parts_of(state):
-                if age_ms(state, part) >= part.patience_ms and (number, id) not in self._tasks:
+                if age_ms(state, part) >= part.timeout_ms and (number, id) not in self._tasks:
                     self._start(number, id, self._resolve(number, id, part))
             if sweeps and (number, b"") not in self._tasks:
                 self._start(number, b"", self._sweep(number, dict(records_of(state, spans.DECISION_PREFIX))))
