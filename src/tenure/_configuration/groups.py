@@ -6,7 +6,7 @@ from typing import Any
 
 from tenure.config import refuse
 from tenure.engine._directory.share import MAX_GROUPS, Share
-from tenure.engine._network.addresses import parse_dial_address
+from tenure.engine._network.addresses import is_loopback, parse_dial_address, split
 lazy from tenure._configuration.member_table import MemberAddresses
 
 type Members = dict[int, MemberAddresses]
@@ -21,17 +21,24 @@ class Layout:
         share: this member's group.
         members: each group's members, by id.
         cluster: the name of this member's cluster, or the cluster UUID assigned by `tenure recover`.
+        groups_on_host: how many groups have a member on this member's host.
     """
 
     store: str
     share: Share
     members: tuple[Members, ...]
     cluster: str
+    groups_on_host: int
 
     @property
     def is_recovered(self) -> bool:
         """Whether the cluster has a UUID from `tenure recover` instead of a name that identifies its group."""
         return self.cluster != self.share.cluster_in(self.store)
+
+
+def host_of(member: MemberAddresses) -> str:
+    host, _ = split("peer", member.peer)
+    return "localhost" if is_loopback(host) else host.lower()
 
 
 def split_by_group(members: Members) -> tuple[Members, ...]:
@@ -96,7 +103,8 @@ def build_layout(members: Members, member_id: int, in_file: object, in_flag: str
             "the store's name is missing, and a group's UUID cannot replace it. Set `cluster` in the settings file to "
             "the name that all groups share",
         )
-    return Layout(store, share, groups, recovered or share.cluster_in(store))
+    groups_on_host = sum(host_of(members[member_id]) in map(host_of, group.values()) for group in groups)
+    return Layout(store, share, groups, recovered or share.cluster_in(store), groups_on_host)
 
 
 def is_uuid(text: str) -> bool:

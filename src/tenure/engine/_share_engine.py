@@ -11,9 +11,19 @@ lazy from tenure.engine._runtime.resolver import Send
 class ShareEngine(NativeEngine):
     """An engine that records on disk which part of the store it holds, and redirects Redis requests for other keys."""
 
-    def __init__(self, machine: KeyValueMachine, share: Share, first_map: bytes, **arguments: Any) -> None:
-        """`first_map` is the initial value for `set_map`. `arguments` go to `NativeEngine` and must include `redis`."""
-        self._share, self._first_map = share, first_map
+    def __init__(
+        self, machine: KeyValueMachine, share: Share, first_map: bytes, groups_on_host: int = 1, **arguments: Any
+    ) -> None:
+        """Open the engine.
+
+        Args:
+            machine: the group's store.
+            share: the group.
+            first_map: the initial value for `set_map`.
+            groups_on_host: how many groups have a member on this host. Their default limits divide its memory.
+            **arguments: for `NativeEngine`. They must include `redis`.
+        """
+        self._share, self._first_map, self._groups_on_host = share, first_map, groups_on_host
         super().__init__(machine, **arguments)
 
     def identity(self) -> int:

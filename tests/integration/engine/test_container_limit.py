@@ -76,6 +76,14 @@ def test_store_size_follows_from_the_machine_and_the_container(
     assert (size(), size(is_alone=True), size(keeps_reserve=False)) == (with_peers, alone, without_reserve)
 
 
+def test_groups_divide_a_machine_but_not_a_container_of_their_own(tmp_path, monkeypatch, limit_container):
+    monkeypatch.setattr(memory_limit, "physical_bytes", lambda: 6_000_000_000)
+    size = functools.partial(default_store_bytes, tmp_path / "cgroup", stores_on_machine=3)
+    assert (size(), size(keeps_reserve=False)) == (800_000_000, 5_800_000_000)
+    limit_container(1_100_000_000)
+    assert size() == 400_000_000
+
+
 def test_members_with_peers_keep_room_for_a_snapshot(small_machine):
     with LocalCluster(3) as cluster:
         assert {limit_of(store) for store in cluster.stores.values()} == {CONTAINER_BYTES // 8}
