@@ -6,7 +6,7 @@ from collections import Counter
 from tests.harness.waiting import wait_until
 from tests.soak import cached_load
 
-from tenure._api.caching.computation import Computation
+from tenure._services.caching.computation import Computation
 from tenure.testing import Sandbox
 
 

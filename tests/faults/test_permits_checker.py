@@ -9,8 +9,8 @@ from tests.harness.waiting import wait_until
 from tests.soak.permits import check_permits, use_permits
 
 from tenure._api.codec import locks
-from tenure._api.locks import permit_acquirer, revocation
-from tenure._api.locks.renewals import renewals
+from tenure._services.locks import permit_acquirer, revocation
+from tenure._services.locks.renewals import renewals
 from tenure.testing import Sandbox
 
 

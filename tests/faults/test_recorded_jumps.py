@@ -18,7 +18,7 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api.holders import held_from, holders_command
-from tenure._api.settings.secrets import MARK_PREFIX, mark_name
+from tenure._services.settings.secrets import MARK_PREFIX, mark_name
 from tenure.replicated import Replicated, command
 
 CENTURY_S = 100 * 365 * 86400

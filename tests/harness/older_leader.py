@@ -5,7 +5,7 @@ lazy import pytest
 from tenure._api import commands, eviction_marks
 from tenure._api.codec import locks
 from tenure._api.codec_python import split_lock
-from tenure._api.locks.acquisitions import SEMAPHORE_PREFIX
+from tenure._api.lock_names import SEMAPHORE_PREFIX
 
 
 def refuse_marks_for_entries(monkeypatch: pytest.MonkeyPatch) -> None:

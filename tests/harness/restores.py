@@ -1,7 +1,7 @@
 """Saves the tests of restored stores the 12 s in which no lock is granted."""
 
 import tenure
-from tenure._api.locks.restores import NOTICE_NAME
+from tenure._services.locks.restores import NOTICE_NAME
 
 PAUSE_NAME = NOTICE_NAME + b":pause"
 

@@ -1,4 +1,6 @@
-"""The store's API. This package depends only on `Backend`, and knows nothing of engines, sockets or directories.
+"""The store's calls: reads, writes, transactions and watches.
+
+This package depends only on `Backend`. It knows nothing of engines, sockets or directories, nor of `_services`.
 
 Terms used throughout the package:
 

@@ -7,7 +7,7 @@ from tenure._api import spans
 from tenure._api.commands import deadline_after
 from tenure._api.covers import range_of_key
 from tenure._api.footprints import Footprint
-from tenure._api.locks.acquisitions import split_stored_name
+from tenure._api.lock_names import split_stored_name
 from tenure._api.spanning_state import SpanningState, fix_instant
 from tenure._api.transactions import Transaction
 from tenure._api.turns import Reads, Turns, left_turn

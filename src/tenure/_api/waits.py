@@ -8,8 +8,7 @@ import time
 from typing import Any, NamedTuple
 lazy from collections.abc import Awaitable, Callable, Coroutine
 
-from tenure._api import reads, tracing
-from tenure._api.settings import own_writes
+from tenure._api import own_writes, reads, tracing
 from tenure._api.turns import Turns
 from tenure._process.background import background
 lazy from tenure._api.backend import Backend

@@ -10,10 +10,10 @@ import os
 lazy from collections.abc import Callable
 
 from tenure._api.backend import UNKNOWN_OUTCOME_HINT
-from tenure._api.locks.restores import FAILOVER_PAUSE_ERROR
 from tenure._postgresql.requests import parse_lock_request
 from tenure._postgresql.rows import Status
 from tenure._process.clock import now_s
+from tenure._services.locks.restores import FAILOVER_PAUSE_ERROR
 from tenure._store import locks
 from tenure.errors import InvalidArgument, OutcomeUnknown, Refused, Timeout, TooLarge
 lazy from tenure._postgresql.rows import Answer

@@ -8,13 +8,13 @@ lazy from collections.abc import Mapping
 
 from tenure._api.codec import encode
 from tenure._api.commands import outcome, seconds_until
-from tenure._api.locks.acquisitions import is_listed
-from tenure._api.locks.revocation import MAX_TOKEN, revoke
-from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
-from tenure._api.schedules.run_now import request_run
+from tenure._api.lock_names import is_listed
 from tenure._observation.inspection import INTERNAL_DATABASE, inspect
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import get_logger
+from tenure._services.locks.revocation import MAX_TOKEN, revoke
+from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
+from tenure._services.schedules.run_now import request_run
 from tenure.admin import wire
 from tenure.admin.contents import (
     INSPECT_TIMEOUT_S,

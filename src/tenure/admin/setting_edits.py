@@ -12,18 +12,18 @@ from tenure._api import reads
 from tenure._api.codec import encode, locks, transaction
 from tenure._api.commands import outcome, seconds_until
 from tenure._api.holders import notice_request
-from tenure._api.settings.secrets import mark_name
 from tenure._api.views import WriteBuffer
 from tenure._observation.inspection import inspect
 from tenure._observation.service import declared_field, digest_of, is_invalid, is_secret, is_setting, value_json
 from tenure._observation.setting_values import editable_text, type_error
 from tenure._process.clock import now_s
+from tenure._services.settings.secrets import mark_name
 from tenure.admin import wire
 from tenure.admin.contents import INSPECT_TIMEOUT_S, hex_field, inspect_groups, text_field
 from tenure.admin.edits import logger
 from tenure.errors import InvalidArgument
 lazy from tenure._api.groups import Groups
-lazy from tenure._api.settings.catalog import Field
+lazy from tenure._services.settings.catalog import Field
 
 __all__: list[str] = []
 

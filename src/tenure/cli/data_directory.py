@@ -24,7 +24,7 @@ from tenure.engine._membership.changes import check_share
 from tenure.engine._network.urls import without_password
 from tenure.engine._opening import open_engine
 from tenure.errors import AddressUnavailable, DirectoryLocked, InvalidArgument, StorageError
-lazy from tenure._api.keyvalue import KeyValue
+lazy from tenure._keyvalue import KeyValue
 lazy from tenure.engine.native import NativeEngine
 lazy from tenure.store import Store
 

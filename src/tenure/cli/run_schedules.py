@@ -7,8 +7,8 @@ from pathlib import Path
 
 import click
 
-from tenure._api.services import dedicated
 from tenure._configuration.empty_members import START_EMPTY_HELP, EmptyMemberGuard, guards
+from tenure._services import dedicated
 from tenure.cli.admin_options import EXIT_REFUSED, exit_with
 from tenure.errors import TenureError
 

@@ -3,10 +3,10 @@
 import asyncio
 from typing import Any
 
-from tenure._api.caching.circuit_breaker import REQUEST_SKIPPED_ERROR, is_outage, logger
 from tenure._process.background import background
 from tenure._process.forks import PerProcess
 from tenure._process.server_detection import may_keep_threads
+from tenure._services.caching.circuit_breaker import REQUEST_SKIPPED_ERROR, is_outage, logger
 from tenure.django._stores import opened, store_of
 from tenure.errors import TenureError, Timeout
 lazy from tenure.store import Store

@@ -5,9 +5,9 @@ import os
 import sys
 lazy from types import FrameType
 
-from tenure._api.schedules.participation import read_schedules_variable
 from tenure._process.servers import KNOWN
 from tenure._process.stacks import is_called_by, stack_of
+from tenure._services.schedules.participation import read_schedules_variable
 from tenure.django._commands import is_short_command
 
 TEST_RUNNERS = (

@@ -15,13 +15,13 @@ from django.core.signals import request_started
 from django.db import close_old_connections, connections
 from django.utils.module_loading import autodiscover_modules
 
-from tenure._api.schedules import participation
+from tenure._services.schedules import participation
 from tenure.django import _checks
 from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
 from tenure.django._stores import is_shell_without_data, record_role, store_of
 from tenure.testing._isolation import isolate
-lazy from tenure._api.schedules.jobs import Run
+lazy from tenure._services.schedules.jobs import Run
 
 __all__ = ["TenureConfig"]
 
@@ -64,7 +64,7 @@ class TenureConfig(AppConfig):
             request_started.connect(self._become_server)
 
     def _become_server(self, sender: object, **_: object) -> None:
-        from tenure._api.services.registry import Services, for_all_services
+        from tenure._services.registry import Services, for_all_services
 
         if self._role is Role.COMMAND and getattr(sender, "__module__", None) == "django.test.client":
             return  # a command that renders pages with the test client is not a server

@@ -8,8 +8,8 @@ results only prints a note. Any other skipped key is reported as not copied, unl
 import dataclasses
 lazy from collections.abc import Collection
 
-from tenure._api.caching.keys import PREFIX as CACHED
-from tenure._api.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
+from tenure._services.caching.keys import PREFIX as CACHED
+from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 from tenure.migration.values import key_label
 lazy from tenure.migration.report import Progress, Report
 

@@ -39,7 +39,7 @@ def begin_test() -> None:
     """Give the next test a fresh store."""
     global is_in_test
     is_in_test = True
-    if ownership := sys.modules.get("tenure._api.caching.ownership"):  # tests without a store do not import it
+    if ownership := sys.modules.get("tenure._services.caching.ownership"):  # tests without a store do not import it
         ownership.forget_owners()
     for instance in made:
         instance.reset()

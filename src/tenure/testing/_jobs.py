@@ -9,16 +9,16 @@ from typing import Any
 lazy from collections.abc import Awaitable, Callable
 
 from tenure._api import commands
-from tenure._api.schedules.jobs import Run, logger
-from tenure._api.schedules.records import Record
-from tenure._api.schedules.scheduler import Scheduler
-from tenure._api.schedules.timetables import date_of
 from tenure._process.server_detection import importing_frame
 from tenure._process.waiting import Flag
+from tenure._services.schedules.jobs import Run, logger
+from tenure._services.schedules.records import Record
+from tenure._services.schedules.scheduler import Scheduler
+from tenure._services.schedules.timetables import date_of
 from tenure.errors import InvalidArgument, Timeout
 from tenure.machine import text_of
 lazy from tenure._api.backend import Backend
-lazy from tenure._api.schedules.plans import Plan
+lazy from tenure._services.schedules.plans import Plan
 
 BLOCKED_LOOP_ERROR = "this call would block the event loop that the job needs: await `advance_async` or `run_job_async`"
 

@@ -7,12 +7,8 @@ from typing import Any
 lazy from collections.abc import Iterator
 
 from tenure._api import commands, reads
-from tenure._api.caching.ownership import forget_owners
 from tenure._api.codec import encode, locks
 from tenure._api.databases import DATABASE_COUNT
-from tenure._api.locks.renewals import renewals
-from tenure._api.schedules.scheduler import Schedule
-from tenure._api.settings.secrets import MARK_PREFIX
 from tenure._api.views import ReadView
 from tenure._docstrings import complete_docstrings
 from tenure._installation import has_compiled_core
@@ -20,13 +16,17 @@ from tenure._memory.backend import PlainBackend, PlainGroup
 from tenure._process import clock
 from tenure._process.forks import PerProcess
 from tenure._process.shielding import in_thread
+from tenure._services.caching.ownership import forget_owners
+from tenure._services.locks.renewals import renewals
+from tenure._services.schedules.scheduler import Schedule
+from tenure._services.settings.secrets import MARK_PREFIX
 from tenure.config import as_seconds, refuse
 from tenure.testing._jobs import DrivenScheduler
 from tenure.testing._overrides import SETTINGS_TIMEOUT_S, override
 from tenure.testing._store import SandboxStore
-lazy from tenure._api.locks.acquisitions import Acquisition
-lazy from tenure._api.settings.live import LiveSettings, State
 lazy from tenure._memory.backend import GroupBackend
+lazy from tenure._services.locks.acquisitions import Acquisition
+lazy from tenure._services.settings.live import LiveSettings, State
 lazy from tenure.config import Duration
 lazy from tenure.store import Store
 

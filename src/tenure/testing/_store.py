@@ -2,15 +2,15 @@
 
 lazy from collections.abc import Callable
 
-from tenure._api.schedules.scheduler import Schedule
-from tenure._api.services.registry import Services
 from tenure._process.forks import PerProcess
+from tenure._services.registry import Services
+from tenure._services.schedules.scheduler import Schedule
 from tenure.store import WithoutMember
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.commands import Key
 lazy from tenure._api.groups import Groups
-lazy from tenure._api.locks.blocks import Caller
-lazy from tenure._api.schedules.plans import Plan
+lazy from tenure._services.locks.blocks import Caller
+lazy from tenure._services.schedules.plans import Plan
 lazy from tenure.testing._jobs import DrivenScheduler
 
 NO_MEMBER_ERROR = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"

@@ -19,8 +19,8 @@ from .endpoints import TOKEN
 @pytest.fixture
 def member(tmp_path, monkeypatch):
     """An empty store with one member. Its settings and schedules start without the usual delay."""
-    monkeypatch.setattr("tenure._api.schedules.runner.SETTLING_S", 0)
-    monkeypatch.setattr("tenure._api.settings.catalog.SETTLING_S", 0)
+    monkeypatch.setattr("tenure._services.schedules.runner.SETTLING_S", 0)
+    monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 0)
     lengthen(monkeypatch)
     with tenure.open(tmp_path / "data", redis="127.0.0.1:0", config=STABLE) as store:
         yield store

@@ -14,8 +14,8 @@ from tests.integration.services.runs import run_here
 
 import tenure.admin
 from tenure._api import problems
-from tenure._api.schedules import runner as schedule_runner
-from tenure._api.settings import catalog as settings_catalog
+from tenure._services.schedules import runner as schedule_runner
+from tenure._services.settings import catalog as settings_catalog
 from tenure.coordinator import ShardedCoordinator
 
 from .browsing import MARKUP, enter, expect, picture, tab_to, unlock

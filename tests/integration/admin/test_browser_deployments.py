@@ -58,7 +58,7 @@ class Shop:
 @pytest.fixture(autouse=True)
 def _prompt_notices(monkeypatch):
     lengthen(monkeypatch)
-    monkeypatch.setattr("tenure._api.settings.catalog.SETTLING_S", 0)
+    monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 0)
 
 
 def operate(page, store):

@@ -37,7 +37,7 @@ class Shop:
 
 
 def test_secret_stays_hidden_after_its_program_has_exited(page, member, member_page, monkeypatch):
-    monkeypatch.setattr("tenure._api.settings.catalog.SETTLING_S", 3600)  # the field's own notice never appears
+    monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 3600)  # the field's own notice never appears
     member["mail/password"] = b"correct horse" * 50
     with tenure.connect(member.engine.redis_address, timeout=HANG_S) as program:
         program.settings("mail/", Mail)

@@ -8,8 +8,8 @@ import redis
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure.admin
-from tenure._api.schedules.records import Record
 from tenure._observation import service
+from tenure._services.schedules.records import Record
 from tenure.admin import recent_reads, values
 
 from .endpoints import BEARER, TOKEN, ask

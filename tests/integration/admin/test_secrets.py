@@ -13,7 +13,7 @@ from tests.integration.cli.processes import environment
 
 import tenure
 from tenure._api.holders import held_from, holders_command
-from tenure._api.settings.secrets import mark_name
+from tenure._services.settings.secrets import mark_name
 
 from .endpoints import BEARER, ask
 
@@ -68,7 +68,7 @@ def test_every_alias_and_very_long_keys_are_hidden_even_if_the_declaration_fails
 
 
 def test_second_declaration_writes_nothing(member, monkeypatch):
-    monkeypatch.setattr("tenure._api.settings.catalog.SETTLING_S", 3600)
+    monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 3600)
     member.settings("mail/", Mail)
     version = member.snapshot().version
     member.settings("mail/", Mail, copy=False)
@@ -87,7 +87,7 @@ def test_secret_that_is_declared_in_an_outage_is_marked_afterwards():
 def test_plain_declaration_reveals_a_former_secret_only_after_its_value_was_deleted(member, member_page, monkeypatch):
     member["mail/password"] = b"private"
     with monkeypatch.context() as patch, tenure.connect(member.engine.redis_address, timeout=HANG_S) as program:
-        patch.setattr("tenure._api.settings.catalog.SETTLING_S", 3600)
+        patch.setattr("tenure._services.settings.catalog.SETTLING_S", 3600)
         program.settings("mail/", Mail)
     member.settings("mail/", make_dataclass("Plain", [("password", str, "")]))
     (row,) = wait_until(lambda: ask(member_page, "/page/service", {}, BEARER)[1]["settings"])

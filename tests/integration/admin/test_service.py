@@ -20,13 +20,13 @@ from tests.integration.services.runs import run_here
 
 import tenure
 import tenure.admin
-from tenure._api.limits import refusals as limit_refusals
 from tenure._api.monitor import Metric, Overview
-from tenure._api.schedules import scheduler as schedules
-from tenure._api.schedules.records import Record
-from tenure._api.settings import catalog as settings_catalog
-from tenure._api.settings.fields import describe_fields
 from tenure._observation import service as observed
+from tenure._services.limits import refusals as limit_refusals
+from tenure._services.schedules import scheduler as schedules
+from tenure._services.schedules.records import Record
+from tenure._services.settings import catalog as settings_catalog
+from tenure._services.settings.fields import describe_fields
 from tenure.cli.app import app
 from tenure.errors import InvalidArgument
 

@@ -161,7 +161,7 @@ def test_store_calls_trigger_no_lazy_imports(cluster):
 
 
 LOCKED = """
-tenure._api.locks.acquisitions.GRACE_S = HANG_S
+tenure._services.locks.acquisitions.GRACE_S = HANG_S
 
 def child(lock):
     found = {"lost": lock.lost.is_set(), "waited": lock.lost.wait(3600)}

@@ -125,7 +125,7 @@ def test_a_child_neither_holds_nor_releases_its_parents_lock(run, opening):
             lock.__exit__(None, None, None)
 
         with store.lock("nightly", ttl=3600) as lock:
-            tenure._api.locks.acquisitions.GRACE_S = 3600
+            tenure._services.locks.acquisitions.GRACE_S = 3600
             succeed(forked(child))
             try:
                 with store.lock("nightly", timeout=0):

@@ -18,9 +18,9 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api.locks import acquisitions
 from tenure._process import clock
 from tenure._remote.connection import Connection
+from tenure._services.locks import acquisitions
 from tenure._store.locks import ACQUIRE, RELEASE, WAIT_FOREVER_MS, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import Closed, InvalidArgument, LockLost, OutcomeUnknown, Timeout

@@ -17,7 +17,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.groups.test_tools import run
 
 import tenure
-from tenure._api.caching.keys import PREFIX as CACHED
+from tenure._services.caching.keys import PREFIX as CACHED
 from tenure.adapters import dynamodb
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Closed, InvalidArgument

@@ -21,10 +21,10 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api.activity import activity_of
-from tenure._api.caching import circuit_breaker
-from tenure._api.caching.computation import CLAIM_PREFIX
 from tenure._api.databases import Database
 from tenure._process.forks import PerProcess
+from tenure._services.caching import circuit_breaker
+from tenure._services.caching.computation import CLAIM_PREFIX
 from tenure._store import transaction
 from tenure.errors import InvalidArgument, LockHeld, LockLost, OutcomeUnknown, StoreFull, Timeout
 from tenure.testing import Sandbox
@@ -89,7 +89,7 @@ def test_without_a_majority_only_the_first_call_waits(caplog, compute_once):
 
 @pytest.mark.parametrize("timeout", [None, 600])
 def test_lock_during_an_outage_raises_and_makes_later_calls_fail_fast(monkeypatch, timeout):
-    monkeypatch.setattr("tenure._api.locks.acquisitions.GRACE_S", 0.1)
+    monkeypatch.setattr("tenure._services.locks.acquisitions.GRACE_S", 0.1)
     with LocalCluster(3, config=OUTAGE) as cluster:
         cache = cache_over(cluster.leader, fail_open=True, timeout=math.inf)
         for id in cluster.follower_ids():
@@ -140,7 +140,7 @@ def test_failed_store_open_is_retried_in_the_background(monkeypatch):
 
 
 def test_without_background_threads_a_later_call_detects_recovery(monkeypatch):
-    for module in ("_process.background", "_api.caching.circuit_breaker", "django._cache_opening"):
+    for module in ("_process.background", "_services.caching.circuit_breaker", "django._cache_opening"):
         monkeypatch.setattr(sys.modules[f"tenure.{module}"], "may_keep_threads", lambda: False)
     monkeypatch.setattr(circuit_breaker, "SLOW_FAILURE_S", 0)
     monkeypatch.setattr(circuit_breaker, "COOLDOWN_WITHOUT_PROBE_S", math.inf)

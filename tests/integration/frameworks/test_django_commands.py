@@ -114,7 +114,7 @@ with pickle.loads(pickle.dumps(store)) as copy:
     assert copy["orders"] == b"42"
 lock.acquire()
 store.close()
-tenure._api.locks.acquisitions.GRACE_S = 60  # for the answer of a member that is only starting
+tenure._services.locks.acquisitions.GRACE_S = 60  # for the answer of a member that is only starting
 with tenure.open("data", shared=True) as again, again.lock("door", timeout=0):
     pass
 """

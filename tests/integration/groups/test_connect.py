@@ -115,7 +115,7 @@ def test_settings_watches_and_schedules_work_in_one_group(shop, store):
 
 @pytest.mark.parametrize("is_awaited", [False, True])
 def test_close_lets_a_running_job_keep_its_lock_in_another_group(shop, store, monkeypatch, is_awaited):
-    monkeypatch.setattr("tenure._api.services.registry.RUNS_S", HANG_S)
+    monkeypatch.setattr("tenure._services.registry.RUNS_S", HANG_S)
     name, began, outcomes = shop.name_in(0, f"closing-{is_awaited}-"), threading.Event(), []
     assert store.limit(name, 1000, per=3600)  # starts services in the lock's group, which closes first
 

@@ -162,7 +162,7 @@ FAIL_AN_ALLOCATION_WHILE_SETTINGS_RECOVER = """
 import dataclasses, threading
 from tenure._api.codec import encode
 from tenure._api.reads import try_pin_state
-from tenure._api.settings.live import LiveSettings
+from tenure._services.settings.live import LiveSettings
 follow, pinned, has_failed = LiveSettings._follow_changes, [], threading.Event()
 
 async def time_out_without_memory(settings, *_):

@@ -16,7 +16,7 @@ PATCH = "from gevent import monkey; monkey.patch_all()"
 PROGRAM = """
     import dataclasses, sys, tenure
     {lengthen}
-    tenure._api.locks.acquisitions.RENEWALS_PER_TTL = 60
+    tenure._services.locks.acquisitions.RENEWALS_PER_TTL = 60
     _, directory, address, way = sys.argv
     config = tenure.Config(call_timeout_s={hang_s}, stall_limit_s={hang_s})
     if way == "connect":
@@ -142,9 +142,9 @@ def test_log_handlers_do_not_run_on_engine_threads():
 def test_process_with_a_blocked_hub_starts_no_jobs(tmp_path):
     body = """
         from tenure._api import problems
-        import tenure._api.schedules.runner
-        tenure._api.schedules.runner.SETTLING_S = 0
-        tenure._api.schedules.runner.BLOCKED_HUB_S = 0.1
+        import tenure._services.schedules.runner
+        tenure._services.schedules.runner.SETTLING_S = 0
+        tenure._services.schedules.runner.BLOCKED_HUB_S = 0.1
         reports, ran = [], gevent.event.Event()
         problems.report = lambda backend, kind, *_, **__: reports.append(kind)
         with tenure.connect(sys.argv[1]) as store:

@@ -88,6 +88,6 @@ def test_no_tenure_module_is_imported_after_setup(case, way, tmp_path):
 def test_features_that_are_not_declared_are_not_imported(tmp_path):
     program = "import sys, tenure; tenure.open(sys.argv[1]).close(); print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program, tmp_path], text=True).split()
-    assert "tenure._api.keyvalue" in modules
-    unwanted = ("tenure._api.schedules", "tenure._api.settings.live", "tenure._api.caching.functions")
+    assert "tenure._keyvalue" in modules
+    unwanted = ("tenure._services.schedules", "tenure._services.settings.live", "tenure._services.caching.functions")
     assert [name for name in modules if name.startswith(unwanted)] == []

@@ -15,7 +15,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, SLOWDOWN, wait_until, wait_until_async
 
 import tenure
-from tenure._api.locks import acquisitions
+from tenure._services.locks import acquisitions
 
 FEW = 24  # extra descriptors allowed, counting both ends of each connection
 

@@ -15,8 +15,6 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import problems
-from tenure._api.limits.sender import Sender
-from tenure._api.locks import renewals
 from tenure._api.watching import watchers
 from tenure._process import restarts
 from tenure._process.background import Background, background
@@ -25,6 +23,8 @@ from tenure._process.restarts import Supervisor
 from tenure._process.stacks import stack_of
 from tenure._remote.group_map import GroupMap
 from tenure._remote.observer import Contact
+from tenure._services.limits.sender import Sender
+from tenure._services.locks import renewals
 from tenure._shared.holder import Holder
 from tenure._shared.listener import HolderListener
 from tenure.engine._network import credentials

@@ -19,11 +19,11 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api.locks import acquisitions, renewals
 from tenure._configuration import empty_members
 from tenure._process import threads
 from tenure._process.background import Background
 from tenure._process.shielding import in_thread
+from tenure._services.locks import acquisitions, renewals
 from tenure._shared import attachment, link
 from tenure.engine import State
 from tenure.engine._notices.memory_limit import MemoryMonitor
@@ -282,7 +282,7 @@ def test_acquire_that_lacks_a_thread_does_not_leave_the_lock_held(tmp_path, kind
 
 def test_schedule_that_lacks_a_thread_is_not_started_and_frees_its_name(tmp_path):
     program = """
-        from tenure._api.schedules import runner
+        from tenure._services.schedules import runner
         runner.SETTLING_S = 0
         with tenure.open("data", config=STABLE) as store:
             ran, dormant = threading.Event(), store.every(0.1, name="report", take_part=False)(lambda: print("first"))

@@ -13,15 +13,15 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
 
 import tenure
-from tenure._api.schedules.records import Record
-from tenure._api.services import calls
+from tenure._services import calls
+from tenure._services.schedules.records import Record
 from tenure.errors import Closed, LockHeld
 
 KEY = "tenure:schedule:job"
 HEAD = f"""
 import sys, threading, time, tenure
 from concurrent.futures import ThreadPoolExecutor
-from tenure._api.schedules import runner as schedule_runner
+from tenure._services.schedules import runner as schedule_runner
 schedule_runner.SETTLING_S = 0
 {LENGTHEN}
 store = tenure.open(sys.argv[1], shared=True) if sys.argv[2] == "shared" else tenure.connect(sys.argv[2])
@@ -100,7 +100,7 @@ def test_lock_still_in_use_at_exit_is_left_to_expire(member, run):
             with store.lock("stock", ttl=600):
                 ready.set()
                 threading.Event().wait()
-        tenure._api.locks.renewals.give_back_all.__defaults__ = (0.1,)  # how long the exit waits for the block
+        tenure._services.locks.renewals.give_back_all.__defaults__ = (0.1,)  # how long the exit waits for the block
         threading.Thread(target=work, daemon=True).start()
         ready.wait()
     """)

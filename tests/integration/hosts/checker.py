@@ -20,7 +20,7 @@ CRASH = re.compile(
     r"|\bTraceback(?!.*\n.*mark_as_worker_lost)"  # Celery logs this if a child is recycled right after replying
 )
 FIRST_RUN_S = 0.5  # scheduler startup delay; `services/test_schedules.py` tests the real two seconds
-PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._api.schedules.runner').SETTLING_S = {FIRST_RUN_S}"
+PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._services.schedules.runner').SETTLING_S = {FIRST_RUN_S}"
 SHORT_TTL_S = 2  # role TTL for servers whose workers exit without releasing it
 LONG_TTL_S = 24  # for servers that may skip the release; at least two thirds remain when a holder exits
 FREED_S = 8  # maximum time to free a role; shorter than any expiry

@@ -13,8 +13,8 @@ pytestmark = pytest.mark.uninstrumented
 APPLICATION = f"""
 import json, os, tenure
 {LENGTHEN}
-import tenure._api.schedules.runner
-tenure._api.schedules.runner.SETTLING_S = 0
+import tenure._services.schedules.runner
+tenure._services.schedules.runner.SETTLING_S = 0
 store = tenure.open("data", shared=True)
 
 def declare(name):

@@ -16,7 +16,7 @@ import tenure
 
 pytestmark = pytest.mark.uninstrumented
 
-PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._api.schedules.runner').SETTLING_S = 0"
+PREPARATION = f"{LENGTHEN}; pkgutil.resolve_name('tenure._services.schedules.runner').SETTLING_S = 0"
 UVICORN = "-m uvicorn with_lifespan:asgi --port {port}"
 GUNICORN = "-m gunicorn with_lifespan:asgi -b 127.0.0.1:{port} -k uvicorn.workers.UvicornWorker -t 120"
 SIGNAL, REQUEST, RECYCLING = "SIGTERM", "a request ends the server", "a request ends the worker"

@@ -46,8 +46,8 @@ async def app(scope, receive, send):
 # Even on a slow machine, the parent must not run jobs before starting its server.
 SCHEDULES = """
 if is_parent:
-    pkgutil.resolve_name("tenure._api.schedules.runner").is_main_process = lambda: not Path("worker").exists()
-    pkgutil.resolve_name("tenure._api.schedules.runner").MAX_SLEEP_S = 0.1
+    pkgutil.resolve_name("tenure._services.schedules.runner").is_main_process = lambda: not Path("worker").exists()
+    pkgutil.resolve_name("tenure._services.schedules.runner").MAX_SLEEP_S = 0.1
 else:
     Path("worker").touch()
 if not Path("deleted").exists():
@@ -120,8 +120,8 @@ def test_uvicorn_parent_runs_parent_only_schedules_unless_deleted(start, tmp_pat
 def test_parent_stops_waiting_for_a_slow_worker_but_does_not_run_its_schedules(start, tmp_path):
     program = """
 if is_parent:
-    pkgutil.resolve_name("tenure._api.schedules.runner").is_main_process = lambda: not Path("reported").exists()
-    pkgutil.resolve_name("tenure._api.schedules.runner").MAX_SLEEP_S = 0.1
+    pkgutil.resolve_name("tenure._services.schedules.runner").is_main_process = lambda: not Path("reported").exists()
+    pkgutil.resolve_name("tenure._services.schedules.runner").MAX_SLEEP_S = 0.1
     declare("own")
 declare("everywhere")
 def hang():

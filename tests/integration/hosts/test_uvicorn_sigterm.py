@@ -13,8 +13,8 @@ pytestmark = pytest.mark.uninstrumented
 PROGRAM = f"""
 import os, signal, sys, time, tenure
 {LENGTHEN}
-import tenure._api.schedules.runner
-tenure._api.schedules.runner.SETTLING_S = 0
+import tenure._services.schedules.runner
+tenure._services.schedules.runner.SETTLING_S = 0
 store = tenure.open("data")
 
 @store.every(0.1, name="export", take_part=False)

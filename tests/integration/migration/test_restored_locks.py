@@ -16,7 +16,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.locks import acquisitions, renewals, restores
+from tenure._services.locks import acquisitions, renewals, restores
 from tenure.errors import LockHeld, Timeout
 
 from .test_jumps import recover, restore

@@ -15,7 +15,7 @@ def _long_time_limits():
     from tenure._postgresql import instance_calls, session
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("tenure._api.locks.acquisitions.GRACE_S", HANG_S)
+        patch.setattr("tenure._services.locks.acquisitions.GRACE_S", HANG_S)
         patch.setattr(instance_calls, "OPEN_TIMEOUT_S", HANG_S)
         patch.setattr(session, "RENEWAL_S", ENDLESS_S)
         patch.setattr(session, "SILENCE_S", ENDLESS_S)

@@ -13,7 +13,7 @@ from tests.integration.postgresql.sites import ENDLESS_S
 import tenure
 from tenure._api.codec import deduplication, transaction
 from tenure._api.commands import KEEP_TTL
-from tenure._api.locks.acquisitions import EPHEMERAL_PREFIX, SEMAPHORE_PREFIX
+from tenure._api.lock_names import EPHEMERAL_PREFIX, SEMAPHORE_PREFIX
 from tenure._postgresql.requests import parse_lock_request, within_epoch
 from tenure._postgresql.rows import Answer, Epoch, Post, Prefix, Row, Server, State, Unknown, required_release
 from tenure._store import locks

@@ -4,7 +4,7 @@ import asyncio
 
 from tenure._api.codec import locks
 from tenure._api.codec_python import pack
-from tenure._api.locks.acquisitions import SEMAPHORE_PREFIX
+from tenure._api.lock_names import SEMAPHORE_PREFIX
 from tenure._postgresql.calls import MAX_PERMITS_PER_ROW, Call, PendingCalls
 from tenure._shared.postgresql.dismissals import Dismissals
 

@@ -8,8 +8,8 @@ from tests.harness.waiting import wait_until
 from tests.integration.postgresql.sites import ENDLESS_S, statements
 
 import tenure
-from tenure._api.caching import circuit_breaker
 from tenure._postgresql import refresher
+from tenure._services.caching import circuit_breaker
 from tenure._store.reads.copy_reads import CopyCell
 from tenure.errors import InvalidArgument, Timeout
 
@@ -22,11 +22,12 @@ class Flags:
 def test_idle_process_sends_no_queries_with_a_long_poll_interval(site, monkeypatch):
     """Every timer that could query the database is shortened."""
     for name in (
-        "watching.watchers.CONFIRM_S", "settings.live.STALE_S", "schedules.scheduler.REQUEST_POLL_S",
+        "settings.live.STALE_S", "schedules.scheduler.REQUEST_POLL_S",
         "schedules.runner.MAX_SLEEP_S", "schedules.runner.SETTLING_S",
         "settings.catalog.REVIEW_S", "settings.catalog.SETTLING_S",
     ):  # fmt: skip
-        monkeypatch.setattr(f"tenure._api.{name}", 0.1)
+        monkeypatch.setattr(f"tenure._services.{name}", 0.1)
+    monkeypatch.setattr("tenure._api.watching.watchers.CONFIRM_S", 0.1)
     store = site.open(poll_interval=ENDLESS_S)
     flags = store.settings("flags/", Flags)
     store.every(86400, name="report")(lambda: None)

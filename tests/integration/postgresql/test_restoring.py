@@ -11,7 +11,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, counts, is_free, token_of
 
-from tenure._api.locks.permit_polling import PermitPolling
+from tenure._services.locks.permit_polling import PermitPolling
 from tenure.errors import InvalidArgument, Timeout
 
 pytest.importorskip("psycopg", exc_type=ImportError)

@@ -9,14 +9,14 @@ from typing import Any
 lazy from collections.abc import Awaitable, Iterator
 
 from tenure._api import reads
-from tenure._api.locks import Lock
-from tenure._api.schedules.jobs import Run, failure_text, start_run_span
-from tenure._api.schedules.records import Record, replace_record
-from tenure._api.schedules.timetables import date_of
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._process.waiting import Flag
-lazy from tenure._api.schedules.scheduler import Schedule
+from tenure._services.locks import Lock
+from tenure._services.schedules.jobs import Run, failure_text, start_run_span
+from tenure._services.schedules.records import Record, replace_record
+from tenure._services.schedules.timetables import date_of
+lazy from tenure._services.schedules.scheduler import Schedule
 
 
 def run_here(schedule: Schedule[Any, Any]) -> Any:

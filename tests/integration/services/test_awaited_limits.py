@@ -11,7 +11,7 @@ from tests.harness.product_timeouts import ENDLESS_S
 from tests.harness.waiting import HANG_S
 
 import tenure
-from tenure._api.limits import direct, limiter
+from tenure._services.limits import direct, limiter
 from tenure.errors import InvalidArgument, Timeout
 
 HOUR = 3600

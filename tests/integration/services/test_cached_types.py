@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar, assert_type
 
 import tenure
-from tenure._api.caching.calls import CacheCalls
+from tenure._services.caching.calls import CacheCalls
 
 T = TypeVar("T")
 store: CacheCalls = tenure.connect("127.0.0.1:1")
@@ -86,7 +86,7 @@ async def use(shop: Shop) -> None:
     await count.invalidate_all()  # wrong
 """
 # Check only these modules, because mypy is slow on the whole package.
-MODULES = [ROOT / "src/tenure/__init__.py", *(ROOT / "src/tenure/_api/caching").glob("*.py")]
+MODULES = [ROOT / "src/tenure/__init__.py", *(ROOT / "src/tenure/_services/caching").glob("*.py")]
 
 
 @pytest.mark.uninstrumented

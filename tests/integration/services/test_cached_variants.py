@@ -16,9 +16,9 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 
 import tenure
-from tenure._api.caching import computation, functions
-from tenure._api.caching.keys import KeyBuilder, form_of, forms_of
 from tenure._api.databases import Database
+from tenure._services.caching import computation, functions
+from tenure._services.caching.keys import KeyBuilder, form_of, forms_of
 from tenure.testing import Sandbox
 
 numbers = itertools.count()

@@ -15,7 +15,7 @@ from tests.harness.timing import STABLE
 
 import tenure
 from tenure._api import deferred_bodies
-from tenure._api.schedules.jobs import adapt_job_function
+from tenure._services.schedules.jobs import adapt_job_function
 from tenure.errors import InvalidArgument
 
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")

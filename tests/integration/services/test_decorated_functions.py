@@ -11,7 +11,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 import tenure
-from tenure._api.schedules import runner as schedule_runner
+from tenure._services.schedules import runner as schedule_runner
 from tenure.errors import InvalidArgument
 
 RARELY = timedelta(days=20_000)

@@ -13,8 +13,8 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
 
 import tenure
-from tenure._api.locks.renewals import renewals
 from tenure._process.background import background
+from tenure._services.locks.renewals import renewals
 from tenure.errors import InvalidArgument, LockNotHeld, OutcomeUnknown, Timeout
 
 CLAIMS = [

@@ -23,7 +23,7 @@ from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api.codec import locks
-from tenure._api.locks.renewals import renewals
+from tenure._services.locks.renewals import renewals
 from tenure.errors import InvalidArgument, LockLost, LockNotHeld, SpansGroups, StoreFull
 from tenure.testing import Sandbox
 
@@ -170,7 +170,7 @@ def test_release_on_death_deletes_the_key_at_once(tmp_path):
 def test_paused_holder_cannot_overwrite_its_successor(tmp_path):
     with tenure.open(tmp_path, shared=True, config=STABLE) as store, Worker(tmp_path) as worker:
         worker.do(OPEN)
-        worker.do("from tenure._api.locks.acquisitions import Acquisition")
+        worker.do("from tenure._services.locks.acquisitions import Acquisition")
         worker.do("lock = store.lock('ledger', ttl=1).acquire()")
         worker.do("Acquisition.check_held = lambda self: None")  # as if it were paused just after its own check
         os.kill(worker.pid, signal.SIGSTOP)

@@ -10,8 +10,8 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._api.settings import live
 from tenure._memory.state import State
+from tenure._services.settings import live
 from tenure.errors import InvalidArgument, Timeout
 
 

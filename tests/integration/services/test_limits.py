@@ -23,13 +23,13 @@ import tenure
 from tenure._api import codec, codec_python, commands, problems
 from tenure._api.activity import activity_of
 from tenure._api.backend import Traits
-from tenure._api.limits import calls as limit_calls
-from tenure._api.limits import counters as limit_counters
-from tenure._api.limits import limiter as limits
-from tenure._api.limits import sender as limit_sender
-from tenure._api.limits import windows as limit_windows
-from tenure._api.limits.limiter import Limiter
 from tenure._process.clock import now_s
+from tenure._services.limits import calls as limit_calls
+from tenure._services.limits import counters as limit_counters
+from tenure._services.limits import limiter as limits
+from tenure._services.limits import sender as limit_sender
+from tenure._services.limits import windows as limit_windows
+from tenure._services.limits.limiter import Limiter
 from tenure.errors import Closed, InvalidArgument, Timeout
 
 from .programs import run_program
@@ -227,7 +227,7 @@ def test_counts_far_below_the_limit_are_flushed_less_often(cluster, connect):
 
 @pytest.mark.parametrize(("key", "exact"), [("k", None), (b"k", False), ("größe", False), ("k", False)])
 def test_compiled_fast_path_matches_the_python_limiter(key, exact, monkeypatch):
-    monkeypatch.setattr("tenure._api.limits.refusals.MAX_NOTICES_PER_PERIOD", 0)
+    monkeypatch.setattr("tenure._services.limits.refusals.MAX_NOTICES_PER_PERIOD", 0)
 
     class Idle:
         traits = Traits()
@@ -297,7 +297,7 @@ def test_threads_with_large_costs_do_not_race_each_other(connect):
 
     store, is_writing, may_write = connect(), threading.Event(), threading.Event()
     send, store._backend.send = store._backend.send, held_back
-    with mock.patch("tenure._api.limits.direct.MAX_BUSY_S", HANG_S), ThreadPoolExecutor(9) as pool:
+    with mock.patch("tenure._services.limits.direct.MAX_BUSY_S", HANG_S), ThreadPoolExecutor(9) as pool:
         first = pool.submit(store.limit, "k", 10, per=HOUR, cost=2)
         assert is_writing.wait(HANG_S)
         others = sum(pool.map(lambda _: store.limit("k", 10, per=HOUR, cost=2).allowed, range(8)))

@@ -17,10 +17,10 @@ from tests.integration.sharing.workers import Worker
 
 import tenure
 from tenure._api.codec import locks
-from tenure._api.locks import acquisitions, renewals
 from tenure._api.retries import mark_as_retry
-from tenure._api.services import calls
 from tenure._process import clock
+from tenure._services import calls
+from tenure._services.locks import acquisitions, renewals
 from tenure.errors import LockHeld, OutcomeUnknown, Timeout
 
 from .programs import run_program
@@ -200,7 +200,7 @@ def test_lock_wait_raises_lock_held_error_even_if_last_reply_is_lost(store, is_a
 
 @both_faces
 def test_with_block_exits_during_an_outage_and_releases_the_lock_later(cluster, proxy, is_async, monkeypatch):
-    monkeypatch.setattr("tenure._api.locks.lock.LEAVING_S", 0.1)
+    monkeypatch.setattr("tenure._services.locks.lock.LEAVING_S", 0.1)
     with tenure.connect(proxy.address, timeout=ENDLESS_S) as store:
         hold(store, is_async, lambda lock: proxy.point(), ttl=10 * ENDLESS_S)
         assert cluster.leader.lock("till").owner()
@@ -261,7 +261,7 @@ def test_lock_request_delayed_past_close_does_not_acquire(cluster, proxy):
 def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
     program = """
         import contextlib, logging, resource
-        from tenure._api.locks import acquisitions, renewals
+        from tenure._services.locks import acquisitions, renewals
         acquisitions.RENEWALS_PER_TTL, records = 6000, []
         logging.getLogger("tenure.background").addFilter(records.append)
         store.get("the connection is open"), renewals.renewals()
@@ -287,7 +287,7 @@ def test_lock_renewal_resumes_after_file_descriptor_exhaustion(addresses):
 def test_semaphore_times_out_during_file_descriptor_exhaustion(cluster, addresses, is_async):
     program = f"""
         import asyncio, contextlib, resource
-        from tenure._api.locks import renewals
+        from tenure._services.locks import renewals
         async def request():
             store.get("the connection is open"), await store.aio.get("this one too"), renewals.renewals()
             resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.waiting import collect_garbage
 
-from tenure._api.locks import acquisitions
+from tenure._services.locks import acquisitions
 from tenure.errors import LockHeld, LockLost
 from tenure.testing import Sandbox
 

@@ -10,10 +10,10 @@ from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._api import problems
 from tenure._api.codec import locks
-from tenure._api.schedules import plans as schedule_plans
-from tenure._api.schedules import reports as schedule_reports
-from tenure._api.schedules import runner as schedule_runner
-from tenure._api.schedules.records import Record
+from tenure._services.schedules import plans as schedule_plans
+from tenure._services.schedules import reports as schedule_reports
+from tenure._services.schedules import runner as schedule_runner
+from tenure._services.schedules.records import Record
 from tenure.errors import Timeout
 
 RARELY = timedelta(days=20_000)  # last due in 2024, and next in 2079

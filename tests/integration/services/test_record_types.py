@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import assert_type
 
 import tenure
-from tenure._api.records.calls import AsyncRecordCalls, RecordCalls
+from tenure._services.records.calls import AsyncRecordCalls, RecordCalls
 
 @dataclass
 class User:
@@ -37,7 +37,12 @@ async def use(store: RecordCalls, aio: AsyncRecordCalls, tx: tenure.Transaction,
     await awaited.set("ann", "Ann")  # wrong
 """
 API = ROOT / "src/tenure/_api"
-MODULES = [API.parent / "__init__.py", API / "snapshots.py", API / "transactions.py", *(API / "records").glob("*.py")]
+MODULES = [
+    API.parent / "__init__.py",
+    API / "snapshots.py",
+    API / "transactions.py",
+    *(API.parent / "_services/records").glob("*.py"),
+]
 
 
 @pytest.mark.uninstrumented

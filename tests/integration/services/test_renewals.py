@@ -10,9 +10,9 @@ import pytest
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._api.codec import locks
-from tenure._api.locks import backlog, renewal_batches, renewals
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._services.locks import backlog, renewal_batches, renewals
 from tenure.errors import LockHeld, Timeout
 from tenure.testing import Sandbox
 
@@ -23,8 +23,8 @@ def test_short_lock_is_renewed_without_a_scan_of_the_others(monkeypatch):
     store, keeper, scans = Sandbox().store, renewals.Renewals(), []  # other tests' locks cause scans of their own
     scan = keeper._scan
     monkeypatch.setattr(keeper, "_scan", lambda until: scans.append(until) or scan(until))
-    monkeypatch.setattr("tenure._api.locks.lock.renewals", lambda: keeper)
-    monkeypatch.setattr("tenure._api.locks.acquisitions.RENEWALS_PER_TTL", int(100 * HANG_S))
+    monkeypatch.setattr("tenure._services.locks.lock.renewals", lambda: keeper)
+    monkeypatch.setattr("tenure._services.locks.acquisitions.RENEWALS_PER_TTL", int(100 * HANG_S))
     with monkeypatch.context() as rare_scans, store.lock("long", ttl=10_000 * HOUR):
         wait_until(lambda: scans)
         rare_scans.setattr(renewals, "MAX_SCAN_INTERVAL_S", HOUR)

@@ -25,7 +25,7 @@ from tests.integration.cli import processes
 from tests.integration.cli.processes import environment
 
 import tenure
-from tenure._api.schedules.records import Record
+from tenure._services.schedules.records import Record
 
 INSTANCES = (1, 2, 3)
 WORKERS = ("threads", "threads", "asyncio", "connect")

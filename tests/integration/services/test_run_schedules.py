@@ -21,9 +21,9 @@ from tenure.engine._membership.status import PROBE_ID, Handshake, Other, Report,
 MODULE = """
 import os, time, tenure
 {lengthen}
-import tenure._api.schedules.runner
-tenure._api.schedules.runner.SETTLING_S = 0
-tenure._api.services.registry.RUNS_S = 0  # an ordinary exit would not wait
+import tenure._services.schedules.runner
+tenure._services.schedules.runner.SETTLING_S = 0
+tenure._services.registry.RUNS_S = 0  # an ordinary exit would not wait
 store = tenure.connect({addresses!r})
 
 @store.every(0.1, name="tick", take_part="QUIET" not in os.environ)

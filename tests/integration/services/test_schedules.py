@@ -19,10 +19,10 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api import problems
-from tenure._api.schedules import runner as schedule_runner
-from tenure._api.schedules.jobs import adapt_job_function
-from tenure._api.schedules.records import Record
 from tenure._process import background
+from tenure._services.schedules import runner as schedule_runner
+from tenure._services.schedules.jobs import adapt_job_function
+from tenure._services.schedules.records import Record
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull
 
 from .programs import run_program
@@ -197,8 +197,8 @@ def test_run_in_a_killed_process_is_retried_or_marked_failed(addresses, connect,
     store[KEY] = LONG_AGO
     program = """
         import datetime, signal
-        import tenure._api.schedules.runner
-        tenure._api.schedules.runner.SETTLING_S = 0
+        import tenure._services.schedules.runner
+        tenure._services.schedules.runner.SETTLING_S = 0
         store.every(datetime.timedelta(days=20_000), name="job", ttl=4)(lambda: os.kill(os.getpid(), 9))
         signal.pause()
     """
@@ -467,8 +467,8 @@ def test_jobs_start_only_after_import_and_a_startup_delay(cluster, addresses, tm
     head = f"""
         import queue, sys
         sys.path.append({str(tmp_path)!r})
-        import tenure._api.schedules.plans
-        tenure._api.schedules.plans.LATE_MS = 6000
+        import tenure._services.schedules.plans
+        tenure._services.schedules.plans.LATE_MS = 6000
         store.get("connected")
         runs, began = queue.Queue(), time.monotonic()
         due = int(time.time())  # as an interval, it has just ended for the first time since 1970

@@ -10,7 +10,7 @@ from tests.harness.waiting import wait_until
 
 import tenure
 from tenure._api import tracing
-from tenure._api.schedules import runner as schedule_runner
+from tenure._services.schedules import runner as schedule_runner
 from tenure.errors import InvalidArgument, LockHeld
 
 sdk = pytest.importorskip("opentelemetry.sdk.trace")

@@ -6,7 +6,7 @@ import pytest
 from tests.harness.timing import STABLE
 
 import tenure
-from tenure._api.locks import revocation
+from tenure._services.locks import revocation
 
 
 @pytest.mark.parametrize("way", ["member", "worker", "client"])

@@ -14,7 +14,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.sharing.workers import OPEN
 
 import tenure
-from tenure._api.locks import acquisitions
+from tenure._services.locks import acquisitions
 from tenure._shared import attachment, socket_backend
 from tenure.errors import Timeout
 

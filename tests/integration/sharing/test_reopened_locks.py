@@ -15,8 +15,8 @@ from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._api.codec import locks
-from tenure._api.locks import renewals
 from tenure._dev import file_faults
+from tenure._services.locks import renewals
 from tenure._shared import socket_backend
 from tenure._shared.attachment import Attachment
 from tenure._shared.channels import LOST_REPLY

@@ -31,7 +31,7 @@ pytestmark = [
 APPLICATION = """
 import asyncio, dataclasses, datetime, json, os, sys, threading, time
 import tenure, uwsgi
-from tenure._api.schedules import runner as schedule_runner
+from tenure._services.schedules import runner as schedule_runner
 
 schedule_runner.SETTLING_S = 0
 store = {opening}

@@ -8,8 +8,8 @@ import math
 import pytest
 from tests.harness.waiting import wait_until
 
-from tenure._api.limits.windows import MAX_KEY_BYTES
-from tenure._api.schedules.plans import MAX_NAME_BYTES
+from tenure._services.limits.windows import MAX_KEY_BYTES
+from tenure._services.schedules.plans import MAX_NAME_BYTES
 from tenure.errors import InvalidArgument
 
 from .drawing import MIB

@@ -24,7 +24,8 @@ def thresholds() -> list[int]:
         for layer in ("_core", "_net", "_store", "_host", "_redis", "_dynamodb")
         for path in (SOURCES / "tenure" / layer).rglob("*.[ph]*")
     ]
-    files += [path for package in ("_api", "adapters") for path in (PACKAGES / "tenure" / package).rglob("*.py")]
+    packages = ("_api", "_keyvalue", "_services", "adapters")
+    files += [path for package in packages for path in (PACKAGES / "tenure" / package).rglob("*.py")]
     found = {0, *(1 << bits for bits in range(MAX_LENGTH.bit_length()))}
     for path in files:
         for number, shift, factor in CONSTANT.findall(path.read_text("utf-8")):

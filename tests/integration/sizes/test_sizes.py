@@ -12,7 +12,7 @@ from tests.harness.waiting import HANG_S, SLOWDOWN
 from tests.integration.migration.servers import OTHER_PROGRAMS, redis_server
 from tests.release_check.programs import REDIS_8
 
-from tenure._api.keyvalue import KeyValue
+from tenure._keyvalue import KeyValue
 from tenure._redis.table import commands
 
 from . import templates
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.timeout(60 * SLOWDOWN * max(LONG_ROUNDS, 10))
 
 @pytest.fixture
 def walk(tmp_path, monkeypatch):
-    monkeypatch.setattr("tenure._api.services.registry.START_S", HANG_S)  # or slow-loading settings use defaults
+    monkeypatch.setattr("tenure._services.registry.START_S", HANG_S)  # or slow-loading settings use defaults
 
     def run(name, scenes, rounds, memory, program="redis-server"):
         config = without_sync(dataclasses.replace(STABLE, upgrade_trial_s=0.001, **MEMORY[memory]))

@@ -15,7 +15,8 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.services.test_watch_edges import delayed_start
 
 import tenure
-from tenure._api import keyvalue, reads
+from tenure import _keyvalue
+from tenure._api import reads
 from tenure._shared import mapped_backend
 from tenure.engine._network.ports import reserved_ports
 from tenure.errors import Closed, InvalidArgument, Timeout
@@ -270,7 +271,7 @@ def test_a_workers_read_that_is_out_of_time_does_not_ask_a_silent_holder_again(t
 
 
 def test_a_busy_store_keeps_its_asyncio_view_until_it_is_closed(tmp_path, monkeypatch, gc_disabled):
-    monkeypatch.setattr(keyvalue, "KEEP_AIO_AFTER", 3)
+    monkeypatch.setattr(_keyvalue, "KEEP_AIO_AFTER", 3)
     with tenure.open(tmp_path, config=STABLE) as store:
         views = [weakref.ref(store.aio) for _ in range(4)]
         assert [view() is store.aio for view in views] == [False, False, True, True]
@@ -291,7 +292,7 @@ def test_asyncio_view_of_a_busy_store_can_be_mocked_and_overridden(tmp_path, mon
         def aio(self):
             return super().aio
 
-    monkeypatch.setattr(keyvalue, "KEEP_AIO_AFTER", 1)
+    monkeypatch.setattr(_keyvalue, "KEEP_AIO_AFTER", 1)
     assert mock.create_autospec(tenure.Store, instance=True).aio.get("key")
     with tenure.open(tmp_path, config=STABLE) as store:
         store.__class__ = Overriding

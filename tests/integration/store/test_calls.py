@@ -23,7 +23,7 @@ from tests.integration.store.awaited import Awaited
 import tenure
 from tenure._api import json_values
 from tenure._api.codec import locks
-from tenure._api.locks.renewals import renewals
+from tenure._services.locks.renewals import renewals
 from tenure.errors import Conflict, InvalidArgument, LockHeld, LockNotHeld, Timeout
 
 MANY = {b"key/%02d" % number: b"%d" % number for number in range(20)}

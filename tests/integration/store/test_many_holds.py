@@ -11,8 +11,8 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
 
 from tenure._api.codec import locks
-from tenure._api.locks.renewals import renewals
 from tenure._process.background import background
+from tenure._services.locks.renewals import renewals
 from tenure.errors import LockHeld
 
 HOUR = 3600

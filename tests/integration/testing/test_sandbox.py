@@ -14,7 +14,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import plain_sandbox
 
 import tenure
-from tenure._api.settings.secrets import mark_name
+from tenure._services.settings.secrets import mark_name
 from tenure.errors import InvalidArgument, LockHeld, Timeout, TooLarge
 from tenure.testing import Sandbox
 

@@ -12,10 +12,10 @@ from typing import Annotated, Any, Literal
 import pytest
 
 from tenure._api.holders import MAX_NOTE_BYTES, held_from
-from tenure._api.settings.catalog import Field, parse_field_notice
-from tenure._api.settings.fields import describe_fields
-from tenure._api.settings.models import ModelBuilder, Unfit
 from tenure._observation.setting_values import editable_text, type_error
+from tenure._services.settings.catalog import Field, parse_field_notice
+from tenure._services.settings.fields import describe_fields
+from tenure._services.settings.models import ModelBuilder, Unfit
 
 
 class Theme(enum.Enum):

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tenure._api.schedules.plans import Plan
-from tenure._api.schedules.timetables import date_of, datetime_to_ms, latest_due, timetable_of, zone_of
+from tenure._services.schedules.plans import Plan
+from tenure._services.schedules.timetables import date_of, datetime_to_ms, latest_due, timetable_of, zone_of
 
 BERLIN = zone_of("Europe/Berlin")
 

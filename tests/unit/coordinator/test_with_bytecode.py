@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import weakref
 
-from tenure._api.locks.blocks import ExitDescriptor
+from tenure._services.locks.blocks import ExitDescriptor
 
 RUNS = 200  # enough for the interpreter to specialize the bytecode
 

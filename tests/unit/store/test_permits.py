@@ -5,9 +5,9 @@ import pytest
 from tenure._api.codec import locks
 from tenure._api.codec_python import pack
 from tenure._api.holders import held_from
-from tenure._api.locks.acquisitions import SEMAPHORE_PREFIX
-from tenure._api.locks.permit_polling import count_ahead
+from tenure._api.lock_names import SEMAPHORE_PREFIX
 from tenure._dev.redis_driver import RedisDriver
+from tenure._services.locks.permit_polling import count_ahead
 from tenure.testing._compiled import CompiledMachine
 
 QUEUE = SEMAPHORE_PREFIX + b"pool\0"

@@ -18,10 +18,12 @@ LAZY_STANDARD_MODULES = ("encodings.cp437", "encodings.idna", "ssl")
 LAZY_PACKAGES = (
     "_api",
     "_configuration",
+    "_keyvalue",
     "_open",
     "_process",
     "_redis",
     "_remote",
+    "_services",
     "admin",
     "coordinator",
     "engine",
@@ -81,7 +83,7 @@ def separate_nodes() -> None:
     forks.PerProcess._made = PerNodeAttribute(lambda: None)
     forks.Process.creation_lock = PerNodeAttribute(forks.new_mutex)
 
-    from tenure._api.settings import own_writes
+    from tenure._api import own_writes
 
     own_writes.followers = PerNodeDict()
     logging._lock = NoLock()

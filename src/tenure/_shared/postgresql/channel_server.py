@@ -10,12 +10,12 @@ import contextlib
 import socket
 from functools import partial
 
-from tenure._api.locks.acquisitions import DISMISSED_ANSWER
 from tenure._core.reserve import must_refuse
 from tenure._host.attached.local_front import CALL, FENCE, GIVE_UP
 from tenure._postgresql.calls import Call
 from tenure._process.background import UnpatchedSocket
 from tenure._process.forks import this_process
+from tenure._services.locks.acquisitions import DISMISSED_ANSWER
 from tenure._shared.channels import REPLY_HEADER, REQUEST_HEADER
 from tenure._shared.messages import ERROR_REPLY_CODE, encode_frame
 from tenure._shared.postgresql.dismissals import Dismissals

@@ -9,7 +9,7 @@ import asyncio
 lazy from collections.abc import Callable
 
 from tenure._api.codec import locks
-from tenure._api.locks.acquisitions import RETRIES_IF_DISMISSED, SAFE_TTL_FRACTION
+from tenure._services.locks.acquisitions import RETRIES_IF_DISMISSED, SAFE_TTL_FRACTION
 lazy from tenure._postgresql.calls import Call
 lazy from tenure._postgresql.requests import LockRequest
 

@@ -20,7 +20,7 @@ exec(GIVEN["preparation"])
 LINGER_S = 0.6  # long enough for several runs of `tick`
 state = {"database": "not opened"}
 if __name__ == "__main__":  # replaces the two-second delay that lets a script start its server
-    runner = importlib.import_module("tenure._api.schedules.runner")
+    runner = importlib.import_module("tenure._services.schedules.runner")
     runner.is_main_process, runner.MAX_SLEEP_S = lambda: "with_lifespan" not in sys.modules, 0.1
 
 if GIVEN["shares_store"]:

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 from tests.virtual_time.driver.planted.planting import Overridden, in_api, instead_of
 
 from tenure import errors
-from tenure._api.locks import permit_acquirer
-from tenure._api.locks.tickets import DetachedHold
 from tenure._api.views import WriteBuffer
+from tenure._services.locks import permit_acquirer
+from tenure._services.locks.tickets import DetachedHold
 
 unreleased_locks = []
 

@@ -6,8 +6,8 @@ lazy from argparse import ArgumentParser
 from django.core.management import BaseCommand, CommandError
 from django.utils.module_loading import autodiscover_modules
 
-from tenure._api.services import dedicated
 from tenure._configuration.empty_members import empty_member, resolve_group_member
+from tenure._services import dedicated
 from tenure.django._stores import is_command, opened, options, project_value, store_of
 from tenure.django.apps import SCHEDULES_MODULE
 from tenure.errors import TenureError

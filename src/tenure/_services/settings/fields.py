@@ -1,0 +1,99 @@
+"""Describes the fields of a settings model for the admin page: their types, defaults and choices.
+
+Describing a model calls its default factories.
+"""
+
+import dataclasses
+import json
+import re
+from enum import Enum, Flag
+from typing import Any, Literal, get_args, get_origin, get_type_hints
+
+from tenure._services.settings.catalog import SECRET_MASK, Field
+from tenure._services.settings.hints import first_field_key, pydantic_fields_of
+from tenure._services.settings.schemas import secret_keys_of
+from tenure._services.settings.shapes import describe_shapes
+from tenure._services.settings.text_types import TEXT_CLASSES, as_text_form
+
+MODULE = re.compile(r"(?:[\w<>]+\.)+(?=[A-Za-z_])")  # matches the module prefix of a class name
+
+
+def describe_fields(model: Any) -> dict[str, Field]:
+    """Describe each field of a dataclass or pydantic model, indexed by its store key without the prefix."""
+    fields = pydantic_fields(model) if hasattr(model, "__pydantic_validator__") else dataclass_fields(model)
+    for key, shapes in describe_shapes(model).items():
+        # Any text is a valid `SecretStr`. Adding a shape to its notice would briefly remove the notice, which is all
+        # that hides the value on the page of a member that runs `c1dcb18f`.
+        if not (fields[key].is_secret and shapes[0] in ('"str"', '"any"')):
+            fields[key] = fields[key]._replace(shapes=shapes)
+    return fields
+
+
+def dataclass_fields(model: Any) -> dict[str, Field]:
+    hints = get_type_hints(model)
+    return {
+        field.name: describe_field(hints[field.name], dataclass_default(field))
+        for field in dataclasses.fields(model)
+        if field.init
+    }
+
+
+def dataclass_default(field: dataclasses.Field[Any]) -> str | None:
+    default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+    return None if default is dataclasses.MISSING else as_json(default)
+
+
+def pydantic_fields(model: Any) -> dict[str, Field]:
+    from pydantic_core import to_jsonable_python
+
+    fields, secret_keys = {}, secret_keys_of(model)
+    is_root = getattr(model, "__pydantic_root_model__", False)
+    for name, field in pydantic_fields_of(model).items():
+        is_secret = name in secret_keys or (is_root and bool(secret_keys))
+        if field.is_required():
+            default = None
+        # Pydantic does not validate defaults, so a secret's default may be an unmasked string.
+        elif is_secret and field.default is not None:
+            default = as_json(SECRET_MASK)
+        elif getattr(field, "default_factory_takes_validated_data", False):
+            default = "computed from the other fields"
+        else:
+            value = field.get_default(call_default_factory=True)
+            default = as_json(to_jsonable_python(value, serialize_unknown=True, bytes_mode="base64"))
+        fields[first_field_key(name, field)] = describe_field(field.annotation, default)._replace(is_secret=is_secret)
+    return fields
+
+
+def describe_field(hint: Any, default: str | None) -> Field:
+    if get_origin(hint) is Literal:
+        return Field("choice", default, tuple(map(as_json, get_args(hint))))
+    if get_origin(hint) is None and isinstance(hint, type):
+        members = tuple(hint) if issubclass(hint, Enum) and not issubclass(hint, Flag) else ()
+        choices = (True, False) if hint is bool else members
+        return Field(hint.__name__, default, tuple(map(as_json, choices)))
+    return Field(MODULE.sub("", str(hint)), default)
+
+
+def as_json(value: object) -> str:
+    return json.dumps(with_text_keys(value), ensure_ascii=False, default=to_jsonable, skipkeys=True)
+
+
+def with_text_keys(value: Any) -> Any:
+    """Convert the enum members, UUIDs and the like among the keys of dictionaries, which JSON would leave out."""
+    if isinstance(value, dict | frozendict):
+        return {
+            to_jsonable(key) if isinstance(key, (Enum, *TEXT_CLASSES)) else key: with_text_keys(item)
+            for key, item in value.items()
+        }
+    return list(map(with_text_keys, value)) if isinstance(value, list | tuple) else value
+
+
+def to_jsonable(value: Any) -> object:
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, TEXT_CLASSES):
+        return as_text_form(value)
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=repr)  # so that the order is the same in every process
+    is_instance = dataclasses.is_dataclass(value) and not isinstance(value, type)
+    return with_text_keys(dataclasses.asdict(value)) if is_instance else str(value)

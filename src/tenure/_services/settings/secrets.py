@@ -1,0 +1,78 @@
+"""Marks the keys of secret settings, so that the admin page hides them even when no process is using them.
+
+A mark is a *notice* (a lock that serves only as a marker) that does not expire in practice. It is separate from the
+field's notice in `catalog.py`, which any process with another version of the model may replace. A key is marked even
+while it does not exist, because its value may be stored after the program has exited. If the model reads
+secrets from keys that are not its fields, as a `RootModel` can, one mark covers its whole prefix.
+"""
+
+import asyncio
+import contextlib
+import math
+lazy from collections.abc import Awaitable
+
+from tenure._api.codec import locks
+from tenure._api.holders import held_from, holders_command, notice_request
+from tenure._process.clock import now_s
+from tenure._services.settings import catalog
+from tenure._services.settings.schemas import secret_keys_of
+from tenure.errors import TenureError
+lazy from tenure._api.backend import Backend
+
+MARK_PREFIX = b"\0secret:"
+# Precedes the prefix in a prefix's mark. These marks sort together, since no key that a model reads has this byte.
+WHOLE_PREFIX = b"\xff"
+MARK_TTL_S = 100 * 365 * 86400.0
+MAX_KEY_BYTES = 900  # lock names are limited in length, so longer keys share the mark of their beginning
+DECLARATION_WAIT_S = 1.0  # the longest that writing the marks may delay a declaration
+RETRY_S = 1.0
+
+
+def mark_name(key: bytes) -> bytes:
+    """Return the name of the lock that marks `key` as secret."""
+    return MARK_PREFIX + key[:MAX_KEY_BYTES]
+
+
+class SecretMarks:
+    """Writes the marks for one settings object. The methods must run on the background thread."""
+
+    def __init__(self, backend: Backend, prefix: bytes, model: type) -> None:
+        self._backend = backend
+        self._names = sorted(
+            mark_name(WHOLE_PREFIX + prefix if key is None else prefix + key.encode(errors="replace"))
+            for key in secret_keys_of(model)
+        )
+        self._are_written = False
+
+    async def write_after[T](self, read: Awaitable[T], timeout_s: float | None) -> T:
+        """Await a declaration's first `read`, then write the missing marks in what is left of `timeout_s`.
+
+        This covers programs that exit right after the declaration. If it fails, `maintain` tries again.
+        """
+        deadline = now_s() + (math.inf if timeout_s is None else timeout_s)
+        result = await read
+        if self._names:
+            with contextlib.suppress(Exception):  # a declaration must not fail because of a mark
+                async with asyncio.timeout(min(DECLARATION_WAIT_S, deadline - now_s())):
+                    await self._write_missing()
+        return result
+
+    async def maintain(self) -> None:
+        """Write any missing marks until this task is cancelled. Restoring a backup can remove marks."""
+        review_s = max(catalog.REVIEW_S, self._backend.traits.poll_interval_s)
+        pause_s = review_s if self._are_written else 0.0
+        while self._names:
+            await asyncio.sleep(pause_s)
+            try:
+                await self._write_missing()
+                pause_s = review_s
+            except TenureError as error:
+                pause_s = RETRY_S if error.retryable else review_s
+
+    async def _write_missing(self) -> None:
+        reply = await self._backend.query_async(holders_command(self._names[0], self._names[-1] + b"\0"), None)
+        marked = {held_from(row).name for row in reply}
+        for name in self._names:
+            if name not in marked:
+                await self._backend.send_async(notice_request(locks.ACQUIRE, name, MARK_TTL_S), None)
+        self._are_written = True
