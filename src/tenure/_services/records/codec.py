@@ -133,7 +133,7 @@ def inspect_model(model: type) -> ModelInfo:
     return ModelInfo(None, build_converter(model, ()), names, set())
 
 
-@pickled_as_part_of("tenure._services.records.codec")
+@pickled_as_part_of("tenure._api.records.codec")
 class RecordCodec[M]:
     """The prefix and the model of a mapping of records. Thread-safe.
 

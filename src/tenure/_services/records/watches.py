@@ -11,7 +11,7 @@ lazy from tenure.config import Duration
 __all__ = ["AsyncRecordWatch", "RecordChange", "RecordWatch"]
 
 
-@pickled_as_part_of("tenure._services.records.watches")
+@pickled_as_part_of("tenure._api.records.watches")
 class RecordChange[M]:
     """A change to a record: a new value, a new TTL, or a deletion.
 
