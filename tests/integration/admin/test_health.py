@@ -203,14 +203,16 @@ def test_documented_haproxy_config_routes_clients_to_the_leader(tmp_path, has_ce
     else:
         files, text, tls = {}, re.sub(r" check-ssl ca-file \S+", "", block.text), {}
     with ServedCluster(tmp_path, settings=files) as cluster:
-        ports = {"7120": free_port()}
+        port = free_port()
+        text = text.replace(":7120", f":{port}")
         for id in cluster.members:
-            ports |= {f"712{id}": cluster.port(id, "redis"), f"713{id}": cluster.port(id, "admin")}
-        (file := tmp_path / "haproxy.cfg").write_text(re.sub(r"\b71\d\d\b", lambda m: str(ports[m[0]]), text))
+            local = f"127.0.0.1:{cluster.port(id, 'redis')} port {cluster.port(id, 'admin')}"
+            text = text.replace(f"10.0.0.{id}:7121 port 7131", local)
+        (file := tmp_path / "haproxy.cfg").write_text(text)
 
         def serves_only(id):
             def port_reached():
-                with redis.Redis("127.0.0.1", ports["7120"], retry=None, **tls) as client:
+                with redis.Redis("127.0.0.1", port, retry=None, **tls) as client:
                     return client.info("server")["tcp_port"]
 
             return {port_reached() for _ in range(6)} == {cluster.port(id, "redis")}

@@ -41,9 +41,10 @@ FAILOVERS = {  # keyed by kind and metric in `benchmarks/failover.py`
 REFERENCES = {
     "skeleton": "the same messages and disk syncs without Raft",
     "time.monotonic_ns()": "`time.monotonic_ns()`",
-    "on its leader": "on the leader",
 }
-SAME = "about the same"
+# These references time the leader's `get` again, in other rounds. The pages give only the headline's time.
+LEADERS_GET = dict.fromkeys(("kv.get()", "on its leader"), "the leader's `get`")
+ROUNDS = re.compile(r"\(rounds: ([\d.]+) to ([\d.]+)\)")
 PEERS_PART = re.compile(r"(?<=<!-- made by `make peers` -->\n).*?(?=<!-- until here -->)", re.DOTALL)
 PEER_NAMES = {"Redis": "a Redis that syncs every write"}
 RAFT_LIBRARIES = ("hashicorp/raft", "cowsql's raft")
@@ -63,9 +64,14 @@ def rows_of(text: str) -> Rows:
     return {name: cells for name, *cells in cells_of(text)}
 
 
-def rounds_disagree(ratios: Sequence[float]) -> bool:
-    """Whether each side won more than a tenth of the rounds. A rare stall must not hide a win or a loss."""
-    return min(sum(ratio > 1 for ratio in ratios), sum(ratio < 1 for ratio in ratios)) > len(ratios) / 10
+def disagreement(ratios: Sequence[float]) -> tuple[float, float] | None:
+    """Return the range of the rounds' ratios if each side won some, and otherwise None.
+
+    The lowest and the highest tenth are left out, because a rare stall must not hide a win or a loss.
+    """
+    outliers = len(ratios) // 10
+    usual = sorted(ratios)[outliers : len(ratios) - outliers]
+    return (usual[0], usual[-1]) if usual and usual[0] < 1 < usual[-1] else None
 
 
 # ------------------------------------------------------------------------------------------------------- the README
@@ -81,7 +87,11 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
 
     def with_reference(meaning: str, name: str) -> tuple[str, ...]:
         ours, theirs, ratio = found[name]
-        return compared(meaning, ours, theirs, is_tie=SAME in ratio)
+        rounds = ROUNDS.search(ratio)
+        spread = (float(rounds[1]), float(rounds[2])) if rounds else None
+        if theirs in LEADERS_GET.values():
+            return meaning, rounded(ours), theirs, verdict(float(ratio.split()[0]), parsed(ours)[1], spread)
+        return compared(meaning, ours, theirs, spread)
 
     script, by_read_index, *_ = found["Lua script, 1 ms"]
     yield with_reference("`get` on the leader, under a lease", GET_HEADLINE)
@@ -122,12 +132,22 @@ def rounded(cell: str) -> str:
     return f"{two_digits(value)} {unit}" + (f" ({REFERENCES.get(name, name)})" if name else "")
 
 
-def compared(meaning: str, ours: str, theirs: str, *, is_tie: bool = False) -> tuple[str, ...]:
-    (value, unit, _), (reference, _, _) = parsed(ours), parsed(theirs)
-    speed = reference / value if unit in SECONDS else value / reference
+def verdict(ratio: float, unit: str, spread: tuple[float, float] | None) -> str:
+    """Say how fast tenure is. `ratio` and `spread` divide its value by the reference."""
+    exponent = -1 if unit in SECONDS else 1
+    if spread:
+        low, high = sorted(end**exponent for end in spread)
+        return f"{low:.2f} to {high:.2f} times as fast"
+    speed = ratio**exponent
     factor = two_digits(max(speed, 1 / speed))
-    result = SAME if is_tie or factor == "1.0" else f"{factor} times {'faster' if speed > 1 else 'slower'}"
-    return meaning, rounded(ours), rounded(theirs), result
+    if factor == "1.0":
+        return f"{speed:.2f} times as fast"
+    return f"{factor} times {'faster' if speed > 1 else 'slower'}"
+
+
+def compared(meaning: str, ours: str, theirs: str, spread: tuple[float, float] | None = None) -> tuple[str, ...]:
+    (value, unit, _), (reference, _, _) = parsed(ours), parsed(theirs)
+    return meaning, rounded(ours), rounded(theirs), verdict(value / reference, unit, spread)
 
 
 # -------------------------------------------------------------------------------------------------------- new results
@@ -141,7 +161,9 @@ def of_bench(findings: list[dict[str, Any]]) -> Rows:
             return [value, "", ""]
         reference = f"{number(one['reference'])} {unit} ({one['reference_name']})"
         ratio = format_ratio(one["value"] / one["reference"])
-        return [value, reference, f"{ratio} ({SAME})" if rounds_disagree(one["turns"]) else ratio]
+        if spread := disagreement(one["turns"]):
+            ratio += f" (rounds: {spread[0]:.2f} to {spread[1]:.2f})"
+        return [value, LEADERS_GET.get(one["reference_name"], reference), ratio]
 
     return {one["name"]: cells(one) for one in findings}
 
@@ -192,7 +214,7 @@ def of_peers(rows: list[dict[str, Any]]) -> Iterator[tuple[str, ...]]:
                 row["name"],
                 f"{median(ours):f} {unit}",
                 f"{median(theirs):f} {unit} ({PEER_NAMES.get(peer, peer)})",
-                is_tie=rounds_disagree([own / other for own, other in zip(ours, theirs, strict=True)]),
+                disagreement([own / other for own, other in zip(ours, theirs, strict=True)]),
             )
 
 

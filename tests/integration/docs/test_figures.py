@@ -41,6 +41,8 @@ def divisions(page: str) -> Iterator[tuple[str, str, str]]:
             column = head.index("ratio")
             is_saving = head[column - 1] == "p50 of ReadIndex"  # that table's ratio is the lease speedup
             for value, reference, ratio in (row[column - 2 : column + 1] for row in rows if row[column]):
+                if reference in figures.LEADERS_GET.values():
+                    continue
                 yield (reference, value, ratio) if is_saving else (value, reference, ratio)
 
 
@@ -64,7 +66,7 @@ def test_is_quotient_tolerates_only_rounding_errors() -> None:
         ("121.8 ns", "78,730 ns (ReadIndex)", ("120 ns", "79 µs (ReadIndex)", "650 times faster")),
         ("998 µs", "500 µs", ("1.0 ms", "500 µs", "2.0 times slower")),
         ("14,068 requests/s", "32,345 requests/s", ("14,000 requests/s", "32,000 requests/s", "2.3 times slower")),
-        ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "about the same")),
+        ("99 requests/s", "100 requests/s", ("99 requests/s", "100 requests/s", "0.99 times as fast")),
     ],
 )
 def test_readme_figures_are_rounded_to_two_digits_and_compared(ours: str, theirs: str, shown: tuple[str, ...]) -> None:
@@ -74,14 +76,14 @@ def test_readme_figures_are_rounded_to_two_digits_and_compared(ours: str, theirs
 def test_new_results_replace_their_rows_and_unmeasured_rows_are_reported() -> None:
     page = (ROOT / figures.BENCHMARKS).read_text(encoding="utf-8")
     finding = finding_from_rounds(HEADLINE, "ns", [(100, 65_000)], "ReadIndex").as_dict()
-    results = figures.of_bench([finding, finding | {"name": "kv.get(), live leader", "value": 7, "reference": None}])
+    results = figures.of_bench([finding, finding | {"name": "durable write p50", "value": 7, "reference": None}])
     pauses = [{"kind": kind, "what": what, "p50": 4.2, "max": 1234} for kind, what in figures.FAILOVERS]
     text, kept = figures.with_rows(page, results | figures.of_failover({"rows": pauses}))
     assert f"| --- |\n| {HEADLINE} | 100 ns | 65,000 ns (ReadIndex) | 1/650 |\n" in text
-    assert "\n| kv.get(), live leader | 7 ns |  |  |\n" in text
+    assert "\n| durable write p50 | 7 ns |  |  |\n" in text
     assert text.count(" | 4 ms | 1.23 s |\n") == len(pauses)
     assert "ReadIndex p50" in kept
-    assert not {"PutItem", *figures.FAILOVERS.values()} & set(kept)
+    assert not {"ReadIndex by 64 tasks", *figures.FAILOVERS.values()} & set(kept)
     assert figures.with_rows(text, results)[0] == text
     assert figures.MACHINE.search(page)
 
@@ -116,10 +118,10 @@ def write_peers(folder: Path, ours: list[float], faster_peer: str = "") -> None:
     [
         ([120, 130, 140], "1.3 times faster"),
         ([40, 50, 60], "2.0 times slower"),
-        ([90, *[130] * 8], "about the same"),
-        ([40, 50, 110], "about the same"),
+        ([90, *[130] * 8], "0.90 to 1.30 times as fast"),
+        ([40, 50, 110], "0.40 to 1.10 times as fast"),
         ([110, *[50] * 9], "2.0 times slower"),
-        ([110, 110, *[50] * 8], "about the same"),
+        ([110, 110, *[50] * 8], "0.50 to 1.10 times as fast"),
         ([3e6], "30,000 times faster"),
     ],
 )
@@ -148,6 +150,16 @@ def test_first_readme_row_takes_both_values_from_one_get_measurement(copied_page
     results = figures.of_bench([finding_from_rounds(GET_HEADLINE, "ns", [(200, 50_000)], "ReadIndex").as_dict()])
     copied_page.write_text(figures.with_rows(copied_page.read_text("utf-8"), results)[0], "utf-8")
     assert next(figures.headline_rows())[1:] == ("200 ns", "50 µs (ReadIndex)", "250 times faster")
+
+
+def test_follower_is_compared_with_the_leader_without_a_second_timing(copied_page) -> None:
+    rounds = [(160, 200), (200, 200), (250, 200)]
+    finding = finding_from_rounds("kv.get(), follower with a grant", "ns", rounds, "on its leader")
+    text, _ = figures.with_rows(copied_page.read_text("utf-8"), figures.of_bench([finding.as_dict()]))
+    copied_page.write_text(text, "utf-8")
+    assert "| 200 ns | the leader's `get` | 1.00 (rounds: 0.80 to 1.25) |" in text
+    shown = [row[1:] for row in figures.headline_rows()]
+    assert ("200 ns", "the leader's `get`", "0.80 to 1.25 times as fast") in shown
 
 
 def test_peer_results_replace_only_the_marked_section(copied_page, tmp_path) -> None:

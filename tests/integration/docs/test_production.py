@@ -12,7 +12,7 @@ from .documents import ROOT, commands, parsed
 pytestmark = pytest.mark.uninstrumented
 
 DOCUMENT = "docs/production.md"
-MAX_WORDS = 700
+MAX_WORDS = 850
 PRINT_CERTIFICATE = 'import ssl, sys; print(ssl.get_server_certificate((sys.argv[1], 7131)), end="")'
 
 
@@ -27,10 +27,11 @@ def test_checklist_leads_to_a_running_service_a_backup_and_a_renewal(tmp_path, k
     installed("curl")
     with machines(4, tmp_path) as (*servers, computer):
         hosts = [getattr(server, kind) for server in servers]
-        init, copy, install, start, check, back_up, renew = (
+        init, copy, install, start, _, check, back_up, renew = (
             re.sub(r"10\.0\.0\.(\d)", lambda found: hosts[int(found[1]) - 1], "\n".join(commands([block])))
             for block in parsed(DOCUMENT)
         )
+        # `test_procedures.py` starts the members with the systemd unit instead.
         members = computer.home / "tenure-cluster/members"
 
         def copy_the_files():
