@@ -6,9 +6,8 @@ from pathlib import Path
 lazy from collections.abc import Iterator
 
 import pytest
-
-from tenure.sim import founding
-from tenure.sim.founding import RULES, SEARCHES, STANDARD_SEARCHES, Bounds, explore, main
+from tests.model import founding
+from tests.model.founding import RULES, SEARCHES, STANDARD_SEARCHES, Bounds, explore, main
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs" / "internals" / "model.md"
 

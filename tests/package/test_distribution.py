@@ -23,7 +23,7 @@ def shipped(pattern):
     for_the_simulator = {
         DEVELOPMENT / "__init__.py",
         DEVELOPMENT / "proof/raft/__init__.py",
-        *DEVELOPMENT.glob("proof/*"),
+        *(path for path in DEVELOPMENT.glob("proof/*") if not path.name.startswith("model_")),
     }
     return [path for path in PACKAGES.rglob(pattern) if DEVELOPMENT not in path.parents or path in for_the_simulator]
 
@@ -65,7 +65,7 @@ def test_wheel_contains_modules_and_stubs_but_no_cython_sources_or_test_code(dis
     assert [name for name, content in libraries.items() if b".debug_info" in content or b".symtab" in content] == []
     assert names >= {str(path.relative_to(PACKAGES)) for path in shipped("*.pyi")}
     assert {name for name in names if name.startswith("tenure/_dev/") and name.endswith(".pyi")} == {
-        str(path.relative_to(PACKAGES)) for path in DEVELOPMENT.glob("proof/*.pyi")
+        str(path.relative_to(PACKAGES)) for path in shipped("*.pyi") if DEVELOPMENT in path.parents
     }
     assert "tenure/py.typed" in names
     assert names >= {str(path.relative_to(PACKAGES)) for path in (PACKAGES / "tenure/admin/static").iterdir()}

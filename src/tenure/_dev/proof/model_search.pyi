@@ -1,7 +1,5 @@
 from collections.abc import Iterable
-from typing import final
-
-from tenure.sim.model_trace import Trace
+from typing import Any, final
 
 GAPS: tuple[str, ...]
 CHANGES: tuple[str, ...]
@@ -31,4 +29,4 @@ class Search:
     def violation(self) -> str | None: ...
     @property
     def collision_probability(self) -> float: ...
-    def trace(self) -> Trace: ...
+    def trace(self) -> list[tuple[str, tuple[int, int, int, int], Any]]: ...

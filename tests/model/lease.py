@@ -1,6 +1,6 @@
 """An explicit-state model of leases, grants, promises, transfers, restarts and membership changes.
 
-`python -m tenure.sim.model` visits every reachable state of a small, bounded cluster (a "world"). With all guards on,
+`python -m tests.model.lease` visits every reachable state of a small, bounded cluster (a "world"). With all guards on,
 every invariant must hold. With one guard off, the invariant that it protects must fail, and the search finds the
 shortest trace to that failure. The transition rules are in `tenure._dev.proof.model_rules`. See
 `docs/internals/model.md` for an explanation of the model and its results.
@@ -13,9 +13,10 @@ import time
 from dataclasses import dataclass
 lazy from collections.abc import Callable, Iterable
 
+from tests.model.lease_trace import Trace, format_trace
+
 from tenure._dev.proof.model_search import CHANGES, Search
 from tenure._dev.proof.model_search import INVARIANTS as _INVARIANTS
-from tenure.sim.model_trace import Trace, format_trace
 
 __all__ = [
     "GAPS",
@@ -297,7 +298,7 @@ NOT_EXPRESSED: dict[str, str] = {
     "H28": "The model never has two processes with the same identity. H04-wiped covers an emptied directory.",
     "H30": "Caching a lease check is equivalent to H11.",
     "H31": "A copy of the lease word that is never withdrawn is equivalent to H03-word.",
-    "H32, H34": "Founding a group has its own model, `tenure.sim.founding`.",
+    "H32, H34": "Founding a group has its own model, `tests.model.founding`.",
     "H33": "It involves two groups that never meet, and the model has one.",
     "H35": (
         "An acknowledgement that no member remembers cannot be detected. The simulator covers the case where one does."
@@ -445,7 +446,7 @@ def _check_without_guard(name: str, world: World, most_states: int | None, trace
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Returns 1 if a result is not the expected one."""
     worlds = WORLDS | LONG_WORLDS
-    parser = argparse.ArgumentParser(prog="python -m tenure.sim.model", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.model.lease", description=__doc__)
     parser.add_argument("--world", action="append", choices=worlds, help="search only these worlds, with every guard")
     parser.add_argument(
         "--gap", action="append", choices=GAPS, help="search only these gaps, in their own worlds or in --world"

@@ -1,4 +1,4 @@
-"""`python -m tenure.sim [run | long | guards] ...`: the simulator's command line.
+"""`python -m tests.simulation [run | long | guards] ...`: the simulator's command line.
 
 `run` (the default) and `long` run one seed after another and then print their coverage. A failing seed is shrunk and
 printed as a scenario. `--profile random` draws a different profile for every seed. `guards` prints the guard table.
@@ -12,8 +12,9 @@ import time
 from pathlib import Path
 lazy from collections.abc import Callable
 
-from tenure.sim.coverage import GRANT_TARGETS, TARGETS, Coverage
-from tenure.sim.guards import WITH_GUARD_SEEDS, Row, render_row, summary, table
+from tests.simulation.coverage import GRANT_TARGETS, TARGETS, Coverage
+from tests.simulation.guards import WITH_GUARD_SEEDS, Row, render_row, summary, table
+
 from tenure.sim.hunting import record_and_shrink
 from tenure.sim.profile import PROFILES, Profile, random_profile, with_grants
 from tenure.sim.simulation import GUARDS, PLANTED_BUGS, Simulation, SimulationReport
@@ -212,7 +213,7 @@ def add_world_options(parser: argparse.ArgumentParser, profile: str, operations:
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Returns 1 if a violation was found, or a target was not reached."""
     argv = list(sys.argv[1:] if arguments is None else arguments)
-    parser = argparse.ArgumentParser(prog="python -m tenure.sim", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     run_parser = commands.add_parser("run", help="run the given seeds")
     run_parser.add_argument(

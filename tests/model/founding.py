@@ -1,7 +1,7 @@
 """An explicit-state model of group creation, with three founders that can crash or lose a disk at any step.
 One search adds a fourth member, which can be promoted and lose its disk.
 
-    python -m tenure.sim.founding
+    python -m tests.model.founding
 
 The search tries every message order, including late, duplicated and lost messages. In every state it checks that at
 most one group has committed entries, that no leader lacks a committed entry, that no term is led twice, that a voter
@@ -542,7 +542,7 @@ SEARCHES: dict[str, Bounds] = {
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Returns 1 if a result is not the expected one."""
-    parser = argparse.ArgumentParser(prog="python -m tenure.sim.founding", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.model.founding", description=__doc__)
     parser.add_argument("--terms", type=int, help="the highest term to explore with all rules on")
     parser.add_argument("--disks", type=int, help="how many disks may be lost, in the searches that lose any")
     parser.add_argument("--long", action="store_true", help="run the larger searches (takes minutes and a gigabyte)")
