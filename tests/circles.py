@@ -1,7 +1,8 @@
 """Finds import cycles among compiled files (`cimport`, their own `.pxd`) and Python modules.
 
-`make lint` runs this check. All imports count, including function-level and typing-only ones. Files included in the
-same module have no imports between them, so their dependencies are derived from the names they use and define.
+`make lint` runs this check. All imports count, including function-level and typing-only ones, and calls of
+`import_module` or `__import__` with a literal name. Files included in the same module have no imports between them, so
+their dependencies are derived from the names they use and define.
 """
 
 import ast
@@ -12,10 +13,17 @@ from pathlib import Path
 from tests.harness.compiled_sources import PACKAGES, SOURCES, imported_names, module_name, parts_of
 from tests.harness.folder_names import needs_among
 
+IMPORT_FUNCTIONS = {"import_module", "__import__"}
+
 
 def python_name(path: Path, root: Path) -> str:
     parts = path.relative_to(root).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
+
+
+def called_name(call: ast.Call) -> str:
+    """Return `b` for the calls `b()` and `a.b()`."""
+    return getattr(call.func, "attr", None) or getattr(call.func, "id", "")
 
 
 def python_imports(path: Path) -> Iterator[str]:
@@ -25,6 +33,9 @@ def python_imports(path: Path) -> Iterator[str]:
             yield from (name.name for name in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
             yield from (f"{node.module}.{name.name}" for name in node.names)
+        elif isinstance(node, ast.Call) and called_name(node) in IMPORT_FUNCTIONS:
+            names = [*node.args[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "name")]
+            yield from (name.value for name in names if isinstance(name, ast.Constant))
 
 
 def module_of(name: str, modules: Iterable[str]) -> str | None:

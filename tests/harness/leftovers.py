@@ -18,7 +18,7 @@ lazy from collections.abc import Callable, Iterator
 import pytest
 
 SHARED = ("redis-server", "multiprocessing.resource_tracker", "tenure-tests-shared")
-LASTING = ("tenure.django", "tenure._memory", "tenure.testing")  # these stores own no process or port
+LASTING = ("tenure.django", "tenure._memory", "tenure._sandbox", "tenure.testing")  # these own no process or port
 GRACE_S = 5.0  # time for a process to exit by itself
 
 opened: list[Callable[[], Any]] = []  # each returns a store, or None once garbage-collected

@@ -37,6 +37,14 @@ def test_detects_cycle_through_local_and_type_checking_imports(house):
     assert found == {("tenure.a", "tenure.b", "tenure.c")}
 
 
+@pytest.mark.parametrize(
+    "call", ['import_module("tenure.a")', 'importlib.import_module(name="tenure.a").A', '__import__("tenure.a")']
+)
+def test_detects_cycle_through_a_call_that_imports(house, call):
+    found = house(a_py="import tenure.b", b_py=f"def later(name):\n    import_module(name)\n    return {call}")
+    assert found == {("tenure.a", "tenure.b")}
+
+
 def test_detects_cycle_between_compiled_and_python_modules(house):
     assert house(a_pyx="import tenure.b", b_py="import tenure.a") == {("tenure.a", "tenure.b")}
 

@@ -15,12 +15,12 @@ from django.core.signals import request_started
 from django.db import close_old_connections, connections
 from django.utils.module_loading import autodiscover_modules
 
+from tenure._sandbox.isolation import isolate
 from tenure._services.schedules import participation
 from tenure.django import _checks
 from tenure.django._passwords import hide_passwords
 from tenure.django._roles import Role, role_of_process
 from tenure.django._stores import is_shell_without_data, record_role, store_of
-from tenure.testing._isolation import isolate
 lazy from tenure._services.schedules.jobs import Run
 
 __all__ = ["TenureConfig"]

@@ -5,7 +5,7 @@ from typing import Any
 
 from django.test.runner import DiscoverRunner, ParallelTestSuite, RemoteTestResult, RemoteTestRunner
 
-from tenure.testing._isolation import begin_test, end_test, isolate
+from tenure._sandbox.isolation import begin_test, end_test, isolate
 
 __all__ = ["Runner"]
 

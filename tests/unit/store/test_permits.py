@@ -7,8 +7,8 @@ from tenure._api.codec_python import pack
 from tenure._api.holders import held_from
 from tenure._api.lock_names import SEMAPHORE_PREFIX
 from tenure._dev.redis_driver import RedisDriver
+from tenure._sandbox.native_store import CompiledMachine
 from tenure._services.locks.permit_polling import count_ahead
-from tenure.testing._compiled import CompiledMachine
 
 QUEUE = SEMAPHORE_PREFIX + b"pool\0"
 NOW_MS = 1_800_000_000_000

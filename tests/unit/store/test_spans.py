@@ -9,11 +9,11 @@ from tenure._api.codec import UNDECIDED, pin
 from tenure._api.footprints import Footprint, claim_wait_command
 from tenure._api.looks import look_locally
 from tenure._redis.codec import encode
+from tenure._sandbox.native_store import CompiledMachine
 from tenure._store import locks, transaction
 from tenure._wire import spans
 from tenure._wire.spans import Status
 from tenure.errors import InvalidArgument
-from tenure.testing._compiled import CompiledMachine
 
 ONE, TWO, THREE = (bytes([number]) * spans.ID_BYTES for number in (1, 2, 3))
 ANY_VERSION = 1 << 60

@@ -11,9 +11,9 @@ from tenure._api.codec_python import encode_lock
 from tenure._api.covers import MAX_COVER_BYTES, TURN_ENDED, Cover, range_of_key, turn_name
 from tenure._memory.machine import PlainMachine
 from tenure._redis.codec import encode
+from tenure._sandbox.native_store import CompiledMachine
 from tenure._store import deduplication, driver, locks, transaction
 from tenure._store.machine import KeyValueMachine
-from tenure.testing._compiled import CompiledMachine
 
 UNORDERED_LANE = 0xFFFF
 compiled_only = pytest.mark.parametrize("leader", [CompiledMachine], indirect=True)

@@ -16,14 +16,14 @@ from tenure._memory.backend import PlainBackend, PlainGroup
 from tenure._process import clock
 from tenure._process.forks import PerProcess
 from tenure._process.shielding import in_thread
+from tenure._sandbox.jobs import DrivenScheduler
+from tenure._sandbox.overrides import SETTINGS_TIMEOUT_S, override
+from tenure._sandbox.store import SandboxStore
 from tenure._services.caching.ownership import forget_owners
 from tenure._services.locks.renewals import renewals
 from tenure._services.schedules.scheduler import Schedule
 from tenure._services.settings.secrets import MARK_PREFIX
 from tenure.config import as_seconds, refuse
-from tenure.testing._jobs import DrivenScheduler
-from tenure.testing._overrides import SETTINGS_TIMEOUT_S, override
-from tenure.testing._store import SandboxStore
 lazy from tenure._memory.backend import GroupBackend
 lazy from tenure._services.locks.acquisitions import Acquisition
 lazy from tenure._services.settings.live import LiveSettings, State
@@ -37,7 +37,7 @@ def new_backend() -> GroupBackend[Any]:
     """Create the sandbox's backend, using the compiled store if it is installed."""
     if not has_compiled_core():
         return PlainBackend(PerProcess(PlainGroup).get)
-    from tenure.testing._compiled import CompiledBackend
+    from tenure._sandbox.native_store import CompiledBackend
 
     return CompiledBackend()
 

@@ -9,9 +9,9 @@ from tenure.store import WithoutMember
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.commands import Key
 lazy from tenure._api.groups import Groups
+lazy from tenure._sandbox.jobs import DrivenScheduler
 lazy from tenure._services.locks.blocks import Caller
 lazy from tenure._services.schedules.plans import Plan
-lazy from tenure.testing._jobs import DrivenScheduler
 
 NO_MEMBER_ERROR = "a sandbox store has no `{}`: for real members, use `tenure.testing.Cluster`"
 
