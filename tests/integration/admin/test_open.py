@@ -14,6 +14,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.sharing.workers import keepers
+from tests.surface.running_member import asked
 
 import tenure
 from tenure.admin.client import ask_status, exchange
@@ -61,6 +62,27 @@ def test_status_lists_every_member_and_fails_while_a_voter_is_down(tmp_path, kno
         stores[other].close()
         wait_until(lambda: status()[0] == 1, "the loss of the voter", ignoring=NO_ANSWER)
         assert status("--wait", "0.2") == (1, states | {str(other): down})
+
+
+def test_open_and_serve_report_the_same_for_one_settings_file(tmp_path):
+    peer, redis, admin = free_addresses("abc").values()
+    (file := tmp_path / "cluster.toml").write_text(
+        f'cluster = "shop"\nio_threads = 2\n[config]\nstall_limit_s = {HANG_S}\n'
+        f'[members.1]\npeer = "{peer}"\nredis = "{redis}"\nadmin = "{admin}"\ndirectory = "data"\n'
+    )
+
+    def fields_and_thread_metrics():
+        wait_until(lambda: ask_status(admin, timeout=HANG_S)["state"] == "leader", "an election", ignoring=NO_ANSWER)
+        metrics = re.findall(r"^tenure_redis_thread_\S+", asked(admin, "/metrics"), re.MULTILINE)
+        return ask_status(admin, timeout=HANG_S).keys() - {"latencies", "lapses"}, metrics
+
+    with tenure.open(file):
+        embedded_fields, embedded_metrics = fields_and_thread_metrics()
+    with Process([sys.executable, "-m", "tenure.cli", "serve", str(file)], log=tmp_path / "log", env=environment()):
+        served_fields, served_metrics = fields_and_thread_metrics()
+    assert 'tenure_redis_thread_clients{thread="2"}' in embedded_metrics
+    assert embedded_metrics == served_metrics
+    assert served_fields ^ embedded_fields == {"data_version", "directory", "dynamodb_address", "events", "state_hash"}
 
 
 def test_invalid_admin_arguments_raise_and_leave_the_directory_unlocked(tmp_path):
