@@ -17,8 +17,6 @@ __all__ = ["GROUP_GUARD_SETTING", "LOCAL_ONLY_SETTINGS", "build_invitation"]
 LOCAL_ONLY_SETTINGS = frozenset(
     {"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES}
 )
-# Older releases reject these settings as unknown, so each is left out if it still has the default listed here.
-NEWER_DEFAULTS = (("eviction_policy", "noeviction"), ("evictable_databases", ()), ("apply_limit_s", 10.0))
 # A dummy setting, added when the cluster is one group of a larger store. Older releases would mistake the group for a
 # whole store. They reject invitations with unknown settings, so this one keeps them from joining.
 GROUP_GUARD_SETTING = "group"
@@ -45,7 +43,7 @@ def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Co
         "config": {
             name: str(value) if isinstance(value, Fraction) else value
             for name, value in (dataclasses.asdict(config) | {"reads": reads}).items()
-            if name not in LOCAL_ONLY_SETTINGS and (name, value) not in NEWER_DEFAULTS
+            if name not in LOCAL_ONLY_SETTINGS
         },
         **extra,  # not in "config", where older releases reject unknown names
     }

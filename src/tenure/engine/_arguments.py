@@ -88,8 +88,8 @@ def with_absolute_files(config: Config) -> Config:
 def sendable_reads(config: Config) -> tuple[str, dict[str, bool]]:
     """Return the value to send for `reads`, and the extra field that `received_reads` needs.
 
-    Release c1dcb18f rejects None, and sends "lease" even if that is only its default. So None is sent as "lease" too,
-    and the extra field, which that release ignores, says whether the user chose it.
+    Release 25a58941 sends and saves "lease" even if that is only its default, and the extra field says whether the user
+    chose it. A reader that ignored the field would turn leases on under hypervisors where they are unsafe.
     """
     return config.reads or "lease", {CHOSE_LEASE: config.reads == "lease"}
 
