@@ -53,8 +53,8 @@ cdef class Tally:
 cdef class LimitShortcut:
     """Makes common rate-limit decisions without asking the group.
 
-    The rules are in `tenure._api.limits.limiter`. A background thread updates each window, so its fields must be read
-    in the order that `_api/limits/windows.py` gives.
+    The rules are in `_services/limits/limiter.py`. A background thread updates each window, so its fields must be read
+    in the order that `_services/limits/windows.py` gives.
     """
 
     cdef dict windows

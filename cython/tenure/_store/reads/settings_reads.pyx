@@ -1,7 +1,7 @@
 """`SettingsReads`: reads a field of a settings object in one compiled call. Thread-safe.
 
 In the common case a task of this process keeps the instance current, and the field is a scalar. Everything else goes to the
-functions of `_api/settings/proxy.py`, which also handle the common case in installations without compiled modules.
+functions of `_services/settings/proxy.py`, which also handle the common case in installations without compiled modules.
 
 A read borrows the instance to avoid writing to a shared reference count; see `spare_references.hpp`.
 """

@@ -1,7 +1,7 @@
-"""Finds the keys of database 0 that a settings object (`_api/settings`) in any process uses, so that eviction spares them.
+"""Finds the keys of database 0 that a settings object in any process uses, so that eviction spares them.
 
 A settings object reads its own copy of the values, so the keys look unused. But the object's process keeps a *notice* for
-each field (`_api/settings/catalog.py`). A notice is a lock (`locks.pxd`) that is named after the key, and expires some
+each field (`_services/settings/catalog.py`). A notice is a lock (`locks.pxd`) that is named after the key, and expires some
 minutes after the last such process ends. Only the store's writer calls these functions.
 """
 
