@@ -90,7 +90,7 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         rounds = ROUNDS.search(ratio)
         spread = (float(rounds[1]), float(rounds[2])) if rounds else None
         if theirs in LEADERS_GET.values():
-            return meaning, rounded(ours), theirs, verdict(float(ratio.split()[0]), parsed(ours)[1], spread)
+            return meaning, rounded(ours), theirs, describe_ratio(float(ratio.split()[0]), parsed(ours)[1], spread)
         return compared(meaning, ours, theirs, spread)
 
     script, by_read_index, *_ = found["Lua script, 1 ms"]
@@ -132,7 +132,7 @@ def rounded(cell: str) -> str:
     return f"{two_digits(value)} {unit}" + (f" ({REFERENCES.get(name, name)})" if name else "")
 
 
-def verdict(ratio: float, unit: str, spread: tuple[float, float] | None) -> str:
+def describe_ratio(ratio: float, unit: str, spread: tuple[float, float] | None) -> str:
     """Say how fast tenure is. `ratio` and `spread` divide its value by the reference."""
     exponent = -1 if unit in SECONDS else 1
     if spread:
@@ -147,7 +147,7 @@ def verdict(ratio: float, unit: str, spread: tuple[float, float] | None) -> str:
 
 def compared(meaning: str, ours: str, theirs: str, spread: tuple[float, float] | None = None) -> tuple[str, ...]:
     (value, unit, _), (reference, _, _) = parsed(ours), parsed(theirs)
-    return meaning, rounded(ours), rounded(theirs), verdict(value / reference, unit, spread)
+    return meaning, rounded(ours), rounded(theirs), describe_ratio(value / reference, unit, spread)
 
 
 # -------------------------------------------------------------------------------------------------------- new results
