@@ -88,6 +88,7 @@ def test_service_settings_apply_even_if_a_command_opened_the_store_first(directo
 
 def stored_limit(store):
     with redis.Redis.from_url(f"redis://{store.engine.redis_address}") as client:
+        client.exists("a")  # unlike INFO, a read waits until the member has applied its log
         return client.info("memory")["maxmemory"]
 
 
