@@ -57,9 +57,20 @@ def test_initial_feature_level_survives_losing_the_first_write():
     assert machine.version == 1  # no upgrade trial was started
 
 
-@pytest.mark.parametrize(("founders", "all_heard"), [(OLDER, True), (NEWER, False)])
-def test_older_or_unreachable_founder_forces_an_upgrade_trial(founders, all_heard):
-    group = Group(founders, all_heard=all_heard)
+def test_new_group_needs_no_trial_once_its_unreachable_founder_has_reported():
+    group = Group(NEWER, all_heard=False)
+    group.write()
+    group.host.lead()
+    group.hears(NEWER, after_ms=2 * DAY_MS, all_heard=False)
+    assert not group.moves_the_date()
+    group.hears(NEWER)
+    assert group.moves_the_date()
+
+
+@pytest.mark.parametrize("was_unreachable", [False, True])
+def test_older_founder_forces_an_upgrade_trial(was_unreachable):
+    group = Group(NEWER, all_heard=False) if was_unreachable else Group(OLDER)
+    group.hears(OLDER)
     group.hears(NEWER)
     group.hears(NEWER, after_ms=DAY_MS - 1)
     assert not group.moves_the_date()

@@ -90,11 +90,13 @@ class Call:
         # A call that gets no thread first releases its lock, and the shortage may end meanwhile.
         has_shortage_ended = self.machine.lacked_resources_at != self._last_shortage
         lacked_thread = (has_shortage_ended or was_struck) and "can't start new thread" in str(error)
-        if not isinstance(error, EXPECTED_ERRORS) and not lacked_memory and not lacked_thread:
+        # The leader of a new group must hear from all voters before it knows that they support transactions over groups.
+        lacked_level = isinstance(error, errors.Refused) and error.details.get("reason") == "older_member"
+        if not isinstance(error, EXPECTED_ERRORS) and not (lacked_memory or lacked_thread or lacked_level):
             unexpected(error)
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
         was_cut_short = self.attempts > 1 and isinstance(error, errors.OutcomeUnknown)  # in the commit of a retry
         is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error) or was_cut_short
-        if isinstance(error, UNAVAILABILITY_ERRORS) and not is_contention and self.is_local:
+        if (lacked_level or isinstance(error, UNAVAILABILITY_ERRORS)) and not is_contention and self.is_local:
             self.machine.cluster.check_failed_call(self)
