@@ -312,6 +312,22 @@ def test_commit_waits_for_a_backup_until_its_timeout(stores):
     assert other.get_many([first, last]) == [None, None]
 
 
+@pytest.mark.parametrize(("step", "error"), [(PREPARE, Timeout), (DECIDE, OutcomeUnknown)])
+def test_timeout_of_a_retried_commit_mentions_its_wait(stores, step, error):
+    (store, _), (_, first, _, last) = stores, fresh_keys()
+    first_answer = [bytes([spans.Status.BUSY, 0, 0])]
+
+    async def handle(group, current, send):
+        if first_answer:
+            return first_answer.pop()
+        if current == step:
+            raise OutcomeUnknown("lost")
+        return await send()
+
+    with intercepting(store, handle), pytest.raises(error, match="had waited for other transactions"):
+        store.set_many({first: b"", last: b""})
+
+
 def test_every_contending_writer_finishes(stores):
     _, *keys = fresh_keys()
 

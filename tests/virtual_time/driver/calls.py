@@ -90,13 +90,14 @@ class Call:
         # A call that gets no thread first releases its lock, and the shortage may end meanwhile.
         has_shortage_ended = self.machine.lacked_resources_at != self._last_shortage
         lacked_thread = (has_shortage_ended or was_struck) and "can't start new thread" in str(error)
-        # The leader of a new group must hear from all voters before it knows that they support transactions over groups.
+        # A new group refuses transactions over groups until its leader has heard which builds all voters run.
         lacked_level = isinstance(error, errors.Refused) and error.details.get("reason") == "older_member"
         if not isinstance(error, EXPECTED_ERRORS) and not (lacked_memory or lacked_thread or lacked_level):
             unexpected(error)
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
-        was_cut_short = self.attempts > 1 and isinstance(error, errors.OutcomeUnknown)  # in the commit of a retry
+        is_retry = self.attempts > 1 or "the commit had waited" in str(error)  # a commit over groups retries by itself
+        was_cut_short = is_retry and isinstance(error, errors.OutcomeUnknown)
         is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error) or was_cut_short
         if (lacked_level or isinstance(error, UNAVAILABILITY_ERRORS)) and not is_contention and self.is_local:
             self.machine.cluster.check_failed_call(self)
