@@ -1,6 +1,7 @@
 """Records each call of the product, and checks what the manual promises for all calls."""
 
 import asyncio
+import errno
 from dataclasses import dataclass
 
 from tests.virtual_time.driver.findings import counts, note, unexpected, violation
@@ -87,12 +88,14 @@ class Call:
         note(self._describe())
         was_struck = self.machine.node.strikes > self._strikes_before
         lacked_memory = isinstance(error, MemoryError) and was_struck
+        lacked_descriptor = isinstance(error, OSError) and error.errno == errno.EMFILE and was_struck
         # A call that gets no thread first releases its lock, and the shortage may end meanwhile.
         has_shortage_ended = self.machine.lacked_resources_at != self._last_shortage
         lacked_thread = (has_shortage_ended or was_struck) and "can't start new thread" in str(error)
         # A new group refuses transactions over groups until its leader has heard which builds all voters run.
         lacked_level = isinstance(error, errors.Refused) and error.details.get("reason") == "older_member"
-        if not isinstance(error, EXPECTED_ERRORS) and not (lacked_memory or lacked_thread or lacked_level):
+        is_excused = lacked_memory or lacked_descriptor or lacked_thread or lacked_level
+        if not isinstance(error, EXPECTED_ERRORS) and not is_excused:
             unexpected(error)
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
