@@ -58,7 +58,7 @@ def commit_over_groups(trial: Trial) -> None:
     for _ in range(3):
         if victim.api is client.api:
             threads.run_on(victim.number, run_blocking, bank.transfer(client))
-    time.sleep(2)  # the decisions are forgotten meanwhile
+    time.sleep(3.3)  # the decisions are forgotten meanwhile
 
 
 def take_snapshot(trial: Trial) -> None:
