@@ -19,15 +19,15 @@ import typing
 import uuid
 
 import attrs
-import numpy as np
-import pydantic
 import pytest
-from sortedcontainers import SortedDict, SortedList, SortedSet
 from tests.harness.tree import ROOT
 
 from tenure.replicated._digest import MAX_NAMES, digests_of
 from tenure.replicated._loading import loads
 from tenure.replicated._pickling import dumps
+
+np, pydantic, containers = map(pytest.importorskip, ("numpy", "pydantic", "sortedcontainers"))
+SortedDict, SortedList, SortedSet = containers.SortedDict, containers.SortedList, containers.SortedSet
 
 TOWNS = ["Bern", "Graz", "Lyon", "Oslo", "Pisa", "Riga", "Turku", "York"]
 
