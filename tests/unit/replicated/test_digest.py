@@ -73,7 +73,7 @@ class Point:
 
 class Ticket(pydantic.BaseModel, extra="allow"):
     town: str
-    zones: set[str] = set()
+    zones: set[str] = pydantic.Field(default_factory=set)
     _checks: int = 0
 
     @functools.cached_property
