@@ -14,21 +14,19 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import ClientError
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+from tests.faults.cluster_clients import CALL_S, FAILURES, cluster_client
 from tests.faults.conftest import LONG
 from tests.harness.served_groups import ServedGroups, create_table
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 
-from tenure.errors import TenureError
 from tenure.sim.history import Operation
 from tenure.sim.linearizability import Verdict, check
 
 GROUPS = range(3)
-CALL_S = 1.0
-FAILURES = (redis.RedisError, redis.exceptions.RedisClusterException, TenureError, BotoCoreError, ClientError)
 GET = "return redis.call('GET', KEYS[1])"
 ADD = {"UpdateExpression": "ADD n :n", "ExpressionAttributeValues": {":n": {"N": "1"}}, "ReturnValues": "ALL_NEW"}
 
@@ -41,13 +39,6 @@ def shop(tmp_path_factory):
             with contextlib.suppress(ClientError):  # a retry after an election may find that the table exists
                 create_table(store.sdk(1, attempts=20), store.name_in(group, "table"))
         yield store
-
-
-def cluster_client(shop):
-    """Return a client with retries disabled, because a retried write could be applied twice."""
-    nodes = [redis.cluster.ClusterNode("127.0.0.1", shop.port(id, "redis")) for id in shop.members]
-    options = {"socket_timeout": CALL_S, "socket_connect_timeout": CALL_S, "retry": Retry(NoBackoff(), 0)}
-    return wait_until(lambda: redis.RedisCluster(startup_nodes=nodes, **options), ignoring=FAILURES)
 
 
 class Clients:

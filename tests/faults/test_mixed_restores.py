@@ -5,14 +5,16 @@ import sys
 lazy from pathlib import Path
 
 import pytest
+from tests.faults.mixed_marks import needs_previous_release
 from tests.faults.previous import previous_commit, previous_packages
-from tests.faults.test_mixed_versions import pytestmark  # noqa: F401 - skips these tests too
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
 from tests.harness.waiting import HANG_S
 from tests.integration.migration.servers import tenure as run
 
 import tenure
+
+pytestmark = needs_previous_release
 
 SERVE = """
 import sys, tenure

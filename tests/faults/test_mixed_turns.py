@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.faults.conftest import LONG
 from tests.faults.previous import previous_commit, previous_packages
-from tests.faults.test_mixed_postgresql import former_instance
+from tests.faults.previous_instances import former_instance
 from tests.harness.postgresql_server import Server
 from tests.harness.process_cluster import PACKAGES, ProcessCluster
 from tests.harness.waiting import HANG_S

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 from tests.faults.checks import check_cluster
 from tests.faults.clients import Book, Load
-from tests.faults.conftest import LONG
+from tests.faults.mixed_marks import needs_previous_release
 from tests.faults.previous import previous_commit, previous_packages
 from tests.faults.probe import LeaseProbe
 from tests.harness.member_connection import Connection
@@ -31,6 +31,8 @@ from tests.integration.sharing.workers import Worker, keepers
 from tests.soak.links.campaign import FaultyLinks
 from tests.soak.resets.campaign import BrokenConnections
 
+pytestmark = needs_previous_release
+
 CONFIG = replace(
     FAILOVER,
     reads="everywhere",  # for builds that support read grants
@@ -38,12 +40,6 @@ CONFIG = replace(
     upgrade_trial_s=3600.0,  # keeps downgrades possible
 )
 HERE = ROOT / "src"
-
-pytestmark = [
-    pytest.mark.skipif(
-        not (LONG or "TENURE_FAULTS_PREVIOUS" in os.environ), reason="compiles another commit: make mixed"
-    ),
-]
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 import pytest
 from tests.faults.checks import check_cluster
-from tests.faults.test_paused_leader import redis_client, redis_reads, replies, request
+from tests.faults.raw_redis import redis_client, redis_reads, replies, request
 from tests.faults.unguarded import unguarded_packages
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.speed import took_less

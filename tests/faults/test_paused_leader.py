@@ -21,11 +21,12 @@ from typing import Any
 import pytest
 from tests.faults.checks import check_by_command, check_cluster
 from tests.faults.clients import Book
+from tests.faults.raw_redis import redis_client, redis_reads, replies, request
 from tests.faults.timing import SHORT_PROMISE
 from tests.faults.unguarded import unguarded_packages
 from tests.harness.member_connection import Connection
 from tests.harness.process_cluster import ProcessCluster
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import wait_until
 
 from tenure.sim.linearizability import Verdict, check
 
@@ -113,33 +114,6 @@ def read_again(tally: Tally, client: socket.socket, key: str) -> bool:
     fresh = tally.redis_fresh
     count_redis_reads(tally, redis_reads(client, key, 1))
     return tally.redis_fresh > fresh
-
-
-def redis_client(cluster: ProcessCluster, id: int) -> socket.socket:
-    status = cluster.status(id)
-    assert status is not None
-    host, _, port = status["redis"].rpartition(":")
-    return socket.create_connection((host, int(port)), HANG_S)
-
-
-def request(key: str) -> bytes:
-    return b"*2\r\n$3\r\nGET\r\n$%d\r\n%s\r\n" % (len(key), key.encode())
-
-
-def redis_reads(client: socket.socket, key: str, count: int) -> list[bytes]:
-    client.sendall(request(key) * count)
-    return replies(client, count)
-
-
-def replies(client: socket.socket, count: int) -> list[bytes]:
-    """Read `count` replies. Errors keep their leading `-`."""
-    found = []
-    with client.makefile("rb") as stream:
-        for _ in range(count):
-            line = stream.readline()
-            assert line.endswith(b"\r\n"), line
-            found.append(stream.read(int(line[1:]) + 2)[:-2] if line.startswith(b"$") else line[:-2])
-    return found
 
 
 def count_redis_reads(tally: Tally, answers: list[bytes]) -> None:

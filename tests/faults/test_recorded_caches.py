@@ -16,7 +16,7 @@ from tests.faults.record_caches import (
     client_of,
     run_tenure,
 )
-from tests.faults.test_recorded_samples import Sample
+from tests.faults.samples import Sample
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S
 

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 from tests.faults import damage
-from tests.faults.test_recorded_samples import CONFIG, Sample
+from tests.faults.samples import CONFIG, Sample
 from tests.harness.ports import free_addresses
 
 import tenure

@@ -14,8 +14,7 @@ import sys
 
 import pytest
 from tests.faults.record_caches import run_tenure
-from tests.faults.test_recorded_permits import described, opened
-from tests.faults.test_recorded_samples import CONFIG, Sample
+from tests.faults.samples import CONFIG, Sample, described, opened
 from tests.harness import postgresql_server
 from tests.harness.ports import free_addresses
 from tests.harness.waiting import HANG_S

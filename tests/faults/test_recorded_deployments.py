@@ -15,7 +15,7 @@ import time
 
 import pytest
 from tests.faults.record_caches import run_tenure
-from tests.faults.test_recorded_samples import CONFIG, Sample, client, told
+from tests.faults.samples import CONFIG, Sample, client, told
 from tests.harness.ports import free_addresses
 from tests.harness.served_groups import ServedGroups
 from tests.harness.waiting import HANG_S, wait_until

@@ -11,7 +11,7 @@ import sys
 
 import pytest
 from tests.faults.record_caches import run_tenure
-from tests.faults.test_recorded_samples import CONFIG, Sample
+from tests.faults.samples import CONFIG, Sample
 from tests.harness import postgresql_server
 from tests.harness.restores import end_pause_of_locks
 from tests.harness.waiting import HANG_S, wait_until

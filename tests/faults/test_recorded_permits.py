@@ -7,7 +7,6 @@ PostgreSQL schema. The writers were killed, so each directory has a snapshot fol
 import datetime
 import decimal
 import gzip
-import hashlib
 import json
 import time
 import uuid
@@ -15,7 +14,7 @@ lazy from pathlib import Path
 
 import pytest
 from tests.faults.record_caches import client_of, run_tenure
-from tests.faults.test_recorded_samples import CONFIG, Sample
+from tests.faults.samples import CONFIG, Sample, described, digest, opened
 from tests.harness import postgresql_server
 from tests.harness.restores import end_pause_of_locks
 from tests.harness.waiting import HANG_S
@@ -24,7 +23,6 @@ import tenure
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 
-SHORT_BYTES = 500  # CONTENTS.json stores longer values as a size and digest
 STORED = "of the sample"
 DAY = datetime.date(2026, 12, 30)
 ARGUMENTS = [None, True, 1, 1.0, -255, 10**30, "", b"\0\xff'", DAY, decimal.Decimal("9.90"), uuid.UUID(int=1 << 100)]
@@ -42,29 +40,6 @@ WHOLE = {
 @pytest.fixture
 def sample(tmp_path: Path) -> Sample:
     return Sample("39ca597c", tmp_path)
-
-
-def opened(sample: Sample, name: str) -> tenure.Store:
-    """Open a sample directory, or restore and open a sample backup."""
-    path = sample.folder / name
-    if path.is_file():
-        run_tenure("restore", path, path := path.with_name("restored"), "--cluster", "shop")
-    return tenure.open(path, cluster="shop", members={1: "127.0.0.1:0"}, redis="127.0.0.1:0", config=CONFIG)
-
-
-def digest(data: bytes) -> str:
-    return hashlib.sha256(data).hexdigest()[:16]
-
-
-def described(value):
-    """Convert a value to its form in CONTENTS.json."""
-    if isinstance(value, bytes):
-        if len(value) > SHORT_BYTES:
-            return f"{len(value)} bytes, sha256 {digest(value)}"
-        return value.decode() if value.isascii() and value.decode().isprintable() else f"hex {value.hex()}"
-    if isinstance(value, dict):
-        return {described(key): described(one) for key, one in value.items()}
-    return list(map(described, value)) if isinstance(value, list | tuple) else value
 
 
 def expiry_of(client, key):

@@ -8,14 +8,11 @@ Later samples have other contents: see `test_recorded_services.py`, `test_record
 `test_recorded_jumps.py`.
 """
 
-import json
 import os
 import subprocess
 import sys
-import tarfile
 import textwrap
 import time
-import uuid
 from pathlib import Path
 from typing import Any
 lazy from collections.abc import Iterable, Iterator
@@ -23,18 +20,13 @@ lazy from collections.abc import Iterable, Iterator
 import boto3
 import pytest
 import redis
+from tests.faults.samples import SAMPLES, Sample, client, told
 from tests.harness.waiting import HANG_S
 from tests.harness.wall_clocks import WallClock
 
 from tenure import Store
 from tenure.adapters import dynamodb
-from tenure.config import Config
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
-from tenure.engine import NativeEngine
-
-SAMPLES = Path(__file__).with_name("recorded_samples")
-CONFIG = Config(segment_bytes=1 << 17, max_message_bytes=1 << 16, stall_limit_s=HANG_S, call_timeout_s=HANG_S)
-SHOWN_BYTES = 1000  # CONTENTS.json stores longer values as a size and first byte
 
 
 class Jobs:
@@ -59,30 +51,6 @@ class Jobs:
         self.jobs = [job for job in b"".join(pieces).split(b"\n") if job]
 
 
-class Sample:
-    """One release's unpacked directories and their expected contents."""
-
-    def __init__(self, release: str, into: Path) -> None:
-        with tarfile.open(SAMPLES / f"{release}.tar.gz") as archive:
-            archive.extractall(into, filter="data")
-        self.folder = into / release
-        self.contents: dict[str, Any] = json.loads((self.folder / "CONTENTS.json").read_text())
-
-    def open(self, name: str, machine: Any, **more: Any) -> NativeEngine:
-        cluster = self.contents[name].get("cluster_id")
-        engine = NativeEngine(
-            machine,
-            directory=self.folder / name,
-            cluster_id=f"fixture-{name}" if cluster is None else uuid.UUID(cluster),
-            member_id=1,
-            members={1: "127.0.0.1:0"},
-            config=CONFIG,
-            **more,
-        )
-        engine.wait_for_leader(timeout=HANG_S)
-        return engine
-
-
 @pytest.fixture
 def first(tmp_path: Path) -> Sample:
     return Sample("e6ca14c", tmp_path)
@@ -91,25 +59,6 @@ def first(tmp_path: Path) -> Sample:
 @pytest.fixture
 def later(tmp_path: Path) -> Sample:
     return Sample("5222c42", tmp_path)
-
-
-def told(value: Any) -> Any:
-    """Convert a value to its form in CONTENTS.json."""
-    if isinstance(value, bytes):
-        if len(value) >= SHOWN_BYTES:
-            return f"{len(value)} bytes of {chr(value[0])}"
-        return value.decode() if value.isascii() and value.decode().isprintable() else f"hex {value.hex()}"
-    if isinstance(value, dict):
-        return {str(told(key)): told(one) for key, one in value.items()}
-    if isinstance(value, set):
-        return sorted(map(told, value))
-    return [told(one) for one in value] if isinstance(value, list | tuple) else value
-
-
-def client(engine: NativeEngine) -> redis.Redis:
-    assert engine.redis_address is not None
-    host, port = engine.redis_address.rsplit(":", 1)
-    return redis.Redis(host=host, port=int(port))
 
 
 def ends(found: redis.Redis, keys: Iterable[bytes]) -> Iterator[tuple[str, int]]:

@@ -20,7 +20,7 @@ from typing import Any
 
 import pytest
 import redis
-from tests.faults.test_recorded_samples import Sample, client, told
+from tests.faults.samples import Sample, client, told
 from tests.harness.ports import free_addresses
 from tests.harness.product_timeouts import lengthen
 from tests.harness.restores import end_pause_of_locks

@@ -82,3 +82,8 @@ def tail(log: Path | None, lines: int = 30) -> str:
     if log is None or not log.exists():
         return "(no log)"
     return "\n".join(log.read_text(errors="replace").splitlines()[-lines:])
+
+
+def plain() -> dict[str, str]:
+    """The environment for other programs: `ps` and others hang when a sanitizer's library is preloaded."""
+    return {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}

@@ -5,11 +5,11 @@ import contextlib
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
+from tests.harness.processes import plain
 from tests.harness.product_timeouts import lengthen, long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.skips import installed
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
-from tests.integration.cli.processes import plain
 
 import tenure.admin
 

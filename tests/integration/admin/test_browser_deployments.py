@@ -13,12 +13,12 @@ from tests.harness.certificates import Authority
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
 from tests.harness.postgresql_server import shared_server
-from tests.harness.processes import Process
+from tests.harness.processes import Process, plain
 from tests.harness.product_timeouts import OUTAGE, lengthen
 from tests.harness.served_cluster import ServedCluster
 from tests.harness.skips import lacking
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.cli.processes import TENURE, environment, plain
+from tests.integration.cli.processes import TENURE, environment
 from tests.integration.postgresql.sites import Site
 
 import tenure.admin

@@ -6,11 +6,11 @@ import shlex
 
 import pytest
 from tests.harness.machines import machines
+from tests.harness.processes import plain
 from tests.harness.served_cluster import ServedCluster
 from tests.harness.skips import installed
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.cli.processes import plain
 
 from tenure.admin.group_view import merge_lapses
 

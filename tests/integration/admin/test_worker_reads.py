@@ -13,7 +13,7 @@ import tenure
 from tenure.admin import ask_status
 from tenure.admin.report import metrics_text
 
-from .test_schema import check
+from .schemas import check
 
 WORKER = """
 import os, sys, tenure

@@ -4,13 +4,13 @@ import json
 import os
 import re
 import subprocess
-import sys
 import time
 from statistics import median_high, median_low
 
 import pytest
 from tests.harness.skips import lacking
 from tests.harness.speed import took_less
+from tests.integration.bench.command import tenure
 
 from tenure._bench import redis
 
@@ -20,18 +20,6 @@ FIELDS = {"name", "value", "unit", "reference", "ratio", "goal", "met"}
 SAMPLE_FIELDS = {"n", "min", "p50", "p90", "p99", "p99.9", "max"}
 ROUNDING = 0.0001  # the report has four decimals
 SENTENCE = re.compile(r"(ratio|value) (<=|>=) ([\d.]+)")
-
-
-def tenure(*arguments, **kwargs):
-    environment = {**os.environ, "COLUMNS": "160", **kwargs.pop("env", {})}
-    return subprocess.run(
-        [sys.executable, "-m", "tenure.cli", *arguments],
-        capture_output=True,
-        text=True,
-        env=environment,
-        check=False,
-        **kwargs,
-    )
 
 
 @pytest.fixture(scope="module")

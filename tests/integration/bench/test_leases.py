@@ -22,7 +22,7 @@ from tenure._bench.leases.timeline import Timeline, attempt
 from tenure._bench.results import times
 from tenure.cli.bench import bench
 
-from .test_bench import tenure
+from .command import tenure
 
 pytestmark = pytest.mark.undisturbed("a benchmark measures time")
 

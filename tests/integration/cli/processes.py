@@ -22,11 +22,6 @@ def environment() -> dict[str, str]:
     return os.environ | {"PYTHONPATH": str(PACKAGES), "COLUMNS": "140"}
 
 
-def plain() -> dict[str, str]:
-    """The environment for other programs: `ps` and others hang when a sanitizer's library is preloaded."""
-    return {name: value for name, value in os.environ.items() if name != "LD_PRELOAD"}
-
-
 def tenure(*arguments: str, timeout: float = 2 * HANG_S) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [*TENURE, *arguments], capture_output=True, text=True, timeout=timeout, env=environment(), check=False

@@ -7,11 +7,11 @@ from subprocess import PIPE
 
 import pytest
 import redis
+from tests.harness.named_clusters import TIMEOUT, address, run, write_settings
 from tests.harness.processes import TENURE
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 from tests.integration.cli.processes import environment
-from tests.integration.cli.test_named_cluster import TIMEOUT, address, run
 
 import tenure
 from tenure.cli.credential_files import create_private
@@ -26,12 +26,6 @@ COMMANDS = [
     "snapshot --url {}",
     "status --url {}",
 ]
-
-
-def write_settings(path, cluster, top="", **own):
-    lines = (f'{name} = "{value}"' for name, value in {"peer": address(), "directory": cluster, **own}.items())
-    Path(path).write_text("\n".join([f'cluster = "{cluster}"', top, "[members.1]", *lines]))
-    return path
 
 
 @pytest.fixture

@@ -14,14 +14,14 @@ import threading
 from types import SimpleNamespace
 
 import pytest
-from tests.harness.processes import Process
+from tests.harness.processes import Process, plain
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure._core.clock import now_ns
 from tenure.cli.demo.cluster import Member, read_ready_line
 from tenure.cli.demo.view import ROLE_STYLES, Failover, Scene, Totals, lease_bar, plain_line, render, totals
 
-from .processes import TENURE, environment, plain, tenure
+from .processes import TENURE, environment, tenure
 
 
 def facts(line: str) -> dict[str, str]:

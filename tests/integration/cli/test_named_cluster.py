@@ -3,23 +3,11 @@
 import json
 
 import pytest
-from click.testing import CliRunner
-from tests.harness.ports import free_port
+from tests.harness.named_clusters import TIMEOUT, address, run
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 
 import tenure
-from tenure.cli.app import app
-
-TIMEOUT = ("--timeout", str(HANG_S))
-
-
-def run(*arguments):
-    return CliRunner().invoke(app, arguments, catch_exceptions=False)
-
-
-def address():
-    return f"127.0.0.1:{free_port()}"
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import tenure.admin
 from tenure.cli.app import app
 from tenure.coordinator import ShardedCoordinator
 
-from .test_members import TOKEN, Hosts
+from .hosts import TOKEN, Hosts
 
 UNSET = dict.fromkeys(("TENURE_ADMIN", "TENURE_ADMIN_TOKEN", "TENURE_URL", "TENURE_CA"))
 

@@ -9,12 +9,11 @@ from types import SimpleNamespace
 import pytest
 import redis
 from tests.harness.certificates import Authority
+from tests.harness.named_clusters import address, run, write_settings
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.admin.endpoints import ask
 from tests.integration.cli.processes import Served
-from tests.integration.cli.test_cluster_names import write_settings
-from tests.integration.cli.test_named_cluster import address, run
 
 import tenure
 import tenure.admin

@@ -6,8 +6,7 @@ import pickle
 from pathlib import Path
 
 import pytest
-from tests.integration.cli.test_cluster_names import write_settings
-from tests.integration.cli.test_named_cluster import address, run
+from tests.harness.named_clusters import address, run, write_settings
 
 import tenure
 from tenure import Config

@@ -10,11 +10,11 @@ import time
 
 import pytest
 import redis
+from tests.harness.group_commands import run
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.speed import fast_enough
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.groups.test_tools import run
 
 import tenure
 from tenure._services.caching.keys import PREFIX as CACHED

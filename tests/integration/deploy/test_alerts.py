@@ -6,8 +6,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from tests.harness.processes import plain
 from tests.harness.tree import ROOT
-from tests.integration.cli.processes import plain
 
 RULES = ROOT / "deploy" / "prometheus-alerts.yaml"
 CASES = Path(__file__).with_name("alert_cases.yaml")

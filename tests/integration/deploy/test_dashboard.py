@@ -17,10 +17,10 @@ import pytest
 from tests.harness.certificates import Authority
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
-from tests.harness.processes import Process, freeze
+from tests.harness.processes import Process, freeze, plain
 from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.cli.processes import NO_ANSWER, environment, plain
+from tests.integration.cli.processes import NO_ANSWER, environment
 from tests.integration.docs.documents import parsed
 
 import tenure.admin

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 from tests.harness.ports import free_addresses
-from tests.integration.cli.processes import Served, plain
+from tests.harness.processes import plain
+from tests.integration.cli.processes import Served
 
 UNIT = Path(__file__).parents[3] / "deploy" / "tenure@.service"
 PROGRAM = "/opt/tenure/bin/tenure"

@@ -8,14 +8,14 @@ import pytest
 from tests.harness.speed import took_less
 
 from .documents import blocks, commands
-from .test_guide import folder, run  # noqa: F401
+from .scripts import run
 
 SERVICE = f"python {Path(__file__).with_name('growing_service.py')} {os.environ.get('TENURE_MIGRATION_KEYS', '2000')}"
 CREDENTIALS = "TENURE_CA={0}/members/authority.crt TENURE_REDIS_PASSWORD_FILE={0}/members/redis.password"
 
 
 @pytest.mark.speed
-def test_store_grows_from_one_group_to_three_and_its_service_stops_only_for_the_switch(folder):  # noqa: F811
+def test_store_grows_from_one_group_to_three_and_its_service_stops_only_for_the_switch(folder):
     pytest.importorskip("cryptography")
     work, environment = folder
     environment.pop("LD_PRELOAD", None)

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import griffe
 import pytest
+from tests.harness.processes import plain
 from tests.harness.skips import installed
 from tests.harness.waiting import HANG_S
-from tests.integration.cli.processes import plain
 from tests.surface.python_names import documented_modules, exported, public_modules
 
 from .documents import ROOT, commands, parsed

@@ -12,7 +12,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.frameworks.instances import Processes, ask, three_members
 
 from .documents import blocks, commands
-from .test_recipes import DOCUMENT, FILE
+from .recipes import DOCUMENT, FILE
 
 pytestmark = pytest.mark.uninstrumented
 

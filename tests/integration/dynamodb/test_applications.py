@@ -12,8 +12,8 @@ from celery.contrib.testing.worker import start_worker
 from flask import Flask, session
 from flask_session import Session
 from python_dynamodb_lock.python_dynamodb_lock import DynamoDBLockClient, DynamoDBLockError
+from tests.harness.processes import plain
 from tests.harness.waiting import HANG_S
-from tests.integration.cli.processes import plain
 
 from .small_s3 import small_s3
 

@@ -19,7 +19,7 @@ from tenure.engine._directory.recovery import recover
 from tenure.errors import CommandFailed, MemberFailed, Overloaded, StateDiverged
 
 from .ledger import GatedLedger, Ledger, PlainLedger
-from .test_machines import counters, restart, same_everywhere
+from .ledger_clusters import counters, restart, same_everywhere
 
 ERRORS = {kind.__name__: kind for kind in (KeyError, MemoryError, RecursionError, ModuleNotFoundError, PermissionError)}
 

@@ -15,7 +15,7 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
 from .situations import stop_unheard
-from .test_snapshots import EVERY, await_snapshots, counters, files, set_command, write
+from .snapshots import EVERY, await_snapshots, counters, files, set_command, write
 
 BEHIND = 3
 KEYS = 3000

@@ -32,16 +32,12 @@ from tenure.testing import Sandbox
 pytest.importorskip("django")
 
 from django.core.exceptions import ImproperlyConfigured
+from tests.harness.django_caches import cache_over
 
 from tenure.django import _cache_opening
 from tenure.django._cache_patterns import compile_pattern
 from tenure.django._stores import opened
 from tenure.django.cache import TenureCache
-
-
-def cache_over(store, prefix="", **options):
-    opened[str(id(store))] = store
-    return TenureCache(str(id(store)), {"OPTIONS": options, "KEY_PREFIX": prefix})
 
 
 @pytest.fixture(autouse=True)

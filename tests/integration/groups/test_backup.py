@@ -10,17 +10,16 @@ import zipfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.harness.group_commands import LONGEST, restored_items, run
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import FAILOVER, SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.groups.test_recovery import recover
-from tests.integration.groups.test_tools import LONGEST, run
+from tests.integration.groups.recovery import recover
 
 from tenure._api import spans
 from tenure._api.codec import locks, pin
 from tenure.admin import backup_of_groups
-from tenure.cli.data_directory import open_directory
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Timeout
 from tenure.migration import backup, backup_lock
@@ -56,17 +55,6 @@ def transferring(store):
             is_over.set()
         for future in tellers:
             future.result()
-
-
-def restored_items(file, folder, groups=None):
-    """Restore a backup and return its keys. Each of a number of `groups` becomes a store of its own."""
-    items = {}
-    for number in range(groups or 1):
-        alone = ("--group", number, "--one-group", "--cluster", "copy") if groups else ()
-        run("restore", file, directory := folder / f"{file.name}-{number}", *alone)
-        with open_directory(directory) as store:
-            items |= dict(store.items(timeout=HANG_S))
-    return items
 
 
 def total(items):

@@ -4,17 +4,17 @@ import contextlib
 import time
 
 import pytest
+from tests.harness.group_commands import follow, items
+from tests.harness.progress_notes import Notes
 from tests.harness.served_groups import ServedGroups
 from tests.harness.waiting import wait_until
 from tests.integration.migration.data import assert_equal, fill, writing
-from tests.integration.migration.servers import Client, Notes, redis_server
+from tests.integration.migration.servers import Client, redis_server
 
-from tenure.migration import following, mirroring
+from tenure.migration import mirroring
 from tenure.migration.copying import copy_to_server
 from tenure.migration.report import MigrationError, NothingFound
 from tenure.migration.server import Server
-
-OPTIONS = {"replace": False, "check": True, "drop_field_ttls": False}
 
 
 class Stopped(Exception):
@@ -23,25 +23,6 @@ class Stopped(Exception):
 
 def stop():
     raise Stopped
-
-
-def follow(source_url, target, *steps, notes=None, **options):
-    """Run one step between each two rounds, and then switch over. A step that returns False is repeated."""
-    left = list(steps)
-
-    def switch_requested():
-        if left and left[0]() is not False:
-            del left[0]
-            return False
-        return not left
-
-    notes = Notes() if notes is None else notes
-    return following.follow(source_url, target.url(1), notes, switch_requested, **OPTIONS | options)
-
-
-def items(store):
-    with store.connect() as connected:
-        return {key: value for key, value in connected.items() if not key.startswith(b"tenure:")}
 
 
 def is_unfinished(store):

@@ -3,12 +3,12 @@
 import contextlib
 
 import pytest
+from tests.harness.group_commands import run
 from tests.harness.redis_server import RedisServer
 from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.harness.wire import Wire
-from tests.integration.groups.test_tools import run
 
 from tenure.migration import empty_store
 

@@ -2,29 +2,20 @@
 
 import contextlib
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 import redis
 from botocore.exceptions import ClientError
 from tests.harness.certificates import Authority
+from tests.harness.node_packages import environment
 from tests.harness.processes import Process
 from tests.harness.served_groups import ServedGroups
-from tests.harness.skips import node
 from tests.harness.timing import FAILOVER, SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.redis.test_sentinel import environment
+from tests.integration.groups.maps import COUNTING, NODE_PACKAGES, has_node_package, notices_of
 
 from tenure.admin import ask_status, client_tls
-
-COUNTING = Path(__file__).with_name("programs") / "counting.js"
-NODE_PACKAGES = {"ioredis": "ioredis", "node-redis": "redis"}
-
-
-def has_node_package(package):
-    arguments = ["-e", f"require('{package}')"]
-    return shutil.which("node") and not subprocess.run([node(), *arguments], env=environment(), check=False).returncode
 
 
 @pytest.mark.parametrize("sizes", [(3, 1), pytest.param((3, 3, 3), marks=pytest.mark.release)], ids=str)
@@ -59,10 +50,6 @@ def test_g5_cluster_clients_fail_over_from_killed_and_frozen_leaders(tmp_path, s
                 shop.wait_for_maps()
                 all_write()
                 list(map(mend, leaders))
-
-
-def notices_of(status):
-    return {one["code"]: one["message"] for one in status["notices"] if one["code"].startswith("group_")}
 
 
 def test_g2_clients_are_not_redirected_to_a_misconfigured_member(tmp_path):

@@ -3,20 +3,20 @@
 import asyncio
 import contextlib
 import http.client
-import json
 import os
 import shutil
 import sys
 
 import pytest
 from botocore.exceptions import ClientError
+from tests.harness.group_commands import LONGEST, run
 from tests.harness.processes import PACKAGES, Process
+from tests.harness.redirections import KEY, is_down
 from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.groups.test_map import notices_of
-from tests.integration.groups.test_redirection import KEY, is_down
-from tests.integration.groups.test_tools import LONGEST, run
+from tests.integration.groups.maps import notices_of
+from tests.integration.groups.recovery import recover
 
 import tenure
 from tenure.engine._directory import replaced_file
@@ -28,13 +28,6 @@ from tenure.cli import main, served_group
 served_group.GroupMap.publish_to = lambda self, served: None
 main()
 """
-
-
-def recover(shop, id):
-    """Return the options that the recovered member needs."""
-    confirmed = "--yes-i-understand-that-writes-may-be-lost"
-    said = run("recover", shop.folder / str(id), "--address", shop.address(id, "peer"), confirmed, "--json")
-    return ["--cluster", json.loads(said)["cluster"]]
 
 
 def master_port(shop, asked):

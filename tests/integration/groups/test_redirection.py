@@ -8,24 +8,24 @@ import sys
 import time
 
 import pytest
+from tests.harness.group_commands import LONGEST, run
 from tests.harness.network import Network
+from tests.harness.node_packages import environment
 from tests.harness.process_cluster import MemberProcess
 from tests.harness.processes import PACKAGES, Process
+from tests.harness.redirections import KEY, QUEUE, is_down, listed
 from tests.harness.served_groups import ServedGroups
 from tests.harness.speed import fast_enough, took_less
 from tests.harness.timing import FAILOVER, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, encode
-from tests.integration.groups.test_map import COUNTING, NODE_PACKAGES, has_node_package
-from tests.integration.groups.test_tools import LONGEST, run
-from tests.integration.redis.test_sentinel import environment
+from tests.integration.groups.maps import COUNTING, NODE_PACKAGES, has_node_package
 
 from tenure.config import Config
 from tenure.coordinator.sharded import slot_of
 
 OK, QUEUED = Status(b"OK"), Status(b"QUEUED")
 LEADER, LEARNER, OTHER = 1, 2, 3
-KEY, QUEUE = "{b}count", "{b}queue"  # both in group 0
 ISLAND = dataclasses.replace(FAILOVER, tells_address=False, max_unit_bytes=1 << 16)
 # A member whose group map does not mistake a stalled peer for a dead one.
 PATIENT_MEMBER = f"""
@@ -33,17 +33,6 @@ from tenure.cli import main, served_group
 served_group.MIN_ANSWER_TIMEOUT_S = {HANG_S}
 main()
 """
-
-
-def listed(shop, asked):
-    """The members of group 0 in CLUSTER SLOTS, the master first."""
-    ids = {shop.port(id, "redis"): id for id in shop.members}
-    with shop.wire(asked) as wire:
-        return [ids.get(node[1]) for node in wire.call("CLUSTER", "SLOTS")[0][2:]]
-
-
-def is_down(reply):
-    return isinstance(reply, Error) and reply.startswith(b"CLUSTERDOWN")
 
 
 class Island(ServedGroups):

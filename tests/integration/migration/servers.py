@@ -83,15 +83,3 @@ class Importer(Process):
         self.send_signal(signal.SIGUSR1)
         assert self.wait(600) == code, self.log.read_text()
         return self.log.read_text()
-
-
-class Notes(list):
-    """A `Progress` that keeps the notes."""
-
-    note = list.append
-
-    def begin(self, activity, total=None):
-        self.activity = activity
-
-    def advance(self, amount):
-        assert amount >= 0

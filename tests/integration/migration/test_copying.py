@@ -14,6 +14,7 @@ import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
+from tests.harness.progress_notes import Notes
 from tests.harness.skips import installed
 from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
@@ -24,17 +25,8 @@ from tenure.migration.report import MigrationError, Report
 from tenure.migration.values import normalize_value, now_ms
 
 from .data import LIBRARY, ask_all, assert_equal, fill
-from .servers import OTHER_PROGRAMS, PROGRAMS, Notes, client_of, tenure
-
-
-def copy(source, target, progress=None, **options):
-    progress = Notes() if progress is None else progress
-    return copying.copy_to_server(str(source), target.url, progress, **{"replace": False, "check": True} | options)
-
-
-def saved(source):
-    source("SAVE")
-    return source.dump_file
+from .imports import copy, saved
+from .servers import OTHER_PROGRAMS, PROGRAMS, client_of, tenure
 
 
 @pytest.mark.parametrize("program", PROGRAMS)

@@ -2,6 +2,7 @@
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.progress_notes import Notes
 from tests.harness.timing import STABLE
 from tests.harness.waiting import wait_until
 
@@ -10,11 +11,10 @@ from tenure.migration import copying
 from tenure.migration.report import Report
 from tenure.migration.values import Collection, Entry
 
-from .servers import OTHER_PROGRAMS, Client, Notes
+from .backups import back_up, run
+from .imports import copy, follow, saved
+from .servers import OTHER_PROGRAMS, Client
 from .servers import tenure as command
-from .test_backup import back_up, run
-from .test_copying import copy, saved
-from .test_following import follow
 
 DATE_MS = 4_000_000_000_123
 VALUES = {"small": "v", "large": "v" * 100, "in parts": "v" * 3_000_000}

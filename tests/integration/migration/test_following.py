@@ -11,6 +11,7 @@ from tests.harness.certificates import Authority
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
 from tests.harness.processes import Process
+from tests.harness.progress_notes import Notes
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -24,7 +25,8 @@ from tenure.migration.server import Server
 from tenure.migration.unfinished import CHECKPOINT_KEY
 
 from .data import assert_equal, fill, writing
-from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, Notes, client_of, command_line, tenure
+from .imports import follow
+from .servers import OTHER_PROGRAMS, PROGRAMS, Importer, client_of, command_line, tenure
 
 KEYS = int(os.environ.get("TENURE_MIGRATION_KEYS", "500"))
 
@@ -32,19 +34,6 @@ KEYS = int(os.environ.get("TENURE_MIGRATION_KEYS", "500"))
 def more_rounds(server, count=10):
     wanted = int(server("GET rounds") or 0) + count
     wait_until(lambda: int(server("GET rounds") or 0) >= wanted)
-
-
-def follow(source, target, before_switch=lambda: None, notes=None, **options):
-    """Run the import in-process. Once the target has caught up, replay pauses while `before_switch` runs."""
-    steps = [before_switch]
-
-    def switch_requested():
-        while steps:
-            steps.pop()()
-        return True
-
-    options = {"replace": False, "check": True, "drop_field_ttls": False} | options
-    return following.follow(source.url, target.url, Notes() if notes is None else notes, switch_requested, **options)
 
 
 @pytest.mark.timeout(900)

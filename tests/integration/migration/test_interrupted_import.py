@@ -3,27 +3,18 @@
 import json
 
 import pytest
+from tests.harness.progress_notes import Notes
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure import admin
 from tenure.migration.copying import copy_to_file
 from tenure.migration.report import MigrationError, Report
 
+from .backups import back_up, run
 from .data import assert_equal
-from .servers import Notes
-from .test_backup import back_up, run
-from .test_copying import copy, saved
-from .test_following import follow
+from .imports import abandon, copy, follow, saved
 
 CHECKPOINT = "tenure:import:checkpoint"
-
-
-def abandon(source, target):
-    def interrupt():
-        raise KeyboardInterrupt
-
-    with pytest.raises(KeyboardInterrupt):
-        follow(source, target, interrupt)
 
 
 @pytest.fixture

@@ -1,36 +1,27 @@
 """After a restore, a recovery or an import, nothing that the earlier store has issued is issued or accepted again."""
 
 import contextlib
-import json
-import shutil
 
 import pytest
-from click.testing import CliRunner
 from redis import ResponseError
 from tests.harness.dynamo import Database, refused
+from tests.harness.dynamo_streams import iterator, records
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses
 from tests.harness.restores import end_pause_of_locks
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import HANG_S, wait_until
-from tests.unit.dynamodb.test_streams import iterator, records
 
 import tenure
 from tenure.adapters.space import StoreSpace
-from tenure.cli.app import app
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Compacted, Conflict
 from tenure.migration import dump_file
 
+from .jumps import recover, restore, run
 from .servers import Client
 
 MAX_EXACT_DOUBLE = 2**53
-
-
-def run(*arguments, code=0):
-    result = CliRunner().invoke(app, [*map(str, arguments)], catch_exceptions=False)
-    assert result.exit_code == code, result.output
-    return result
 
 
 def next_token(store):
@@ -50,31 +41,6 @@ def write_and_watch(store, count):
 def expect_compacted(store, cursor):
     with pytest.raises(Compacted):
         store.watch("mail/", after=cursor).next(HANG_S)
-
-
-def restore(directory, tmp_path):
-    """Back up a stopped store. Returns a function that replaces it with that state, and returns arguments of `open`."""
-    run("backup", tmp_path / "backup", "--url", directory)
-
-    def go_back():
-        directory.rename(tmp_path / "lost")
-        run("restore", tmp_path / "backup", directory)
-        return {}
-
-    return go_back
-
-
-def recover(directory, tmp_path):
-    """Like `restore`, but recover a copy of the directory."""
-    copy = shutil.copytree(directory, tmp_path / "copy")
-
-    def go_back():
-        directory.rename(tmp_path / "lost")
-        copy.rename(directory)
-        done = run("recover", directory, "--yes-i-understand-that-writes-may-be-lost", "--json")
-        return {"cluster": json.loads(done.stdout)["cluster"]}
-
-    return go_back
 
 
 @pytest.fixture(params=[restore, recover])

@@ -4,14 +4,13 @@ import os
 import signal
 
 import pytest
+from tests.harness.progress_notes import Notes
 from tests.harness.waiting import wait_until
 
 from tenure.migration import copying
 from tenure.migration.report import Report
 
-from .servers import Notes
-from .test_copying import copy
-from .test_following import follow
+from .imports import copy, follow
 
 
 @pytest.fixture

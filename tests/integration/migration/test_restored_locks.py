@@ -19,7 +19,7 @@ from tenure._api.codec import locks
 from tenure._services.locks import acquisitions, renewals, restores
 from tenure.errors import LockHeld, Timeout
 
-from .test_jumps import recover, restore
+from .jumps import recover, restore
 
 HOUR = 3600
 KINDS = {
@@ -145,7 +145,7 @@ def test_problems_are_published_during_the_pause(paused):
 
 def test_cache_lock_takes_the_pause_neither_for_a_holder_nor_for_an_outage(paused):
     pytest.importorskip("django")
-    from tests.integration.frameworks.test_django_cache_options import cache_over
+    from tests.harness.django_caches import cache_over
 
     with tenure.open(paused) as store, ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
         cache = cache_over(store, fail_open=True, timeout=HANG_S)

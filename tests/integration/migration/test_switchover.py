@@ -5,6 +5,7 @@ import functools
 import time
 
 import pytest
+from tests.harness.progress_notes import Notes
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.migration import comparison, early_ttls, following
@@ -14,8 +15,8 @@ from tenure.migration.report import Report
 from tenure.migration.unfinished import CHECKPOINT_KEY
 
 from .data import LIBRARY, assert_equal, fill
-from .servers import OTHER_PROGRAMS, PROGRAMS, Client, Notes
-from .test_following import follow
+from .imports import follow
+from .servers import OTHER_PROGRAMS, PROGRAMS, Client
 
 ABOUT_KEYS = (b"SCAN", b"DUMP", b"EXISTS", b"PEXPIRETIME", b"PEXPIREAT", b"RESTORE")
 

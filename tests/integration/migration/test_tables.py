@@ -11,6 +11,7 @@ import urllib.request
 import boto3
 import pytest
 from tests.harness.memory_space import MemorySpace
+from tests.harness.progress_notes import Notes
 from tests.harness.waiting import HANG_S
 
 from tenure.adapters.dynamodb import serve
@@ -18,7 +19,7 @@ from tenure.migration import tables
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.tables import Endpoint, copy_tables
 
-from .servers import Notes, tenure
+from .servers import tenure
 
 UNITS = {"ReadCapacityUnits": 3, "WriteCapacityUnits": 4}
 EVERY_TYPE = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from .test_jumps import run
+from .jumps import run
 
 
 @pytest.mark.parametrize("suffix", ["/2", "/2/", "?db=2", "/0?db=2", "/cache"])

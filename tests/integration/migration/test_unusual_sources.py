@@ -9,18 +9,17 @@ import struct
 
 import pytest
 from tests.harness.ports import free_port
+from tests.harness.progress_notes import Notes
 from tests.harness.waiting import wait_until
 
 from tenure.migration import copying, encoder
 from tenure.migration.report import MigrationError, Report
 from tenure.migration.values import now_ms
 
+from .backups import back_up
 from .data import LIBRARY, assert_equal
-from .servers import OTHER_PROGRAMS, Notes, tenure
-from .test_backup import back_up
-from .test_copying import copy, saved
-from .test_following import follow
-from .test_interrupted_import import abandon
+from .imports import abandon, copy, follow, saved
+from .servers import OTHER_PROGRAMS, tenure
 
 
 def dump_of(folder, version, *records):

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 import redis
+from tests.harness.named_clusters import address, run
 from tests.harness.timing import STABLE
-from tests.integration.cli.test_named_cluster import address, run
 
 import tenure
 from tenure._api import eviction_marks

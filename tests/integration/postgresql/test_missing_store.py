@@ -2,9 +2,9 @@
 
 import pytest
 from tests.harness import postgresql_server
+from tests.harness.named_clusters import TIMEOUT, run
 from tests.harness.postgresql_server import url_of
 from tests.integration.admin.endpoints import ask
-from tests.integration.cli.test_named_cluster import TIMEOUT, run
 
 import tenure.admin
 from tenure.cli.credential_files import create_private

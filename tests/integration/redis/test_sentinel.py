@@ -10,12 +10,12 @@ lazy from collections.abc import Iterator
 import pytest
 import redis
 from redis.sentinel import MasterNotFoundError, Sentinel
+from tests.harness.node_packages import environment
 from tests.harness.processes import Process
 from tests.harness.skips import node
 from tests.harness.timing import FAILOVER, SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Status, Wire, encode
-from tests.integration.cli.processes import plain
 
 import tenure
 from tenure.engine._notices.memory_limit import default_store_bytes
@@ -240,12 +240,6 @@ def test_sentinel_discovers_an_embedded_store_by_cluster_name(tmp_path: Path) ->
             assert leader.info("memory")["maxmemory"] == default_store_bytes(is_alone=True)  # no limit was set
 
 
-def node_modules() -> str:
-    """Return npm's global package directory."""
-    npm = shutil.which("npm")
-    return "" if npm is None else subprocess.check_output([npm, "root", "-g"], env=plain(), text=True).strip()
-
-
 def command_of(program: str) -> list[str]:
     """Return the command for a client program. Skips the test if its runtime or package is missing."""
     path = PROGRAMS / program
@@ -257,10 +251,6 @@ def command_of(program: str) -> list[str]:
     if subprocess.run([runtime, *look], env=environment(), capture_output=True, check=False).returncode != 0:
         pytest.skip(f"the package {package} is not installed")
     return [runtime, str(path)]
-
-
-def environment() -> dict[str, str]:
-    return {**plain(), "NODE_PATH": node_modules()}
 
 
 @pytest.mark.parametrize("program", ["ioredis.js", "node_redis.js", "redis_rb.rb"])

@@ -66,3 +66,9 @@ class Shop(Stock):
 
 def left(stock):
     return dict(stock.left)
+
+
+class Short(LookupError):
+    def __init__(self, article, missing):
+        super().__init__(f"{missing} of {article} are missing")
+        self.missing = missing

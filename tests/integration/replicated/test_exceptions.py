@@ -15,13 +15,7 @@ from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, _machine, command, workload
 from tenure.sim import PROFILES, Simulation
 
-from .stock import Stock, left
-
-
-class Short(LookupError):
-    def __init__(self, article, missing):
-        super().__init__(f"{missing} of {article} are missing")
-        self.missing = missing
+from .stock import Short, Stock, left
 
 
 @dataclasses.dataclass(frozen=True)

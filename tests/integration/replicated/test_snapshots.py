@@ -28,8 +28,7 @@ from tenure.engine._machines import snapshots
 from tenure.errors import CommandFailed, InvalidArgument
 from tenure.replicated import Replicated, command
 
-from .stock import Stock, left
-from .test_exceptions import Short
+from .stock import Short, Stock, left
 
 pytestmark = pytest.mark.usefixtures("without_checkpoints")
 

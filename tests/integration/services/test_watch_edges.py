@@ -2,11 +2,11 @@
 
 import asyncio
 import contextlib
-import threading
 from unittest import mock
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.watch_starts import delayed_start
 from tests.integration.store.ways import WAYS
 
 from tenure._api import watch_starts
@@ -21,23 +21,6 @@ LARGE = bytes(100_000)
 def store(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("store") / "data") as opened:
         yield opened
-
-
-@contextlib.contextmanager
-def delayed_start():
-    """Make new asyncio watches need a round trip, which begins only once the returned event is set."""
-    may_ask, find_version = threading.Event(), watch.find_version
-
-    async def find_late(backend):
-        while not may_ask.is_set():  # noqa: ASYNC110 - another thread sets the event
-            await asyncio.sleep(0.001)
-        return await find_version(backend)
-
-    with mock.patch.multiple(watch, find_version=find_late, version_without_waiting=lambda backend: None):
-        try:
-            yield may_ask
-        finally:
-            may_ask.set()
 
 
 def test_asyncio_watch_starts_when_it_is_created(store):

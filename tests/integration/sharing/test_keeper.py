@@ -9,7 +9,7 @@ import signal
 import pytest
 from tests.harness.ports import free_addresses
 from tests.harness.waiting import wait_until
-from tests.integration.sharing.test_keeper_first import OPEN, SERVER
+from tests.integration.sharing.keeper_servers import OPEN, SERVER
 from tests.integration.sharing.workers import keepers
 
 import tenure

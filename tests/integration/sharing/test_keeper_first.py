@@ -12,15 +12,13 @@ from tests.harness.local_cluster import CLUSTER_ID, LocalCluster
 from tests.harness.processes import Process
 from tests.harness.timing import NO_ELECTIONS, settings_of
 from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.sharing.keeper_servers import OPEN, SERVER
 from tests.integration.sharing.workers import keepers
 
 import tenure
 from tenure.engine import State
 from tenure.errors import InvalidArgument
 
-# A parent process that outlives its worker. Only the worker gets LD_PRELOAD, because sanitizers crash the shell.
-SERVER = ["env", "LD_PRELOAD=", "sh", "-c", 'LD_PRELOAD="$0" "$@"; exec sleep 3600', os.environ.get("LD_PRELOAD", "")]
-OPEN = "store = tenure.open(directory, shared=True, keeper=True); store.holder_pid"
 APPLICATION = """
 import os
 import tenure

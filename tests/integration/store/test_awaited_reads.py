@@ -12,7 +12,7 @@ import pytest
 import uvloop
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
-from tests.integration.services.test_watch_edges import delayed_start
+from tests.harness.watch_starts import delayed_start
 
 import tenure
 from tenure import _keyvalue

@@ -10,16 +10,15 @@ from unittest import mock
 
 import pytest
 from tests.harness.timing import STABLE
-from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.waiting import wait_until
 from tests.integration.store.awaited import Awaited
+from tests.integration.store.redis_collections import add_collection
 from tests.integration.store.ways import WAYS, attached, connection, plain_sandbox
 
 import tenure
 from tenure._api.checked_state import CheckedState
-from tenure._api.codec import encode
 from tenure._api.pages import Pages
 from tenure._api.reads import PinningBackend
-from tenure._remote.backend import RemoteBackend
 from tenure.errors import Conflict, Timeout
 from tenure.testing import Sandbox
 
@@ -48,14 +47,6 @@ def check_listing(source, model, *, prefix, start, stop, reverse, limit):
     listed = source.items(prefix, start=start, stop=stop, reverse=reverse, limit=limit)
     assert list(listed) == pairs[:: -1 if reverse else 1][:limit]
     assert list(source.keys(prefix)) == keys
-
-
-def add_collection(store, key):
-    backend, command = store._groups.owner_of(key), (b"SADD", key, b"member")
-    if isinstance(backend, RemoteBackend):
-        backend.query(command, HANG_S)  # sent as a plain Redis command
-    else:
-        backend.send(encode(command), HANG_S)
 
 
 @pytest.fixture(params=WAYS)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from unittest import mock
 
 import pytest
-from tests.integration.store.test_listings import add_collection
+from tests.integration.store.redis_collections import add_collection
 from tests.integration.store.ways import WAYS
 
 from tenure._remote.backend import RemoteBackend

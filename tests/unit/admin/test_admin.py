@@ -9,6 +9,7 @@ from contextlib import suppress
 import pytest
 from tests.harness.ports import free_port
 from tests.harness.waiting import HANG_S, wait_until
+from tests.unit.admin.fake_members import REPORT, FixedReport
 
 from tenure._process.threads import daemon_thread
 from tenure._store.machine import KeyValueMachine
@@ -21,43 +22,6 @@ from tenure.coordinator import Coordinator
 from tenure.engine import NativeEngine
 from tenure.engine._network.addresses import split
 from tenure.errors import AddressUnavailable, ProtocolError, Timeout
-
-REPORT = {
-    "member_id": 2,
-    "state": "leader",
-    "term": 7,
-    "commit_index": 41,
-    "applied_index": 40,
-    "last_index": 42,
-    "keys": 3,
-    "lease_remaining_ns": 750_000_000,
-    "counters": {"lapses_deadline": 2, "lapses_withdrawn": 1, "reads": 9, "state_hash": 12345},
-    "fences": {"hits": 100, "misses": 4},
-    "latencies": {"lease_read": {"count": 5, "p50_ns": 120, "p99_ns": 1500}, "write": {"count": 0}},
-    "peers": [
-        {"id": 1, "address": "one.example:7101", "connected": True, "for_s": 61.5, "trouble": None},
-        {"id": 3, "address": "three.example:7101", "connected": False, "for_s": 4.0, "trouble": "name_unknown"},
-    ],
-}
-
-
-class FixedReport:
-    """Stands in for a member."""
-
-    def __init__(self, *, healthy: bool = True) -> None:
-        self.is_healthy = healthy
-
-    def status(self):
-        return REPORT
-
-    def unreachable(self):
-        return {}
-
-    def healthy(self):
-        return self.is_healthy
-
-    def notices(self):
-        return [{"code": "founds", "members": [2], "message": "waiting for member 2"}]
 
 
 @pytest.fixture

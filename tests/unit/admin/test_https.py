@@ -5,7 +5,7 @@ import socket
 
 import pytest
 from tests.harness.certificates import Authority
-from tests.unit.admin.test_admin import REPORT, FixedReport
+from tests.unit.admin.fake_members import REPORT, FixedReport
 
 from tenure.admin import AdminClient, AdminServer, ServerCertificate, ask_status, client_tls
 from tenure.errors import CredentialsError, InvalidArgument, Refused

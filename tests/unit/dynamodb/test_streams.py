@@ -2,6 +2,7 @@
 
 import pytest
 from tests.harness.dynamo import invalid, refused, values
+from tests.harness.dynamo_streams import arn, iterator, records
 
 from tenure.adapters.dynamodb.maintenance import Maintenance
 
@@ -10,21 +11,6 @@ from tenure.adapters.dynamodb.maintenance import Maintenance
 def streamed(db):
     db.table(StreamSpecification={"StreamEnabled": True, "StreamViewType": "NEW_AND_OLD_IMAGES"})
     return db
-
-
-def arn(db):
-    return db("DescribeTable", TableName="things")["Table"]["LatestStreamArn"]
-
-
-def iterator(db, kind="TRIM_HORIZON", **more):
-    (shard,) = db("DescribeStream", StreamArn=arn(db))["StreamDescription"]["Shards"]
-    return db("GetShardIterator", StreamArn=arn(db), ShardId=shard["ShardId"], ShardIteratorType=kind, **more)[
-        "ShardIterator"
-    ]
-
-
-def records(db, at=None, **more):
-    return db("GetRecords", ShardIterator=at or iterator(db), **more)
 
 
 def test_stream_records_changes_in_order(streamed):

@@ -10,6 +10,11 @@ from tests.harness.waiting import HANG_S
 
 from tenure._dev.redis_driver import RedisDriver
 
+INSTANTS = {
+    b"XPENDING": re.compile(rb"(?<=\r\n:)\d+(?=\r\n:)"),  # the idle time, which precedes the delivery count
+    b"XINFO": re.compile(rb"(?<=idle\r\n:)\d+|(?<=seen-time\r\n:)\d+|(?<=:)\d{13}|radix-tree-\w+\r\n:\d+"),
+}
+
 
 class RealServer(RedisServer):
     """A redis-server with a Unix socket client."""

@@ -6,7 +6,7 @@ import pytest
 
 from tenure._redis.encodings.rdb import sealed
 
-from .test_streams import INSTANTS
+from .comparison import INSTANTS
 lazy from .comparison import Comparison
 
 WORDS = [

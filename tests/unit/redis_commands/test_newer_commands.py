@@ -11,8 +11,8 @@ import pytest
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import decode
 
+from .command_table import declared, parsed, rows
 from .comparison import Comparison, RealServer
-from .test_table import declared, parsed, rows
 
 KEYS = [b"a", b"b", b"c"]
 FAR_S = 4_000_000_000

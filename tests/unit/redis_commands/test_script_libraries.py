@@ -9,7 +9,7 @@ from tests.harness.waiting import SLOWDOWN
 
 from tenure._redis.scripting.script_runs import limit_scripts
 
-from .test_scripts import SHOW
+from .lua import SHOW
 lazy from .comparison import Comparison
 
 ADDRESS = re.compile(rb"0x[0-9a-f]+")

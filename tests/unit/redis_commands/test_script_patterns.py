@@ -7,7 +7,7 @@ import pytest
 
 from tenure._dev.redis_driver import RedisDriver
 
-from .test_scripts import SHOW
+from .lua import SHOW
 lazy from .comparison import Comparison
 
 # LuaJIT and Lua 5.1 word the errors for invalid patterns differently.

@@ -4,6 +4,7 @@ import hashlib
 import re
 
 import pytest
+from tests.unit.redis_commands.lua import SHOW
 
 lazy from .comparison import Comparison
 
@@ -227,17 +228,6 @@ REPLIES = [
     [b"LPUSH", b"string", b"x"],
     [b"SCAN", b"0", b"MATCH", b"no*", b"COUNT", b"100"],
 ]
-# Formats a Lua value with sorted keys, so that table order does not matter.
-SHOW = """
-local function show(v)
-    if v == cjson.null then return 'null' end
-    if type(v) ~= 'table' then return type(v) .. ':' .. tostring(v) end
-    local parts = {}
-    for k, e in pairs(v) do parts[#parts + 1] = show(k) .. '=' .. show(e) end
-    table.sort(parts)
-    return '{' .. table.concat(parts, ',') .. '}'
-end
-"""
 
 
 @pytest.mark.parametrize("command", REPLIES, ids=lambda command: b" ".join(command).decode())

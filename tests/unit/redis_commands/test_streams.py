@@ -1,19 +1,15 @@
 """Compares streams and consumer groups with Redis."""
 
 import random
-import re
 
 import pytest
+from tests.unit.redis_commands.comparison import INSTANTS
 
 lazy from .comparison import Comparison
 
 KEYS = [b"a", b"a", b"b", b"none"]
 GROUPS = [b"g", b"g", b"h", b"nobody"]
 CONSUMERS = [b"c1", b"c2", b"c3"]
-INSTANTS = {
-    b"XPENDING": re.compile(rb"(?<=\r\n:)\d+(?=\r\n:)"),  # the idle time, which precedes the delivery count
-    b"XINFO": re.compile(rb"(?<=idle\r\n:)\d+|(?<=seen-time\r\n:)\d+|(?<=:)\d{13}|radix-tree-\w+\r\n:\d+"),
-}
 
 
 class Ids:

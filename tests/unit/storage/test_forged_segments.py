@@ -7,7 +7,7 @@ import pytest
 from tenure import errors
 from tenure._storage.wal import crc32c
 
-from .test_recovery import BATCH, batches, files, indexes, many_segments, only_segment, seal_header, write
+from .segments import BATCH, batches, files, indexes, many_segments, only_segment, seal_header, write
 
 GROUP = 3
 HARD_STATE, ENTRY, SNAPSHOT, LAST_INDEX, UNKNOWN = 1, 2, 3, 4, 99

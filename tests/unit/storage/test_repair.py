@@ -14,7 +14,7 @@ from tenure import errors
 from tenure._dev import file_faults
 from tenure._storage.inspection import LogReader
 
-from .test_recovery import batches, files, fill_one_segment, indexes, many_segments, only_segment, write
+from .segments import batches, files, fill_one_segment, indexes, many_segments, only_segment, write
 
 LARGE = 3 << 19  # large enough to span two I/O chunks
 

@@ -6,7 +6,7 @@ from tenure._redis.codec import encode
 from tenure._store.host_driver import HostDriver
 from tenure._store.store_driver import StoreDriver
 
-from .test_expired_backlog import ONLY_THE_TIME, Leader
+from .expiring_leader import ONLY_THE_TIME, Leader
 
 UNIT = 65536
 

@@ -1,20 +1,15 @@
 """A store over its limit releases free pages and moves live values, without affecting readers or rollbacks."""
 
 import random
-from pathlib import Path
 
 import pytest
+from tests.harness.memory_files import memory_files
 
 from tenure._store.store_driver import StoreDriver
 
 MIB = 1 << 20
 HASH, SORTED_SET = 5, 4
 LATE_MS = 1 << 50
-
-
-def memory_files() -> dict[int, Path]:
-    links = [one for one in Path("/proc/self/fd").iterdir() if one.exists() and "tenure-store" in str(one.readlink())]
-    return {one.stat().st_ino: one for one in links}
 
 
 class Group:

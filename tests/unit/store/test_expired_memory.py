@@ -6,7 +6,7 @@ from tenure._redis.codec import ReplyError, encode
 from tenure._store import transaction
 from tenure._store.usage import evicted_keys_of
 
-from .test_eviction import FIT, LIMIT, PAGE, Cache
+from .cache import FIT, LIMIT, PAGE, Cache
 
 SMALL = 14_000  # enough small keys to fill most of the limit
 TTL_MS = 3_600_000

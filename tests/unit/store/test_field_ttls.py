@@ -3,25 +3,11 @@
 import random
 
 import pytest
+from tests.unit.store.field_ttls import FIELD_END, NOW_MS, Group
 
 from tenure._dev.redis_driver import RedisDriver
-from tenure._redis.codec import ReplyError, decode, encode
-from tenure._store.host_driver import HostDriver
-from tenure._store.machine import KeyValueMachine
+from tenure._redis.codec import ReplyError, decode
 from tenure._store.usage import memory_of
-
-NOW_MS = 2_000_000_000_000
-FIELD_END = 16  # effect kind for field TTLs
-
-
-class Group:
-    def __init__(self, level: int = FIELD_END) -> None:
-        self.machine = KeyValueMachine()
-        self.host = HostDriver(self.machine)
-        self.host.agree(level)
-
-    def __call__(self, line: str, *more: bytes, after_ms: int = 0, database: int = 0) -> object:
-        return decode(self.host.propose(encode([*line.encode().split(), *more], database), NOW_MS + after_ms))
 
 
 @pytest.fixture

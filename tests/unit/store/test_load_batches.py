@@ -9,8 +9,8 @@ from tenure._redis.codec import decode, encode
 from tenure._store.host_driver import HostDriver
 from tenure._store.store_driver import StoreDriver
 
-from .test_field_ttls import FIELD_END, NOW_MS
-from .test_load_order import HASH, STRING, Record, built_by_effects, bytes_once_emptied, draw_record, dump_of, names
+from .dumps import HASH, STRING, Record, built_by_effects, bytes_once_emptied, draw_record, dump_of, names
+from .field_ttls import FIELD_END, NOW_MS
 
 LEAF = 32  # the entries in a full node
 FIRST_WHOLE_LEAF = 2 * LEAF  # earlier keys are appended singly, because the tree has no inner node yet

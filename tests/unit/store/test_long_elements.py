@@ -5,7 +5,7 @@ import pytest
 from tenure._dev.redis_driver import RedisDriver
 from tenure._redis.codec import ReplyError, decode
 
-from .test_field_ttls import NOW_MS, Group
+from .field_ttls import NOW_MS, Group
 
 
 @pytest.mark.parametrize("size", [300, 70_000, 1_100_000])

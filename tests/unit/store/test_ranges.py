@@ -9,7 +9,7 @@ from tenure._redis.codec import decode
 from tenure._store.driver import KINDS
 from tenure._store.usage import memory_of
 
-from .test_expired_backlog import Leader
+from .expiring_leader import Leader
 
 KEY = "events:" + "0" * 60
 BEFORE_RANGES = 16  # feature level without range removals

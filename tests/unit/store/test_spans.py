@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.unit.store.test_turns import Leader
+from tests.unit.store.offering_leader import Leader
 
 from tenure._api.codec import UNDECIDED, pin
 from tenure._api.footprints import Footprint, claim_wait_command

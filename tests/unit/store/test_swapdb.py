@@ -2,7 +2,7 @@
 
 import pytest
 
-from .test_expired_backlog import Leader
+from .expiring_leader import Leader
 
 
 @pytest.fixture
