@@ -129,7 +129,7 @@ def check_client(source: Path, home: Path) -> Path:
         member["greeting"] = b"hello"
         environment.run("python", "-W", "error", "-c", CLIENT, member.engine.redis_address)
         assert member["copy"] == b"hello"
-    tests = ("tests/package/test_client_wheel.py", "tests/integration/coordinator/test_without_core.py")
+    tests = ("tests/package/test_client_wheel.py", "tests/integration/remote/test_without_core.py")
     subprocess.run([sys.executable, "-m", "pytest", "-q", *tests], cwd=ROOT, check=True)
     return wheel
 

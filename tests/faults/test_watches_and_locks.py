@@ -13,8 +13,8 @@ from typing import Any
 
 from tests.harness.ports import free_addresses
 from tests.harness.processes import Process
+from tests.harness.serializability import Transaction, check_serializable
 from tests.harness.waiting import wait_until
-from tests.integration.coordinator.serializability import Transaction, check_serializable
 
 MEMBERS = (1, 2, 3)
 WORK = {"done": 10, "took": 2, "change": 30}  # events required from each service between faults

@@ -109,7 +109,7 @@ HAZARDS |= {
         "nothing to switch off: the simulated bank workload sends transactions that depend on versions",
         (
             f"{_STORE}test_transaction.py::test_transaction_conflicts_only_if_a_key_it_read_changed",
-            "tests/integration/coordinator/test_serializability.py",
+            "tests/integration/api/test_serializability.py",
         ),
     ),
     "S08": Elsewhere(

@@ -8,13 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.serializability import Transaction, check_serializable
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure.errors import Refused, TenureError
-
-from .serializability import Transaction, check_serializable
 
 
 def done(number, began, ended, reads=None, appends=""):

@@ -21,14 +21,13 @@ from tests.harness.processes import Process
 from tests.harness.proxy import port_of
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.speed import took_less
+from tests.harness.store_calls import fails_with
 from tests.harness.timing import STABLE, settings_of
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
 from tenure._remote.member import DEAD_AFTER_S
 from tenure.errors import CredentialsError, InvalidArgument, OutcomeUnknown, Timeout
-
-from .situations import fails_with
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,7 @@ import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.processes import Process
 from tests.harness.speed import took_less
+from tests.harness.store_calls import RENEWED_TTL_S
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -24,8 +25,6 @@ from tenure._services.locks import acquisitions
 from tenure._store.locks import ACQUIRE, RELEASE, WAIT_FOREVER_MS, decode, encode
 from tenure.engine._network.addresses import parse_dial_address
 from tenure.errors import Closed, InvalidArgument, LockLost, OutcomeUnknown, Timeout
-
-from .situations import RENEWED_TTL_S
 
 TTL_S = 3600  # long, so that a leaked lock makes the next client time out
 

@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 from tests.harness.proxy import port_of
 from tests.harness.resp_proxy import RespProxy
 from tests.harness.speed import took_less
+from tests.harness.store_calls import RENEWED_TTL_S
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, collect_garbage, wait_until
 
@@ -26,8 +27,6 @@ from tenure._api.watching.coarsening import MAX_PREFIXES, coarsen_prefixes
 from tenure._remote.protocol import Push, ReplyParser
 from tenure._store import locks
 from tenure.errors import Overloaded, StoreFull, Timeout, Unauthorized
-
-from .situations import RENEWED_TTL_S
 
 
 @pytest.fixture

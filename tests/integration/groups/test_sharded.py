@@ -6,6 +6,7 @@ lazy from collections.abc import Iterator
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 
 from tenure.coordinator import Coordinator, ShardedCoordinator
 from tenure.coordinator.sharded import slot_of

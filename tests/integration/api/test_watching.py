@@ -9,12 +9,11 @@ from itertools import islice
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.store_calls import RENEWED_TTL_S, counting
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import HANG_S, wait_until
 
 from tenure.errors import Closed, Compacted, LockLost, Timeout
-
-from .situations import RENEWED_TTL_S, counting
 
 
 @pytest.fixture

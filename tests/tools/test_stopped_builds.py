@@ -8,7 +8,7 @@ import sys
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
-from tests.package.small_project import BUILD, Project
+from tests.tools.small_project import BUILD, Project
 
 pytestmark = pytest.mark.uninstrumented
 

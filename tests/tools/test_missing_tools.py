@@ -11,7 +11,7 @@ import venv
 import pytest
 from tests.harness.tree import ROOT
 from tests.harness.waiting import HANG_S
-from tests.package.small_project import BUILD, Project
+from tests.tools.small_project import BUILD, Project
 
 pytestmark = pytest.mark.uninstrumented
 

@@ -1,4 +1,4 @@
-"""Helpers shared by the coordinator tests."""
+"""Store calls that tests repeat: until one fails as expected, or from several threads during a fault."""
 
 import contextlib
 import threading

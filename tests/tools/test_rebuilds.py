@@ -1,7 +1,7 @@
 """`setup.py` rebuilds a module exactly when one of its inputs has changed."""
 
 import pytest
-from tests.package.small_project import Project
+from tests.tools.small_project import Project
 
 pytestmark = pytest.mark.uninstrumented
 

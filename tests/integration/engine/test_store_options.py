@@ -10,6 +10,7 @@ import pytest
 from tests.harness.forms import Awaited, blocking, both_forms
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.other_engine import OtherEngine
+from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.timing import NO_ELECTIONS
 from tests.harness.waiting import HANG_S
 from tests.integration.engine.situations import without_a_leader

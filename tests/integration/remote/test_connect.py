@@ -16,6 +16,7 @@ import pytest
 from tests.harness.certificates import Authority
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_port
+from tests.harness.store_calls import counting, fails_with
 from tests.harness.timing import SHORT_PROMISES, STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
@@ -37,8 +38,6 @@ from tenure.errors import (
     Timeout,
     Unauthorized,
 )
-
-from .situations import counting, fails_with
 
 
 @pytest.fixture(scope="module")
