@@ -87,7 +87,8 @@ def check(home: Path) -> None:
     shutil.move(packages / "bin" / "tenure", venv / "bin")
     environment.run("sh", "-c", shell_command(said["before-test"], source))
     emulate(venv, prefix, qemu)
-    options = ["--tier=quick", "--tier=system", "--timeout=1800", *(f"--deselect=tests/unit/{one}" for one in LEFT_OUT)]
+    tiers = ("--tier=quick", "--tier=system", "--tier=long")
+    options = [*tiers, "--timeout=1800", *(f"--deselect=tests/unit/{one}" for one in LEFT_OUT)]
     environment.variables["PYTEST_ADDOPTS"] = f"{shlex.join(options)} {os.environ.get('PYTEST_ADDOPTS', '')}"
     environment.run("sh", "-c", shell_command(said["test-command"], source))
 

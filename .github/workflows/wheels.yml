@@ -100,11 +100,18 @@ jobs:
           path: wheelhouse/*.whl
           if-no-files-found: error
 
+  long:
+    name: the long tests
+    if: github.event_name != 'pull_request'
+    uses: ./.github/workflows/long-tests.yml
+
   # Wheels are uploaded only after their tests pass, so a failed job need not block the release of the others.
   release:
     name: attach to the release on GitHub
-    if: ${{ !cancelled() && startsWith(github.ref, 'refs/tags/v') && needs.sdist.result == 'success' }}
-    needs: [sdist, client, wheels]
+    if: >-
+      !cancelled() && startsWith(github.ref, 'refs/tags/v')
+      && needs.sdist.result == 'success' && needs.long.result == 'success'
+    needs: [sdist, client, wheels, long]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
@@ -128,7 +135,7 @@ jobs:
   publish:
     name: publish on PyPI
     if: vars.PUBLISH_PYPI == 'true' && startsWith(github.ref, 'refs/tags/v')
-    needs: [sdist, client, wheels]
+    needs: [sdist, client, wheels, long]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     environment: release

@@ -2,7 +2,7 @@
 
 A test with such bounds must have one of two marks:
 
-- `speed`: the test also checks correctness, so `make test-system` runs it with the bounds ignored.
+- `speed`: the test also checks correctness, so the system or long tier runs it with the bounds ignored.
 - `figures`: the test only measures performance, so only `make bench` runs it.
 
 `--speed` runs the tests with these marks, and checks their bounds.

@@ -3,7 +3,7 @@
 Cython generates the same C++ for every target, so these tests syntax-check the in-place build's files with a cross
 compiler. `python -m tests.wheels` builds the real wheels.
 
-CI checks the "exposed" modules, which cover our C++. The release check covers the rest.
+`make test-long` checks the "exposed" modules, which cover our C++. The release check covers the rest.
 """
 
 import runpy
@@ -18,7 +18,7 @@ from tests.harness.compiled_sources import ROOT, SOURCES, compiled_modules, depe
 from tests.harness.generated_cpp import generated_file
 from tests.harness.skips import lacking
 
-pytestmark = [pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.long, pytest.mark.uninstrumented, pytest.mark.timeout(1800)]
 
 CROSS_COMPILER, EMULATOR = "aarch64-linux-gnu-g++", "qemu-aarch64"
 

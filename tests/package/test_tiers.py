@@ -7,17 +7,21 @@ import subprocess
 import sys
 
 import pytest
-from tests.harness.tiers import QUICK
+from tests.harness.tiers import QUICK, SLOW_IN_GATE
 from tests.harness.tree import ROOT
 
 CONFTEST = """
-from tests.harness import speed, tiers
+from tests.harness import costs, speed, tiers
+
+costs.MAX_COST_S = 0.1
 
 def pytest_addoption(parser):
+    costs.add_option(parser)
     speed.add_option(parser)
     tiers.add_option(parser)
 
 def pytest_configure(config):
+    config.pluginmanager.register(costs)
     config.pluginmanager.register(speed)
     config.pluginmanager.register(tiers)
 """
@@ -43,35 +47,94 @@ import pytest
 def test_whole(): pass
 
 @pytest.mark.release
-def test_long(): pass
+def test_endless(): pass
+
+@pytest.mark.long
+def test_costly(): pass
+
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.release), 1, 2])
+def test_search(seed): pass
+"""
+COSTLY = """
+import subprocess, sys
+import pytest
+
+BURN = "import time\\nwhile time.process_time() < 0.2: pass\\nprint(flush=True)\\ninput()"
+
+def burn():
+    process = subprocess.Popen([sys.executable, "-c", BURN], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    process.stdout.readline()
+    return process
+
+@pytest.fixture(scope="module")
+def server():
+    running = [burn()]
+    yield running
+    for process in running: process.communicate(b"\\n")
+
+def test_with_a_costly_fixture(server): pass
+def test_with_an_ended_child(): burn().communicate(b"\\n")
+def test_with_a_running_child(server): server.append(burn())
+
+@pytest.mark.long
+def test_marked(): burn().communicate(b"\\n")
 """
 TIMED = {"sleep", "pump_for", "took_less", "fast_enough"}
-LATER = re.compile(r"pytest\.mark\.(speed|figures|release|system(?!\(keep))")
+LATER = re.compile(r"pytest\.mark\.(speed|figures|release|(long|system)(?!\(keep))")
 
 
 @pytest.fixture
 def project(tmp_path):
-    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n    system\n    release\n    speed\n    figures\n")
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n system\n long\n release\n speed\n figures\n")
     (tmp_path / "conftest.py").write_text(CONFTEST)
-    for folder, text in (("unit", UNIT), ("integration", INTEGRATION)):
+    for folder, text in (("unit", UNIT), ("integration", INTEGRATION), ("tools", "def test_tool(): pass")):
         (tmp_path / "tests" / folder).mkdir(parents=True)
         (tmp_path / "tests" / folder / f"test_{folder}.py").write_text(text)
     return tmp_path
 
 
+def output_of(project, *options):
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", *options]
+    environment = os.environ | {"PYTHONPATH": str(ROOT)}
+    return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=False).stdout
+
+
 def run(project, *options):
     """The outcome of each test that ran."""
-    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-rA", *options]
-    environment = os.environ | {"PYTHONPATH": str(ROOT)}
-    output = subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, check=False).stdout
+    output = output_of(project, "-rA", *options)
     return {name: outcome for outcome, name in re.findall(r"^(PASSED|FAILED) \S+::test_(\S+)", output, re.MULTILINE)}
 
 
-def test_each_test_is_in_one_tier(project):
-    assert run(project, "--tier", "quick") == dict.fromkeys(("plain", "some[0]", "some[2]"), "PASSED")
-    assert run(project, "--tier", "system") == dict.fromkeys(("some[1]", "slow", "whole"), "PASSED")
-    assert run(project, "--tier", "release") == {"long": "PASSED"}
+@pytest.mark.parametrize(
+    ("tier", "tests"),
+    [
+        ("quick", ("plain", "some[0]", "some[2]")),
+        ("system", ("some[1]", "slow", "whole", "search[1]")),
+        ("long", ("costly", "search[2]", "tool")),
+        ("release", ("endless", "search[0]")),
+    ],
+)
+def test_each_test_is_in_one_tier(project, tier, tests):
+    assert run(project, "--tier", tier) == dict.fromkeys(tests, "PASSED")
+
+
+def test_speed_option_runs_only_tests_with_bounds_and_enforces_them(project):
     assert run(project, "--speed") == {"slow": "FAILED", "measured": "PASSED"}
+
+
+@pytest.mark.long
+def test_costs_name_unmarked_tests_whose_processes_are_costly_but_fail_none(project):
+    (project / "tests" / "integration" / "test_integration.py").write_text(COSTLY)
+    output = output_of(project, "--costs", "-p", "xdist.plugin", "-n", "1", "tests/integration")
+    assert sorted(re.findall(r" s  \S+::test_(\w+)", output)) == ["with_a_running_child", "with_an_ended_child"]
+    assert float(re.search(r"(\S+) s  tests/integration$", output, re.MULTILINE)[1]) >= 0.7
+    assert "4 passed" in output
+
+
+def test_every_slow_test_that_the_gate_names_exists():
+    names = (name.split("::") for name in SLOW_IN_GATE)
+    assert [name for path, name in names if f"\ndef {name}(" not in (ROOT / path).read_text()] == []
 
 
 def test_the_quick_tier_imports_no_other_folder(project):

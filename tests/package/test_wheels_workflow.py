@@ -36,16 +36,30 @@ def test_top_level_wheels_yml_is_a_relative_symlink_to_the_workflow():
 def test_every_job_of_every_workflow_has_a_time_limit():
     jobs = {f"{path.name}: {name}": job for path in WORKFLOW.parent.iterdir() for name, job in jobs_of(path).items()}
     assert len(jobs) > 5
-    assert [name for name, job in jobs.items() if "timeout-minutes" not in job] == []
+    assert [name for name, job in jobs.items() if not job.keys() & {"timeout-minutes", "uses"}] == []
 
 
 def test_github_release_allows_failed_builds_but_pypi_requires_all():
     jobs = jobs_of(WORKFLOW)
-    builders = {name for name, job in jobs.items() if "upload-artifact" in str(job["steps"])}
-    assert set(jobs["release"]["needs"]) == set(jobs["publish"]["needs"]) == builders
+    builders = {name for name, job in jobs.items() if "upload-artifact" in str(job.get("steps"))}
+    assert set(jobs["release"]["needs"]) == set(jobs["publish"]["needs"]) == builders | {"long"}
     # Unless its condition has a status check function, a job runs only if all its dependencies succeeded.
     assert "!cancelled()" in jobs["release"]["if"]
     assert not re.search(r"(always|cancelled|failure)\(", jobs["publish"]["if"])
+
+
+def test_gate_runs_for_every_push_and_long_tests_every_night_and_before_a_release():
+    def triggers_and_last_command(name, job):
+        workflow = yaml.safe_load(WORKFLOW.with_name(name).read_text())
+        return workflow[True], workflow["jobs"][job]["steps"][-1]["run"]  # YAML reads `on` as True
+
+    triggers, command = triggers_and_last_command("tests.yml", "gate")
+    assert (triggers["push"], command) == ({"branches": ["**"]}, ".ci/run")
+    triggers, command = triggers_and_last_command("long-tests.yml", "long")
+    assert (triggers["schedule"][0]["cron"].split()[2:], command) == (["*"] * 3, "make test-long")
+    jobs = jobs_of(WORKFLOW)
+    assert jobs["long"]["uses"].endswith("/long-tests.yml")
+    assert "needs.long.result == 'success'" in jobs["release"]["if"]
 
 
 @pytest.mark.parametrize(("name", "variable"), [("manual.yml", "PUBLISH_PAGES"), ("wheels.yml", "PUBLISH_PYPI")])

@@ -8,6 +8,8 @@ import pytest
 from tests.virtual_time.cases import Case
 from tests.virtual_time.summary import explain
 
+pytestmark = pytest.mark.long  # these check the simulation, and not the store
+
 DRIVER = Path(__file__).with_name("driver")
 # A seed also chooses the size of the group and its settings, and a bug may need certain ones. So several are tried.
 SEEDS = range(40)

@@ -12,7 +12,8 @@ from tests.virtual_time.cases import COMMAND
 
 PAGE = "docs/internals/virtual-time.md"
 
-pytestmark = pytest.mark.usefixtures("simulation")  # which skips the tests where the simulation cannot run
+# The fixture skips the tests where the simulation cannot run.
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("simulation")]
 
 
 def search(checkout, *arguments):

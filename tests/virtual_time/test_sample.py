@@ -1,4 +1,4 @@
-"""The part of the three searches that CI runs. `make virtual-time` runs them at full length."""
+"""A fixed sample of the three searches. `make virtual-time` runs them at full length."""
 
 import pytest
 from tests.virtual_time.cases import Case
@@ -18,6 +18,7 @@ def expect_no_failure(results):
     return summary
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("first_seed", range(0, 30, 5))
 def test_random_workloads_and_faults(simulation, first_seed):
     cases = [Case("random", seed) for seed in range(first_seed, first_seed + 5)]
@@ -26,6 +27,7 @@ def test_random_workloads_and_faults(simulation, first_seed):
     assert counts["calls that succeeded"] > 1000
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("first_seed", range(0, 15, 5))
 def test_random_workloads_and_shortages(simulation, first_seed):
     """The general search seldom strikes the few allocations of a background task."""
@@ -34,12 +36,14 @@ def test_random_workloads_and_shortages(simulation, first_seed):
     assert expect_no_failure(run_cases([simulation], cases)).counts["faults"] > 10
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("first_seed", range(0, 60, 20))
 def test_histories_of_lost_disks(simulation, first_seed):
     cases = [Case("replacements", seed) for seed in range(first_seed, first_seed + 20)]
     assert expect_no_failure(run_cases([simulation], cases)).counts["replacements begun"] > 5
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("part", range(SAMPLE_PARTS))
 def test_some_steps_of_every_procedure_with_every_fault(simulation, part):
     results = []
@@ -49,6 +53,7 @@ def test_some_steps_of_every_procedure_with_every_fault(simulation, part):
 
 
 # Each of these series has found a bug at only one or two of its steps. Any change to the code can move those steps.
+@pytest.mark.long
 @pytest.mark.parametrize(
     "series",
     [

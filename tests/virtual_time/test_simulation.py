@@ -18,6 +18,8 @@ from tests.virtual_time.searches import choose_steps, run_series
 from tests.virtual_time.simulation import Simulation, installed_package
 from tests.virtual_time.summary import explain
 
+pytestmark = pytest.mark.long  # these check the simulation, and not the store
+
 CASES = [Case("random", 1), Case("replacements", 1), Case("steps", series="install_snapshot-open-3/power_cut", step=20)]
 
 

@@ -21,7 +21,7 @@ from .documents import ROOT, commands, parsed
 
 pytest.importorskip("mkdocs", reason="only the default interpreter has the documentation tools")
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 IN_PROSE = {"tenure.__version__"}
 # Lists the words of code in tables that continue on another line.
