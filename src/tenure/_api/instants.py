@@ -140,7 +140,7 @@ async def unclaimed_state(
         await wait_for_claims(waits, backend, bounds, deadline)
         state = await waits.newest_state(backend, seconds_until(deadline), 0, bounds, reverse, limit)
         if has_claims(state, bounds):
-            raise Conflict(CHANGED_ERROR)
+            raise Conflict(CHANGED_ERROR, key=bounds[0])
     return state
 
 

@@ -1,6 +1,7 @@
-"""`run` reports a transaction that keeps conflicting."""
+"""A conflict names its key, and `run` reports a transaction that keeps conflicting."""
 
 import asyncio
+import copy
 import math
 from functools import partial
 
@@ -9,7 +10,8 @@ from tests.harness.product_timeouts import short_turns  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S
 from tests.integration.store.ways import WAYS
 
-from tenure.errors import Timeout
+from tenure._api.checked_state import MAX_FULL_FOOTPRINT
+from tenure.errors import Conflict, Timeout
 
 pytestmark = pytest.mark.usefixtures("short_turns")
 
@@ -84,3 +86,15 @@ def test_retries_of_an_adapter_do_not_warn(tmp_path, caplog):
 
         asyncio.run(store.transactions.write(write, 0))
         assert (store["stock"], store["sold"], warnings(caplog)) == (b"-101", b"1", [])
+
+
+@pytest.mark.parametrize("others", [0, 2 * MAX_FULL_FOOTPRINT], ids=["few reads", "many reads"])
+@pytest.mark.parametrize(("changed", "key"), [("shop/b", b"shop/b"), ("shop/list/new", b"shop/list/")])
+def test_conflict_names_the_changed_key_or_range_whether_a_read_or_the_commit_finds_it(store, others, changed, key):
+    store.delete(changed)
+    with pytest.raises(Conflict) as caught, store.transaction() as transaction:  # noqa: PT012
+        transaction.get_many(["shop/a", "shop/b", *(f"shop/other/{number}" for number in range(others))])
+        list(transaction.keys("shop/list/"))
+        store[changed] = b"theirs"
+        transaction["shop/c"] = transaction.get("shop/c", b"")
+    assert caught.value.key == copy.copy(caught.value).key == key
