@@ -154,6 +154,17 @@ def test_change_to_any_key_that_was_read_aborts_everything(stores, changed, writ
     assert (b"mine" in other.get_many(keys), parts_in(other)) == (False, [set()] * 3)
 
 
+def test_commit_in_a_new_store_conflicts_as_in_any_other(tmp_path):
+    """The version of a group without writes is 0."""
+    _, first, _, last = fresh_keys()
+    with ServedGroups(tmp_path, (1, 1)) as shop, shop.connect() as store:
+        with pytest.raises(Conflict, match=r"retry the transaction$") as caught, store.transaction() as tx:  # noqa: PT012
+            tx.get_many([first, last])
+            tx[first] = tx[last] = b"mine"
+            store[last] = b"theirs"
+        assert (caught.value.key, store.get_many([first, last])) == (last.encode(), [None, b"theirs"])
+
+
 def test_new_key_in_a_listed_range_aborts_the_commit(stores):
     (store, other), (prefix, first, middle, last) = stores, fresh_keys()
     with at_step(store, PREPARE, lambda: other.set(middle, b""), after=True):
@@ -256,6 +267,46 @@ def test_groups_resolve_what_a_dead_client_has_left(stores, last_step, error, va
     with dying(store, last_step), pytest.raises(error):
         store.set_many({first: b"new", last: b"new"})
     assert (other.get(first), other.get(last), parts_in(other)) == (value, value, [set()] * 3)
+
+
+@pytest.mark.parametrize(("arrives", "value"), [(False, None), (True, b"new")], ids=["request", "answer"])
+def test_client_that_loses_only_its_decision_ends_all_parts_as_the_decider_says(stores, arrives, value):
+    (store, other), (_, *keys) = stores, fresh_keys()
+
+    async def handle(group, step, send):
+        if step != DECIDE:
+            return await send()
+        if arrives:
+            await send()
+        raise OutcomeUnknown("lost")
+
+    with intercepting(store, handle) as steps:
+        with pytest.raises(OutcomeUnknown):
+            store.set_many(dict.fromkeys(keys, b"new"))
+        wait_until(lambda: {(0, FINISH), (1, FINISH)} <= set(steps))
+    assert other.get_many(keys) == [value] * 3
+
+
+def test_decision_is_kept_while_a_group_with_a_part_is_silent(tmp_path, monkeypatch):
+    _, first, _, last = fresh_keys()
+    send, unanswered = resolver.Resolver._send, []
+
+    async def send_except_to_first_group(self, number, request):
+        return unanswered.append(request) if number == 0 else await send(self, number, request)
+
+    monkeypatch.setattr(resolver, "ROUND_S", 0.01)
+    with in_one_process(tmp_path) as (store, other):
+        with mock.patch.object(resolver.Resolver, "_send", send_except_to_first_group):
+            with dying(store, DECIDE), pytest.raises(OutcomeUnknown):
+                store.set_many({first: b"new", last: b"new"})
+            decider = store._groups.backends[2].view()
+            wait_until(  # a second sweep begins only after the first has ended
+                lambda: (
+                    unanswered.count(spans.LIST_REQUEST) >= 2
+                    or not list(resolver.records_of(pin(decider), spans.DECISION_PREFIX))
+                )
+            )
+        assert other.get_many([first, last]) == [b"new"] * 2
 
 
 def test_paused_client_cannot_commit_what_was_resolved_and_tries_again(stores):

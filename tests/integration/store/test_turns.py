@@ -209,6 +209,36 @@ def test_turn_is_released_if_the_retry_raises(store, monkeypatch):
     wait_until(lambda: not held_turns(store))
 
 
+@only("member", "memory")
+def test_block_that_ends_without_a_commit_releases_its_turn(store, monkeypatch):
+    """The turn would also end by its expiry, so this waits for the request."""
+    released, release = [], turns.release
+    monkeypatch.setattr(turns, "RETRY_WITHIN_S", HANG_S)
+    monkeypatch.setattr(turns, "release", lambda *arguments: released.append(arguments) or release(*arguments))
+    with pytest.raises(Conflict), store.transaction() as transaction:
+        conflicting(store, 1)(transaction)
+    with pytest.raises(KeyError), store.transaction() as transaction:
+        transaction[b"missing"]
+    wait_until(lambda: released and not held_turns(store))
+
+
+@only("member")
+def test_caller_whose_turn_has_not_come_waits_twice_as_long_for_the_next(store, monkeypatch):
+    waits = []
+
+    def stay_in_queue(request, wait_s):
+        waits.append(wait_s)
+        return b"\0"
+
+    monkeypatch.setattr(turns, "now_s", lambda: sum(waits))
+    monkeypatch.setattr(store._backend, "send", stay_in_queue)
+    turn = Turn(store._backend)
+    for _ in range(3):
+        turn.record_conflict(store._backend, Reads(0, [range_of_key(KEY)]), KEY)
+        turn.take(None)
+    assert waits == [turns.FIRST_WAIT_S * factor for factor in (1, 2, 4)]
+
+
 @pytest.mark.system
 @only("member")
 def test_caller_that_loses_the_longest_turn_stops_delaying_others(store, covers, monkeypatch):
