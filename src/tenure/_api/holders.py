@@ -54,6 +54,11 @@ class Held(NamedTuple):
         """Whether the lock has been revoked, in which case its holder can no longer renew it."""
         return self.remark.rpartition("\n")[2] == "revoked"
 
+    @property
+    def is_detached(self) -> bool:
+        """Whether the process in the note has passed the lock on with a ticket."""
+        return "detached" in self.remark.split("\n")
+
 
 def holders_command(first: bytes = b"", end: bytes = b"") -> list[bytes]:
     """Build the query that lists the held locks with first <= name < end. An empty `end` means no upper bound."""

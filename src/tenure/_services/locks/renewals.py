@@ -71,6 +71,7 @@ class Renewals:
         self._exiting_thread: int | None = None  # the thread that is running the exit handlers
         self._ended: set[bytes] = set()  # the names released at exit; a daemon thread must not take them again
         self._removal_notifier = Notifier()
+        self._announcements: set[tuple[Backend, bytes]] = set()  # those that have not been answered yet
         self._next_scan_at = self._next_wake_at = math.inf
         self._is_scan_requested = self._was_used = False
         self._additions: deque[Acquisition] = deque()  # for the timetable
@@ -121,6 +122,15 @@ class Renewals:
         elif acquisition in self.acquisitions:
             self._additions.append(acquisition)
             self._background.post(self._wake)
+
+    def announce(self, backend: Backend, request: bytes) -> None:
+        """Send a request that only informs operators, once and without waiting. Closing the store waits briefly."""
+        self._announcements.add((backend, request))
+        self._background.start(partial(self._send_announcement, backend, request))
+
+    def is_announcing(self, backends: Collection[Backend] | None) -> bool:
+        """Whether one of `backends` (None means all backends) has yet to answer an announcement."""
+        return any(backends is None or backend in backends for backend, _ in self._announcements.copy())
 
     def release_later(self, acquisition: Acquisition) -> None:
         """Have the background task retry a failed release."""
@@ -174,6 +184,7 @@ class Renewals:
             self._release_now(leaving, min(timeout_s, max(block_timeout_s, min(ttl_left_s, RELEASES_WAIT_S))))
         for acquisition in acquisitions:
             self.forget(acquisition)
+        self._removal_notifier.wait_for(lambda: not self.is_announcing(backends), min(block_timeout_s, timeout_s))
         for acquisition in staying:
             logger.warning(
                 "%s stays held until its TTL expires, because it was still in use at shutdown", acquisition.options
@@ -200,6 +211,14 @@ class Renewals:
                 )
 
     # ------------------------------------------------------------------------------------------- the background thread
+
+    async def _send_announcement(self, backend: Backend, request: bytes) -> None:
+        try:
+            with contextlib.suppress(TenureError, *SHORTAGE_ERRORS):  # for example, an older leader rejects it
+                await backend.send_async(request, RELEASES_WAIT_S)
+        finally:
+            self._announcements.discard((backend, request))
+            self._removal_notifier.notify()
 
     def _wake(self) -> None:
         if self._task is None or self._task.done():
@@ -403,10 +422,11 @@ renewals = all_renewals.get
 
 
 def has_acquisitions(backends: Collection[Backend]) -> bool:
-    """Whether this process is holding or waiting for a lock on any of these backends."""
+    """Whether this process is holding, waiting for or detaching a lock on any of these backends."""
     instance = all_renewals.get_if_created()
-    return instance is not None and any(
-        acquisition.options.backend in backends for acquisition in dict(instance.acquisitions)
+    return instance is not None and (
+        instance.is_announcing(backends)
+        or any(acquisition.options.backend in backends for acquisition in dict(instance.acquisitions))
     )
 
 

@@ -45,6 +45,7 @@ def detach(acquisition: Acquisition, name: bytes) -> str:
     ticket = encode_ticket(name, acquisition.token, acquisition.holder, options.name.removeprefix(name))
     acquisition.disown()
     renewals().abandon(acquisition)
+    renewals().announce(options.backend, locks.encode(locks.DETACH, options.name, acquisition.token))
     return ticket
 
 
