@@ -51,10 +51,6 @@ def small_machine(limit_container, monkeypatch):
     monkeypatch.setattr(memory_limit, "physical_bytes", lambda: CONTAINER_BYTES)
 
 
-def as_left_by_25a58941(directory):
-    (directory / "version").write_text("0.1.0.dev2381+g25a589410\n")
-
-
 def limit_of(store):
     return memory_of(store.engine.state_machine)[1]
 
@@ -93,24 +89,6 @@ def test_store_that_has_filled_its_share_of_the_machine_stays_full_after_a_resta
     for _ in range(2):
         with open_store() as store, pytest.raises(StoreFull):
             write_twice_the_limit(store)
-
-
-def test_large_store_of_an_older_release_keeps_accepting_writes(tmp_path, small_machine, open_store):
-    with open_store(max_memory_bytes=10 * STORE_BYTES) as store:
-        write_twice_the_limit(store)
-    as_left_by_25a58941(tmp_path / "data")
-    for _ in range(2):
-        with open_store() as store:
-            store["more"] = VALUE
-            assert limit_of(store) < CONTAINER_BYTES
-
-
-def test_small_store_of_an_older_release_gets_the_safe_limit(tmp_path, limit_container, open_store, monkeypatch):
-    monkeypatch.setattr(memory_limit, "physical_bytes", lambda: 6_200_000_000)
-    open_store().close()
-    as_left_by_25a58941(tmp_path / "data")
-    with open_store() as store:
-        assert limit_of(store) == 4_000_000_000
 
 
 def test_full_store_refuses_writes_and_names_its_container(limit_container, open_store):

@@ -1,7 +1,6 @@
 """Tests for operator notices about versions and clocks."""
 
 import re
-import time
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -11,7 +10,7 @@ from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
 from tenure.engine._directory import version_file
 from tenure.engine._membership.status import Claim, Handshake, Other, Refusal, Report, Situation, notices_of
-from tenure.engine._notices.wall_clock import clock_notices
+from tenure.engine._notices import wall_clock
 from tenure.engine._runtime.events import EVENT_BACKLOG, Leadership
 
 MEMBER, OTHER = 1, 2
@@ -80,15 +79,30 @@ def test_backlog_warning_mentions_pauses_as_a_possible_cause(caplog: pytest.LogC
     assert "if members were paused or suspended, there is nothing to do; otherwise check" in caplog.text
 
 
-@pytest.mark.parametrize(("ahead_s", "words"), [(0.5, None), (3.0, "3.0 s ahead of"), (-3600.0, "3600.0 s behind")])
-def test_wall_clock_skew_produces_a_notice(monkeypatch: pytest.MonkeyPatch, ahead_s: float, words: str | None) -> None:
-    machine = KeyValueMachine()
-    right = time.time_ns
-    monkeypatch.setattr(time, "time_ns", lambda: right() + int(ahead_s * 1e9))
-    found = clock_notices(MEMBER, machine)
-    assert [one.code for one in found] == (["clock"] if words else [])
-    assert all(str(words) in one.message for one in found)
-    assert clock_notices(MEMBER, object()) == (), "a machine without a date"
+def clock_warnings(monkeypatch: pytest.MonkeyPatch, *checks: tuple[float, float]) -> list[str]:
+    """Return the last notices. Each check has the seconds since the one before, and how far the wall clock is ahead."""
+    machine, now = KeyValueMachine(), SimpleNamespace(s=0.0, ahead_s=0.0)
+    wall = SimpleNamespace(time_ns=lambda: int((machine.date_ms() + 1000 * now.ahead_s) * 1_000_000))
+    monkeypatch.setattr(wall_clock, "time", wall)
+    monkeypatch.setattr(wall_clock, "monotonic_s", lambda: now.s)
+    monitor = wall_clock.ClockMonitor(MEMBER, machine)
+    for gap_s, now.ahead_s in checks:
+        now.s += gap_s
+        monitor.check()
+    return [notice.message for notice in monitor.notices()]
+
+
+@pytest.mark.parametrize(("ahead_s", "words"), [(30.0, "s ahead of"), (-3600.0, "s behind")])
+def test_lasting_wall_clock_skew_produces_a_notice(monkeypatch: pytest.MonkeyPatch, ahead_s: float, words: str) -> None:
+    assert words in clock_warnings(monkeypatch, *[(0.5, ahead_s)] * 5)[0]
+    assert words in clock_warnings(monkeypatch, (5, ahead_s), *[(0.5, ahead_s)] * 5)[0], "the pause is too short"
+    assert not clock_warnings(monkeypatch, *[(0.5, ahead_s)] * 5, (0.5, 0.0))
+
+
+def test_delayed_message_or_recent_pause_produces_no_clock_notice(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert not clock_warnings(monkeypatch, (0.5, 0), (0.5, 30), (0.5, 30))
+    assert not clock_warnings(monkeypatch, (30, 30), *[(0.5, 30)] * 130)
+    assert clock_warnings(monkeypatch, (30, 30), *[(0.5, 30)] * 150)
 
 
 def test_version_file_records_the_last_version_to_write(tmp_path: Path) -> None:

@@ -54,9 +54,9 @@ cdef struct CacheMarks:
 
 cdef struct MemorySettings:
     uint64_t values[3]          # the settings' values, indexed by MemorySetting
-    # The memory limit that applies if the setting has none, or 0. It follows from the member's memory, so it may differ
+    # The memory limit that applies if the setting has none. It follows from the member's memory, so it may differ
     # among members and between starts. That is why it is no start-up value: it would discard the stored changes.
-    uint64_t default_limit
+    DefaultLimit default_limit
     CacheMarks marks
     uint32_t legacy_marks       # a bit for each database that release 01a181e4 marked
     # Whether a host has set these settings. A store without a host ignores stored setting changes, but not the marks.

@@ -114,8 +114,8 @@ cdef bint load_memory_settings(
     for i in range(<uint32_t>MEMORY_SETTING_COUNT):
         if record.changed_mask >> i & 1:
             current.values[i] = record.values[i]
-    if current.values[<int>SETTING_LIMIT] == UINT64_MAX and started.default_limit:
-        current.values[<int>SETTING_LIMIT] = started.default_limit
+    if current.values[<int>SETTING_LIMIT] == UINT64_MAX and started.default_limit.safe_bytes:
+        current.values[<int>SETTING_LIMIT] = default_limit_in(base, root, &started.default_limit)
     current.values[<int>SETTING_DATABASES] &= CLIENT_DATABASES_MASK
     current.legacy_marks = <uint32_t>record.marked
     return is_current

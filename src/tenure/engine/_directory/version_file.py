@@ -1,11 +1,11 @@
 """The `version` file, which records the version of tenure that last wrote to a data directory.
 
-The second line says whether the store's default memory limit keeps a reserve; see `should_keep_reserve`. Releases up to
-25a58941 write only the first line, so the second is missing exactly if one of them ran last.
+The second line says whether the store's default memory limit keeps a reserve. Release c2fd04af obeys that line, and
+releases up to 25a58941 drop it. The third line says that the second follows the group's own decision, and both drop it.
 """
 
-import contextlib
 import os
+from enum import Enum
 from pathlib import Path
 
 from tenure._version import __version__
@@ -13,17 +13,25 @@ from tenure.engine._directory.members_file import replace_file
 
 FILE_NAME = "version"
 MAX_CHARACTERS = 200
-RESERVE_LINES = {True: "memory reserve: yes", False: "memory reserve: no"}
-MAX_MEMORY_PER_DISK_BYTE = 8  # tiny keys take several times more space in memory than in a snapshot
 
 
-def note_build(directory: str | os.PathLike[str], *, sync: bool, keeps_reserve: bool = True) -> None:
+class ReserveNote(Enum):
+    """What the file says about the memory reserve. Each value has the lines after the first."""
+
+    KEPT = ("memory reserve: yes", "as the group decides")
+    GIVEN_UP = ("memory reserve: no", "as the group decides")
+    UNKNOWN = ("memory reserve: undecided",)
+    KEPT_BY_OLDER_RELEASE = ("memory reserve: yes",)
+    GIVEN_UP_BY_OLDER_RELEASE = ("memory reserve: no",)
+
+
+def note_build(directory: str | os.PathLike[str], *, sync: bool, reserve: ReserveNote = ReserveNote.UNKNOWN) -> None:
     """Record tenure's version in the directory. The caller must hold the directory lock.
 
     Raises:
         StorageError: the file could not be written or synced.
     """
-    lines = [__version__, RESERVE_LINES[keeps_reserve]]
+    lines = [__version__, *reserve.value]
     if read_lines(directory) != lines:
         replace_file(Path(directory) / FILE_NAME, "\n".join([*lines, ""]), sync=sync)
 
@@ -33,17 +41,15 @@ def written_by(directory: str | os.PathLike[str]) -> str | None:
     return next(iter(read_lines(directory)), None)
 
 
-def should_keep_reserve(directory: str | os.PathLike[str], safe_bytes: int) -> bool:
-    """Whether the store can be limited to `safe_bytes` by default, without refusing writes that it accepted so far.
-
-    A store that grew without that limit may be larger. Its size is unknown until it has been loaded, so its files
-    decide. The decision is recorded, since a full store would otherwise lose its limit at the next start.
-    """
-    lines = read_lines(directory)
-    for keeps_reserve, line in RESERVE_LINES.items():
-        if line in lines:
-            return keeps_reserve
-    return disk_bytes(directory) * MAX_MEMORY_PER_DISK_BYTE <= safe_bytes
+def read_reserve_note(directory: str | os.PathLike[str]) -> ReserveNote:
+    """Return what the directory says about the memory reserve. A release that wrote no such line kept none."""
+    match read_lines(directory):
+        case []:
+            return ReserveNote.UNKNOWN
+        case [_]:
+            return ReserveNote.GIVEN_UP_BY_OLDER_RELEASE
+        case lines:
+            return next((note for note in ReserveNote if list(note.value) == lines[1:]), ReserveNote.UNKNOWN)
 
 
 def read_lines(directory: str | os.PathLike[str]) -> list[str]:
@@ -52,12 +58,3 @@ def read_lines(directory: str | os.PathLike[str]) -> list[str]:
             return text.read(MAX_CHARACTERS).strip().splitlines()
     except OSError, ValueError:
         return []
-
-
-def disk_bytes(directory: str | os.PathLike[str]) -> int:
-    total = 0
-    for folder, _, names in os.walk(directory):
-        for name in names:
-            with contextlib.suppress(OSError):
-                total += Path(folder, name).stat().st_size
-    return total

@@ -6,7 +6,7 @@ it is normal for a cache to be full.
 """
 
 from typing import NamedTuple
-lazy from collections.abc import Iterable
+lazy from collections.abc import Container, Iterable
 
 from tenure._process.fork_gate import get_logger
 from tenure._store.machine import KeyValueMachine
@@ -33,11 +33,11 @@ class StoreUse(NamedTuple):
         """The fraction of the limit taken by data that cannot be evicted."""
         return (self.used_bytes - self.evictable_bytes) / self.limit_bytes
 
-    def explained(self, member_id: int, default_bytes: int = 0) -> str:
-        """Format the warning for a full store. `default_bytes` is the limit that applies if none is set."""
+    def explained(self, member_id: int, default_limits: Container[int] = ()) -> str:
+        """Format the warning for a full store. One of `default_limits` applies if no limit is set."""
         of_group = f" in group {self.group}" if self.group else ""
         limit, remedy = "that its address space can hold", "spread the keys over more groups"
-        if self.limit_bytes == default_bytes:
+        if self.limit_bytes in default_limits:
             limit, remedy = (
                 "that safely fit into its machine or container",
                 "give it more memory, or set max_memory_bytes",
@@ -69,9 +69,9 @@ def evicted_keys(machines: Iterable[object]) -> int:
 class StoreUsageMonitor:
     """Monitors the memory usage of a member's stores. `notices` is thread-safe, but `check` is not."""
 
-    def __init__(self, member_id: int, machines: Iterable[object], default_bytes: int = 0) -> None:
+    def __init__(self, member_id: int, machines: Iterable[object], default_limits: Container[int] = ()) -> None:
         self._member_id = member_id
-        self._default_bytes = default_bytes
+        self._default_limits = default_limits
         self._machines = tuple(machines)
         self._reported = False
 
@@ -80,7 +80,7 @@ class StoreUsageMonitor:
         use = fullest_store_usage(self._machines)
         if use is None or use.share < WARN_FRACTION:
             return ()
-        return (Notice("store_full", (self._member_id,), use.explained(self._member_id, self._default_bytes)),)
+        return (Notice("store_full", (self._member_id,), use.explained(self._member_id, self._default_limits)),)
 
     def check(self) -> None:
         """Log when a store fills up, and when it has free space again."""
@@ -91,7 +91,7 @@ class StoreUsageMonitor:
         if use.share >= WARN_FRACTION and not self._reported:
             self._reported = True
             logger.warning(
-                "%s", use.explained(self._member_id, self._default_bytes), extra=extra | {"event": "store_full"}
+                "%s", use.explained(self._member_id, self._default_limits), extra=extra | {"event": "store_full"}
             )
         elif use.share < REARM_FRACTION and self._reported:
             self._reported = False

@@ -1,0 +1,6 @@
+from tenure._store.machine import KeyValueMachine
+
+def prepare_reserve_decision(
+    machine: KeyValueMachine, *, machine_bytes: int, outgrown_bytes: int, ran_without_reserve: bool
+) -> None: ...
+def review_reserve_decision(machine: KeyValueMachine) -> bool | None: ...
