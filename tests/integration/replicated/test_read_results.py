@@ -4,10 +4,13 @@ import asyncio
 import collections
 import dataclasses
 import enum
+import functools
 import itertools
 import threading
 import types
+import weakref
 
+import attrs
 import numpy as np
 import pydantic
 import pytest
@@ -123,10 +126,125 @@ class Names(list):
     pass
 
 
-@pytest.mark.parametrize("original", [Price(1, Size.SMALL), SlottedChild(["ann"]), Names(["ann"]), ValueError("a")])
+@pytest.mark.parametrize("original", [Order(1, Size.SMALL), SlottedChild(["ann"]), Names(["ann"]), ValueError("a")])
 def test_object_with_only_immutable_attributes_is_copied_whole(shop, original):
     copy = shop.read(lambda _: original)
     assert (type(copy), repr(copy)) == (type(original), repr(original))
     assert copy is not original
     assert vars(copy) is not vars(original)
     assert shop.read(lambda _: ADMIN) is ADMIN
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class FrozenSlots:
+    value: object
+
+
+@attrs.frozen
+class FrozenAttrs:
+    value: object
+
+
+class FrozenModel(pydantic.BaseModel, frozen=True):
+    value: object
+
+
+Named = collections.namedtuple("Named", "value")
+WRAPPERS = {
+    "tuple": (lambda value: (value,), lambda found: found[0]),
+    "frozendict": (lambda value: frozendict(key=value), lambda found: found["key"]),
+    "dataclass": (lambda value: Price(value, Size.SMALL), lambda found: found.cents),
+    **{
+        cls.__name__: (lambda value, cls=cls: cls(value=value), lambda found: found.value)
+        for cls in (FrozenSlots, FrozenAttrs, FrozenModel, Named)
+    },
+}
+
+
+@pytest.mark.parametrize(("wrap", "unwrap"), WRAPPERS.values(), ids=WRAPPERS)
+def test_frozen_value_is_copied_only_if_it_contains_something_mutable(shop, wrap, unwrap):
+    immutable, mutable = wrap(frozenset({("a", *range(100))})), wrap(([1], *range(100)))
+    for _ in range(2):  # the second time, large values are remembered
+        assert shop.read(lambda _: immutable) is immutable
+        assert shop.read(lambda _: [immutable])[0] is immutable
+        copy = shop.read(lambda _: mutable)
+        assert (type(copy), copy) == (type(mutable), mutable)
+        assert unwrap(copy)[0] is not unwrap(mutable)[0]
+
+
+@dataclasses.dataclass(frozen=True)
+class WithCache:
+    @functools.cached_property
+    def parts(self):
+        return []
+
+
+@dataclasses.dataclass(frozen=True)
+class WithOwnCache:
+    def remember(self):
+        object.__setattr__(self, "parts", [])
+
+
+@attrs.frozen
+class AttrsWithCache:
+    @functools.cached_property
+    def parts(self):
+        return []
+
+
+class WithPrivate(FrozenModel):
+    _visits: int = 0
+
+
+class WithUndeclaredPrivate(FrozenModel):
+    def visit(self):
+        self._visits = 1
+
+
+class WithExtras(FrozenModel, extra="allow"):
+    pass
+
+
+class OpenPrice(Price):
+    pass
+
+
+class OpenNamed(Named):
+    pass
+
+
+@pytest.mark.parametrize(
+    "original",
+    [
+        *(cls() for cls in (WithCache, WithOwnCache, AttrsWithCache)),
+        *(cls(value=1) for cls in (WithPrivate, WithUndeclaredPrivate, WithExtras, OpenNamed)),
+        OpenPrice(1, Size.SMALL),
+    ],
+    ids=lambda original: type(original).__name__,
+)
+def test_frozen_object_that_can_still_change_is_copied(shop, original):
+    (copy,) = shop.read(lambda _: (original,))
+    assert copy == original
+    assert copy is not original
+
+
+def test_shared_parts_and_cycles_survive_the_copy(shop):
+    original = Price([], Size.SMALL)
+    original.cents.extend([original, slotted := Slotted(original.cents), slotted])
+    copy = shop.read(lambda _: original)
+    assert copy is not original
+    assert copy.cents[0] is copy
+    assert copy.cents[1] is copy.cents[2] is not slotted
+    assert copy.cents[1].names is copy.cents
+
+
+@pytest.mark.parametrize("are_others_kept", [False, True])
+def test_remembered_value_is_released_after_later_reads(shop, are_others_kept):
+    values = [frozenset(range(100))]
+    first = weakref.ref(shop.read(lambda _: values[0]))
+    if are_others_kept:
+        values += [shop.read(lambda _: frozenset(range(100))) for _ in range(40)]
+    del values[0]
+    if not are_others_kept:
+        shop.read(lambda _: frozenset(range(100)))
+    assert first() is None
