@@ -122,3 +122,19 @@ def test_code_behind_lazy_imports_and_deferred_annotations_is_found(tmp_path, fo
     first, changed = inspect(19), inspect(7)
     assert first[1:] == changed[1:] == ["Shop", "Tax"]
     assert changed != first == inspect(19, "-X", "lazy_imports=all")
+
+
+DICE = """
+from numpy.random import default_rng
+
+class Dice:
+    @command
+    def roll(self, seed):
+        return int(default_rng(seed).integers(1, 7))
+"""
+
+
+def test_class_that_names_a_function_compiled_by_cython_opens(deploy, tmp_path):
+    cls = deploy(DICE).Dice
+    with Replicated(cls, tmp_path) as dice:
+        assert dice.call(cls.roll, 1) == cls().roll(1)
