@@ -17,6 +17,7 @@ from cpython.object cimport PyObject
 from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport calloc, free
 from libc.string cimport memcpy
+from posix.time cimport CLOCK_MONOTONIC_COARSE, clock_gettime, timespec
 
 from tenure._core.vec cimport Vec
 
@@ -126,6 +127,7 @@ cdef class GraphDigest:
     cdef Vec[uint64_t] nodes    # the digest of each cyclic object, without its cyclic children
     cdef Vec[GraphEdge] edges
     cdef size_t steps
+    cdef timespec tick          # the coarse clock's last reading
 
     def __cinit__(self, describe, pause):
         """Prepare a walk.
@@ -154,6 +156,15 @@ cdef class GraphDigest:
         if self.steps >= STEPS_PER_PAUSE:
             self.steps = 0
             self.pause()
+        return 0
+
+    cdef inline int watch_clock(self) except -1:
+        """Call between the user's methods, whose steps can take any time. Pauses at each tick of the coarse clock."""
+        cdef timespec now
+        clock_gettime(CLOCK_MONOTONIC_COARSE, &now)
+        if now.tv_nsec != self.tick.tv_nsec or now.tv_sec != self.tick.tv_sec:
+            self.tick = now
+            self.count_steps(STEPS_PER_PAUSE)
         return 0
 
     # ---- cycles
@@ -272,6 +283,7 @@ cdef class GraphDigest:
             else:
                 plan = self.plans.get(kind) or self.new_plan(kind)
                 self.count_steps(STEPS_PER_INSTANCE)
+                self.watch_clock()
                 self.visit_items(plan.value_of(value), plan.defaults, out)
                 out.digest += plan.name
         finally:
@@ -306,6 +318,8 @@ cdef class GraphDigest:
         else:
             out.digest = OF_SET
             for item in items:
+                if not isinstance(items, (set, frozenset)):
+                    self.watch_clock()
                 self.visit(item, &child)
                 self.add_child(out, OF_SET, child)
         return 0

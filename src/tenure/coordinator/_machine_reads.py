@@ -92,31 +92,31 @@ class MachineReads:
 
     def wait_for[T](self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
         """See `Replicated.wait_for`. Only the first read needs a freshness check, since every later state is newer."""
-        deadline_s, seen = now_s() + timeout_s, self._machine.newest_index
+        deadline_s, seen = now_s() + timeout_s, self._machine.version
         result = self.read(function, timeout_s, max_age)
         while not result:
             while not (has_changed := self._change_predicate(seen))():
                 self._machine.changes.wait(has_changed, self._change_wait_left_s(deadline_s))
             self._change_wait_left_s(deadline_s)
-            seen = self._machine.newest_index
-            result = self._read_when_free(function, seen, now_s(), deadline_s)
+            seen = self._machine.version
+            result = self._read_when_free(function, self._machine.newest_index, now_s(), deadline_s)
         return result
 
     async def wait_for_async[T](self, function: Callable[[Any], T], timeout_s: float, max_age: Duration | None) -> T:
         """See `AsyncReplicated.wait_for`."""
-        deadline_s, seen = now_s() + timeout_s, self._machine.newest_index
+        deadline_s, seen = now_s() + timeout_s, self._machine.version
         result = await self.read_async(function, timeout_s, max_age)
         while not result:
             await asyncio.sleep(0)  # let other tasks run, since the loop below never waits if writes keep arriving
             while not (has_changed := self._change_predicate(seen))():
                 await self._machine.changes.wait_async(has_changed, self._change_wait_left_s(deadline_s))
             self._change_wait_left_s(deadline_s)
-            seen = self._machine.newest_index
-            result = await self._read_when_free_async(function, seen, now_s(), deadline_s)
+            seen = self._machine.version
+            result = await self._read_when_free_async(function, self._machine.newest_index, now_s(), deadline_s)
         return result
 
     def _change_predicate(self, seen: int) -> Callable[[], bool]:
-        return lambda: self._machine.newest_index > seen or self._is_closed or self._machine.has_stopped()
+        return lambda: self._machine.version > seen or self._is_closed or self._machine.has_stopped()
 
     def _change_wait_left_s(self, deadline_s: float) -> float:
         """Return the time left to wait for a change. Raises on timeout, or if the member is closed or has stopped."""

@@ -1,24 +1,29 @@
 """Members compare their states, and one that differs adopts the majority's."""
 
+import collections.abc
 import contextlib
 import dataclasses
 import hashlib
 import itertools
 import pickle
+import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
+from tests.integration.docs.documents import parsed
 
 from tenure.engine import State
 from tenure.engine._directory import differed_states
 from tenure.engine._machines import comparisons, downloads, time_shares
 from tenure.engine._machines.donor import Donor
 from tenure.engine._machines.messages import Part, Peers, decode
+from tenure.engine._machines.verdicts import CONFIRMED
 from tenure.errors import StateDiverged, StorageError
-from tenure.replicated import command, local
+from tenure.replicated import _digest, command, local
 
 CONFIG = dataclasses.replace(SHORT_PROMISES, max_message_bytes=16 << 10)
 
@@ -45,6 +50,22 @@ class Restless:
 
     def __setstate__(self, state):
         self.__init__()
+
+
+class Endless(collections.abc.Set):
+    """Pickles at once, and never finishes listing its items."""
+
+    def __iter__(self):
+        return itertools.count()
+
+    def __len__(self):
+        return 1
+
+    def __contains__(self, item):
+        return True
+
+    def __reduce__(self):
+        return Endless, ()
 
 
 @local("odd_ones")
@@ -105,6 +126,7 @@ def start():
             Shop.odd_ones.update(id(cluster.machines[member].owner) for member in odd)
             on_all(cluster, lambda shop: None)
             await_round(cluster)
+            await_confirmation(cluster)
             return cluster
 
         yield start
@@ -124,6 +146,10 @@ def await_round(cluster):
         return last and last.check.at_index >= index and last.reports.keys() >= set(cluster.running())
 
     wait_until(has_ended)
+
+
+def await_confirmation(cluster):
+    wait_until(lambda: all(cluster.engines[id]._runner._history.standing == CONFIRMED for id in cluster.running()))
 
 
 def notices(cluster, code="states_differ"):
@@ -217,7 +243,110 @@ def test_member_that_was_cut_off_from_an_idle_group_is_compared_later(start):
     await_repair(cluster, 3)
 
 
+def test_restarted_members_outvote_a_running_one_only_once_they_were_found_equal(start, monkeypatch):
+    cluster = start(odd=[1])
+    with monkeypatch.context() as patches:
+        patches.setattr(comparisons.Comparisons, "step", lambda *_: False)
+        cluster.replicas[1].call(Shop.price)
+        on_all(cluster, prices)
+        for id in (2, 3):
+            cluster.stop(id)
+            cluster.start(id)
+            cluster.replicas[id].read(prices)
+    await_repair(cluster, 2, 3)
+    assert on_all(cluster, prices) == [["USD"]] * 3
+    await_confirmation(cluster)
+    cluster.replicas[1].call(Shop.price)
+    wait_until(lambda: on_all(cluster, prices) == [["USD", "EUR"]] * 3)
+
+
+BANK = """
+class Bank:
+    cents = 0
+
+    @command
+    def deposit(self, cents):
+        self.cents += cents
+"""
+FEE = ("+= cents", "+= cents - 5")
+
+
+def balances(cluster):
+    return on_all(cluster, lambda bank: bank.cents)
+
+
+@pytest.mark.parametrize("stored_in", ["checkpoint", "snapshot", "closing snapshot"])
+def test_undone_release_loses_to_a_member_that_was_never_compared(deploy, monkeypatch, request, stored_in):
+    good, bad = deploy(BANK).Bank, deploy(BANK, FEE).Bank
+    if stored_in != "checkpoint":
+        request.getfixturevalue("without_checkpoints")
+    step = comparisons.Comparisons.step
+    monkeypatch.setattr(comparisons.Comparisons, "step", lambda *_: False)
+    with LocalCluster(3, machine=good, config=CONFIG) as cluster:
+        for id in (2, 3):
+            cluster.stop(id)
+            cluster.start(id, state_machine=bad())
+        cluster.replicas[1].call(good.deposit, 100)
+        assert balances(cluster) == [100, 95, 95]
+        for id in (2, 3):
+            if stored_in == "snapshot":
+                cluster.engines[id].take_snapshot()
+            elif stored_in == "checkpoint":
+                wait_until((cluster.directory / str(id) / "doubt").exists)
+            (cluster.stop if stored_in == "closing snapshot" else cluster.kill)(id)
+            cluster.start(id, state_machine=good())
+            cluster.replicas[id].read(lambda bank: None)
+        assert balances(cluster) == [100, 95, 95]
+        monkeypatch.setattr(comparisons.Comparisons, "step", step)
+        await_repair(cluster, 2, 3)
+        assert balances(cluster) == [100] * 3
+
+
+@pytest.mark.usefixtures("without_checkpoints")
+def test_previous_code_rebuilds_the_state_after_a_wrong_replay_and_its_repairs(deploy):
+    def restart_all(cls):
+        for id in (1, 2, 3):
+            cluster.kill(id)
+        for id in (1, 2, 3):
+            cluster.start(id, state_machine=cls())
+        wait_until(lambda: cluster.campaign(1) or cluster.engines[1].state is State.LEADER)
+
+    good, bad = deploy(BANK).Bank, deploy(BANK, FEE).Bank
+    with LocalCluster(3, machine=good, config=CONFIG) as cluster:
+        for id in (1, 2, 3):
+            cluster.replicas[id].call(good.deposit, 100)
+            cluster.engines[id].take_snapshot()
+        cluster.replicas[1].call(good.deposit, 100)
+        assert balances(cluster) == [400] * 3
+        restart_all(bad)
+        wait_until(lambda: len(notices(cluster)) == 2 and len(set(balances(cluster))) == 1)
+        await_confirmation(cluster)
+        assert 400 not in balances(cluster)
+        restart_all(good)
+        assert balances(cluster) == [400] * 3
+
+
 # ------------------------------------------------------------------------------------------------------- the repair
+
+
+def test_wait_for_wakes_after_a_repair(start, monkeypatch):
+    cluster, seen = start(odd=[3]), []
+    with ThreadPoolExecutor() as threads:
+        with monkeypatch.context() as patches:
+            patches.setattr(comparisons.Comparisons, "step", lambda *_: False)
+            cluster.replicas[3].call(Shop.price)
+            waiting = threads.submit(cluster.replicas[3].wait_for, lambda shop: seen.append(1) or "EUR" in shop.prices)
+            wait_until(lambda: seen)
+        assert waiting.result()
+
+
+def test_member_with_other_digests_still_gives_its_state_to_one_on_which_a_command_raises(start, monkeypatch):
+    cluster = start()
+    cluster.stop(3)
+    monkeypatch.setattr(_digest, "DIGEST_VERSION", _digest.DIGEST_VERSION + 1)
+    cluster.start(3)
+    cluster.replicas[1].call(Shop.ship, cluster.replicas[1].call(Shop.order))
+    wait_until(lambda: "has adopted" in notices(cluster).get(3, ""))
 
 
 @pytest.mark.parametrize("odd", [1, 3])
@@ -342,6 +471,31 @@ def test_kept_state_loads_with_references_to_the_object_and_counters(start):
     assert repr(kept.kept[1]) == repr(itertools.count(7))
 
 
+def test_kept_state_loads_with_iterators_that_continue_where_they_were(start):
+    cluster = start(odd=[3])
+    iterators = "itertools.cycle('abc'), itertools.chain('a', 'bc'), itertools.repeat('b')"
+    cluster.replicas[1].call(Shop.keep, f"[items for items in ({iterators}) if next(items)]")
+    cluster.replicas[1].call(Shop.price)
+    await_repair(cluster, 3)
+    kept = pickle.loads((cluster.directory / "3" / "differed-1.pickle").read_bytes()).kept
+    assert ["".join(itertools.islice(items, 4)) for items in kept] == ["bcab", "bc", "bbbb"]
+
+
+def test_manuals_recipe_undoes_a_repair(start, deploy):
+    first, *_ = parsed("docs/replicated.md")
+    (recipe,) = parsed("docs/replicated.md", "When members differ")
+    manual = deploy("\n" + first.text.partition("with Replicated")[0] + recipe.text)
+    cluster = start(manual.RestorableStock)
+    cluster.replicas[3].call(manual.Stock.add, "hat", 2)
+    await_round(cluster)
+    cluster.replicas[3].read(lambda stock: stock.left.update(hat=7))
+    cluster.replicas[3].call(manual.Stock.add, "hat", 1)
+    await_repair(cluster, 3)
+    assert on_all(cluster, lambda stock: stock.left) == [{"hat": 3}] * 3
+    manual.undo_repair(cluster.replicas[3], cluster.directory / "3" / "differed-1.pickle")
+    assert on_all(cluster, lambda stock: stock.left) == [{"hat": 8}] * 3
+
+
 # -------------------------------------------------------------------------------------------- what is only reported
 
 
@@ -378,6 +532,34 @@ def test_large_state_is_compared_when_the_leader_takes_a_snapshot(start, monkeyp
     assert cluster.replicas[3].read(prices) == ["USD"]
     cluster.engines[1].take_snapshot()
     await_repair(cluster, 3)
+
+
+def test_endless_comparison_at_a_snapshot_is_given_up_and_reported(start, monkeypatch):
+    cluster = start()
+    monkeypatch.setattr(time_shares, "MAX_IDLE_JOB_S", 0)
+    monkeypatch.setattr(comparisons, "SNAPSHOT_LIMIT_S", 0.05)
+    cluster.replicas[1].call(Shop.keep, "Endless()")
+    await_round(cluster)
+    cluster.engines[1].take_snapshot()
+    wait_until(lambda: ["was given up" in text for text in notices(cluster, "not_compared").values()] == [True] * 3)
+    assert [member.call(Shop.add) for member in cluster.replicas.values()] == [1, 2, 3]
+
+
+def test_state_with_a_step_that_cannot_be_interrupted_is_soon_compared_only_at_snapshots(start, monkeypatch):
+    def slow_hash(shop):
+        hashed.append(id(shop))
+        end_s = time.thread_time() + 0.04
+        while time.thread_time() < end_s:
+            pass
+        return bytes(8)
+
+    monkeypatch.setattr(time_shares, "FIRST_RETRY_S", 0.01)
+    cluster, hashed = start(HashedShop), []
+    monkeypatch.setattr(HashedShop, "state_hash", slow_hash)
+    leader, share = id(cluster.machines[1].owner), cluster.engines[1]._runner._object_pump._reporter.share
+    wait_until(lambda: cluster.replicas[1].call(HashedShop.add) and share.failures >= 4)
+    assert hashed.count(leader) == 2
+    assert 1 in notices(cluster, "compared_at_snapshots")
 
 
 PROGRAM = """
@@ -442,3 +624,7 @@ def test_new_field_that_the_fingerprint_misses_counts_as_other_code(deploy, upgr
 @pytest.mark.parametrize("data", [b"", b"junk", pickle.dumps(("Later", 1)), pickle.dumps(("Check", 1)), b"N."])
 def test_message_of_another_release_is_ignored(data):
     assert decode(data) is None
+
+
+def test_report_of_the_previous_release_is_understood():
+    assert decode(pickle.dumps(("Report", 1, (7, 1), None, {}, 2, 0))).code == (7, 1)

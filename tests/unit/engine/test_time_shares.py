@@ -5,7 +5,7 @@ import types
 import pytest
 
 from tenure.engine._machines import time_shares
-from tenure.engine._machines.time_shares import OutOfTime, TimeLimit, TimeShare
+from tenure.engine._machines.time_shares import OutOfTime, SnapshotTimeLimit, TimeLimit, TimeShare
 
 
 @pytest.fixture
@@ -56,3 +56,28 @@ def test_long_step_without_a_check_is_noticed_afterwards(clock):
     limit = TimeLimit(lambda: True)
     clock.work(0.04)
     assert limit.was_overlooked
+
+
+def test_long_step_in_the_middle_of_a_job_is_remembered(clock):
+    limit = TimeLimit(lambda: False)
+    clock.work(0.04)
+    limit.check()
+    assert (limit.had_long_step, limit.was_overlooked) == (True, False)
+
+
+def test_step_that_is_known_to_be_long_runs_only_at_a_snapshot(clock):
+    SnapshotTimeLimit(1).check(0.1)
+    with pytest.raises(OutOfTime):
+        TimeLimit(lambda: False).check(0.1)
+
+
+@pytest.mark.parametrize(("processor_s", "waiting_s"), [(2.1, 0), (0, 10.1)])
+def test_job_at_a_snapshot_is_limited_whether_it_computes_or_waits(clock, processor_s, waiting_s):
+    limit = SnapshotTimeLimit(2)
+    clock.work(0.9 * processor_s)
+    clock.wall_s += 0.9 * waiting_s
+    limit.check()
+    clock.work(0.1 * processor_s)
+    clock.wall_s += 0.1 * waiting_s
+    with pytest.raises(OutOfTime):
+        limit.check()

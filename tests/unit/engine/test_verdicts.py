@@ -2,7 +2,7 @@
 
 import pytest
 
-from tenure.engine._machines.verdicts import choose_donor
+from tenure.engine._machines.verdicts import CONFIRMED, STARTED, choose_donor
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,30 @@ from tenure.engine._machines.verdicts import choose_donor
 )
 def test_majority_wins_and_otherwise_the_leader(states, voters, is_final, donor):
     digests = {member: {"value": ord(state)} for member, state in enumerate(states, 1) if state != "-"}
-    assert choose_donor(digests, set(range(1, voters + 1)), 1, is_final=is_final) == donor
+    standings = dict.fromkeys(digests, CONFIRMED)
+    assert choose_donor(digests, standings, set(range(1, voters + 1)), 1, is_final=is_final) == donor
+
+
+C, S = CONFIRMED, STARTED
+
+
+@pytest.mark.parametrize(
+    ("states", "standings", "is_final", "donor"),
+    [
+        ("abb", [C, S, S], True, 1),
+        ("bba", [S, S, C], True, 3),
+        ("bca", [S, S, C], True, 3),
+        ("abb", [C, C, S], False, 2),  # one confirmed voter is enough for a majority
+        ("abc", [C, C, S], True, 1),
+        ("abb", [S, S, S], True, 2),
+        ("bb", [S, S], False, None),  # the missing member may have been running
+        ("bb", [S, S], True, 1),
+        ("bb-", [S, S, C], True, None),  # it has, but could not compute its digests
+        ("bba", [S - 5, S - 5, S], True, 3),
+        ("bba", [S - 5, S - 5, S - 2], True, 3),
+        ("bbba", [S, S, S, C], True, 1),  # learners have no vote
+    ],
+)
+def test_state_wins_only_if_a_voter_with_the_best_standing_has_it(states, standings, is_final, donor):
+    digests = {member: {"value": ord(state)} for member, state in enumerate(states, 1) if state != "-"}
+    assert choose_donor(digests, dict(enumerate(standings, 1)), {1, 2, 3}, 1, is_final=is_final) == donor

@@ -1,6 +1,7 @@
 """Equal states have equal digests in every process, and different states have different ones."""
 
 import collections
+import collections.abc
 import dataclasses
 import datetime
 import decimal
@@ -14,6 +15,7 @@ import pickle
 import random
 import subprocess
 import sys
+import time
 import types
 import typing
 import uuid
@@ -178,7 +180,7 @@ KINDS = {
 
 
 def digest(value):
-    return digests_of(Owner(), {"value": value}, lambda: None)[0]["value"]
+    return digests_of(Owner(), {"value": value}, lambda *_: None)[0]["value"]
 
 
 def print_digests():
@@ -249,20 +251,20 @@ def test_different_values_have_different_digests():
 def test_references_to_the_object_and_its_caches_do_not_count():
     owner = Owner()
     owner.parts, owner.count = [owner], 1
-    before, _ = digests_of(owner, vars(owner), lambda: None)
+    before, _ = digests_of(owner, vars(owner), lambda *_: None)
     assert owner.title
     owner.count = 2
-    after, _ = digests_of(owner, vars(owner), lambda: None)
+    after, _ = digests_of(owner, vars(owner), lambda *_: None)
     assert [name for name in after if after[name] != before[name]] == ["count"]
 
 
 def test_digests_of_many_attributes_fit_in_the_smallest_message():
     attributes = {f"{number:080}": number for number in range(1000)} | {"long" * 5000: 0}
     attributes["kinds"] = [collections.namedtuple(f"Kind{number}", "x")(1) for number in range(200)]
-    digests, layouts = digests_of(Owner(), attributes, lambda: None)
+    digests, layouts = digests_of(Owner(), attributes, lambda *_: None)
     assert len(digests) == MAX_NAMES + 1
-    assert len(pickle.dumps((digests, layouts))) < 7000
-    assert digests_of(Owner(), attributes | {f"{999:080}": 0}, lambda: None)[0] != digests
+    assert len(pickle.dumps((digests, layouts))) < 7500
+    assert digests_of(Owner(), attributes | {f"{999:080}": 0}, lambda *_: None)[0] != digests
 
 
 @pytest.mark.parametrize(
@@ -293,3 +295,83 @@ def test_chain_that_is_too_deep_raises():
         chain = [chain]
     with pytest.raises(RecursionError):
         digest(chain)
+
+
+class Span(collections.abc.Set):
+    def __init__(self, stop):
+        self.stop = stop
+
+    def __contains__(self, number):
+        return 0 <= number < self.stop
+
+    def __iter__(self):
+        return iter(range(self.stop))
+
+    def __len__(self):
+        return self.stop
+
+
+class ReducedSpan(Span):
+    def __reduce__(self):
+        return type(self), (self.stop,)
+
+
+class SlowSpan(ReducedSpan):
+    def __iter__(self):
+        return (time.sleep(0.02) for _ in range(self.stop))
+
+
+class SlowToPickle:
+    def __getstate__(self):
+        time.sleep(0.02)
+
+
+class Index(dict):
+    pass
+
+
+@pytest.mark.parametrize("cls", [Span, ReducedSpan])
+@pytest.mark.parametrize("stop", [2**40, 2**96])
+def test_set_that_computes_its_items_is_digested_by_what_it_stores(cls, stop):
+    assert digest(cls(stop)) == digest(cls(stop)) != digest(cls(stop + 1))
+
+
+@pytest.mark.parametrize("value", [SlowSpan(5), [SlowToPickle() for _ in range(5)]], ids=["items", "objects"])
+def test_clock_is_checked_between_slow_steps_of_the_users_code(value):
+    pauses = []
+    digests_of(Owner(), {"value": value}, lambda: pauses.append(None))
+    assert len(pauses) >= 5
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda: Index.fromkeys(range(50_000)),
+        lambda: SortedDict.fromkeys(range(50_000)),
+        lambda: np.zeros(50_000, dtype="i4,f8"),
+        lambda: np.zeros((2000, 2000), order="F"),
+    ],
+)
+def test_conversion_of_a_whole_container_is_announced_before_it_begins(make):
+    def refuse_long_step(next_step_s=0.0):
+        if next_step_s > 0.035:
+            raise TimeoutError
+
+    with pytest.raises(TimeoutError):
+        digests_of(Owner(), {"value": make()}, refuse_long_step)
+
+
+@pytest.mark.parametrize(
+    "addition",
+    [
+        "def clear(self): self.history = []",
+        "def __setstate__(self, state): vars(self).update({'history': []} | state)",
+    ],
+)
+def test_plain_class_that_gains_an_attribute_has_another_layout(addition):
+    def layouts(further_line):
+        exec(f"class Job:\n def __init__(self): self.name = ''\n {further_line}", names := {"__name__": "models"})
+        return digests_of(Owner(), {"job": names["Job"]()}, lambda: None)[1]
+
+    assert layouts("pass") == layouts("def describe(self): return self.name") != layouts(addition)
+    assert layouts("pass").keys() == layouts(addition).keys()

@@ -12,10 +12,11 @@ lazy from collections.abc import Callable
 
 from tenure.engine._machines.comparisons import Comparisons
 from tenure.engine._machines.donor import Donor
-from tenure.engine._machines.messages import Adopt, Check, Fetch, Refusal, Report, decode
+from tenure.engine._machines.messages import Adopt, Check, Confirm, Fetch, Refusal, Report, decode
 from tenure.engine._machines.repairs import Repairs
 from tenure.engine._machines.reports import Reporter
 lazy from tenure.config import Config
+lazy from tenure.engine._machines.code_history import CodeHistory
 lazy from tenure.engine._machines.guarded_machine import GuardedMachine
 lazy from tenure.engine._machines.messages import Peers
 lazy from tenure.engine._machines.object_machine import ObjectMachine
@@ -31,6 +32,7 @@ class Agreement:
         machine: ObjectMachine,
         guard: GuardedMachine,
         peers: Peers,
+        history: CodeHistory,
         *,
         new_limit: Callable[[], TimeLimit],
         directory: str,
@@ -38,11 +40,11 @@ class Agreement:
         stop: Callable[[], None],
     ) -> None:
         """See `Repairs` for `stop`."""
-        self._peers = peers
-        self.reporter = Reporter(machine, guard, peers, new_limit)
+        self._peers, self._history = peers, history
+        self.reporter = Reporter(machine, guard, peers, history, new_limit)
         self.comparisons = Comparisons(type(machine.owner).__name__, peers, self.reporter, self._on_verdict)
         self.donor = Donor(machine, guard, peers)
-        self.repairs = Repairs(machine, guard, peers, directory=directory, config=config, stop=stop)
+        self.repairs = Repairs(machine, guard, peers, history, directory=directory, config=config, stop=stop)
 
     def on_message(self, member: int, data: bytes, index: int) -> None:
         """Handle a peer's message. `index` is that of the state, or 0 if the state cannot be used at the moment."""
@@ -53,7 +55,7 @@ class Agreement:
                 self.reporter.on_check(member, message)
             case Report():
                 self.comparisons.on_report(member, message)
-            case Adopt():
+            case Adopt() | Confirm():
                 self._on_verdict(member, message)
             case Fetch() if message.checked_index and not self._can_vouch_for(message.checked_index):
                 self._peers.send(member, Refusal(""))
@@ -66,10 +68,14 @@ class Agreement:
         """Whether this member still has the state for which it was chosen: it has not restarted, or lost a round."""
         return self.reporter.checked_index >= checked_index and self.repairs.current is None
 
-    def _on_verdict(self, leader: int, verdict: Adopt) -> None:
+    def _on_verdict(self, leader: int, verdict: Adopt | Confirm) -> None:
         sent = self.reporter.sent
-        if sent is not None and (sent.leader, sent.report.number) == (leader, verdict.number):
+        if sent is None or (sent.leader, sent.report.number) != (leader, verdict.number):
+            return
+        if isinstance(verdict, Adopt):
             self.repairs.on_verdict(verdict, sent.at_index)
+        elif self._history.standing >= sent.report.standing:  # otherwise a later call has cast doubt on the state
+            self._history.standing = max(self._history.standing, verdict.standing)
 
     def on_restore(self) -> None:
         """Call when the state is replaced, by a rollback or by the leader's snapshot."""

@@ -57,7 +57,6 @@ class Checkpoints:
         self._machine, self._guard, self._history = machine, guard, history
         self._directory, self._member, self.kept_index = directory, member, kept_index
         self._new_limit, self._taken_index = new_limit, replay_end
-        self._is_replay_accepted = False
         self.newest: Checkpoint | None = None
         self.share = TimeShare()
         self.notices: tuple[Notice, ...] = ()
@@ -92,14 +91,13 @@ class Checkpoints:
         if pieces is None:
             return
         self.newest = Checkpoint(index, pieces)
-        # If changed code has replayed calls wrongly, the previous code must still be able to rebuild the state.
-        if self._is_replay_accepted or not self._history.has_replayed_other_code:
+        if not self._history.is_provisional:
+            self._history.store_doubt()
             where = (self._directory, index, term, self._history.fingerprint)
             closing_snapshots.write(*where, pieces, lambda: None, loaded_index=self.kept_index, sync=False)
 
     def on_snapshot(self) -> None:
-        """Call before a regular snapshot, which makes the results of all replays final."""
-        self._is_replay_accepted = self._history.has_replayed_other_code
+        """Call before a regular snapshot."""
         if self.newest is not None and sum(map(len, self.newest.pieces)) > MAX_BYTES:  # an adopted state
             self.newest = None
 

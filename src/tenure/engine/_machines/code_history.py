@@ -1,12 +1,13 @@
-"""Persists the data that a restarted member uses to decide whether it may skip a failing command.
+"""Persists which code has applied the log, so that a restarted member knows what it may skip, and how its vote counts.
 
     code-note   the term and fingerprint from the last applied code note, a log entry that records which code the
                 leader runs (see `_host/machines/code_notes.pyx`)
     passed      an index up to which a leader is known to have applied the log
+    doubt       the last term whose calls the stored state has run with other code than their leader's
 
 `code-note` is synced at most once per term, before a snapshot replaces the note's log entry. `passed` is needed because
 the commit index stored in the log lags behind the latest commands. The member writes `passed` when idle or stopping,
-but never syncs it. A missing or damaged file counts as empty. Releases up to commit `3dd9f532` ignore both files.
+but never syncs it. A missing or damaged file counts as empty.
 """
 
 import contextlib
@@ -15,7 +16,8 @@ from pathlib import Path
 
 from tenure._process.fork_gate import get_logger
 from tenure.engine._directory import pieces_file
-from tenure.engine._directory.machine_file import NOTE_FILE, PASSED_FILE
+from tenure.engine._directory.machine_file import DOUBT_FILE, NOTE_FILE, PASSED_FILE
+from tenure.engine._machines.verdicts import STARTED
 from tenure.errors import StorageError
 lazy from tenure._host.python.machine_edge import MachineEdge
 lazy from tenure.engine._machines.object_machine import ObjectMachine
@@ -36,6 +38,9 @@ class CodeHistory:
         fingerprint: the fingerprint of this member's code, or 0 if unknown.
         other_code_term: the term whose commands must go through `check_replay`, or 0 for none.
         has_replayed_other_code: whether this process has replayed a call that originally ran under different code.
+        is_provisional: whether the state results from such a replay, here or on a donor. Until the next regular
+            snapshot, it must not be stored, so that the previous code can still rebuild the state from the log.
+        standing: see `verdicts.py`.
     """
 
     def __init__(self, edge: MachineEdge, directory: str, fingerprint: int, *, member: int, sync: bool) -> None:
@@ -45,7 +50,9 @@ class CodeHistory:
         self._directory = Path(directory)
         self._member = member
         self._sync = sync
-        self.has_replayed_other_code = False
+        self.has_replayed_other_code = self.is_provisional = False
+        self._stored_doubt, _ = self._read(DOUBT_FILE)
+        self.standing = STARTED - self._stored_doubt
         self._stored_note = self._read(NOTE_FILE)
         self._adopt_note(self._stored_note)
         self._saved_applied_index, _ = self._read(PASSED_FILE)
@@ -73,17 +80,20 @@ class CodeHistory:
 
     def _adopt_note(self, note: tuple[int, int]) -> None:
         self._note = note
-        self.other_code_term = note[0] if note[1] != self.fingerprint and not self.has_replayed_other_code else 0
+        self.other_code_term = note[0] if note[1] != self.fingerprint else 0
 
     def check_replay(self, command: Command, machine: ObjectMachine) -> None:
-        """Warn once if an old call is replayed with changed code, and have the machine check the results.
+        """Note that a command runs with other code than its leader's.
 
-        New calls cause no warning, since members normally run different code during an upgrade.
+        If it is an old call, warn once, and have the machine check the results. New calls cause no warning, since
+        members normally run different code during an upgrade.
         """
-        if command.index > self._edge.last_index and command.term >= self._edge.first_leader_term:
-            self.other_code_term = 0
-        elif (name := machine.name_of(command)) is not None:
-            self.has_replayed_other_code, self.other_code_term = True, 0
+        if (name := machine.name_of(command)) is None:
+            return
+        self.other_code_term, self.standing = 0, min(self.standing, STARTED - command.term)
+        is_new = command.index > self._edge.last_index and command.term >= self._edge.first_leader_term
+        if not (is_new or self.has_replayed_other_code):
+            self.has_replayed_other_code = self.is_provisional = True
             machine.replaying_other_code(range(command.index, self._edge.last_index + 1))
             logger.warning(
                 "member %d: the code or Python's version has changed since %s was called at index %d, so that call and "
@@ -102,6 +112,12 @@ class CodeHistory:
         if self._note != self._stored_note:
             self._write(NOTE_FILE, self._note, sync=self._sync)
             self._stored_note = self._note
+
+    def store_doubt(self) -> None:
+        """Persist a standing below `STARTED`, or its end. Must be called before the state is stored in any form."""
+        if (doubt := max(STARTED - self.standing, 0)) != self._stored_doubt:
+            self._write(DOUBT_FILE, (doubt, 0), sync=self._sync)
+            self._stored_doubt = doubt
 
     def save_applied_index(self, applied: int) -> None:
         """Save the highest log index that is known to have been applied."""

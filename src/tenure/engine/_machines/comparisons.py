@@ -12,12 +12,13 @@ lazy from collections.abc import Callable
 from tenure._process.backoff import Backoff
 from tenure._process.clock import monotonic_ns, monotonic_s
 from tenure._process.fork_gate import get_logger
-from tenure.engine._machines.messages import Adopt, Check
-from tenure.engine._machines.verdicts import choose_donor, differing_names
+from tenure.engine._machines.messages import Adopt, Check, Confirm
+from tenure.engine._machines.verdicts import CONFIRMED, best_standing, choose_donor, differing_names
 from tenure.engine._membership.status import format_members
 from tenure.engine.protocol import Notice
-lazy from tenure.engine._machines.messages import Digests, Peers, Report
+lazy from tenure.engine._machines.messages import Peers, Report
 lazy from tenure.engine._machines.reports import Reporter
+lazy from tenure.engine._machines.verdicts import Digests
 
 logger = get_logger("tenure.engine")
 
@@ -26,6 +27,8 @@ MAX_REPEAT_S = 300.0  # the longest pause between rounds on an unchanged state, 
 # How long to wait for a missing report. A member with a large state may be taking a snapshot, which takes several times
 # as long as its digests.
 PATIENCE_S, PATIENCE_FACTOR = 5.0, 20
+# The limit of a comparison at a snapshot: a fixed part, and a multiple of the time that the state took to pickle.
+SNAPSHOT_LIMIT_S, SNAPSHOT_LIMIT_FACTOR = 1.0, 10
 DEPLOYMENT_S = 300.0  # for this long, two versions of the code count as a deployment
 
 
@@ -36,6 +39,7 @@ class Round:
     Attributes:
         final_s: from this time on, missing reports are not waited for.
         told: the members that were told to adopt another state.
+        raised: the standing that was sent to each member whose own was lower.
     """
 
     check: Check
@@ -45,6 +49,7 @@ class Round:
     final_s: float
     reports: dict[int, Report]
     told: set[int] = dataclasses.field(default_factory=set)
+    raised: dict[int, int] = dataclasses.field(default_factory=dict)
 
     @property
     def is_final(self) -> bool:
@@ -78,9 +83,11 @@ class Comparisons:
         due_s: when `step` has work again.
     """
 
-    def __init__(self, name: str, peers: Peers, reporter: Reporter, adopt: Callable[[int, Adopt], None]) -> None:
-        """`name` is that of the user's class. `adopt` handles a verdict against this member."""
-        self._name, self._peers, self._reporter, self._adopt = name, peers, reporter, adopt
+    def __init__(
+        self, name: str, peers: Peers, reporter: Reporter, on_verdict: Callable[[int, Adopt | Confirm], None]
+    ) -> None:
+        """`name` is that of the user's class. `on_verdict` handles a verdict about this member."""
+        self._name, self._peers, self._reporter, self._on_verdict = name, peers, reporter, on_verdict
         self._round: Round | None = None
         self._repeats = Backoff(INTERVAL_S, MAX_REPEAT_S)
         self._repeat_s = self.due_s = 0.0
@@ -97,7 +104,7 @@ class Comparisons:
         if self._peers.leader != self._peers.own_id:
             self._round = self._other_code = None
             return False
-        is_unlimited = False
+        limit_s = 0.0
         if last is not None and last.term == term:
             self._judge(last)
             for member in last.members - last.reports.keys():
@@ -105,23 +112,22 @@ class Comparisons:
             is_in_doubt = bool(last.told or last.lacks_digests) and now_s >= self._repeat_s
             if not last.is_final or (index == last.check.at_index and not is_in_doubt):
                 return False
-            is_unlimited = (
-                last.check.is_unlimited and bool(last.told) and index == last.check.at_index
-            )  # verifies a repair
-        return now_s >= self._reporter.share.due_s and self._begin(index, term, is_unlimited=is_unlimited)
+            if last.told and index == last.check.at_index:  # the round verifies a repair
+                limit_s = last.check.limit_s
+        return now_s >= self._reporter.share.due_s and self._begin(index, term, limit_s)
 
-    def on_snapshot(self, index: int, term: int, *, is_busy: bool) -> None:
+    def on_snapshot(self, index: int, term: int, pickling_s: float, *, is_busy: bool) -> None:
         """Compare a large state at a regular snapshot, for which calls have to wait anyway."""
         share = self._reporter.share
         is_large = share.failures or (self._round is not None and self._round.lacks_digests)
         if is_large and not (is_busy and monotonic_s() < share.paid_s) and self._peers.leader == self._peers.own_id:
-            self._begin(index, term, is_unlimited=True)
+            self._begin(index, term, SNAPSHOT_LIMIT_S + SNAPSHOT_LIMIT_FACTOR * pickling_s)
 
-    def _begin(self, index: int, term: int, *, is_unlimited: bool) -> bool:
+    def _begin(self, index: int, term: int, limit_s: float) -> bool:
         (members, voters), own_id = self._peers.members(), self._peers.own_id
         if len(members) <= 1:
             return False
-        check = Check(monotonic_ns(), self._peers.code, index, is_unlimited)
+        check = Check(monotonic_ns(), self._peers.code, index, limit_s)
         for member in members - {own_id}:
             self._peers.send(member, check)
         reports = {own_id: self._reporter.report(own_id, check, index)}
@@ -151,21 +157,38 @@ class Comparisons:
             if (given := by_lineage.get(current.reports[member].adopted_lineage)) is not None:
                 self._note_unstable(member, differing_names(own, given))
         digests = {member: self._without_unstable(own) for member, own in digests.items()}
-        if (donor := choose_donor(digests, current.voters, own_id, is_final=current.is_final)) is None:
-            return
-        differences = {member: differing_names(own, digests[donor]) for member, own in digests.items()}
-        reign = (current.term, current.reports[own_id].lineage)
+        standings = {member: report.standing for member, report in reports.items()}
+        if (donor := choose_donor(digests, standings, current.voters, own_id, is_final=current.is_final)) is not None:
+            standing = CONFIRMED if digests.keys() >= current.voters else best_standing(standings, current.voters)
+            differences = {member: differing_names(own, digests[donor]) for member, own in digests.items()}
+            self._give_verdicts(current, donor, standing, differences)
+
+    def _give_verdicts(self, current: Round, donor: int, standing: int, differences: dict[int, set[str]]) -> None:
+        """`standing` is that of the donor's state. `differences` has the attributes in which each member differs."""
+        own_id, reports, number = self._peers.own_id, current.reports, current.check.number
+        reign = (current.term, reports[own_id].lineage)
+        is_provisional = all(reports[member].is_provisional for member, names in differences.items() if not names)
         for member, names in differences.items():
-            if not names and donor == own_id:
-                self._last_equal[member] = reign
-            elif names and member not in current.told:
+            if member in current.told:
+                continue
+            if names:
                 current.told.add(member)
                 may_contradict_callers = donor != own_id or self._last_equal.get(member) != reign
-                verdict = Adopt(current.check.number, donor, sorted(names), may_contradict_callers)
-                if member == own_id:
-                    self._adopt(own_id, verdict)
-                else:
-                    self._peers.send(member, verdict)
+                self._send(
+                    member, Adopt(number, donor, sorted(names), may_contradict_callers, standing, is_provisional)
+                )
+                continue
+            if donor == own_id:
+                self._last_equal[member] = reign
+            if standing > current.raised.get(member, reports[member].standing):
+                current.raised[member] = standing
+                self._send(member, Confirm(number, standing))
+
+    def _send(self, member: int, verdict: Adopt | Confirm) -> None:
+        if member == self._peers.own_id:
+            self._on_verdict(member, verdict)
+        else:
+            self._peers.send(member, verdict)
 
     def _without_unstable(self, digests: Digests) -> Digests:
         return {name: digest for name, digest in digests.items() if name not in self._unstable}
@@ -199,7 +222,8 @@ class Comparisons:
             return self._unstable_notices
         message = (
             f"the code of {self._name} on {format_members(other_code[1])} is not the leader's, so the states are not "
-            "compared. Finish the deployment, and run the same Python everywhere. If the code is the same, the class "
-            "uses a constant that differs between processes, such as the host's name: pass it as an argument instead"
+            "compared. Finish the deployment, and run the same Python and tenure everywhere. If the code is the same, "
+            "the class uses a constant that differs between processes, such as the host's name: pass it as an "
+            "argument instead"
         )
         return (*self._unstable_notices, Notice("not_compared", other_code[1], message))

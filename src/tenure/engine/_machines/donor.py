@@ -56,7 +56,7 @@ class Donor:
 
     def on_fetch(self, member: int, fetch: Fetch, index: int, lineage: int) -> None:
         """Answer a request. `index` is that of the state, or 0 if the state cannot be used at the moment."""
-        if fetch.code != self._peers.code:
+        if fetch.code != self._peers.copy_code:
             self._peers.send(member, Refusal("it runs other code"))
             return
         copy = self._copy

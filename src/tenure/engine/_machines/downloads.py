@@ -9,7 +9,7 @@ lazy from tenure.engine._machines.messages import Fetch, Part, Peers
 
 POLL_S = 0.02  # how soon to ask again while the donor prepares its copy
 FIRST_RESEND_S, MAX_RESEND_S = 1.0, 8.0
-FIRST_ANSWER_S = 10.0  # a release up to commit `25a58941` never answers
+FIRST_ANSWER_S = 10.0
 SILENCE_S = 60.0  # a donor is silent while it pickles its state
 STANDSTILL_S = 600.0  # how long a donor may go on answering that its copy is not ready
 

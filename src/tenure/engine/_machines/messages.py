@@ -9,14 +9,16 @@ import pickle
 from typing import NamedTuple
 
 from tenure._process.clock import monotonic_ns
+from tenure.engine._machines.verdicts import STARTED
 from tenure.errors import TenureError
 lazy from tenure._host.python.host_core import HostCore
 lazy from tenure._host.python.machine_edge import MachineEdge
+lazy from tenure.engine._machines.verdicts import Digests
 
 type Code = tuple[int, int]  # the fingerprint of a member's code, and the version of its digests
-type Digests = dict[str, int]  # by attribute
 type Layouts = dict[int, int]  # for the classes in a state: a checksum of the field names, by a checksum of the name
 
+COPY_VERSION = 1  # takes the place of the digests' version when a state is copied
 MEMBERS_TIMEOUT_NS = 1_000_000_000
 
 
@@ -26,7 +28,7 @@ class Check(NamedTuple):
     number: int
     code: Code
     at_index: int
-    is_unlimited: bool  # whether the members may take as long as they need
+    limit_s: float  # the processor time allowed at a snapshot, or 0 between calls
 
 
 class Report(NamedTuple):
@@ -38,6 +40,17 @@ class Report(NamedTuple):
     layouts: Layouts
     lineage: int
     adopted_lineage: int  # that of the state which this member has adopted at that very index, or 0
+    standing: int = (
+        STARTED  # the defaults are for the release `c2fd04af`, whose reports only show that it has other code
+    )
+    is_provisional: bool = False
+
+
+class Confirm(NamedTuple):
+    """From the leader: you have reported the winning state, which has this standing."""
+
+    number: int
+    standing: int
 
 
 class Adopt(NamedTuple):
@@ -47,6 +60,8 @@ class Adopt(NamedTuple):
     donor: int
     names: list[str]  # the attributes that differ
     may_contradict_callers: bool
+    standing: int  # that of the donor's state
+    is_provisional: bool
 
 
 class Fetch(NamedTuple):
@@ -81,9 +96,9 @@ class Refusal(NamedTuple):
     reason: str
 
 
-type Message = Check | Report | Adopt | Fetch | Part | Wait | Refusal
+type Message = Check | Report | Confirm | Adopt | Fetch | Part | Wait | Refusal
 
-KINDS = {kind.__name__: kind for kind in (Check, Report, Adopt, Fetch, Part, Wait, Refusal)}
+KINDS = {kind.__name__: kind for kind in (Check, Report, Confirm, Adopt, Fetch, Part, Wait, Refusal)}
 
 
 def decode(data: bytes) -> Message | None:
@@ -101,11 +116,12 @@ class Peers:
 
     Attributes:
         code: this member's code. Only members with equal code are compared.
+        copy_code: the same for copies of the state, which do not depend on how digests are computed.
     """
 
     def __init__(self, core: HostCore, edge: MachineEdge, code: Code) -> None:
         self._core, self._edge = core, edge
-        self.code = code
+        self.code, self.copy_code = code, (code[0], COPY_VERSION)
 
     @property
     def own_id(self) -> int:

@@ -19,6 +19,7 @@ from tenure.engine._machines.downloads import POLL_S
 from tenure.engine._machines.object_machine import ChangedAnswer, ObjectMachine
 from tenure.engine._machines.rollbacks import is_from_environment, summarize_error
 from tenure.engine._machines.time_shares import TimeLimit
+from tenure.engine._machines.verdicts import STARTED
 from tenure.engine._runtime.outcome import Code
 from tenure.errors import Refused
 from tenure.machine import Command
@@ -57,11 +58,19 @@ class ObjectPump(ApplyPump):
         )
         stop = partial(self._fail, Code.DIVERGED)
         self._agreement = Agreement(
-            machine, parts.guard, peers, new_limit=self._new_limit, directory=directory, config=parts.config, stop=stop
+            machine,
+            parts.guard,
+            peers,
+            parts.history,
+            new_limit=self._new_limit,
+            directory=directory,
+            config=parts.config,
+            stop=stop,
         )
         self._reporter, self._repairs = self._agreement.reporter, self._agreement.repairs
         self._is_rolling_back = False  # from this thread's request until the host's answer
         self._is_snapshot_held = self._is_snapshot_outdated = False
+        self._is_snapshot_whole = False  # `_is_whole` before the snapshot, which may lock readers out
         self._has_answered, self._rest_end_s = True, 0.0
         self._stuck_index = 0  # from the host's report until the repair begins
 
@@ -140,15 +149,21 @@ class ObjectPump(ApplyPump):
     def _take_snapshot(self) -> None:
         self._is_snapshot_held = self._is_snapshot_outdated = False
         self._checkpoints.on_snapshot()
-        if self._is_whole:  # first, since the snapshot's test load would compete with the digests
-            self._agreement.comparisons.on_snapshot(self._applied, self._term, is_busy=self._are_calls_waiting())
+        self._history.is_provisional = False
+        self._history.store_doubt()
+        self._is_snapshot_whole = self._is_whole
         super()._take_snapshot()
+
+    def _after_pickling(self, pickling_s: float) -> None:
+        if self._is_snapshot_whole:
+            is_busy = self._are_calls_waiting()
+            self._agreement.comparisons.on_snapshot(self._applied, self._term, pickling_s, is_busy=is_busy)
 
     def _advance_repair(self) -> None:
         if (copy := self._repairs.trial) is not None and self._is_at_position:
             self._reporter.adopted = (copy.last_index, self._repairs.finish())
             self._checkpoints.newest = copy
-            if self._takes_snapshots:
+            if self._takes_snapshots and not self._history.is_provisional:
                 self._is_snapshot_outdated = True
                 self._edge.replaced()
         elif not self._is_rolling_back and self._repairs.step(is_whole=self._is_whole):
@@ -271,6 +286,7 @@ class ObjectPump(ApplyPump):
         if not is_rollback:
             self._repairs.cancel()
             self._checkpoints.newest = None
+            self._history.standing = min(self._history.standing, STARTED)
         elif not was_requested:  # the group has skipped a command that this member had applied
             self._repairs.cancel()
             self._checkpoints.discard()

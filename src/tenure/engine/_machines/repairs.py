@@ -2,7 +2,7 @@
 
     download   the member goes on applying calls, but takes no regular snapshot, so that its log connects to the copy
     trial      it has saved its own state in a file, rolls back to the copy, and replays the calls after it
-    adopted    the replay has caught up, and a regular snapshot follows
+    adopted    the replay has caught up, and a regular snapshot follows, unless the state is provisional
 
 The copy includes every entry that this member had applied when it asked, and the log supplies the rest. So a repair
 loses no call. If the copy cannot be loaded, or a later call fails on it, the member returns to its own state.
@@ -18,9 +18,11 @@ from tenure.engine._machines.downloads import Download
 from tenure.engine._machines.messages import Fetch, Part, Refusal, Wait
 from tenure.engine._machines.rollbacks import summarize_error
 from tenure.engine._machines.time_shares import TimeShare
+from tenure.engine._machines.verdicts import STARTED
 from tenure.engine.protocol import Notice
 lazy from tenure.config import Config
 lazy from tenure.engine._machines.checkpoints import Checkpoint
+lazy from tenure.engine._machines.code_history import CodeHistory
 lazy from tenure.engine._machines.guarded_machine import GuardedMachine
 lazy from tenure.engine._machines.messages import Adopt, Peers
 lazy from tenure.engine._machines.object_machine import ObjectMachine
@@ -41,6 +43,7 @@ class Repair:
     Attributes:
         difference: describes what was found.
         results: says whether callers may have seen other results.
+        standing, is_provisional: those of the donor's state.
         stuck_index: the index of the command that this member cannot get past, or 0.
         kept_in: the name of the file that has the member's own state, from the trial on.
     """
@@ -48,6 +51,8 @@ class Repair:
     download: Download
     difference: str
     results: str
+    standing: int = STARTED
+    is_provisional: bool = False
     stuck_index: int = 0
     kept_in: str = ""
 
@@ -66,6 +71,7 @@ class Repairs:
         machine: ObjectMachine,
         guard: GuardedMachine,
         peers: Peers,
+        history: CodeHistory,
         *,
         directory: str,
         config: Config,
@@ -73,7 +79,7 @@ class Repairs:
     ) -> None:
         """`stop` is called if a member that cannot go on with its own state fails to get another."""
         self._machine, self._guard, self._peers, self._stop = machine, guard, peers, stop
-        self._directory, self._sync = directory, config.fsync != "never"
+        self._history, self._directory, self._sync = history, directory, config.fsync != "never"
         self._part_bytes = min(max(config.max_message_bytes, MIN_PART_BYTES), MAX_PART_BYTES)
         self._name = type(machine.owner).__name__
         self._logged: set[tuple[str, ...]] = set()
@@ -89,7 +95,8 @@ class Repairs:
 
     def _download(self, donor: int, min_index: int, checked_index: int) -> Download:
         min_index = max(min_index, self._guard.newest_index)
-        return Download(self._peers, donor, Fetch(self._peers.code, min_index, checked_index, 0, 0, self._part_bytes))
+        fetch = Fetch(self._peers.copy_code, min_index, checked_index, 0, 0, self._part_bytes)
+        return Download(self._peers, donor, fetch)
 
     def on_verdict(self, verdict: Adopt, checked_index: int) -> None:
         """Begin to fetch the donor's state. If this is not the time, a later round repeats the verdict."""
@@ -106,13 +113,14 @@ class Repairs:
             else "Callers received their results from that member, but reads on this one may have seen other values"
         )
         download = self._download(verdict.donor, checked_index, checked_index)
-        self.current = Repair(download, f"{attributes} differed from the other members'", results)
+        difference = f"{attributes} differed from the other members'"
+        self.current = Repair(download, difference, results, verdict.standing, verdict.is_provisional)
 
     def on_stuck(self, index: int, command: str) -> None:
         """Begin to fetch the leader's state, which includes the command at `index`."""
         difference = f"{command} raised an exception here, but not on the leader"
         results = "The caller received the leader's result, but reads on this member may have seen other values"
-        self.current = Repair(self._download(self._peers.leader, index, 0), difference, results, index)
+        self.current = Repair(self._download(self._peers.leader, index, 0), difference, results, stuck_index=index)
 
     def on_answer(self, member: int, answer: Part | Wait | Refusal) -> None:
         """Handle a donor's answer."""
@@ -158,6 +166,8 @@ class Repairs:
         assert self.current is not None
         current, self.current = self.current, None
         self.share.succeeded()
+        self._history.standing = current.standing
+        self._history.is_provisional |= current.is_provisional
         donor = current.download.donor
         outcome = f"It has adopted the state of member {donor}, and kept its own in its directory, as {current.kept_in}"
         self._report(current, f"{outcome}. {current.results}", kind=current.results)

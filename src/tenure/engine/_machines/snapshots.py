@@ -56,8 +56,12 @@ class SnapshotTaker:
         self.failure: SnapshotFailure | None = None
         self.cost_s = 0.0
 
-    def take(self, index: int) -> None:
-        """Snapshot the state at `index`, and pass it to the host."""
+    def take(self, index: int, after_pickling: Callable[[float], None]) -> None:
+        """Snapshot the state at `index`, and pass it to the host.
+
+        For a replicated object, `after_pickling` is given the processor time so far, before the test load competes
+        with it.
+        """
         machine, began_s = self._machine.machine, time.thread_time()
         check: Callable[[], None] | None = None
         try:
@@ -75,6 +79,7 @@ class SnapshotTaker:
         if check is None:
             self.failure = None
             return
+        after_pickling(self._dump_s)
         try:
             new_thread("tenure-snapshot-check", lambda: self._check(index, check)).start()
         except RuntimeError:  # out of threads
