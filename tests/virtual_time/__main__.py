@@ -37,12 +37,15 @@ def parse_arguments() -> argparse.Namespace:
         search.add_argument("seeds", type=parse_seeds, help="SEED, or FIRST:END without END")
         search.add_argument("--only", default="", metavar="NAME,...", help=f"choose only from these {choices}")
         search.add_argument("--faults", default="all", help=f"the faults to keep: {faults}")
+    deployments = searches.add_parser("deployments", parents=[common], help="a bad release of a class, which is undone")
+    deployments.add_argument("seeds", type=parse_seeds, help="SEED, or FIRST:END without END")
+    deployments.set_defaults(only="", faults="all")
     steps = searches.add_parser("steps", parents=[common], help="one fault at each step of each rare procedure")
     steps.add_argument("patterns", nargs="*", default=["*"], metavar="PROCEDURE[/FAULT[/STEP]]", help="may contain *")
     steps.add_argument("--sample", type=int, metavar="N", help="try at most N steps for each procedure and fault")
     steps.add_argument("--seed", type=int, default=0, help="choose another interleaving")
     steps.add_argument("--list", action="store_true", help="only list the procedures and their faults")
-    everything = searches.add_parser("all", parents=[common], help="all three searches at full length")
+    everything = searches.add_parser("all", parents=[common], help="all searches at full length")
     everything.add_argument("--first-seed", type=int, default=0)
     return parser.parse_args()
 
@@ -51,7 +54,7 @@ def run_search(arguments: argparse.Namespace, simulations: list[Simulation]) -> 
     if arguments.search == "all":
         yield from run_steps(simulations, Case("steps", arguments.first_seed), "*")
         seeds = range(arguments.first_seed, arguments.first_seed + FULL_SEED_COUNT)
-        for search in ("replacements", "random"):
+        for search in ("deployments", "replacements", "random"):
             yield from run_cases(simulations, [Case(search, seed) for seed in seeds])
     elif arguments.search == "steps":
         template = Case("steps", arguments.seed, plant=arguments.plant)

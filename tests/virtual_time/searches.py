@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.virtual_time.cases import Case, Result
 from tests.virtual_time.simulation import Simulation
 
-FULL_SEED_COUNT = 2000  # for each of the two searches that take seeds
+FULL_SEED_COUNT = 2000  # for each of the searches that take seeds
 
 
 def run_cases(simulations: Sequence[Simulation], cases: Iterable[Case]) -> Iterator[Result]:

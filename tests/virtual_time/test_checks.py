@@ -44,6 +44,7 @@ PLANTED_BUGS = [
     ("a replicated class gave a stale result", "read_initial_state", calm("Commands", "class")),
     ("a failed command was not rolled back", "skip_rollback", calm("Commands", "class")),
     ("equal members have raised an alarm", "draw_digests", calm("Commands", "class")),
+    ("a repair has destroyed what callers were told", "count_all_votes_alike", Case("deployments")),
     ("the members' states differ", "never_repair", calm("Differences", "class")),
     ("a job was handed out twice, or not moved", "pop_without_removing", calm("Queues")),
     ("a job was popped for no client", "reply_null_to_pops", calm("Queues")),

@@ -1,4 +1,4 @@
-"""A fixed sample of the three searches. `make virtual-time` runs them at full length."""
+"""A fixed sample of the searches. `make virtual-time` runs them at full length."""
 
 import pytest
 from tests.virtual_time.cases import Case
@@ -41,6 +41,10 @@ def test_random_workloads_and_shortages(simulation, first_seed):
 def test_histories_of_lost_disks(simulation, first_seed):
     cases = [Case("replacements", seed) for seed in range(first_seed, first_seed + 20)]
     assert expect_no_failure(run_cases([simulation], cases)).counts["replacements begun"] > 5
+
+
+def test_undone_deployment_keeps_what_callers_were_told(simulation):
+    assert expect_no_failure(run_cases([simulation], [Case("deployments", 1)])).counts["calls that succeeded"] >= 5
 
 
 @pytest.mark.long(keep=1)

@@ -24,11 +24,16 @@ def report_result() -> None:
 
 def main() -> None:
     interpreter.separate_nodes()  # before the searches import the rest of tenure
-    from tests.virtual_time.driver import random_run
+    from tests.virtual_time.driver import deployments, random_run
     from tests.virtual_time.driver.replacements import episodes
     from tests.virtual_time.driver.steps import procedures
 
-    searches = {"random": random_run.run, "replacements": episodes.run, "steps": procedures.run}
+    searches = {
+        "random": random_run.run,
+        "replacements": episodes.run,
+        "steps": procedures.run,
+        "deployments": deployments.run,
+    }
     interpreter.import_lazy_modules()
     gc.collect()
     gc.freeze()

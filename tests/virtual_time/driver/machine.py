@@ -43,7 +43,10 @@ class Machine:
     Attributes:
         store: what the process has opened, and must close.
         api: what its clients call. It differs from `store` only with several groups.
+        replicated_class: the code that the next process runs, in the deployment "class".
     """
+
+    replicated_class: type = Ledger
 
     def __init__(self, cluster, number: int, member_id: int | None = None) -> None:
         self.cluster = cluster
@@ -144,7 +147,7 @@ class Machine:
         elif deployment == "open":
             store = tenure.open(self.directory, cluster=self.cluster_name, redis=redis, admin=admin, **member)
         elif deployment == "class":
-            store = Replicated(Ledger, self.directory, cluster=self.cluster_name, admin=admin, **member)
+            store = Replicated(self.replicated_class, self.directory, cluster=self.cluster_name, admin=admin, **member)
         else:
             options = {"groups": 3} if deployment == "groups" else {"redis": redis, "io_threads": 2}
             engine = NativeEngine(

@@ -9,6 +9,7 @@ from tests.virtual_time.driver.workloads.redis_connection import RedisConnection
 
 import tenure
 from tenure import errors
+from tenure.engine._machines import comparisons
 from tenure.engine._machines.repairs import Repairs
 from tenure.replicated import Replicated
 from tenure.replicated._machine import ReplicatedMachine
@@ -90,6 +91,11 @@ numbers = itertools.count()
 @instead_of(ReplicatedMachine, "digests")
 def draw_digests(digests, machine, check_time):
     return {"entries": next(numbers)}, {}
+
+
+@instead_of(comparisons, "choose_donor")
+def count_all_votes_alike(choose_donor, digests, standings, *arguments, **options):
+    return choose_donor(digests, dict.fromkeys(standings, 0), *arguments, **options)
 
 
 @instead_of(Repairs, "on_verdict")
