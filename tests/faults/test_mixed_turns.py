@@ -1,4 +1,4 @@
-"""Contended transactions stay exact while some processes run a release that knows no turns."""
+"""Contended transactions stay exact while some processes run the last release."""
 
 import contextlib
 import os
@@ -23,7 +23,7 @@ pytestmark = [
 ]
 
 CALLS = 40
-LONG_KEY = "x" * 1100  # an older leader refuses a turn that covers it
+LONG_KEY = "x" * 1100
 
 
 def contend(store):

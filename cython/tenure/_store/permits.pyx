@@ -6,9 +6,6 @@
 
 The requests of one semaphore wait in its queue, in order of arrival. The first is granted as soon as fewer permits are held
 than its own size says. So the queue is signalled whenever a permit is freed, and whenever a request leaves the queue.
-
-Leaders up to release 25a58941 reject the request as malformed. Clients of those releases take a permit without a size, and
-then count for themselves. They wait by holding a lock with the queue's name, which takes its turn among the requests here.
 """
 
 from libc.stdint cimport uint32_t, uint64_t
@@ -60,7 +57,7 @@ cdef inline bint is_behind_in_semaphore(const BlockedRequests* w, const WaitedKe
 
 
 cdef bint has_free_permit(Store* s, Key queue, uint64_t size, bint* fits) noexcept nogil:
-    """Whether fewer than `size` permits are held, and no older client holds the queue. Removes expired permits."""
+    """Whether fewer than `size` permits are held. Removes expired permits."""
     cdef char expired[MAX_PERMIT_KEY_BYTES]
     cdef Cursor at
     cdef Key key
@@ -77,8 +74,6 @@ cdef bint has_free_permit(Store* s, Key queue, uint64_t size, bint* fits) noexce
             if store_find_key(s, INTERNAL_DATABASE, key, fits) != NULL or not fits[0]:
                 return False
             cursor_seek(&at, s.versions.base, s.versions.head.databases[<uint32_t>INTERNAL_DATABASE].keys, key)
-        elif key.size == queue.size:
-            return False
         else:
             size -= 1
             cursor_next(&at)
@@ -87,9 +82,8 @@ cdef bint has_free_permit(Store* s, Key queue, uint64_t size, bint* fits) noexce
 
 cdef bint must_wait_in_semaphore(Store* s, uint64_t ticket, Key key, uint64_t size, bint* fits) noexcept nogil:
     """Whether a LOCK_ACQUIRE for the free lock `key` has to wait. `size` is 0 unless the request is for a permit."""
-    if size:
-        return has_earlier_waiter(&s.head.blocked, queue_of(key), ticket) or not has_free_permit(s, queue_of(key), size, fits)
-    return belongs_to_semaphore(key) and queue_of(key).size == key.size and has_earlier_waiter(&s.head.blocked, key, ticket)
+    return size != 0 and (
+        has_earlier_waiter(&s.head.blocked, queue_of(key), ticket) or not has_free_permit(s, queue_of(key), size, fits))
 
 
 cdef void pass_turn_in_semaphore(Store* s, uint64_t ticket, Key queue) noexcept nogil:

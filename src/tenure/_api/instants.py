@@ -12,7 +12,7 @@ lazy from collections.abc import Awaitable, Callable, Mapping, Sequence
 from tenure._api import reads
 from tenure._api.checked_state import CheckedState
 from tenure._api.codec import UNDECIDED, pin
-from tenure._api.commands import is_unrecognized, refusal, seconds_until
+from tenure._api.commands import refusal, seconds_until
 from tenure._api.covers import range_of_key
 from tenure._api.footprints import NO_FOOTPRINT, Footprint
 from tenure._api.looks import CHANGED_ERROR, find_instant, wait_for_claims
@@ -20,7 +20,7 @@ from tenure._api.pages import Pages, merge_pages, pairs_of
 from tenure._api.spanning_state import SpanningState
 from tenure._api.turns import Reads, Turns
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
-from tenure.errors import Conflict, InvalidArgument, Timeout
+from tenure.errors import Conflict, Timeout
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
 lazy from tenure._api.groups import Groups
@@ -82,11 +82,7 @@ async def read_together[T](
         for backend in covered:
             result, footprints[backend] = await read(backend)
             results.append(result)
-        try:
-            await find_instant(waits, footprints, deadline, newest=backend, is_lenient=is_lenient)
-        except InvalidArgument as error:
-            if not is_unrecognized(error):
-                raise
+        await find_instant(waits, footprints, deadline, newest=backend, is_lenient=is_lenient)
         return results
 
     return await retry_in_turns(waits, groups, lambda backend: covered.get(backend, list)(), attempt, deadline)
@@ -96,8 +92,8 @@ def in_all_groups(groups: Groups, bounds: Bounds) -> dict[Backend, Callable[[], 
     return dict.fromkeys(groups.backends, lambda: [bounds])
 
 
-async def values(waits: Waits, groups: Groups, parts: list[list[bytes]], deadline: float | None) -> list[Values] | None:
-    """Return the values of each part, which has the keys of one group. None if a member's release has no looks."""
+async def values(waits: Waits, groups: Groups, parts: list[list[bytes]], deadline: float | None) -> list[Values]:
+    """Return the values of each part, which has the keys of one group."""
     keys_of = {groups.owner_of(part[0]): part for part in parts}
 
     async def read(backend: Backend) -> tuple[Values, Footprint]:
@@ -118,12 +114,7 @@ async def values(waits: Waits, groups: Groups, parts: list[list[bytes]], deadlin
         return [None if value == 0 else value for value in stored], footprint
 
     covered = {backend: lambda keys=keys: list(map(range_of_key, keys)) for backend, keys in keys_of.items()}
-    try:
-        return await read_together(waits, groups, covered, read, deadline)
-    except InvalidArgument as error:
-        if is_unrecognized(error):
-            return None
-        raise
+    return await read_together(waits, groups, covered, read, deadline)
 
 
 def has_claims(state: PinnedState, bounds: Bounds = reads.ALL_KEYS) -> bool:
@@ -169,8 +160,8 @@ def count_keys(groups: Groups) -> int:
 
 def list_remotely(
     groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, values: bool, deadline: float | None
-) -> Pairs | None:
-    """Begin a listing over connections. Only its first page is retried. None if a member's release has no looks."""
+) -> Pairs:
+    """Begin a listing over connections. Only its first page is retried."""
 
     async def attempt(is_lenient: bool) -> Pairs:
         state = SpanningState(groups, deadline)
@@ -181,12 +172,7 @@ def list_remotely(
         return pairs_of(pages, first_page)
 
     timeout_s = seconds_until(deadline)
-    try:
-        return run_blocking(retry_in_turns(BLOCKING, groups, lambda _: [bounds], attempt, deadline))
-    except InvalidArgument as error:
-        if is_unrecognized(error):
-            return None
-        raise
+    return run_blocking(retry_in_turns(BLOCKING, groups, lambda _: [bounds], attempt, deadline))
 
 
 async def list_remotely_async(

@@ -162,7 +162,7 @@ class Turn:
         began = now_s()
         try:
             yield
-        except InvalidArgument, CommandFailed:  # `max_unit_bytes`, or an older leader's limit for notes
+        except InvalidArgument, CommandFailed:  # the note exceeds `max_unit_bytes`
             self._is_too_large = True
         except TenureError:  # an outage is for the attempt to report
             pass

@@ -2,7 +2,7 @@
 
     row      format u8 = 1, time i64, skew i64, ahead i64; then records until the end
     record   kind u8, size u32, then `size` bytes of content
-    post     release u16, id i64, epoch u64, after i64, arrival i64, end i64; then the request
+    post     format u16, id i64, epoch u64, after i64, arrival i64, end i64; then the request
 
 `Record` lists the record kinds. An unknown kind is skipped if it is 128 or higher, and is an error otherwise. Snapshots
 also use the row format to store their metadata (`Ledger`). See `leases.py` for read leases on key prefixes. Rule
@@ -15,14 +15,10 @@ import struct
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from tenure._postgresql.requests import concerns_ephemeral_key, is_extended_transaction, is_permit_or_batch
-
 ROW_FORMAT_VERSION = 1
 # Request format version; bump it when adding a request that older code would reject or misread.
 REQUEST_FORMAT_VERSION = 5
 OPTIONAL = 128
-REVOKE_PREFIX = b"\4\4"  # the first bytes of a request that revokes a lock
-FORCED_REVOKE_PREFIX = b"\4\5"
 # Marks a post that asks for the store's version to be advanced past a timestamp, which follows as a u64 in ms.
 RAISE_VERSION_PREFIX = b"\xffraise"
 
@@ -256,20 +252,6 @@ def chain_hash(previous: bytes, body: bytes) -> bytes:
     return digest.digest()[:16]
 
 
-def required_release(request: bytes) -> int:
-    """Return the minimum format version (`REQUEST_FORMAT_VERSION`) needed to execute a request.
-
-    Older processes ignore the request.
-    """
-    if is_permit_or_batch(request):
-        return 5
-    if is_extended_transaction(request) or concerns_ephemeral_key(request):
-        return 4
-    if request.startswith((RAISE_VERSION_PREFIX, FORCED_REVOKE_PREFIX)):
-        return 3
-    return 2 if b"TENURE.EVICTABLE" in request[:64] or request.startswith(REVOKE_PREFIX) else 1
-
-
 class Post(NamedTuple):
     """A pending request in the table `posts`, which any process may evaluate and answer in its next row.
 
@@ -287,7 +269,7 @@ class Post(NamedTuple):
 
     def encode(self) -> bytes:
         """Serialize the post."""
-        return POST.pack(required_release(self.request), *self[:-1]) + self.request
+        return POST.pack(REQUEST_FORMAT_VERSION, *self[:-1]) + self.request
 
     @classmethod
     def decode(cls, body: bytes) -> Post | None:

@@ -5,7 +5,6 @@ sender cannot make the receiver execute arbitrary code.
 """
 
 import array
-import enum
 import io
 import pickle
 import socket
@@ -34,18 +33,9 @@ ALLOWED_GLOBALS = {(item.__module__, item.__name__): item for item in PICKLE_ALL
 
 class Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> Any:
-        if (module, name) == ("builtins", "getattr"):
-            return enum_member
         if (module, name) not in ALLOWED_GLOBALS:
             raise errors.InvalidArgument(f"{module}.{name} cannot be passed between processes: use a built-in type")
         return ALLOWED_GLOBALS[module, name]
-
-
-def enum_member(kind: object, name: str) -> object:
-    """A `getattr` that only looks up enum members, which the last release on Python 3.11.2 pickles that way."""
-    if not isinstance(kind, enum.EnumType) or name not in kind.__members__:
-        raise errors.InvalidArgument("builtins.getattr cannot be passed between processes: use a built-in type")
-    return kind.__members__[name]
 
 
 def send_descriptors(connection: socket.socket, data: bytes, numbers: Sequence[int], flags: int = 0) -> int:

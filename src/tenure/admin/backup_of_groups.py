@@ -18,7 +18,7 @@ lazy from pathlib import Path
 from tenure.admin.backup import BEGUN, ON_DISK, download, receive
 from tenure.admin.client import ask_status
 from tenure.engine._directory.share import Share, store_name
-from tenure.errors import InvalidArgument, TenureError
+from tenure.errors import TenureError
 from tenure.migration.backup import CHUNK_BYTES, Manifest, add_manifest, group_backup_name, verify
 from tenure.migration.backup_lock import CutMissed, between_transactions, with_retries
 from tenure.migration.files import new_file
@@ -62,20 +62,9 @@ class GroupDownload:
     def begin(self, answer_when: str) -> None:
         """Return once the member's snapshot has begun."""
         with self._blaming_member():
-            try:
-                self._request(answer_when=answer_when)
-            except MigrationError as error:
-                if (
-                    not isinstance(cause := error.__cause__, InvalidArgument)
-                    or cause.details.get("field") != "answer_when"
-                ):
-                    raise
-                self._request()  # a group with a member of an older release takes part in no transaction over groups
-
-    def _request(self, **fields: str) -> None:
-        self.is_wanted = True
-        self.chunks = download(self.addresses[0], self.timeout_s, self.credentials_at, **fields)
-        next(self.chunks)
+            self.is_wanted = True
+            self.chunks = download(self.addresses[0], self.timeout_s, self.credentials_at, answer_when=answer_when)
+            next(self.chunks)
 
     def finish(self) -> Manifest:
         """Receive and verify the backup."""

@@ -11,15 +11,12 @@ from tenure.engine._directory import members_file
 from tenure.errors import Refused
 lazy from tenure.config import Config
 
-__all__ = ["GROUP_GUARD_SETTING", "LOCAL_ONLY_SETTINGS", "build_invitation"]
+__all__ = ["LOCAL_ONLY_SETTINGS", "build_invitation"]
 
 # Settings that concern only one machine, or that each operator must choose explicitly.
 LOCAL_ONLY_SETTINGS = frozenset(
     {"fsync", "insecure", "call_timeout_s", "shutdown_timeout_s", "secret", *CREDENTIAL_FILES}
 )
-# A dummy setting, added when the cluster is one group of a larger store. Older releases would mistake the group for a
-# whole store. They reject invitations with unknown settings, so this one keeps them from joining.
-GROUP_GUARD_SETTING = "group"
 
 
 def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Config) -> dict[str, object]:
@@ -47,6 +44,4 @@ def build_invitation(cluster: str, directory: str | os.PathLike[str], config: Co
         },
         **extra,  # not in "config", where older releases reject unknown names
     }
-    if roster.share is not None:
-        invitation["config"][GROUP_GUARD_SETTING] = roster.share.group
     return invitation

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 lazy from collections.abc import Callable, Iterator, Sequence
 
 from tenure._api.codec import locks
-from tenure._api.commands import is_unrecognized
 from tenure._process.clock import monotonic_s
 from tenure._process.threads import daemon_thread
 from tenure._wire import spans
@@ -134,9 +133,5 @@ class BackupLock:
                 return bool(spans.decode_list(group.send(spans.LIST_REQUEST, self._timeout_s)))
             except OutcomeUnknown as error:  # the request changes nothing
                 raise Timeout(str(error)) from error
-            except TenureError as error:
-                if is_unrecognized(error):  # an older leader prepares nothing
-                    return False
-                raise
 
         return any(list(self._pool.map(ask, self._groups)))

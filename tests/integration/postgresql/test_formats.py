@@ -11,11 +11,8 @@ from tests.harness.timing import STABLE
 from tests.integration.postgresql.sites import ENDLESS_S
 
 import tenure
-from tenure._api.codec import deduplication, transaction
-from tenure._api.commands import KEEP_TTL
-from tenure._api.lock_names import EPHEMERAL_PREFIX, SEMAPHORE_PREFIX
 from tenure._postgresql.requests import parse_lock_request, within_epoch
-from tenure._postgresql.rows import Answer, Epoch, Post, Prefix, Row, Server, State, Unknown, required_release
+from tenure._postgresql.rows import Answer, Epoch, Post, Prefix, Row, Server, State, Unknown
 from tenure._store import locks
 
 RECORDED = sorted(Path(__file__).with_name("recorded").glob("*.sql"))
@@ -92,24 +89,3 @@ def test_adjusting_a_lock_request_changes_only_its_durations(name, holder, ttl_m
             mark(locks.encode(locks.ACQUIRE, name, holder, ttl_ms, timeout_ms, note))
         ).adjusted(500, 200)
         assert adjusted == mark(locks.encode(locks.ACQUIRE, name, holder, ttl_ms + 500, max(0, timeout_ms - 200), note))
-
-
-def test_fenced_commits_and_ephemeral_keys_are_hidden_from_releases_before_format_4():
-    """An older instance would answer that such a request is malformed, or release a lock without its key."""
-
-    def commit(expiry, required=()):
-        return transaction.encode(0, 0, {}, [], {b"key": (b"value", expiry)}, required)
-
-    newer = [commit(0, [(b"door", 1, 2)]), commit(KEEP_TTL)]
-    newer += [deduplication.encode(7, 1, 1, request) for request in newer]
-    newer += [locks.encode(kind, EPHEMERAL_PREFIX + b"key", 1) for kind in (locks.ACQUIRE, locks.RENEW, locks.RELEASE)]
-    assert {required_release(request) for request in newer} == {4}
-    assert required_release(commit(0)) == required_release(locks.encode(locks.ACQUIRE, b"door", 1)) == 1
-
-
-def test_permits_and_batches_of_renewals_are_hidden_from_releases_before_format_5():
-    permit = SEMAPHORE_PREFIX + b"pool\0" + b"2:ab"
-    newer = [locks.encode(locks.ACQUIRE, permit, 1, 100, 0, b"", b"\2")]
-    newer += [locks.encode(locks.RENEW_MANY, b"", 0, 100, 0, b"", b"\1a\7")]
-    assert {required_release(request) for request in newer} == {5}
-    assert {required_release(locks.encode(kind, permit, 1)) for kind in (locks.ACQUIRE, locks.RELEASE)} == {1}

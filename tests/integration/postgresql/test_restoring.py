@@ -4,14 +4,12 @@ import logging
 
 import pytest
 from tests.harness import postgresql_operations as operations
-from tests.harness.older_leader import reject_newer_lock_requests
 from tests.harness.postgresql_server import Server, url_of
 from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, await_timeout, counts, is_free, token_of
 
-from tenure._services.locks.permit_polling import PermitPolling
 from tenure.errors import InvalidArgument, Timeout
 
 pytest.importorskip("psycopg", exc_type=ImportError)
@@ -67,21 +65,6 @@ def test_failover_pause_holds_back_locks_and_permits_and_is_no_lock_held(site, k
     assert store.get("key") is None
     with pytest.raises(Timeout, match="failover_pause_s"):
         wanted.acquire(timeout=timeout)
-
-
-def test_permit_of_an_older_holder_honours_the_failover_pause_after_a_mid_acquire_restore(site, monkeypatch):
-    store, take = site.open(failover_pause_s=ENDLESS_S), PermitPolling._take
-
-    def take_and_restore(polling, permit):
-        yield from take(polling, permit)
-        with operations.pg_restore(site.server, site.schema):
-            store["key"] = b"undone, like the renewal of another holder"
-        assert store.get("key") is None
-
-    reject_newer_lock_requests(monkeypatch, store._backend)
-    monkeypatch.setattr(PermitPolling, "_take", take_and_restore)
-    with pytest.raises(Timeout, match="failover_pause_s"):
-        store.semaphore("pool", 1, ttl=ENDLESS_S).acquire(timeout=0)
 
 
 def test_vacuum_full_and_reindex_do_not_affect_locks(site):

@@ -4,11 +4,9 @@ import pytest
 
 from tenure._api.codec import locks
 from tenure._api.codec_python import pack
-from tenure._api.holders import held_from
 from tenure._api.lock_names import SEMAPHORE_PREFIX
 from tenure._dev.redis_driver import RedisDriver
 from tenure._sandbox.native_store import CompiledMachine
-from tenure._services.locks.permit_polling import count_ahead
 
 QUEUE = SEMAPHORE_PREFIX + b"pool\0"
 NOW_MS = 1_800_000_000_000
@@ -27,22 +25,6 @@ def test_permit_that_has_expired_does_not_count_before_it_is_collected():
     times = (NOW_MS, NOW_MS, NOW_MS + 99, NOW_MS + 100, NOW_MS + 100, NOW_MS + 100)
     answers = [machine.offer(holder, take(holder, 2), now_ms) for holder, now_ms in enumerate(times, 1)]
     assert [bool(locks.decode(answer)) for answer in answers] == [True, True, False, True, True, False]
-
-
-def test_older_clients_permits_count_and_their_queue_lock_takes_its_turn():
-    machine, forever = CompiledMachine(), locks.WAIT_FOREVER_MS
-
-    def ask(ticket, request):
-        answer = machine.offer(ticket, request, NOW_MS)
-        return answer if answer is None else sorted(machine.catch_up(NOW_MS))
-
-    assert ask(1, locks.encode(locks.ACQUIRE, QUEUE + b"1:1", 1, 100)) == []
-    assert ask(2, take(2, wait_ms=forever)) is None
-    assert ask(3, locks.encode(locks.ACQUIRE, QUEUE, 3, 100, forever)) is None
-    assert ask(4, take(4, wait_ms=forever)) is None
-    assert ask(5, release(1)) == [2, 3]
-    assert ask(6, release(2)) == []
-    assert ask(7, locks.encode(locks.RELEASE, QUEUE, 3)) == [4]
 
 
 def renew_many(listed):
@@ -64,10 +46,3 @@ def test_malformed_request_changes_nothing(malformed):
     group.call(b"TENURE.CALL", locks.encode(locks.ACQUIRE, b"a", 1, 50), now_ms=1000)
     index = group.index
     assert (group.call(b"TENURE.CALL", malformed, now_ms=1000)[:1], group.index) == (b"-", index)
-
-
-def test_polling_counts_later_holders_with_a_larger_semaphore_size():
-    def permits(*sizes):
-        return [held_from([b"s\0%d:0" % size, token, 0, 0, b""]) for token, size in enumerate(sizes)]
-
-    assert [count_ahead(permits(*sizes), 1, 2) for sizes in ((2, 2, 2), (2, 2, 5))] == [1, 2]

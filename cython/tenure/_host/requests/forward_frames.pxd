@@ -13,8 +13,8 @@ cdef enum:
     DATA_GIVE_UP = 3
 
 cdef enum ForwardFlags:
-    # Bits of `ForwardHead.flags`. Older builds of tenure (up to commit 39ca597c) neither set nor read them.
-    FORWARD_HAS_FLAGS = 1       # the sender's build knows these flags, and the codes ANSWER_EMPTY and OUTCOME_DROPPED
+    # Bits of `ForwardHead.flags`.
+    FORWARD_HAS_FLAGS = 1       # always set, or a leader of release c2fd04af would not send ANSWER_EMPTY and OUTCOME_DROPPED
     FORWARD_MAY_BLOCK = 2
 
 cdef enum:

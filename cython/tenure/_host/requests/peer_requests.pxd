@@ -13,7 +13,6 @@ cdef struct PeerRequest:
     uint64_t incarnation
     uint64_t request_id
     uint32_t flags              # ForwardFlags
-    bint is_cut_off             # a connection to or from `peer` has broken since the request arrived
     PeerRequest* older
     PeerRequest* newer          # also the link in the free list
 

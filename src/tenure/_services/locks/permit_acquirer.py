@@ -8,11 +8,10 @@ import math
 from weakref import WeakSet
 
 from tenure._services.locks.lock import lacks_background_thread, release_acquisition, release_acquisition_async
-from tenure._services.locks.permit_polling import PermitPolling
 from tenure._services.locks.permits import new_permit
 from tenure._services.locks.renewals import renewals
 from tenure._services.locks.wait_metrics import WaitRecorder
-from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, Refused, TenureError
+from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown
 lazy from tenure._services.locks.acquisitions import Acquisition, LockOptions
 lazy from tenure._services.locks.blocks import Entry
 
@@ -34,8 +33,6 @@ class PermitAcquirer:
         queue.backend.attach()
         self._queue, self._size, self._entry, self._deadline = queue, size, entry, deadline
         self._permit = permit = new_permit(queue, size, entry)
-        self._taken = [permit]  # what an error must release
-        self._doubt: OutcomeUnknown | None = None  # set if the request before the fallback may have been granted
         if permit.block.caller.task is not None:
             permits_of_tasks.add(permit)
 
@@ -48,16 +45,13 @@ class PermitAcquirer:
             keeper.add(permit)
             with WaitRecorder(self._queue):
                 keeper.backlog.wait(permit, deadline)
-                try:
-                    permit.acquire(deadline)
-                except Refused as refusal:
-                    return self._adopt(self._fall_back(refusal, deadline).run())
+                permit.acquire(deadline)
                 keeper.keep(permit)
                 return permit
         except BaseException as error:
             self._fail(error)
-            if lacks_background_thread(self._taken[-1], error):
-                release_acquisition(self._taken[-1])
+            if lacks_background_thread(permit, error):
+                release_acquisition(permit)
             if isinstance(error, LockHeld) and not may_wait:
                 raise (InvalidArgument if self._deadline == math.inf else LockHeld)(DEADLOCK_ERROR) from None
             raise
@@ -70,16 +64,13 @@ class PermitAcquirer:
             keeper.add(permit)
             with WaitRecorder(self._queue):
                 await keeper.backlog.wait_async(permit, self._deadline)
-                try:
-                    await permit.acquire_async(self._deadline)
-                except Refused as refusal:
-                    return self._adopt(await self._fall_back(refusal, self._deadline).run_async())
+                await permit.acquire_async(self._deadline)
                 keeper.keep(permit)
                 return permit
         except BaseException as error:
             self._fail(error)
-            if lacks_background_thread(self._taken[-1], error):
-                await release_acquisition_async(self._taken[-1])
+            if lacks_background_thread(permit, error):
+                await release_acquisition_async(permit)
             raise
 
     def _would_stall_tasks(self) -> bool:
@@ -95,28 +86,9 @@ class PermitAcquirer:
         ]
         return len(stalled) >= self._size or not all(other.token for other in stalled)
 
-    def _fall_back(self, refusal: Refused, deadline: float) -> PermitPolling:
-        if refusal.details.get("reason") != "older_member":
-            raise refusal
-        if isinstance(refusal.__cause__, OutcomeUnknown):
-            self._doubt = refusal.__cause__
-        renewals().abandon(self._permit)
-        return PermitPolling(self._queue, self._size, self._entry, deadline, self._taken)
-
-    def _adopt(self, permit: Acquisition) -> Acquisition:
-        if permit.is_store_closing:
-            raise renewals().refusal()
-        if permit.block.caller.task is not None:
-            permits_of_tasks.add(permit)
-        return permit
-
     def _fail(self, error: BaseException) -> None:
-        for acquisition in self._taken:
-            renewals().abandon(acquisition)
+        renewals().abandon(self._permit)
         self._entry.exit = None
         # Closing the store cancels the wait. A connection may be closed before the reply to that arrives.
-        is_closing = any(acquisition.is_store_closing for acquisition in self._taken)
-        if is_closing and isinstance(error, LockHeld | OutcomeUnknown | Closed):
+        if self._permit.is_store_closing and isinstance(error, LockHeld | OutcomeUnknown | Closed):
             raise renewals().refusal() from None
-        if self._doubt is not None and isinstance(error, TenureError) and not isinstance(error, LockHeld):
-            raise self._doubt from None

@@ -23,11 +23,6 @@ def new_permit(queue: LockOptions, size: int, entry: Entry) -> Acquisition:
     return Acquisition(options, Block(entry, reenters=False))
 
 
-def size_of(permit: Held) -> int:
-    """Return the size that a permit's holder specified."""
-    return int(permit.name.rpartition(b"\0")[2].partition(b":")[0])
-
-
 def listing_command(queue: LockOptions) -> list[bytes]:
     """Build the query that lists a semaphore's permits, and the lock with its queue's name."""
     return holders_command(queue.name, queue.family + b"\1")
