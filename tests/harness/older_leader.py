@@ -1,35 +1,27 @@
-"""Makes a leader answer newer requests as release 25a58941 does."""
+"""Makes a leader answer newer requests as an older release does."""
 
 lazy import pytest
 
-from tenure._api import commands, eviction_marks
 from tenure._api.codec import locks
-from tenure._api.codec_python import split_lock
-from tenure._api.lock_names import SEMAPHORE_PREFIX
+from tenure._api.databases import Database
 
 
-def refuse_marks_for_entries(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Misspell ENTRIES and RESULTS, so that the leader does not know them. Refused marks are retried at once."""
-    build = commands.mark_evictable_request
+def refuse_prefixes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Misspell PREFIX, so that the leader rejects it as release c2fd04af does. It is then sent before every write."""
+    monkeypatch.setattr("tenure.django._cache_prefixes.RETRY_S", 0)
+    for name in ("write", "write_async"):
 
-    def misspell(database: int, *choice: bytes) -> bytes:
-        return build(database, *(b"UNKNOWN" if word in (b"ENTRIES", b"RESULTS") else word for word in choice))
+        def misspell(data, *words, write=getattr(Database, name)):  # noqa: B008
+            return write(data, *(b"UNKNOWN" if word == b"PREFIX" else word for word in words))
 
-    monkeypatch.setattr(commands, "mark_evictable_request", misspell)
-    monkeypatch.setattr(eviction_marks, "RETRY_S", 0)
+        monkeypatch.setattr(Database, name, misspell)
 
 
-def reject_newer_lock_requests(monkeypatch, backend):
-    """Turn each request for a permit, or to renew many locks, into one that the store rejects as malformed."""
+def reject_batched_renewals(monkeypatch, backend):
+    """Turn each request to renew many locks into one that the store rejects as malformed, as release 25a58941 does."""
 
     def garble(request):
-        if not (kind := locks.kind_of(request)):
-            return request
-        name, *_, tail = split_lock(request)
-        is_permit = kind == locks.ACQUIRE and name.startswith(SEMAPHORE_PREFIX) and tail.startswith(b"\0\1")
-        if is_permit:
-            return locks.encode(kind, b"not a permit", 1, 1, 0, b"", b"\1")
-        return locks.encode(kind, b"", 0) if kind == locks.RENEW_MANY else request
+        return locks.encode(locks.RENEW_MANY, b"", 0) if locks.kind_of(request) == locks.RENEW_MANY else request
 
     for method in ("send", "send_async"):
         send = getattr(backend, method)

@@ -90,6 +90,11 @@ class InstanceBackend(Backend):
         return self._timeout_s
 
     @property
+    def failover_s(self) -> float:
+        """See `Backend`. There are no elections."""
+        return 0.0
+
+    @property
     def given_address(self) -> str:
         """See `Backend`."""
         return str(self._terms.address)

@@ -12,6 +12,7 @@ from tenure._host.attached.local_front import LocalFrontEnd
 from tenure._process.clock import monotonic_s
 from tenure._process.fork_gate import delaying_forks
 from tenure._shared import release_on_death
+from tenure.config import failover_seconds
 from tenure.engine._arguments import MemberArguments
 from tenure.engine._opening import open_engine
 from tenure.engine._runtime.transient_failures import Reopening, transient_failure
@@ -146,6 +147,7 @@ class MemberTenant:
         config = self.engine.config
         return {
             "call_timeout_s": config.call_timeout_s,
+            "failover_s": failover_seconds(config.election_timeout_s),
             "shutdown_timeout_s": config.shutdown_timeout_s,
             "max_unit_bytes": config.options()["max_unit_bytes"],
             "max_frame_bytes": config.max_frame_bytes,

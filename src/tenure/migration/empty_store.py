@@ -27,7 +27,7 @@ def create_empty_store(
 
     All `voters` must be created with the same `after` and the same tenure release.
     """
-    roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share)
+    roster = Roster(cluster_uuid(cluster), tuple(sorted(voters)), base_index=INDEX, share=share, is_restored=True)
     driver = Driver(KeyValueMachine(), MAX_VALUE_BYTES)
     driver.jump(after + 1)
     # Record the feature level now, or the store could not use the latest features until a trial period had passed.

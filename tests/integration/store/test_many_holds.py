@@ -2,14 +2,17 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import math
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.older_leader import reject_newer_lock_requests
+from tests.harness.older_leader import reject_batched_renewals
+from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
 
+import tenure
 from tenure._api.codec import locks
 from tenure._process.background import background
 from tenure._services.locks.renewals import renewals
@@ -19,27 +22,15 @@ HOUR = 3600
 IN_ONE_PROCESS = {"sandbox", "plain sandbox", "memory"}
 
 
-@pytest.fixture(
-    scope="module",
-    params=[*((way, False) for way in WAYS), *((way, True) for way in WAYS if way not in IN_ONE_PROCESS)],
-    ids=lambda param: param[0] + ", older leader" * param[1],
-)
-def opened(request, tmp_path_factory):
-    way, is_older = request.param
-    with WAYS[way].open(tmp_path_factory.mktemp("store")) as store, pytest.MonkeyPatch.context() as patch:
-        if is_older:
-            reject_newer_lock_requests(patch, store._groups.owner_of_name("{holds}"))
-        yield store, is_older
+@pytest.fixture(scope="module", params=WAYS)
+def way(request):
+    return request.param
 
 
-@pytest.fixture
-def store(opened):
-    return opened[0]
-
-
-@pytest.fixture
-def is_older(opened):
-    return opened[1]
+@pytest.fixture(scope="module")
+def store(way, tmp_path_factory):
+    with WAYS[way].open(tmp_path_factory.mktemp("store")) as store:
+        yield store
 
 
 def renew_now(held):
@@ -55,14 +46,25 @@ def renew_now(held):
     wait_until(lambda: all(one.valid_until > until or one.is_lost() for one, until in before.items()))
 
 
-def test_one_request_renews_all_kinds_and_only_the_lost_ones_are_lost(store, is_older, monkeypatch):
+def test_one_request_renews_all_kinds_and_only_the_lost_ones_are_lost(store, monkeypatch):
+    check_renewals(store, monkeypatch, is_older=False)
+
+
+@pytest.mark.parametrize("way", [way for way in WAYS if way not in IN_ONE_PROCESS], indirect=True)
+def test_locks_are_renewed_singly_if_the_leader_knows_no_batches(store, monkeypatch):
+    reject_batched_renewals(monkeypatch, store._groups.owner_of_name("{holds}"))
+    check_renewals(store, monkeypatch, is_older=True)
+
+
+def check_renewals(store, monkeypatch, *, is_older):
     backend, kinds = store._groups.owner_of_name("{holds}"), []
     send = backend.send_async
     monkeypatch.setattr(backend, "send_async", lambda one, *rest: kinds.append(locks.kind_of(one)) or send(one, *rest))
     with contextlib.ExitStack() as stack:
         keys = [store.ephemeral(f"{{holds}}/{number}", b"up", ttl=HOUR + 0.001).acquire() for number in range(9)]
-        others = [store.lock("{holds}", ttl=HOUR), store.elected("{holds}", ttl=HOUR)]
-        held = keys + [one.acquire() for one in (*others, store.semaphore("{holds}", 1, ttl=HOUR))]
+        name = "{holds}" + "older" * is_older  # the other test's revoked lock lasts until its TTL ends
+        others = [store.lock(name, ttl=HOUR), store.elected(name, ttl=HOUR)]
+        held = keys + [one.acquire() for one in (*others, store.semaphore(name, 1, ttl=HOUR))]
         for one in held:
             stack.callback(one.release)
         kinds.clear()
@@ -78,6 +80,18 @@ def test_one_request_renews_all_kinds_and_only_the_lost_ones_are_lost(store, is_
         assert [number for number, one in enumerate(held) if one.lost.is_set()] == [0, 4, 5, 9]
         assert (store.get("{holds}/8"), store.ttl("{holds}/5")) == (b"up", math.inf)
     store.delete("{holds}/5")
+
+
+@pytest.mark.parametrize("kind", ["member", "worker", "connection"])
+def test_batch_that_exceeds_max_unit_bytes_is_split(tmp_path, kind):
+    config = dataclasses.replace(STABLE, max_unit_bytes=2 << 10)
+    with contextlib.ExitStack() as stack:
+        store = stack.enter_context(tenure.open(tmp_path, shared=kind == "worker", redis="127.0.0.1:0", config=config))
+        if kind == "connection":
+            store = stack.enter_context(tenure.connect(store.engine.redis_address, timeout=HANG_S))
+        held = [stack.enter_context(store.ephemeral(f"{number:0100}", b"up", ttl=HOUR)) for number in range(60)]
+        renew_now(held)
+        assert not any(one.lost.is_set() for one in held)
 
 
 def test_tasks_fill_a_semaphore_and_never_exceed_it(store):

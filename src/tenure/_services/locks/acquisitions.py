@@ -35,7 +35,6 @@ from tenure.errors import (
     LockHeld,
     LockLost,
     LockNotHeld,
-    NotLeader,
     OutcomeUnknown,
     Refused,
     TenureError,
@@ -241,7 +240,11 @@ class Acquisition:
             step = next_step(steps, answer)
 
     def _acquire_steps(self, deadline: float) -> Steps:
-        note, is_in_doubt, ends_at = own_note() + RETRIES_IF_DISMISSED, False, max(deadline, now_s()) + GRACE_S
+        note, is_in_doubt, began = own_note() + RETRIES_IF_DISMISSED, False, now_s()
+        ends_at = max(deadline, began) + GRACE_S
+        if ends_at != math.inf:  # a short timeout limits the wait for other holders, but must outlast an election
+            backend = self.options.backend
+            ends_at = max(ends_at, began + min(backend.failover_s, backend.default_timeout_s))
         granted_to, granted, wall_sent_at = -1, 0.0, 0.0
         wait_expired = False
         self.release_on_death(is_wanted=True)
@@ -267,8 +270,6 @@ class Acquisition:
                 self.may_be_held = is_in_doubt
                 if wait_expired and isinstance(answer, Timeout | OutcomeUnknown) and not is_failover_pause(answer):
                     raise self.options.held() from answer  # the group is merely slow
-                if self.options.size and may_be_rejection(answer, deadline):  # see `permit_polling`
-                    raise Refused("the leader does not grant permits: upgrade it", reason="older_member") from answer
                 if self.options.value is not None and is_unrecognized(answer):
                     message = f"the store's feature level does not support ephemeral keys yet: {RAISE_LEVEL_HINT}"
                     raise Refused(message, reason="older_member") from answer
@@ -436,26 +437,21 @@ class Acquisition:
         self.lose(None)
         self.holder, self.may_be_held = secrets.randbits(64), False
 
-    def end(self) -> None:
-        """Record that the acquisition's block has ended, so that renewals stop. Does not release the lock."""
+    def end(self, *, has_failed: bool = False) -> None:
+        """Record that the acquisition's block has ended, so that renewals stop. Does not release the lock.
+
+        A block that has failed, as after a timeout or a cancellation, may leave work behind. That work sees `lost`.
+        """
         self.mark_lost_if_expired()
         self.valid_until = 0.0
+        if has_failed:
+            self.lose(None)
         self.options.notifier.notify()
 
     @property
     def release_timeout_s(self) -> float:
         """The timeout for the request that releases the lock: a third of the TTL."""
         return self.options.ttl_ms / 3000
-
-
-def may_be_rejection(error: TenureError, deadline: float) -> bool:
-    """Whether `error` may stand for an older leader's rejection of a request that could wait until `deadline`.
-
-    A member reports the rejection of a request that it has resent as `NotLeader`, or as `OutcomeUnknown` if the former
-    leader never answered.
-    """
-    is_early_doubt = isinstance(error, OutcomeUnknown) and now_s() < deadline
-    return is_early_doubt or isinstance(error, NotLeader) or is_unrecognized(error)
 
 
 def next_step(steps: Steps, answer: bytes | TenureError) -> tuple[bytes, float | None] | None:

@@ -33,7 +33,7 @@ class LockCalls:
 
         Raises:
             LockHeld: another client still holds the lock after `timeout`. It is a subclass of `Timeout`.
-            Timeout, OutcomeUnknown: the group did not respond within `timeout` plus one second. The lock is not held.
+            Timeout, OutcomeUnknown: the group did not respond in time, as in an outage. The lock is not held.
             LockLost: raised when the block ends, if the lock was lost meanwhile and the block raised nothing itself.
         """
         return Lock(self._groups.owner_of_name(name), key_bytes(name), ttl, timeout, release_on_death=release_on_death)
@@ -54,7 +54,7 @@ class LockCalls:
 
         Raises:
             LockHeld: another client still holds the role after `timeout`. It is a subclass of `Timeout`.
-            Timeout, OutcomeUnknown: the group did not respond within `timeout` plus one second. The role is not held.
+            Timeout, OutcomeUnknown: the group did not respond in time, as in an outage. The role is not held.
         """
         return Lock(
             self._groups.owner_of_name(role),
@@ -115,7 +115,7 @@ class LockCalls:
 
         Raises:
             LockHeld: another client still holds the key after `timeout`. It is a subclass of `Timeout`.
-            Timeout, OutcomeUnknown: the group did not respond within `timeout` plus one second. The key is not held.
+            Timeout, OutcomeUnknown: the group did not respond in time, as in an outage. The key is not held.
             Refused: the store is full, or an upgrade is not complete. The message says which step is missing.
             LockLost: raised when the block ends, if the key was lost meanwhile and the block raised nothing itself.
         """

@@ -253,7 +253,7 @@ class LockObject[L: (Loss, AsyncLoss)]:
 
     # --------------------------------------------------------------------------------------------------------- leaving
 
-    def _end_entry(self, entry: Entry | None) -> Acquisition | None:
+    def _end_entry(self, entry: Entry | None, exc_info: tuple[Any, ...]) -> Acquisition | None:
         """End an entry. If no entries remain, returns the acquisition, which the caller must then release."""
         acquisition = self._acquisitions.latest()
         if acquisition is None or not acquisition.here[0]:  # after a fork, the lock still belongs to the parent
@@ -261,7 +261,7 @@ class LockObject[L: (Loss, AsyncLoss)]:
         if entry is not None and entry.block is None:  # a subclass has called `__enter__`
             entry.exit, entry = None, None
         if is_last := acquisition.block.remove(entry):
-            acquisition.end()
+            acquisition.end(has_failed=bool(exc_info) and exc_info[0] is not None)
         elif entry is not None and acquisition.block.continues(entry.block):
             logger.warning("%s %s", self._options, NESTED_ACQUIRE_WARNING)
         if entry is not None:
@@ -345,7 +345,7 @@ class Lock(LockObject[Loss]):
 
         Raises:
             LockHeld: another client still holds the lock after `timeout`. It is a subclass of `Timeout`.
-            Timeout, OutcomeUnknown: the group did not respond within `timeout` plus one second. The lock is not held.
+            Timeout, OutcomeUnknown: the group did not respond in time, as in an outage. The lock is not held.
         """
         self._enter(Entry(), self._deadline(timeout), reenters=False)
         return self._pinned_copy()
@@ -432,7 +432,7 @@ class Lock(LockObject[Loss]):
     def _leave(self, entry: Entry | None, *exc_info: Any) -> None:
         try:
             error = self._loss_error(entry, exc_info)
-            release_acquisition(self._end_entry(entry))
+            release_acquisition(self._end_entry(entry, exc_info))
         except BaseException:
             renewals().request_scan()
             raise
@@ -540,7 +540,7 @@ class AsyncLock(LockObject[AsyncLoss]):
         keeper = renewals()
         try:
             error = self._loss_error(entry, exc_info)
-            acquisition = self._end_entry(entry)
+            acquisition = self._end_entry(entry, exc_info)
             if acquisition is not None and (GeneratorExit in exc_info[:1] or not acquisition.may_be_held):
                 keeper.request_scan()  # a coroutine that is being garbage-collected cannot await
                 acquisition = None

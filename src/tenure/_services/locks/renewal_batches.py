@@ -10,7 +10,7 @@ lazy from collections.abc import Iterable, Iterator
 from tenure._api.codec import locks
 from tenure._api.commands import is_unrecognized
 from tenure._process.clock import now_s
-from tenure.errors import TenureError
+from tenure.errors import InvalidArgument, TenureError, TooLarge
 lazy from tenure._api.backend import Backend
 lazy from tenure._services.locks.acquisitions import Acquisition
 
@@ -47,6 +47,8 @@ async def renew(batch: list[Acquisition]) -> None:
     except TenureError as error:
         if len(batch) > 1 and is_unrecognized(error):  # the leader runs release 25a58941
             await renew_together([acquisition] for acquisition in batch)
+        elif len(batch) > 1 and isinstance(error, TooLarge | InvalidArgument):  # it exceeds `max_unit_bytes`
+            await renew_together([batch[::2], batch[1::2]])
         else:
             await asyncio.sleep(RETRY_S)
         return

@@ -353,6 +353,8 @@ class Renewals:
 
     async def _release_acquisition(self, acquisition: Acquisition) -> None:
         if not acquisition.is_store_closing:
+            if acquisition.valid_until and acquisition.block.entries:  # an exception has interrupted its `__exit__`
+                acquisition.lose(None)
             acquisition.valid_until = 0.0
             acquisition.options.notifier.notify()
         try:

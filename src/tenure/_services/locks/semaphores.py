@@ -80,7 +80,7 @@ class SemaphoreObject:
         """End a `with` block. Returns the acquisition to release, and the error to raise afterwards."""
         held = self._pop(entry)
         error = held.loss_error() if held is not None and raised is None else None
-        return end_permit_block(held), error
+        return end_permit_block(held, has_failed=raised is not None), error
 
     def _pop(self, entry: Entry | None) -> Acquisition | None:
         """Remove and return the acquisition of the permit to release, or None if there is none.
@@ -114,13 +114,13 @@ def require_held(acquisition: Acquisition | None) -> Acquisition:
     return acquisition
 
 
-def end_permit_block(acquisition: Acquisition | None) -> Acquisition | None:
+def end_permit_block(acquisition: Acquisition | None, *, has_failed: bool = False) -> Acquisition | None:
     """End a permit's block. Returns the acquisition for the caller to release, or None if no release is needed."""
     if acquisition is None or not acquisition.here[0]:  # after a fork, the permit still belongs to the parent
         return None
     entries = dict(acquisition.block.entries)
     acquisition.block.entries.clear()
-    acquisition.end()
+    acquisition.end(has_failed=has_failed)
     for entry in entries:
         entry.exit = None  # drop the weak reference, whose callback would wake the background thread
     return acquisition

@@ -71,6 +71,7 @@ class CopyTenant:
         """See `Tenant`."""
         return {
             "call_timeout_s": self._timeout_s,
+            "failover_s": 0.0,
             "shutdown_timeout_s": CLOSE_TIMEOUT_S,
             "max_unit_bytes": MAX_VALUE_BYTES,
             "max_frame_bytes": MAX_REQUEST_BYTES,
