@@ -9,7 +9,6 @@ import json
 from collections.abc import Mapping, Set
 from enum import Enum
 from functools import lru_cache
-from operator import attrgetter
 from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Iterable
 
@@ -17,11 +16,13 @@ from tenure._api.commands import key_bytes
 from tenure._api.json_values import encode_json, from_json
 from tenure._api.pickles import pickled_as_part_of
 from tenure._process.signals import is_from_signal_handler
+from tenure._services.records.losses import field_names_of, find_losses, may_lose_data
 from tenure._services.records.unknown_fields import UnknownFields, members_of
 from tenure._services.settings.hints import is_pydantic, pydantic_fields_of
-from tenure._services.settings.models import MODEL_ERROR, SCALARS, Unfit, build_converter, unfit_from
+from tenure._services.settings.models import MODEL_ERROR, Unfit, build_converter, unfit_from
+from tenure._services.settings.plain_data import as_plain_data
 from tenure._services.settings.schemas import secret_keys_of
-from tenure._services.settings.text_types import TEXT_CLASSES, as_text_form
+from tenure._services.settings.text_types import TEXT_CLASSES
 from tenure._services.settings.withholding import WITHHELD_ERROR
 from tenure.config import refuse
 from tenure.errors import InvalidArgument
@@ -30,34 +31,8 @@ CHANGED_ERROR = (
     "it would be read back as another value: check its type, and the model's validators, aliases and `exclude`"
 )
 CONVERTED_CLASSES = (Enum, *TEXT_CLASSES)  # stored as a value of another class
-PLAIN_CLASSES = frozenset(SCALARS)
+SUBCLASS_ERROR = "only a subclass has this field, so it would be lost: use the subclass as the model"
 MASKED_ERROR = "pydantic would store this secret as asterisks: add a `field_serializer` that returns its value"
-
-
-def as_plain_data(value: Any) -> Any:
-    """Replace the dataclasses, enums, dates and collections in `value` with what JSON can hold."""
-    return value if type(value) in PLAIN_CLASSES else flattener_of(value.__class__)(value)
-
-
-@lru_cache(maxsize=1024)
-def flattener_of(kind: type) -> Callable[[Any], Any]:
-    """Return `as_plain_data` for the instances of one class. Cached, since inspecting a class is the slow part."""
-    if issubclass(kind, Enum):
-        return attrgetter("value")
-    if issubclass(kind, TEXT_CLASSES):
-        return as_text_form
-    if dataclasses.is_dataclass(kind):
-        names = [field.name for field in dataclasses.fields(kind) if field.init]
-        return lambda value: {
-            name: item if type(item := getattr(value, name)) in PLAIN_CLASSES else as_plain_data(item) for name in names
-        }
-    if issubclass(kind, Mapping):
-        return lambda value: {as_plain_data(name): as_plain_data(item) for name, item in value.items()}
-    if issubclass(kind, Set):
-        return lambda value: sorted(map(as_plain_data, value), key=repr)  # so that equal sets are stored alike
-    if issubclass(kind, list | tuple):
-        return lambda value: [item if type(item) in PLAIN_CLASSES else as_plain_data(item) for item in value]
-    return lambda value: value
 
 
 def keeps_classes(written: Any, read: Any) -> bool:
@@ -116,6 +91,7 @@ class ModelInfo(NamedTuple):
     convert: Callable[[Any], Any]
     names: list[str]
     secret_keys: set[str | None]
+    may_lose_data: bool
 
 
 @lru_cache(maxsize=1024)
@@ -126,11 +102,12 @@ def inspect_model(model: type) -> ModelInfo:
 
         secret_keys = secret_keys_of(model)
         adapter: Any = TypeAdapter(model)
-        return ModelInfo(adapter, adapter.validator.validate_json, list(pydantic_fields_of(model)), secret_keys)
+        names = list(pydantic_fields_of(model))
+        return ModelInfo(adapter, adapter.validator.validate_json, names, secret_keys, may_lose_data(model))
     if not dataclasses.is_dataclass(model):
         raise InvalidArgument(MODEL_ERROR, field="model")
     names = [field.name for field in dataclasses.fields(model) if field.init]
-    return ModelInfo(None, build_converter(model, ()), names, set())
+    return ModelInfo(None, build_converter(model, ()), names, set(), may_lose_data(model))
 
 
 @pickled_as_part_of("tenure._api.records.codec")
@@ -149,7 +126,7 @@ class RecordCodec[M]:
         if not isinstance(model, type):
             raise InvalidArgument(MODEL_ERROR, field="model")
         self._convert: Callable[[Any], M]
-        self._adapter, self._convert, self._names, self._secret_keys = inspect_model(model)
+        self._adapter, self._convert, self._names, self._secret_keys, self._may_lose_data = inspect_model(model)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle only the arguments, since the other attributes differ between releases."""
@@ -239,13 +216,13 @@ class RecordCodec[M]:
         self._check_class(key, record := function(record), "function")
         encoded = self._dump(key, record)
         if unknown is None:
-            return record, self._checked(key, record, encoded)
+            return record, self._checked(key, record, encoded, stored)
         after = json.loads(encoded)
         try:
             merged = unknown.added_to(record, after)
         except Unfit as unfit:
             raise self._write_refusal(key, unfit) from None
-        return record, self._checked(key, record, encoded if merged == after else encode_json(merged))
+        return record, self._checked(key, record, encoded if merged == after else encode_json(merged), stored)
 
     def _dump(self, key: bytes, record: M, only: str | None = None) -> bytes:
         """Return the JSON of a record, or `only` of one field, without checking it."""
@@ -265,8 +242,11 @@ class RecordCodec[M]:
             self._dump(key, record, name)
         raise self._write_refusal(key, Unfit({}, reason))
 
-    def _checked(self, key: bytes, record: M, encoded: bytes) -> bytes:
-        """Return `encoded` if reading it gives `record` again, and otherwise raise `InvalidArgument`."""
+    def _checked(self, key: bytes, record: M, encoded: bytes, replaced: bytes | None = None) -> bytes:
+        """Return `encoded` if reading it gives `record` again, and otherwise raise `InvalidArgument`.
+
+        `replaced` is the stored value from which an update has made `record`.
+        """
         try:
             read_back = self._convert(from_json(key, encoded) if self._adapter is None else encoded)
         except Exception as error:
@@ -275,11 +255,19 @@ class RecordCodec[M]:
             unfit = unfit_from(error, self._secrets_in(encoded))
         else:
             names = [*self._names, *(getattr(record, "__pydantic_extra__", None) or ())]
-            changed = [name for name in names if not self._survives(name, record, read_back)]
-            changed += [name for name in pydantic_fields_of(type(record)) if name not in self._names]  # of a subclass
+            changed = {
+                name: MASKED_ERROR if self._is_secret(name) else CHANGED_ERROR
+                for name in names
+                if not self._survives(name, record, read_back)
+            }
+            if type(record) is not self._model:
+                known = field_names_of(self._model)
+                changed |= {name: SUBCLASS_ERROR for name in field_names_of(type(record)) if name not in known}
+            if self._may_lose_data:
+                changed |= find_losses(record, read_back, replaced and self.decode(key, replaced))
             if not changed:
                 return encoded
-            unfit = Unfit({name: MASKED_ERROR if self._is_secret(name) else CHANGED_ERROR for name in changed})
+            unfit = Unfit(changed)
         raise self._write_refusal(key, unfit)
 
     def _survives(self, name: str, record: M, read_back: M) -> bool:

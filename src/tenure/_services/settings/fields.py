@@ -11,6 +11,7 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from tenure._services.settings.catalog import SECRET_MASK, Field
 from tenure._services.settings.hints import first_field_key, pydantic_fields_of
+from tenure._services.settings.models import named_type
 from tenure._services.settings.schemas import secret_keys_of
 from tenure._services.settings.shapes import describe_shapes
 from tenure._services.settings.text_types import TEXT_CLASSES, as_text_form
@@ -32,7 +33,7 @@ def describe_fields(model: Any) -> dict[str, Field]:
 def dataclass_fields(model: Any) -> dict[str, Field]:
     hints = get_type_hints(model)
     return {
-        field.name: describe_field(hints[field.name], dataclass_default(field))
+        field.name: describe_field(named_type(hints[field.name], ()), dataclass_default(field))
         for field in dataclasses.fields(model)
         if field.init
     }

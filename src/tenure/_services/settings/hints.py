@@ -1,9 +1,14 @@
-"""Finds the fields of a pydantic model and their key names, and flattens type hints for `store.cached`."""
+"""Finds the fields of a pydantic model and their key names, and takes type hints apart."""
 
 import contextlib
 import dataclasses
+from annotationlib import Format
 from types import UnionType
-from typing import Annotated, Any, TypeVar, Union, cast, get_args, get_origin
+from typing import Annotated, Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
+
+from tenure._services.settings.unresolved import without_undefined_names
+
+MAX_HINTS = 2000  # a generic alias that refers to itself with other arguments has no end
 
 
 def is_pydantic(model: object) -> bool:
@@ -79,3 +84,49 @@ def with_arguments(value: Any, alias: Any) -> Any:
         with contextlib.suppress(TypeError):  # for example, a variadic parameter
             return value[tuple(arguments.get(parameter, parameter) for parameter in parameters)]
     return value
+
+
+def resolve_hint(hint: Any, variables: dict[str, Any], undefined: list[str]) -> Any:
+    """Evaluate the strings in `hint`. A name that is not defined becomes `Any`, and is added to `undefined`."""
+    holder = type("Holder", (), {"__annotations__": {"hint": hint}})
+    resolved = get_type_hints(holder, variables, include_extras=True, format=Format.FORWARDREF)["hint"]
+    return without_undefined_names(resolved, undefined)
+
+
+def field_types_of(kind: Any) -> dict[str, Any]:
+    """Return the hint of each field of a model, named tuple or `TypedDict`. Other classes have no fields."""
+    if is_pydantic(kind):
+        return {name: field.annotation for name, field in pydantic_fields_of(kind).items()}
+    if not (dataclasses.is_dataclass(kind) or is_typeddict(kind) or is_named_tuple(kind)):
+        return {}
+    declared = get_type_hints(kind, format=Format.FORWARDREF)
+    hints = {name: without_undefined_names(hint, []) for name, hint in declared.items()}
+    if dataclasses.is_dataclass(kind):
+        return {field.name: hints[field.name] for field in dataclasses.fields(kind)}
+    return {name: hints.get(name, Any) for name in getattr(kind, "_fields", hints)}
+
+
+def is_named_tuple(kind: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, tuple) and hasattr(kind, "_fields")
+
+
+def types_in(hint: Any) -> list[Any]:
+    """Return every type that `hint` reaches through arguments, aliases and fields, each once and in a stable order."""
+    found: dict[int, Any] = {}
+    seen, pending = list[Any](), [hint]
+    while pending and len(seen) < MAX_HINTS:
+        if (current := pending.pop()) in seen:
+            continue
+        seen.append(current)
+        try:
+            alternatives = allowed_types(current)
+        except NameError:  # in the value of an alias
+            continue
+        for alternative in alternatives:
+            kind, arguments = get_origin(alternative) or alternative, get_args(alternative)
+            if kind is Literal:
+                pending += map(type, arguments)
+            else:
+                pending += [*arguments, *(field_types_of(kind).values() if id(kind) not in found else ())]
+                found[id(kind)] = kind
+    return list(found.values())

@@ -17,11 +17,11 @@ from collections import abc
 from enum import Enum, Flag
 from functools import partial, reduce
 from types import GenericAlias, NoneType, UnionType
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, Literal, NewType, TypeAliasType, Union, get_args, get_origin, get_type_hints
 lazy from collections.abc import Callable, Mapping, Set
 
 from tenure._process.signals import is_from_signal_handler
-from tenure._services.settings.hints import is_pydantic, keys_read_for, may_read, pydantic_fields_of
+from tenure._services.settings.hints import allowed_types, is_pydantic, keys_read_for, may_read, pydantic_fields_of
 from tenure._services.settings.schemas import Number, Schema
 from tenure._services.settings.text_types import TEXT_TYPES
 from tenure._services.settings.withholding import problems_in, secrets_in, without_quotes
@@ -38,6 +38,7 @@ ENCODINGS = {  # UTF-32 comes first, since its little-endian BOM starts with UTF
     codecs.BOM_UTF16_BE: "utf-16",
 }
 SCALARS = (bool, int, float, str, NoneType)
+MAX_NESTING = 50  # a generic alias that refers to itself with other arguments has no end
 INTEGER_KEY_PATTERN = re.compile("0|-?[1-9][0-9]*")
 MODEL_ERROR = "model: expected a dataclass or a pydantic 2 model class"
 NOT_TEXT_ERROR = "expected text in UTF-8, or in UTF-16 or UTF-32 with a byte order mark"
@@ -340,8 +341,8 @@ def is_required(field: dataclasses.Field[Any]) -> bool:
     return field.init and field.default is field.default_factory is dataclasses.MISSING
 
 
-def field_converters(model: type, outer: tuple[type, ...]) -> dict[str, Converter]:
-    """Return a converter for each field of a dataclass. `outer` lists the dataclasses that enclose this one."""
+def field_converters(model: type, outer: tuple[Any, ...]) -> dict[str, Converter]:
+    """Return a converter for each field of a dataclass. `outer` lists the enclosing dataclasses and aliases."""
     try:
         hints = get_type_hints(model)
     except NameError as error:
@@ -353,12 +354,14 @@ def field_converters(model: type, outer: tuple[type, ...]) -> dict[str, Converte
     }
 
 
-def build_converter(hint: Any, outer: tuple[type, ...]) -> Converter:
+def build_converter(hint: Any, outer: tuple[Any, ...]) -> Converter:
     """Return the function that converts parsed JSON to the type `hint`.
 
     An unsupported type raises `InvalidArgument` now, rather than when the field first gets a stored value.
     """
     kind, arguments = get_origin(hint) or hint, get_args(hint)
+    if kind is Annotated or isinstance(kind, NewType | TypeAliasType):
+        return build_converter(named_type(hint, outer), (hint, *outer))
     if kind is Any or kind is object:
         return lambda value: value
     if kind in SCALARS:
@@ -381,6 +384,8 @@ def build_converter(hint: Any, outer: tuple[type, ...]) -> Converter:
     if kind is frozendict:
         convert = build_converter(GenericAlias(dict, arguments) if arguments else dict, outer)
         return lambda value: frozendict(convert(value))
+    if kind in (dict, abc.Mapping) and arguments:
+        arguments = (named_type(arguments[0], outer), *arguments[1:])
     if kind in (dict, abc.Mapping) and arguments[:1] in ((), (str,)):
         item = build_converter(arguments[1] if arguments else Any, outer)
         return lambda value: {name: item(member) for name, member in expect_type(dict, value).items()}
@@ -389,10 +394,25 @@ def build_converter(hint: Any, outer: tuple[type, ...]) -> Converter:
         return partial(convert_mapping, integer_key if arguments[0] is int else partial(convert_key, key), item)
     if isinstance(kind, type) and dataclasses.is_dataclass(kind) and kind not in outer:
         return dataclass_converter(kind, field_converters(kind, outer))
-    raise InvalidArgument(
-        f"model: {outer[-1].__name__} has a field of type {hint}, which is only supported in a pydantic model",
-        field="model",
-    )
+    raise unsupported_type(hint, outer)
+
+
+def named_type(hint: Any, outer: tuple[Any, ...]) -> Any:
+    """Return the type that a `type` alias, a `NewType` or `Annotated` stands for. Any other hint stands for itself."""
+    if hint in outer or len(outer) > MAX_NESTING:
+        raise unsupported_type(hint, outer)
+    try:
+        return reduce(operator.or_, allowed_types(hint))
+    except NameError as error:
+        raise InvalidArgument(f"model: cannot resolve the type {hint}: {error}", field="model") from None
+    except RecursionError:  # an alias that is one of its own alternatives
+        raise unsupported_type(hint, outer) from None
+
+
+def unsupported_type(hint: Any, outer: tuple[Any, ...]) -> InvalidArgument:
+    model = next(filter(dataclasses.is_dataclass, reversed(outer)), None)
+    subject = f"the type {hint}" if model is None else f"{model.__name__} has a field of type {hint}, which"
+    return InvalidArgument(f"model: {subject} is only supported in a pydantic model", field="model")
 
 
 def convert_collection(collect: Converter, convert: Converter, item_type: object, value: Any) -> Any:

@@ -39,6 +39,7 @@ from tenure._services.settings.models import (
     is_key_type,
     is_required,
     mask_of,
+    named_type,
 )
 from tenure._services.settings.text_types import TEXT_TYPES
 lazy from tenure._services.settings.models import Converter
@@ -117,10 +118,10 @@ def shape_of(hint: Any, depth: int, by_pydantic: bool) -> Any:
 
     `by_pydantic` says whether pydantic reads the value, or the converters for dataclasses, which ignore limits.
     """
+    if not by_pydantic:
+        hint = named_type(hint, ())
     kind, arguments = get_origin(hint) or hint, get_args(hint)
     if kind is Annotated:
-        if not by_pydantic:
-            return shape_of(arguments[0], depth, by_pydantic)
         is_converted = any(map(changes_input, arguments[1:]))
         return "any" if is_converted else within(shape_of(arguments[0], depth, by_pydantic), limits_in(arguments[1:]))
     if (supertype := getattr(hint, "__supertype__", None)) is not None:  # a `NewType`
