@@ -1,21 +1,24 @@
 """With drawn models, records read back equal, the page saves only what the service accepts, and secrets stay hidden."""
 
+import contextlib
 import enum
 import itertools
 import json
 import logging
-from dataclasses import make_dataclass
+from dataclasses import field, make_dataclass
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, NamedTuple, TypedDict
+from typing import Annotated, NamedTuple, NewType, TypeAliasType, TypedDict
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 
+from tenure._services.settings.hints import types_in
 from tenure.errors import InvalidArgument
 
 from .endpoints import BEARER, ask
@@ -69,6 +72,8 @@ def combined(types):
     return st.one_of(
         types.map(lambda a: (list[a[0]], st.lists(a[1], max_size=2))),
         types.map(lambda a: (a[0] | None, st.none() | a[1])),
+        types.map(lambda a: (TypeAliasType("Alias", a[0]), a[1])),
+        st.sampled_from(SCALARS).map(lambda a: (NewType("New", a[0]), a[1])),
         st.builds(lambda a, b: (a[0] | b[0], a[1] | b[1]), types, types),
         st.builds(lambda a, b: (tuple[a[0], b[0]], st.tuples(a[1], b[1])), types, types),
         st.builds(
@@ -80,7 +85,8 @@ def combined(types):
     )
 
 
-TYPES = st.recursive(st.sampled_from(SCALARS), combined, max_leaves=3)
+ZONED_TIMES = (time, st.times(timezones=st.sampled_from([UTC, ZoneInfo("Europe/Berlin")])))
+TYPES = st.recursive(st.sampled_from([*SCALARS, ZONED_TIMES]), combined, max_leaves=3)
 TEXTS = st.sampled_from(
     [
         "",
@@ -122,20 +128,61 @@ def listed_setting(endpoint, name):
     return wait_until(find, f"the page lists {name}")
 
 
+@st.composite
+def records(draw):
+    """Draw a model and a record. The record may be of a subclass, or have a field with `init=False`."""
+    hint, values = draw(TYPES)
+    value = draw(values)
+    shape = draw(st.sampled_from(["dataclass", "pydantic", "subclass", "init=False"]))
+    if shape == "pydantic" and not any(kind is frozendict for kind in types_in(hint)):
+        return (model := pydantic_model_with(hint)), model.model_construct(value=value)
+    if shape == "subclass":
+        model = dataclass_with(hint)
+        return model, make_dataclass("Subclass", [("extra", hint, None)], bases=(model,))(value, draw(values))
+    if shape == "init=False":
+        model = make_dataclass("Model", [("value", hint), ("extra", hint, field(init=False, default=None))])
+        record = model(value)
+        record.extra = draw(st.none() | values)
+        return model, record
+    return (model := dataclass_with(hint)), model(value)
+
+
+def zones_in(record):
+    """Count the time zones, which equality overlooks if they have no offset."""
+    return repr(record).count("tzinfo=")
+
+
 @examples(200)
-@given(TYPES, st.data())
-def test_record_reads_back_equal_or_is_refused(member, drawn, data):
-    hint, values = drawn
-    makers = st.sampled_from([dataclass_with, pydantic_model_with])
-    model = dataclass_with(hint) if "frozendict" in str(hint) else data.draw(makers)(hint)
-    records = member.records(f"{next(serials)}/", model)
-    record = getattr(model, "model_construct", model)(value=data.draw(values))
+@given(records())
+def test_record_reads_back_equal_or_is_refused(member, drawn):
+    model, record = drawn
+    stored = member.records(f"{next(serials)}/", model)
     try:
-        records["a"] = record
+        stored["a"] = record
     except InvalidArgument:
-        assert "a" not in records
+        assert "a" not in stored
     else:
-        assert records["a"] == record
+        assert (stored["a"], zones_in(stored["a"])) == (record, zones_in(record))
+
+
+@examples(200)
+@given(records())
+def test_cached_record_comes_back_equal_and_is_refused_only_if_a_record_is(member, drawn):
+    model, record = drawn
+
+    def function() -> model:
+        return record
+
+    cached = member.cached(ttl=600, name=str(next(serials)), timeout=HANG_S)(function)
+    try:
+        results = [cached(), cached()]
+    except InvalidArgument:
+        stored = member.records(f"{next(serials)}/", model)
+        with contextlib.suppress(InvalidArgument):
+            stored["a"] = record
+            assert repr(stored["a"]) != repr(record)  # a record may change the class of a collection or a number
+    else:
+        assert [(result, zones_in(result)) for result in results] == [(record, zones_in(record))] * 2
 
 
 @pytest.mark.parametrize(("hint", "values"), SCALARS, ids=lambda part: getattr(part, "__name__", ""))

@@ -6,6 +6,7 @@ import dataclasses
 import functools
 import itertools
 import math
+import threading
 import typing
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
@@ -19,6 +20,7 @@ import tenure
 from tenure._api.databases import Database
 from tenure._services.caching import computation, functions
 from tenure._services.caching.keys import KeyBuilder, form_of, forms_of
+from tenure._services.caching.store_calls import BlockingCalls
 from tenure.testing import Sandbox
 
 numbers = itertools.count()
@@ -103,6 +105,8 @@ VARIANTS = {
     "subclass": lambda n: (str, Text)[n]("<b>"),
     "type argument": lambda n: Box[(int, str)[n]](),
     "items of a dataclass": rows_of,
+    "order of a dictionary": lambda n: [dict.fromkeys(("ab", "ba")[n])],
+    "order of a frozendict": lambda n: Request(frozendict.fromkeys(("ab", "ba")[n])),
     "order": lambda n: collections.OrderedDict.fromkeys(("ab", "ba")[n]),
     "default factory": lambda n: collections.defaultdict((int, list)[n]),
     "fold": lambda n: datetime(2026, 10, 25, 2, 30, fold=n),  # noqa: DTZ001
@@ -148,7 +152,7 @@ def test_extra_state_changes_no_key():
 def test_frozendict_is_an_argument_like_the_equal_dictionary(store):
     function = counting(store)
     result = function(frozendict(a=1, b=frozendict(c=[2])))
-    assert result == function({"b": {"c": [2]}, "a": 1}) != function(frozendict(a=2))
+    assert result == function({"a": 1, "b": {"c": [2]}}) != function(frozendict(a=2))
     function.invalidate(frozendict(a=1.0, b={"c": [2]}))
     assert function({"a": 1, "b": {"c": [2]}}) != result
 
@@ -198,23 +202,63 @@ def test_side_entry_is_unreachable_after_an_invalidation_even_if_the_main_result
     assert Bank.runs == ["a", "b"] * 3
 
 
-def test_result_without_a_nonce_is_replaced_since_it_could_be_computed_again(store, make_worker, monkeypatch):
-    old, new = make_worker(store, "old"), make_worker(store, "new")
-    for _ in range(2):
-        with monkeypatch.context() as release:
-            release.setattr(functions, "new_ending", lambda signature: signature)  # as release 25a58941 stores it
-            old("USD")
-        new("USD")
-        old.invalidate("USD")
-    assert Bank.runs == ["old", "new"] * 2
+def test_order_of_keyword_arguments_counts_only_if_the_function_can_see_it(store):
+    function = store.cached(ttl=600, name="f")(lambda a, b, **rest: [next(numbers), *rest])
+    first = function(a=1, b=2, x=3, y=4)
+    assert (function(b=2, a=1, x=3, y=4), function(a=1, b=2, y=4, x=3)[1:]) == (first, ["y", "x"])
+
+
+@pytest.mark.parametrize("argument", ["USD", 1.0], ids=["plain", "indexed"])
+def test_invalidation_frees_the_callers_that_wait_for_a_hung_side_entry(store, monkeypatch, argument):
+    began, waits, ended, sleep = threading.Event(), threading.Event(), threading.Event(), BlockingCalls.sleep
+
+    def changed(currency):
+        if began.is_set():
+            return "fresh"
+        began.set()
+        ended.wait(HANG_S)
+        return "outdated"
+
+    monkeypatch.setattr(BlockingCalls, "sleep", lambda *arguments: waits.set() or sleep(*arguments))
+    counting(store)(argument)
+    function = store.cached(ttl=600, name="f", timeout=HANG_S)(changed)
+    with ThreadPoolExecutor(2) as pool:
+        hung = pool.submit(function, argument)
+        assert began.wait(HANG_S)
+        waiter = pool.submit(function, argument)
+        assert waits.wait(HANG_S)
+        function.invalidate(argument)
+        assert (waiter.result(HANG_S), hung.done()) == ("fresh", False)
+        ended.set()
+    assert function(argument) == "fresh"
+
+
+def test_hit_of_a_side_entry_takes_one_request_over_a_connection(tmp_path, make_worker, monkeypatch):
+    with (
+        tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member,
+        tenure.connect(member.engine.redis_address, timeout=HANG_S) as store,
+    ):
+        main, side, reads, read = make_worker(store, "a"), make_worker(store, "b"), [], BlockingCalls.read
+        main("USD"), side("USD")
+        monkeypatch.setattr(BlockingCalls, "read", lambda *arguments: reads.append(1) or read(*arguments))
+        side("USD"), side("USD")
+        assert (len(reads), Bank.runs) == (2, ["a", "b"])
+
+
+def test_side_entry_gives_way_to_the_main_entry_once_that_is_free(store, make_worker):
+    main, side = make_worker(store, "a"), make_worker(store, "b")
+    main("USD"), side("USD")
+    side.invalidate("USD")
+    side("USD"), make_worker(store, "b")("USD")
+    assert Bank.runs == ["a", "b", "b"]
 
 
 def test_side_entry_of_a_result_without_a_ttl_expires(store, make_worker):
     for token in "ab":
         make_worker(store, token, ttl=math.inf)("USD")
     data = Database(store._backend, 15)
-    main, side = sorted(data.ttl_ms(key) for key in data.keys(b""))
-    assert main == -1
+    main, index, side = sorted(data.ttl_ms(key) for key in data.keys(b""))
+    assert main == index == -1
     assert 0 < side <= computation.MAX_SIDE_TTL_MS
 
 

@@ -49,7 +49,7 @@ class CacheCalls:
 
         Raises:
             InvalidArgument: raised by the decorated function if an argument cannot be part of a cache key, or the
-                result cannot be encoded as JSON.
+                result would not be read back from JSON.
         """
         from tenure._services.caching.functions import Decorator, mark_evictable
         from tenure._services.caching.serializers import SERIALIZERS

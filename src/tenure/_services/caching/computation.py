@@ -16,9 +16,9 @@ it. The transaction that lists an entry deletes its three keys, since they may p
 
 A key can stand for calls that must not share a result, because their functions or the extra state of their arguments
 differ. These calls have different signatures. The first to store a value has the *main* entry. Each of the others uses
-a *side entry*, whose key is derived from its signature and the main value's nonce. A side entry is therefore computed
-after its main value, and once that value is invalidated or expires, nobody finds the side entry again. An invalidation
-thus needs to know neither the signatures nor the side entries. A main value without a nonce is replaced instead.
+a *side entry*, whose key is derived from its signature and a *generation*: a random item in the call's index. A side
+entry counts only while the index has its generation. An invalidation deletes the index, so it needs to know neither the
+signatures nor the side entries, and the callers that wait for a side entry notice it at their next poll.
 
 If a computation raises or its value cannot be stored, the caller writes its token to a fourth key, the *failure* key,
 and one of the waiters takes the claim. A waiter that has seen two failures stops waiting and computes the value without
@@ -36,14 +36,15 @@ lazy from collections.abc import Awaitable, Callable, Iterator
 
 from tenure._api import problems
 from tenure._api.commands import number
+from tenure._api.waits import run_blocking
 from tenure._process.background import SHORTAGE_ERRORS, background
 from tenure._process.clock import now_s
 from tenure._process.signals import is_from_signal_handler
 from tenure._services.caching.circuit_breaker import get_circuit_breaker, is_outage, logger
-from tenure._services.caching.keys import HASH_CHARACTERS
+from tenure._services.caching.keys import HASH_CHARACTERS, INDEX_PREFIX
 from tenure._services.caching.polls import get_shared_poll
-from tenure._services.caching.serializers import OtherFunction, is_signed, nonce_of_other
-from tenure._services.caching.store_calls import AsyncCalls, BlockingCalls, run_blocking
+from tenure._services.caching.serializers import OtherFunction, has_other_signature, is_signed
+from tenure._services.caching.store_calls import AsyncCalls, BlockingCalls
 from tenure.errors import InvalidArgument, StoreFull, TenureError, Timeout, TooLarge
 lazy from tenure._api.databases import Database, Writes
 lazy from tenure._services.caching.polls import SharedPoll
@@ -58,10 +59,13 @@ CLAIM_TTL_S = 10.0
 RENEWALS_PER_TTL = 4  # renewals per claim TTL
 INDEX_TTL_FACTOR, MAX_INDEX_TTL_MS = 4, 1 << 51  # when an index expires, its results are computed again
 MAX_INDEX_ATTEMPTS = 8  # after that, the value is computed without the cache
+INDEX_CHANGES_ERROR = "the index of the cache entry keeps changing"
 MAX_SIDE_TTL_MS = 86_400_000  # for results without a TTL, since nothing deletes an unreachable side entry
+GENERATION_MARK = b"@"  # begins a generation; the other items of an index are hexadecimal digits
 FIRST_PAUSE_S = 0.002
 WARNING_INTERVAL_S = 60.0
 MISSING: Any = sentinel("MISSING")  # None is a valid result
+MOVED: Any = sentinel("MOVED")  # the call has switched between the main entry and its side entry
 
 running: ContextVar[tuple[Computation, ...]] = ContextVar("tenure_computations", default=())
 warned_at: dict[type, float] = {}
@@ -77,14 +81,15 @@ def is_listed(key: bytes, index: bytes | None) -> bool:
     return index is not None and key[-HASH_CHARACTERS:] in index
 
 
-def side_key(key: bytes, value: bytes, signature: bytes) -> bytes | None:
-    """Return the key of the side entry for `signature`, given the main entry's value. None if the main entry applies.
+def generation_in(index: bytes | None) -> bytes:
+    """Return the generation in the value of an index, or b"" if it has none."""
+    start = -1 if index is None else index.find(GENERATION_MARK)
+    return b"" if index is None or start < 0 else index[start : start + HASH_CHARACTERS]
 
-    The key has the prefix and length of the function's other keys, so `invalidate_all` deletes it.
-    """
-    if (nonce := nonce_of_other(value, signature)) is None:
-        return None
-    return key[:-HASH_CHARACTERS] + hashlib.sha256(key + nonce + signature).hexdigest()[:HASH_CHARACTERS].encode()
+
+def side_key(key: bytes, generation: bytes, signature: bytes) -> bytes:
+    """Return the key of a side entry. Its prefix and length are those of `key`, so `invalidate_all` deletes it."""
+    return key[:-HASH_CHARACTERS] + hashlib.sha256(key + generation + signature).hexdigest()[:HASH_CHARACTERS].encode()
 
 
 def warn_throttled(kind: type, message: str, *arguments: object) -> None:
@@ -135,6 +140,10 @@ class Computation:
 
     `load` deserializes a value. If another caller's value cannot be deserialized, it is treated as missing.
     `signature` is empty for a cache whose values have none.
+
+    Attributes:
+        generation: that of the side entry which the call uses, or b"" for the main entry. The caller passes what its
+            previous call has found, which saves a request if that side entry still has a result.
     """
 
     def __init__(
@@ -145,10 +154,11 @@ class Computation:
         load: Callable[[bytes], Any] = bytes,
         index: bytes = b"",
         signature: bytes = b"",
+        generation: bytes = b"",
     ) -> None:
-        self._signature = signature
-        self._data, self._policy, self._load, self._index = data, policy, load, index
-        self._key, self._claim, self._previous = entry_keys(key)
+        self._data, self._load, self._signature = data, load, signature
+        self._main_key, self._main_index, self._main_policy = key, index, policy
+        self._use_entry(generation)
         self._token = b""  # non-empty while this call may hold the claim
         self._is_claimed = self._is_running = False
         self._renewals: asyncio.Task[None] | None = None
@@ -194,26 +204,34 @@ class Computation:
         without a claim: an outage, a full store, a recursive call, or failures by two other callers.
         """
         with self._tolerating_failures():
-            entry = await self._read(calls)
-            if (cached := self._load_result(entry[0])) is not MISSING:
-                return cached
-            if entry[0] is not None and self._step_aside(entry[0]):
-                return await self._find_or_claim(calls)
-            with get_shared_poll(self._data, self._key).waiting() as poll:
-                if entry[0] is not None:
-                    with self._outage_guard(writes=True):
-                        await calls.write(b"DEL", self._key, self._previous)
-                    entry = await self._read(calls)
-                return await self._wait_or_claim(calls, poll, entry)
+            if self.generation:
+                if (entry := await self._read(calls)) and (cached := self._load_result(entry[0])) is not MISSING:
+                    return cached
+                self._use_entry(b"")  # the main entry may be free by now
+            for _ in range(2 * MAX_INDEX_ATTEMPTS):
+                if (cached := await self._try_entry(calls)) is not MOVED:
+                    return cached
+            raise Timeout(INDEX_CHANGES_ERROR)
         return MISSING  # type: ignore[unreachable]  # after a tolerated failure
+
+    async def _try_entry(self, calls: AsyncCalls) -> Any:
+        entry = await self._read(calls)
+        if entry and (cached := self._load_result(entry[0])) is not MISSING:
+            return cached
+        with get_shared_poll(self._data, self._key).waiting() as poll:
+            if entry and entry[0] is not None and not self._belongs_to_other(entry[0]):
+                with self._outage_guard(writes=True):
+                    await calls.write(b"DEL", self._key, self._previous)
+                entry = await self._read(calls)
+            return await self._wait_or_claim(calls, poll, entry)
 
     async def _wait_or_claim(self, calls: AsyncCalls, poll: SharedPoll, entry: list[bytes | None]) -> Any:
         pause_s, max_pause_s = FIRST_PAUSE_S, self._data.backend.traits.max_read_pause_s
-        earlier, failures = (None, entry[2]), set()
-        while True:
+        earlier, failures = (None, *entry[2:3]), set()
+        while entry:
             value, claim, failure, *previous = entry
             if value is not None:
-                return await self._find_or_claim(calls) if self._step_aside(value) else self._load_result(value)
+                return await self._step_aside(calls) if self._belongs_to_other(value) else self._load_result(value)
             poll.seen = seen = (claim, failure)
             if claim is None:
                 if await poll.try_claim(seen, lambda: self._take_claim(calls)):
@@ -233,38 +251,65 @@ class Computation:
                 if is_due:
                     break
             entry = await self._read(calls)
+        self._use_entry(b"")
+        return MOVED
 
-    def _step_aside(self, value: bytes) -> bool:
-        """If the main entry's value has another signature, switch to this call's side entry and return True."""
-        if not self._signature or (key := side_key(self._key, value, self._signature)) is None:
-            return False
+    def _belongs_to_other(self, value: bytes) -> bool:
+        return bool(self._signature) and not self.generation and has_other_signature(value, self._signature)
+
+    def _use_entry(self, generation: bytes) -> None:
+        """Switch to the side entry of a generation, or with b"" to the main entry."""
+        key, self._index, self._policy = self._main_key, self._main_index, self._main_policy
+        if generation:
+            key, self._index = side_key(key, generation, self._signature), self._index or INDEX_PREFIX + key
+            # A stale copy would be useless, since a call without a result returns to the main entry.
+            self._policy = self._policy._replace(ttl_ms=self._policy.ttl_ms or MAX_SIDE_TTL_MS, stale_ms=0)
+        self.generation = generation
         self._key, self._claim, self._previous = entry_keys(key)
-        self._index = b""
-        # A stale copy would be useless, since the main value expires first.
-        self._policy = self._policy._replace(ttl_ms=self._policy.ttl_ms or MAX_SIDE_TTL_MS, stale_ms=0)
-        return True
+
+    async def _step_aside(self, calls: AsyncCalls) -> Any:
+        """Switch to the side entry, first adding a generation to the index if it has none."""
+        index = self._index or INDEX_PREFIX + self._key
+        with self._outage_guard(writes=False):
+            generation = generation_in((await calls.read([index]))[0])
+        if not generation:
+            with self._outage_guard(writes=True):
+                version = await calls.version()
+                if not (generation := generation_in(listed := (await calls.read([index]))[0])):
+                    generation = GENERATION_MARK + secrets.token_hex(HASH_CHARACTERS)[: HASH_CHARACTERS - 1].encode()
+                    await self._extend_index(calls, version, index, listed, generation, {})
+        self._use_entry(generation)  # after a conflict, the next read does not find the generation
+        return MOVED
 
     async def _read(self, calls: AsyncCalls) -> list[bytes | None]:
+        """Return the values of the entry's keys. The list is empty if the entry's generation has ended."""
         keys = [self._key, self._claim, FAILURE_PREFIX + self._key, self._previous][: 4 if self._policy.stale_ms else 3]
         for _ in range(MAX_INDEX_ATTEMPTS):
             with self._outage_guard(writes=False):
                 entry = await calls.read([*keys, self._index] if self._index else keys)
+            if self.generation:
+                return entry if generation_in(entry.pop()) == self.generation else []
             if not self._index or is_listed(self._key, entry.pop()):
                 return entry
             with self._outage_guard(writes=True):
                 await self._add_to_index(calls)
-        raise Timeout("the index of the cache entry keeps changing")
+        raise Timeout(INDEX_CHANGES_ERROR)
 
     async def _add_to_index(self, calls: AsyncCalls) -> None:
-        await self._policy.mark(calls)
         version = await calls.version()
         listed, value = await calls.read([self._index, self._key])
         if not is_listed(self._key, listed):
-            ttl_ms = min(INDEX_TTL_FACTOR * (self._policy.ttl_ms + self._policy.stale_ms), MAX_INDEX_TTL_MS)
-            writes: Writes = {self._index: ((listed or b"") + self._key[-HASH_CHARACTERS:], ttl_ms)}
-            if value is None or is_signed(value):  # a result without a signature has never had an index
-                writes |= dict.fromkeys(entry_keys(self._key))
-            await calls.commit(version, {self._index: listed is not None}, writes)
+            is_outdated = value is None or is_signed(value)  # a result without a signature has never had an index
+            deletions: Writes = dict.fromkeys(entry_keys(self._key) if is_outdated else ())
+            await self._extend_index(calls, version, self._index, listed, self._key[-HASH_CHARACTERS:], deletions)
+
+    async def _extend_index(
+        self, calls: AsyncCalls, version: int, index: bytes, listed: bytes | None, item: bytes, writes: Writes
+    ) -> None:
+        """Append `item` to an index and make the other `writes`, unless the index has changed since `version`."""
+        await self._policy.mark(calls)
+        ttl_ms = min(INDEX_TTL_FACTOR * (self._policy.ttl_ms + self._policy.stale_ms), MAX_INDEX_TTL_MS)
+        await calls.commit(version, {index: listed is not None}, {index: ((listed or b"") + item, ttl_ms), **writes})
 
     def _load_result(self, value: bytes | None) -> Any:
         return MISSING if value is None else try_load(self._load, self._key, value)

@@ -6,26 +6,24 @@ other calls go to a `Computation`, which queries the store and computes the valu
 
 import functools
 import inspect
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, overload
-from weakref import WeakKeyDictionary
 lazy from collections.abc import Callable
 
 from tenure._api.codec import UNDECIDED, LeaseReads
 from tenure._api.databases import Database
-from tenure._api.eviction_marks import FALLBACK_BY_DEFAULT, RESULTS_BY_DEFAULT
+from tenure._api.eviction_marks import RESULTS_BY_DEFAULT
 from tenure._process.signals import is_from_signal_handler
-from tenure._services.caching.circuit_breaker import logger
-from tenure._services.caching.computation import MISSING, Computation, is_listed, side_key, try_load
+from tenure._services.caching.annotations import ReturnAnnotation
+from tenure._services.caching.computation import MISSING, Computation, generation_in, side_key, try_load
 from tenure._services.caching.digests import digest_of
 from tenure._services.caching.invalidation import Invalidator
-from tenure._services.caching.keys import MAX_MEMOIZED_KEYS, PREFIX, KeyBuilder, is_small_scalar
+from tenure._services.caching.keys import HASH_CHARACTERS, INDEX_PREFIX, MAX_MEMOIZED_KEYS, KeyBuilder, is_small_scalar
 from tenure._services.caching.methods import Method, may_be_method
 from tenure._services.caching.ownership import NameOwnership
 from tenure._services.caching.protocols import Cached
-from tenure._services.caching.serializers import SERIALIZERS, new_ending, signature_of
+from tenure._services.caching.serializers import SERIALIZERS, signature_of
 from tenure.config import refuse
-lazy from tenure._api.backend import Backend
 lazy from tenure._services.caching.computation import Policy
 lazy from tenure._services.caching.protocols import Inferred, InferredMethod, TakesSelf
 lazy from tenure._services.caching.store_calls import AsyncCalls
@@ -33,12 +31,6 @@ lazy from tenure._services.caching.store_calls import AsyncCalls
 type Reader = Callable[[tuple[Any, ...], dict[str, Any]], tuple[Entry, Any]]
 
 UNSTORED = signature_of(b"", b"")  # the signature of a result that only passes through the serializer
-SHARED_DATABASE_WARNING = (
-    "database %d has keys other than cached results, and the leader runs an older release that would evict them too, "
-    "so `cached` does not mark it as evictable: upgrade all members, or pass a different `database`"
-)
-
-has_other_keys: WeakKeyDictionary[Backend, dict[int, bool]] = WeakKeyDictionary()
 
 
 @dataclass(slots=True)
@@ -47,33 +39,48 @@ class Entry:
 
     Attributes:
         key, index: see `Call`. `key` is None if the call must not be cached.
+        item: what the index must contain for the result to count.
         keys: the keys that a cache hit reads.
         reads: the reader for the group that owns them.
         signature: ends the results that this call stores and accepts.
-        listing: the last value of the index that listed `key`, which spares a hit the search.
+        remember: makes later calls with the same arguments use another `Entry`.
+        main: for a side entry (see `computation`), the call's main entry.
+        listing: the last value of the index that had `item`, which spares a hit the search.
     """
 
     key: bytes | None
     index: bytes
+    item: bytes
     keys: list[bytes]
     reads: LeaseReads
     signature: bytes
     load: Callable[[bytes], Any]
+    remember: Callable[[Entry], None]
+    main: Entry | None = None
     listing: object = NotImplemented
+
+    @property
+    def generation(self) -> bytes:
+        """The generation of a side entry, or b"" for a main entry."""
+        return b"" if self.main is None else self.item
+
+    def switch_to(self, generation: bytes) -> Entry:
+        """Return the call's entry for a generation, and use it from now on."""
+        if generation == self.generation:
+            return self
+        entry = main = self.main or self
+        if generation and main.key is not None:
+            key, index = side_key(main.key, generation, main.signature), main.index or INDEX_PREFIX + main.key
+            entry = replace(
+                main, key=key, index=index, item=generation, keys=[key, index], main=main, listing=NotImplemented
+            )
+        self.remember(entry)
+        return entry
 
 
 async def mark_evictable(calls: AsyncCalls) -> None:
-    """Mark the cached results as evictable. An older leader gets a mark only if the database has no other keys."""
-    if await calls.mark(database := calls.data.number, RESULTS_BY_DEFAULT):
-        return
-    known = has_other_keys.setdefault(calls.data.backend, {})
-    if database not in known:
-        is_shared = not await calls.has_only(PREFIX)
-        if is_shared and database not in known:  # check again, since concurrent misses can race to get here
-            logger.warning(SHARED_DATABASE_WARNING, database)
-        known[database] = is_shared
-    if not known[database]:
-        await calls.mark(database, FALLBACK_BY_DEFAULT)
+    """Mark the cached results as evictable."""
+    await calls.mark(calls.data.number, RESULTS_BY_DEFAULT)
 
 
 class Decorator:
@@ -101,8 +108,8 @@ class Decorator:
         if self._name is None:
             may_cache = NameOwnership(function, keys.name, self._serializer, self._store, self._database).owns_name
         is_async = inspect.iscoroutinefunction(function)
-        results = SERIALIZERS[self._serializer](function)
-        read = self._reader(function, keys, may_cache, results.loader)
+        results = SERIALIZERS[self._serializer](annotation := ReturnAnnotation(function))
+        read = self._reader(function, annotation, keys, may_cache, results.loader)
         call = (self._wrap_async if is_async else self._wrap)(function, read, results.dump)
         invalidation = Invalidator(self._store, keys, self._database, self._timeout_s)
         invalidate, bound, everything = invalidation.functions_async() if is_async else invalidation.functions()
@@ -117,14 +124,23 @@ class Decorator:
         groups = self._store._groups
         return Database(groups.sole_backend or groups.owner_of_keys([key]), self._database, self._timeout_s)
 
-    def _computation(self, data: Database, key: bytes, entry: Entry) -> Computation:
-        return Computation(data, key, self._policy, entry.load, entry.index, entry.signature)
+    def _computation(self, entry: Entry) -> Computation | None:
+        """Return the handler of a miss, or None if the call must not be cached."""
+        if (main := entry.main or entry).key is None:
+            return None
+        data = self._data(main.key)
+        return Computation(data, main.key, self._policy, main.load, main.index, main.signature, entry.generation)
 
-    def _load_side_entry(self, entry: Entry, main: bytes) -> Any:
-        """Return the result in the call's side entry, given the main value. `MISSING` if it is not in memory."""
-        if entry.key is None or (key := side_key(entry.key, main, entry.signature)) is None:
+    def _load_side_entry(self, entry: Entry) -> Any:
+        """Return the result in the side entry of a main entry's call. `MISSING` if it is not in memory."""
+        if entry.key is None or entry.main is not None:
             return MISSING
-        if (view := entry.reads._view_now([*entry.keys, key])) is UNDECIDED:
+        if (view := entry.reads._view_now([entry.key, index := entry.index or INDEX_PREFIX + entry.key])) is UNDECIDED:
+            return MISSING
+        if (listed := view.get(index, False, self._database)) is UNDECIDED or not (generation := generation_in(listed)):
+            return MISSING
+        key = (side := entry.switch_to(generation)).keys[0]
+        if (view := entry.reads._view_now(side.keys)) is UNDECIDED:
             return MISSING
         value = view.get(key, False, self._database)
         return MISSING if value is None or value is UNDECIDED else try_load(entry.load, key, value)
@@ -132,6 +148,7 @@ class Decorator:
     def _reader(
         self,
         function: Callable[..., object],
+        annotation: ReturnAnnotation,
         keys: KeyBuilder,
         may_cache: Callable[[], bool],
         loader: Callable[[bytes], Callable[[bytes], Any]],
@@ -141,24 +158,29 @@ class Decorator:
         The function returns the call's `Entry` and the cached value. The value is None on a miss, or if the read would
         require contacting the leader.
         """
-        remembered: dict[object, Entry] = {}
+        remembered: dict[object, Entry] = {}  # by the arguments if they are small scalars, or else by their `Call`
         store, database = self._store, self._database
-        digest = functools.cache(lambda: digest_of(function, store))
+        digest = functools.cache(lambda: digest_of(function, store) + annotation.layout)
 
         @functools.lru_cache(MAX_MEMOIZED_KEYS)
         def signed(variant: bytes) -> tuple[bytes, Callable[[bytes], Any]]:
             return (signature := signature_of(digest(), variant)), loader(signature)
 
+        def remember(call: object, entry: Entry) -> None:
+            if len(remembered) >= MAX_MEMOIZED_KEYS:
+                remembered.clear()
+            remembered[call] = entry
+
         def look_up(call: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Entry:
             if (found := keys.of(args, kwargs)) is None or not may_cache():
-                return Entry(None, b"", [], store, UNSTORED, loader(UNSTORED))
-            key, index, variant = found
-            reads = store if store._groups.sole_backend else LeaseReads(*self._data(key).backend.lease_source)
-            entry = Entry(key, index, [key, index] if index else [key], reads, *signed(variant))
-            if all(map(is_small_scalar, (*args, *kwargs.values()))):
-                if len(remembered) >= MAX_MEMOIZED_KEYS:
-                    remembered.clear()
-                remembered[call] = entry
+                return Entry(None, b"", b"", [], store, UNSTORED, loader(UNSTORED), lambda _: None)
+            if (entry := remembered.get(found)) is None:
+                key, index, variant = found
+                reads = store if store._groups.sole_backend else LeaseReads(*self._data(key).backend.lease_source)
+                name = call if all(map(is_small_scalar, (*args, *kwargs.values()))) else found
+                item, read_keys = key[-HASH_CHARACTERS:], [key, index] if index else [key]
+                entry = Entry(key, index, item, read_keys, reads, *signed(variant), functools.partial(remember, name))
+                remember(name, entry)
             return entry
 
         def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Entry, Any]:
@@ -175,7 +197,7 @@ class Decorator:
             if (key := entry.key) is None or (view := entry.reads._view_now(entry.keys)) is UNDECIDED:
                 return entry, None
             if (index := entry.index) and (listed := view.get(index, False, database)) != entry.listing:
-                if listed is UNDECIDED or not is_listed(key, listed):
+                if listed is UNDECIDED or listed is None or entry.item not in listed:
                     return entry, None
                 entry.listing = listed
             value = view.get(key, False, database)
@@ -186,11 +208,13 @@ class Decorator:
     def _wrap(self, function: Callable[..., Any], read: Reader, dump: Callable[[Any, bytes], bytes]) -> Any:
         def miss(entry: Entry, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             def compute() -> bytes:
-                return dump(function(*args, **kwargs), new_ending(entry.signature))
+                return dump(function(*args, **kwargs), entry.signature)
 
-            if (key := entry.key) is None:
+            if (computation := self._computation(entry)) is None:
                 return entry.load(compute())
-            return self._computation(self._data(key), key, entry).result(compute)
+            result = computation.result(compute)
+            entry.switch_to(computation.generation)
+            return result
 
         def call(*args: Any, **kwargs: Any) -> Any:
             entry, value = read(args, kwargs)
@@ -200,7 +224,7 @@ class Decorator:
                 except Exception as error:  # another signature, or a bad entry that `Computation` will replace
                     if is_from_signal_handler(error):
                         raise
-                if (result := self._load_side_entry(entry, value)) is not MISSING:
+                if (result := self._load_side_entry(entry)) is not MISSING:
                     return result
             return miss(entry, args, kwargs)
 
@@ -209,12 +233,14 @@ class Decorator:
     def _wrap_async(self, function: Callable[..., Any], read: Reader, dump: Callable[[Any, bytes], bytes]) -> Any:
         async def miss(entry: Entry, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
             async def compute() -> bytes:
-                return dump(await function(*args, **kwargs), new_ending(entry.signature))
+                return dump(await function(*args, **kwargs), entry.signature)
 
-            if (key := entry.key) is None:
+            if (computation := self._computation(entry)) is None:
                 return entry.load(await compute())
-            (data := self._data(key)).backend.check_async()
-            return await self._computation(data, key, entry).result_async(compute)
+            self._store._groups.backends[0].check_async()
+            result = await computation.result_async(compute)
+            entry.switch_to(computation.generation)
+            return result
 
         async def call(*args: Any, **kwargs: Any) -> Any:
             entry, value = read(args, kwargs)
@@ -224,7 +250,7 @@ class Decorator:
                 except Exception as error:
                     if is_from_signal_handler(error):
                         raise
-                if (result := self._load_side_entry(entry, value)) is not MISSING:
+                if (result := self._load_side_entry(entry)) is not MISSING:
                     return result
             return await miss(entry, args, kwargs)
 

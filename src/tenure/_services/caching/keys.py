@@ -7,9 +7,9 @@ Equal values, such as 1 and 1.0, can have different forms, since a function may 
 the *common* one. A call with other forms also has an *index*: a key, named after the common forms, that lists such
 calls. Their results count only while they are listed, so deleting the index invalidates them all.
 
-A form omits a value's extra state, such as attributes that are not fields (see `extra_state`). That state goes into the
-call's *variant* instead. Variants have the same key but separate results (see `computation`), so a caller can
-invalidate them all without knowing their states.
+A form omits a value's extra state, such as the order of a dictionary, or attributes that are not fields (see
+`extra_state`). That state goes into the call's *variant* instead. Variants have the same key but separate results (see
+`computation`), so a caller can invalidate them all without knowing their states.
 """
 
 import contextlib
@@ -195,7 +195,8 @@ def canonical_object(value: object, mode: Mode) -> str:
     if isinstance(value, (UUID, Decimal)):
         return f"{'UUID' if isinstance(value, UUID) else 'Decimal'}({value})"
     if (kind := type(value)) not in PLAIN_TYPES and (fields := layout_of(kind).fields) is not None:
-        return qualified_name(kind) + canonical_collection({name: getattr(value, name) for name in fields}, mode)
+        items = sorted(forms_of_items({name: getattr(value, name) for name in fields}, mode))
+        return f"{qualified_name(kind)}dict({','.join(items)})"
     return canonical_collection(value, mode)
 
 
@@ -207,6 +208,10 @@ def forms_of(items: list[Any], mode: Mode) -> Iterable[str]:
     return map(form_of, items, itertools.repeat(mode))
 
 
+def forms_of_items(value: dict[Any, Any], mode: Mode) -> list[str]:
+    return [f"{form_of(key, mode)}:{form_of(item, mode)}" for key, item in dict.items(value)]
+
+
 def canonical_collection(value: object, mode: Mode) -> str:
     if isinstance(value, (list, tuple)):
         return f"{qualified_name(type(value))}({','.join(forms_of(list(value), mode))})"
@@ -215,7 +220,9 @@ def canonical_collection(value: object, mode: Mode) -> str:
     if isinstance(value, frozendict):
         value = dict(value)
     if isinstance(value, dict):
-        items = (f"{form_of(key, mode)}:{form_of(item, mode)}" for key, item in dict.items(value))
+        items = forms_of_items(value, mode)
+        if len(items) > 1 and mode in ("unique", "state"):  # a function can see the order, so it is extra state
+            return f"dict{STATE_START}{','.join(items)})"
         return f"dict({','.join(sorted(items))})"
     raise TypeError(type(value).__name__)
 

@@ -8,10 +8,10 @@ import contextlib
 import json
 from enum import Enum
 from functools import partial
-from typing import Any, Literal, get_args, get_origin, get_type_hints, is_typeddict
+from typing import Any, Literal, get_args, get_origin, is_typeddict
 lazy from collections.abc import Callable
 
-from tenure._services.settings.hints import allowed_types
+from tenure._services.settings.hints import allowed_types, field_types_of, is_named_tuple
 
 type Restorer = Callable[[Any], Any]
 
@@ -77,7 +77,7 @@ def build_restorer(hint: Any, classes: list[type] | None = None, outer: tuple[An
             enums += (named := [type(member) for member in arguments if isinstance(member, Enum)])
             classes += named
         elif is_typeddict(kind):
-            fields = {name: inner(field) for name, field in get_type_hints(kind).items()}
+            fields = {name: inner(field) for name, field in field_types_of(kind).items()}
             restore = partial(restore_fields, fields)
         elif hasattr(kind, "items") and arguments:
             value = arguments[1] if len(arguments) > 1 else Any  # `Counter` declares only its keys
@@ -85,9 +85,8 @@ def build_restorer(hint: Any, classes: list[type] | None = None, outer: tuple[An
             if classes is not None and isinstance(key := arguments[0], type) and issubclass(key, Enum):
                 classes.append(key)
                 restore = partial(restore_member_keys, [key], restore)
-        elif classes is not None and hasattr(kind, "_fields"):
-            hints = get_type_hints(kind)
-            restore = partial(restore_items, [inner(hints.get(name, Any)) for name in kind._fields])
+        elif classes is not None and is_named_tuple(kind):
+            restore = partial(restore_items, list(map(inner, field_types_of(kind).values())))
         elif hasattr(kind, "__iter__") and arguments:
             restore = partial(restore_items, [inner(item) for item in arguments if item is not ...])
         if classes is not None and isinstance(kind, type) and issubclass(kind, Enum | tuple | frozendict):

@@ -7,10 +7,8 @@ an event loop without occupying a thread.
 import asyncio
 import time
 from typing import Any
-lazy from collections.abc import Callable, Coroutine
 
 from tenure._api import eviction_marks
-from tenure._process.shielding import in_thread
 lazy from tenure._api.databases import Database, Writes
 
 
@@ -32,17 +30,11 @@ class AsyncCalls:
     async def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
         return await self.data.commit_async(version, exists, writes)
 
-    async def has_only(self, prefix: bytes) -> bool:
-        return await self.data.all_keys_start_with_async(prefix)
-
-    async def mark(self, database: int, which: eviction_marks.Mark) -> bool:
-        return await eviction_marks.mark_async(self.data.backend, database, which, self.data.timeout_s)
+    async def mark(self, database: int, which: eviction_marks.Mark) -> None:
+        await eviction_marks.mark_async(self.data.backend, database, which, self.data.timeout_s)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
-
-    async def run(self, blocking: Callable[[], object]) -> None:
-        await in_thread(blocking)
 
 
 class BlockingCalls(AsyncCalls):
@@ -60,24 +52,8 @@ class BlockingCalls(AsyncCalls):
     async def commit(self, version: int | None, exists: dict[bytes, bool], writes: Writes) -> bool:
         return self.data.commit(version, exists, writes)
 
-    async def has_only(self, prefix: bytes) -> bool:
-        return self.data.has_only(prefix)
-
-    async def mark(self, database: int, which: eviction_marks.Mark) -> bool:
-        return eviction_marks.mark(self.data.backend, database, which, self.data.timeout_s)
+    async def mark(self, database: int, which: eviction_marks.Mark) -> None:
+        eviction_marks.mark(self.data.backend, database, which, self.data.timeout_s)
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
-
-    async def run(self, blocking: Callable[[], object]) -> None:
-        blocking()
-
-
-def run_blocking[T](steps: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine that never suspends, without an event loop, and return its result."""
-    try:
-        steps.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    raise AssertionError("a blocking step suspended unexpectedly")

@@ -1,0 +1,218 @@
+"""A cached result has the classes that its function declares, also after a deployment has changed them."""
+
+import collections
+import enum
+import sys
+from dataclasses import dataclass, field
+from datetime import date, datetime, time
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, NamedTuple
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import pydantic
+import pytest
+
+from tenure.errors import InvalidArgument
+from tenure.testing import Sandbox
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    import shop
+    from shop import Row
+
+BERLIN = ZoneInfo("Europe/Berlin")
+
+
+@pytest.fixture
+def store():
+    return Sandbox().store
+
+
+def returning(store, hint, result, **options):
+    """Return a cached function. All have the same code, and a digest does not look into its attributes."""
+
+    def function():
+        function.runs += 1
+        return function.result
+
+    function.result, function.runs = result, 0
+    if hint is not None:
+        function.__annotations__ = {"return": hint}
+    return store.cached(ttl=600, name="f", **options)(function)
+
+
+@dataclass(eq=False)
+class Plan:
+    price: Decimal
+    uses: int = field(init=False, default=0)
+
+
+class Trial(Plan):
+    pass
+
+
+class User(pydantic.BaseModel):
+    joined: date
+    password: pydantic.SecretStr | None = None
+    _session: str = pydantic.PrivateAttr("")
+
+
+def changed(value, **attributes):
+    for name, item in attributes.items():
+        setattr(value, name, item)
+    return value
+
+
+@pytest.mark.parametrize(
+    ("hint", "result"),
+    [
+        (Decimal | None, Decimal("9.90")),
+        (dict[UUID, set[date]], {UUID(int=2): {date.max}, UUID(int=1): set()}),
+        (tuple[bytes, float], (b"\xff", 1.5)),
+        (list[User], [User(joined=date.min)]),
+        (Decimal | None, None),
+    ],
+    ids=str,
+)
+def test_result_can_have_the_types_of_a_record(store, hint, result):
+    function = returning(store, hint, result)
+    assert [repr(function()), repr(function()), function.__wrapped__.runs] == [repr(result), repr(result), 1]
+
+
+def test_result_needs_no_equality_of_its_own(store):
+    assert vars(returning(store, Plan, Plan(Decimal(3)))()) == {"price": 3}
+
+
+def test_result_in_the_hour_in_which_clocks_change_keeps_its_offset(store):
+    moment = datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=BERLIN)
+    assert returning(store, datetime, moment)().isoformat() == moment.isoformat()
+
+
+@pytest.mark.parametrize(
+    ("hint", "result"),
+    [
+        (Plan, Trial(Decimal(3))),
+        (Plan, changed(Plan(Decimal(3)), uses=1)),
+        (tuple[Decimal, Any], (Decimal(3), date.min)),
+        (list[Decimal], (Decimal(3),)),
+        (str | Decimal, Decimal(3)),
+        (date, Decimal(3)),
+        (time, time(9, tzinfo=BERLIN)),
+        (User, User(joined=date.min, password="zq7xk9vw")),
+        (User, changed(User(joined=date.min), _session="a")),
+    ],
+    ids=range(9),
+)
+def test_result_that_would_come_back_changed_is_refused(store, hint, result):
+    with pytest.raises(InvalidArgument, match="read back as another value") as refused:
+        returning(store, hint, result)()
+    assert "zq7xk9vw" not in str(refused.value)
+
+
+@pytest.mark.parametrize("hint", [None, Any, complex | Decimal], ids=str)
+def test_refusal_of_an_undeclared_result_asks_for_an_annotation(store, hint):
+    with pytest.raises(InvalidArgument, match="return annotation"):
+        returning(store, hint, Decimal(3))()
+
+
+def test_result_that_json_can_hold_ignores_an_annotation_that_does_not_fit(store):
+    assert returning(store, Plan, {"price": "3"})() == {"price": "3"}
+
+
+class Status(enum.StrEnum):
+    PAID = "paid"
+
+
+def deferred() -> tuple[Status | None, dict[int, Row], Row]:
+    return Status.PAID, {7: {"name": "tea"}}, [1]
+
+
+def quoted() -> "tuple[Status | None, dict[int, Row], Row]":  # noqa: UP037
+    return deferred()
+
+
+def priced() -> list[tuple[Decimal, Row | None]]:
+    return [(Decimal(3), {"name": "tea"})]
+
+
+def either() -> list[shop.Rows[int] | Status | Row]:
+    return [Status.PAID]
+
+
+def either_quoted() -> "Row | Status":  # noqa: UP037
+    return Status.PAID
+
+
+class Line(NamedTuple):
+    status: Status | Row
+    row: Row
+
+
+def line() -> Line:
+    return Line(Status.PAID, {"name": "tea"})
+
+
+@pytest.mark.parametrize("function", [deferred, quoted, priced, either, either_quoted, line])
+def test_name_for_the_type_checker_voids_nothing_else_in_an_annotation(store, function):
+    cached = store.cached(ttl=600)(function)
+    assert repr(cached()) == repr(cached()) == repr(function())
+
+
+def test_refusal_names_a_container_that_only_the_type_checker_knows(store):
+    @store.cached(ttl=600)
+    def rows() -> Mapping[int, str]:
+        return {7: "tea"}
+
+    with pytest.raises(InvalidArgument, match="`Mapping`, which is not defined at run time"):
+        rows()
+
+
+@pytest.fixture
+def deploy(monkeypatch):
+    """Make a class importable under its name, in place of its earlier version."""
+
+    def define(kind):
+        kind.__module__ = __name__
+        monkeypatch.setattr(sys.modules[__name__], kind.__name__, kind, raising=False)
+        return kind
+
+    return define
+
+
+@pytest.mark.parametrize(("serializer", "is_declared"), [("json", True), ("pickle", True), ("pickle", False)])
+@pytest.mark.parametrize("base", [enum.Enum, enum.IntEnum, enum.Flag])
+def test_enum_member_keeps_its_name_when_a_deployment_renumbers_it(store, deploy, serializer, is_declared, base):
+    for names in ("READER GUEST", "READER ADMIN GUEST"):
+        role = deploy(base("Role", names))
+        result = [role.GUEST, role.READER | role.GUEST if base is enum.Flag else role.READER]
+        function = returning(store, list[role] if is_declared else None, result, serializer=serializer)
+        assert repr(function()) == repr(function()) == repr(result)
+
+
+@pytest.mark.parametrize(("serializer", "is_declared"), [("json", True), ("pickle", True), ("pickle", False)])
+def test_named_tuple_keeps_its_fields_when_a_deployment_inserts_one(store, deploy, serializer, is_declared):
+    for names in ("net gross", "net discount gross"):
+        price = deploy(collections.namedtuple("Price", names, defaults=[0, 0]))
+        result = price(net=100, gross=119)
+        function = returning(store, price if is_declared else None, result, serializer=serializer)
+        assert repr(function()) == repr(function()) == repr(result)
+
+
+class Labelled(collections.namedtuple("Labelled", "text")):  # noqa: SLOT002
+    pass
+
+
+class Doubled(collections.namedtuple("Doubled", "half whole")):  # noqa: SLOT002
+    def __new__(cls, half):
+        return super().__new__(cls, half, 2 * half)
+
+    def __getnewargs__(self):
+        return (self.half,)
+
+
+def test_pickled_named_tuple_keeps_its_attributes_and_its_own_constructor(store):
+    result = [changed(Labelled("a"), note="b"), Doubled(2)]
+    labelled, doubled = returning(store, None, result, serializer="pickle")()
+    assert (labelled, labelled.note, doubled) == (("a",), "b", (2, 4))
