@@ -42,7 +42,8 @@ cdef CommittedMemory read_committed_memory(KeyValueMachine machine):
     load_memory_settings(s.versions.base, root, &s.startup_settings, &settings)
     cdef EvictionConfig eviction = effective_eviction(&settings)
     cdef CommittedMemory found = CommittedMemory(
-        settings.values[<int>SETTING_LIMIT], state_bytes(root), evictable_bytes(root, eviction), eviction.databases != 0)
+        settings.values[<int>SETTING_LIMIT], state_bytes(root), evictable_bytes(s.versions.base, root, eviction),
+        eviction.databases != 0)
     versions_unpin(s.versions, slot)
     return found
 

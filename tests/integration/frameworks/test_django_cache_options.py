@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
-from tests.harness.older_leader import refuse_marks_for_entries
+from tests.harness.older_leader import refuse_prefixes
 from tests.harness.postgresql_server import Server
 from tests.harness.product_timeouts import OUTAGE, long_grace_for_locks  # noqa: F401 - a fixture
 from tests.harness.timing import STABLE
@@ -25,7 +25,6 @@ from tenure._api.databases import Database
 from tenure._process.forks import PerProcess
 from tenure._services.caching import circuit_breaker
 from tenure._services.caching.computation import CLAIM_PREFIX
-from tenure._store import transaction
 from tenure.errors import InvalidArgument, LockHeld, LockLost, OutcomeUnknown, StoreFull, Timeout
 from tenure.testing import Sandbox
 
@@ -316,28 +315,16 @@ def test_lost_cache_lock_can_be_neither_extended_nor_released(timeout):
     lock.release()
 
 
-@pytest.mark.parametrize("is_remote", [False, True])
-def test_cache_leaves_the_keys_of_other_clients_alone_under_an_older_leader(tmp_path, monkeypatch, is_remote):
-    refuse_marks_for_entries(monkeypatch)
-    monkeypatch.setattr("tenure.django._cache_database.RECHECK_S", 0)
-    with (
-        tenure.open(tmp_path, redis="127.0.0.1:0", config=STABLE) as member,
-        tenure.connect(member.engine.redis_address, timeout=HANG_S) as connection,
-        redis.Redis.from_url(f"redis://{member.engine.redis_address}/1") as broker,
-    ):
-        cache = cache_over(connection if is_remote else member, compute_once=True)
-        broker.rpush("celery", "task")
-        broker.set("earlier-deployment:1:page", "kept")
-        for write in (lambda: cache.set("page", 1), lambda: asyncio.run(cache.aget_or_set("page", lambda: 1))):
-            with pytest.raises(ImproperlyConfigured, match="b'celery'"):
-                write()
-        assert broker.config_get("evictable-databases") == {"evictable-databases": ""}
-        broker.delete("celery")
-        cache.set("page", 1)
-        cache.set("page", 2, version=2)
-        broker.set("celery-task-meta", "kept")
-        cache.clear()
-        assert sorted(broker.keys()) == [b"celery-task-meta", b"earlier-deployment:1:page"]
+@pytest.mark.parametrize("version", [1, "v2"])
+def test_clear_keeps_the_keys_of_other_clients_under_the_same_prefix(store, version):
+    cache, data = cache_over(store, "shop", database=3), Database(store._backend, 3)
+    cache.version, others = version, [b"shop:celery-task-meta-1", b"shop:queue:1:lock", b"shops:1:page"]
+    for key in others:
+        data.write(b"SET", key, b"kept")
+    for other_version in (None, -7, 30):
+        cache.set("page", 1, version=other_version)
+    cache.clear()
+    assert sorted(data.keys(b"")) == others
 
 
 def configure_caches(monkeypatch, store, **aliases):
@@ -377,31 +364,65 @@ UNVERSIONED = {"KEY_FUNCTION": lambda key, prefix, version: key}
 def test_other_keys_are_evicted_only_if_a_cache_with_custom_keys_claims_the_database(
     small_store, monkeypatch, params, evicted
 ):
-    (neighbour := Database(small_store._backend, 1)).write(b"SET", b"celery-task-meta-1", b"done")
+    (neighbour := Database(small_store._backend, 1)).write(b"SET", b"order:42:status", b"paid")
     [cache] = configure_caches(monkeypatch, small_store, default=params)
     with pytest.raises(StoreFull) if evicted == "nothing" else contextlib.nullcontext():
         overfill(cache)
-    assert neighbour.write(b"EXISTS", b"celery-task-meta-1") == (evicted != "all")
+    assert neighbour.write(b"EXISTS", b"order:42:status") == (evicted != "all")
 
 
-@pytest.mark.parametrize("is_leader_older", [False, True])
-def test_cache_writes_beside_one_with_a_key_function(small_store, monkeypatch, is_leader_older):
-    if is_leader_older:
-        refuse_marks_for_entries(monkeypatch)
+def test_cache_writes_beside_one_with_a_key_function(small_store, monkeypatch):
     default, custom = configure_caches(monkeypatch, small_store, default={}, custom=UNVERSIONED)
     custom.set("thumbnail", 1)
     overfill(default)
 
 
-def test_whole_database_is_marked_again_once_the_leader_is_upgraded(small_store, monkeypatch):
-    params = UNVERSIONED | {"OPTIONS": {"database": 2, "evictable": True}}
-    [cache] = configure_caches(monkeypatch, small_store, default=params)
-    with monkeypatch.context() as older:
-        refuse_marks_for_entries(older)
-        cache.set("first", 1)
-    stored_by_older_leader = transaction.encode(16, 0, {}, [], {b"\0caches": (bytes([4, 0, 0, 0]), 0)})
-    small_store._backend.send(stored_by_older_leader, None)
-    overfill(cache)
+def test_entries_under_an_earlier_key_prefix_are_still_evicted(small_store):
+    for prefix in ("monday", "tuesday"):
+        overfill(cache_over(small_store, prefix))
+    assert cache_over(small_store, "tuesday").has_key("page39")
+
+
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_prefix_that_an_older_leader_refuses_is_announced_later(tmp_path, monkeypatch, caplog, is_remote):
+    config = dataclasses.replace(STABLE, max_memory_bytes=1 << 20)
+    with (
+        tenure.open(tmp_path, redis="127.0.0.1:0", config=config) as member,
+        tenure.connect(member.engine.redis_address, timeout=HANG_S) as connection,
+    ):
+        cache, data = cache_over(connection if is_remote else member, compute_once=True), Database(member._backend, 1)
+        with monkeypatch.context() as older:
+            refuse_prefixes(older)
+            assert asyncio.run(cache.aget_or_set("first", lambda: 1)) == 1
+            overfill(cache)
+        data.write(b"SET", b"order:42:status", b"paid")
+        overfill(cache)
+        assert (data.write(b"EXISTS", b"order:42:status"), "KEY_PREFIX" in caplog.text) == (1, False)
+
+
+def test_prefix_that_the_store_cannot_keep_fails_no_call_and_is_logged(small_store, monkeypatch, caplog):
+    monkeypatch.setattr("tenure._services.caching.computation.warned_at", {})
+    cache = cache_over(small_store, "p" * 501)
+    monkeypatch.setattr(cache, "validate_key", lambda key: None)
+    cache.set("page", 1)
+    assert (cache.get("page"), "at most 500 bytes" in caplog.text) == (1, True)
+
+
+def test_list_of_evictable_databases_omits_marks_and_can_be_written_back(tmp_path):
+    config = dataclasses.replace(STABLE, max_memory_bytes=1 << 20, evictable_databases=(4,))
+    with (
+        tenure.open(tmp_path, redis="127.0.0.1:0", config=config) as store,
+        redis.Redis.from_url(f"redis://{store.engine.redis_address}/1") as broker,
+    ):
+        (cache := cache_over(store)).set("page", 1)
+        broker.rpush("celery", "task")
+        for mark in ((3, "YES"), (4, "NO")):
+            broker.execute_command("TENURE.EVICTABLE", *mark)
+        assert broker.config_get("evictable-databases") == {"evictable-databases": "3,4"}
+        broker.config_set("evictable-databases", "2,4")
+        assert broker.config_get("evictable-databases") == {"evictable-databases": "2,4"}
+        overfill(cache)
+        assert broker.llen("celery") == 1
 
 
 def test_clear_keeps_the_entries_of_other_caches_or_is_refused(monkeypatch):

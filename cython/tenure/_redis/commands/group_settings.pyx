@@ -13,9 +13,10 @@ from tenure._redis.compiled cimport (
     reply_syntax_error,
 )
 from tenure._store.state.compiled cimport (
-    MARK_BY_DEFAULT, MARK_ENTRIES, MARK_ENTRIES_BY_DEFAULT, MARK_PROTECTED, MARK_RESULTS_BY_DEFAULT, MARK_WHOLE, POLICY_COUNT,
-    SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY, CacheMark, MemorySetting, change_memory_setting, event_flags_set,
-    mark_database, parse_event_flags, policy_name, store_reload_settings, update_can_evict,
+    MARK_BY_DEFAULT, MARK_ENTRIES, MARK_ENTRIES_BY_DEFAULT, MARK_PROTECTED, MARK_RESULTS_BY_DEFAULT, MARK_WHOLE,
+    MAX_CACHE_PREFIX_BYTES, POLICY_COUNT, PREFIX_LIST_FULL, PREFIX_STORED, SETTING_DATABASES, SETTING_LIMIT, SETTING_POLICY,
+    Announcement, CacheMark, MemorySetting, announce_cache_prefix, change_memory_setting, event_flags_set, mark_database,
+    parse_event_flags, policy_name, store_reload_settings, update_can_evict,
 )
 from tenure._store.tree.compiled cimport INTERNAL_DATABASE, Key, literal_key
 
@@ -137,15 +138,46 @@ cdef void set_event_flags(Call* c) noexcept nogil:
         reply_ok(c)
 
 
-cdef void tenure_evictable(Call* c) noexcept nogil:
-    """TENURE.EVICTABLE database [YES [ENTRIES] | DEFAULT [ENTRIES | RESULTS] | NO]. A cache sends it on every start.
+cdef bint parse_cache_database(Call* c, uint32_t* database) noexcept nogil:
+    """Parse the first argument. If it is invalid, reply with an error and return False."""
+    cdef int64_t number
+    if not parse_integer_or_reply(c, c.arguments[1], &number):
+        return False
+    if not 0 < number < INTERNAL_DATABASE:
+        reply_error(c, b"ERR a cache's database is one from 1 to 15; database 0 is evicted only by maxmemory-policy")
+        return False
+    database[0] = <uint32_t>number
+    return True
 
-    Older leaders, which would evict all keys of the database, refuse ENTRIES and RESULTS.
+
+cdef void announce_prefix(Call* c) noexcept nogil:
+    cdef uint32_t database
+    cdef Announcement result
+    if not parse_cache_database(c, &database):
+        return
+    if c.arguments[3].size > MAX_CACHE_PREFIX_BYTES:
+        reply_error(c, b"ERR a cache's prefix must be at most 500 bytes long")
+        return
+    result = announce_cache_prefix(&c.store.head, database, c.arguments[3])
+    if result == PREFIX_LIST_FULL:
+        reply_error(c, b"ERR the database has keys under 256 prefixes: delete those of an old one, or use another database")
+    elif record_write_result(c, result == PREFIX_STORED):
+        update_can_evict(c.store)
+        reply_ok(c)
+
+
+cdef void tenure_evictable(Call* c) noexcept nogil:
+    """TENURE.EVICTABLE database [YES [ENTRIES] | DEFAULT [ENTRIES | RESULTS] | NO | PREFIX prefix]
+
+    A cache sends it on every start. Leaders of release c2fd04af refuse PREFIX.
     """
-    cdef int64_t database
+    cdef uint32_t database
     cdef bint is_for_entries = c.count == 4 and is_keyword(c.arguments[3], b"entries")
     cdef bint has_choice = c.count == 3 or is_for_entries
     cdef CacheMark mark
+    if c.count == 4 and is_keyword(c.arguments[2], b"prefix"):
+        announce_prefix(c)
+        return
     if c.count == 2 or (has_choice and is_keyword(c.arguments[2], b"default")):
         mark = MARK_ENTRIES_BY_DEFAULT if is_for_entries else MARK_BY_DEFAULT
     elif c.count == 4 and is_keyword(c.arguments[2], b"default") and is_keyword(c.arguments[3], b"results"):
@@ -157,11 +189,8 @@ cdef void tenure_evictable(Call* c) noexcept nogil:
     else:
         reply_syntax_error(c)
         return
-    if not parse_integer_or_reply(c, c.arguments[1], &database):
-        return
-    if not 0 < database < INTERNAL_DATABASE:
-        reply_error(c, b"ERR a cache's database is one from 1 to 15; database 0 is evicted only by maxmemory-policy")
-    elif record_write_result(c, mark_database(&c.store.head, &c.store.startup_settings, <uint32_t>database, mark)):
+    if parse_cache_database(c, &database) and record_write_result(
+            c, mark_database(&c.store.head, &c.store.startup_settings, database, mark)):
         store_reload_settings(c.store)
         update_can_evict(c.store)
         reply_ok(c)

@@ -15,8 +15,8 @@ cdef bint needs_eviction(const Store* store) noexcept nogil
 # Updates `Store.can_evict` after a request has changed the memory settings, so that the request's further writes are not
 # refused while something can be evicted.
 cdef void update_can_evict(Store* store) noexcept nogil
-# Estimates how many bytes of a state could be evicted.
-cdef uint64_t evictable_bytes(const Root* root, EvictionConfig eviction) noexcept nogil
+# Estimates how many bytes of a state could be evicted. It samples each database that has announced prefixes.
+cdef uint64_t evictable_bytes(const char* base, const Root* root, EvictionConfig eviction) noexcept nogil
 # Drains this member's log of recently read keys (read_log.pxd) into its LRU and LFU data (uses.pxd). The records are also
 # added to `Store.unsent_reads`, to be sent to the other members.
 cdef void drain_read_log(Store* store, int64_t now_ms) noexcept nogil

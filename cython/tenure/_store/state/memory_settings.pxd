@@ -12,9 +12,8 @@
 #
 #     state      key: a zero byte and "caches"; value: the fields of `CacheMarks`, 16 bits each, low byte first
 #
-# A mark covers only the database's cache entries (cache_entries.pxd), unless it is explicitly for the whole database. Up to
-# release 25a58941, leaders evict every key of a marked database. They know only the first two fields, and drop the others when
-# they change a mark. That can only make fewer keys evictable, until the caches start again.
+# A mark covers only the database's cache entries (cache_entries.pxd, cache_prefixes.pxd), unless it is explicitly for the whole
+# database. A new list of evictable databases ends only the marks for whole databases, since running caches never repeat theirs.
 #
 # The mark of `store.cached` covers only the entries that begin with "tenure:", since the others may be the application's own.
 #
@@ -38,7 +37,7 @@ cdef enum MemorySetting:
 
 cdef enum CacheMark:
     MARK_BY_DEFAULT = 0         # mark the database's cache entries as evictable; a protected database stays protected
-    MARK_ENTRIES_BY_DEFAULT = 1  # the same, in a field that older leaders ignore
+    MARK_ENTRIES_BY_DEFAULT = 1  # the same, in a field that leaders before release c2fd04af ignore
     MARK_ENTRIES = 2            # like MARK_ENTRIES_BY_DEFAULT, and remove any protection
     MARK_WHOLE = 3              # mark all keys of the database as evictable, and remove any protection
     MARK_PROTECTED = 4
@@ -76,9 +75,9 @@ cdef const char* policy_name(uint64_t policy) noexcept nogil
 cdef bint load_memory_settings(
     const char* base, const Root* root, const MemorySettings* started, MemorySettings* current) noexcept nogil
 cdef EvictionConfig effective_eviction(const MemorySettings* settings) noexcept nogil
-# Returns the evictable databases to report to clients, a bit for each. The result is 0 if all databases are evictable
-# and SETTING_DATABASES names none.
-cdef uint32_t reported_evictable_databases(const MemorySettings* settings) noexcept nogil
+# Returns a bit for each database that is listed in SETTING_DATABASES, or has a mark for all its keys. Protected ones are
+# included, since writing back an empty list would make a policy apply to all databases.
+cdef uint32_t listed_databases(const MemorySettings* settings) noexcept nogil
 
 # These change the stored settings through effects (effects.pxd), and return False if an effect fails.
 cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySetting which, uint64_t value) noexcept nogil

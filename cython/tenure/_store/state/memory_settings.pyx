@@ -140,9 +140,8 @@ cdef uint32_t evictable_databases_mask(const MemorySettings* settings) noexcept 
     return (chosen_databases_mask(settings) | marked) & ~settings.marks.protected_databases
 
 
-cdef uint32_t reported_evictable_databases(const MemorySettings* settings) noexcept nogil:
-    cdef uint32_t allowed = evictable_databases_mask(settings)
-    return 0 if allowed == CLIENT_DATABASES_MASK and settings.values[<int>SETTING_DATABASES] == 0 else allowed
+cdef uint32_t listed_databases(const MemorySettings* settings) noexcept nogil:
+    return <uint32_t>settings.values[<int>SETTING_DATABASES] | settings.marks.whole_databases
 
 
 cdef EvictionConfig effective_eviction(const MemorySettings* settings) noexcept nogil:
@@ -161,7 +160,7 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
     cdef SettingsRecord record, before
     cdef bint is_current = read_settings_record(h.versions.base, &h.versions.head, started, &record)
     cdef uint32_t i = <uint32_t>which
-    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head)
+    cdef CacheMarks marks = read_cache_marks(h.versions.base, &h.versions.head), kept = marks
     before = record
     record.changed_mask &= ~(<uint64_t>1 << i)
     record.startup_values[i] = record.values[i] = 0
@@ -170,8 +169,9 @@ cdef bint change_memory_setting(Head* h, const MemorySettings* started, MemorySe
         record.startup_values[i] = started.values[i]
         record.values[i] = value
     if which == SETTING_DATABASES:
-        record.marked = 0
-        if not write_cache_marks(h, marks, CacheMarks(0, marks.protected_databases, 0, 0, 0)):
+        kept.evictable_databases &= ~marks.whole_databases
+        kept.whole_databases = 0
+        if not write_cache_marks(h, marks, kept):
             return False
     return (is_current and memcmp(&record, &before, sizeof(SettingsRecord)) == 0) or write_settings_record(h, &record)
 

@@ -48,12 +48,13 @@ cdef void drop_large_answers(Store* s, Key session) noexcept nogil:
 
 
 cdef bint is_answer_sweep_due(const Store* s) noexcept nogil:
-    cdef uint64_t evictable = evictable_bytes(&s.versions.head, s.eviction)
-    cdef bint nearly_full = s.space.used_bytes - min(evictable, s.space.used_bytes) > s.max_bytes - s.max_bytes // 4
-    return (
-        s.head.now_ms - s.sweep.version_recorded_ms
-        >= <int64_t>(IDLE_TIMEOUT_WHEN_FULL_MS if nearly_full else IDLE_TIMEOUT_MS)
-    )
+    cdef int64_t idle_ms = s.head.now_ms - s.sweep.version_recorded_ms
+    cdef uint64_t nearly_full_bytes = s.max_bytes - s.max_bytes // 4, used = s.space.used_bytes
+    if idle_ms < <int64_t>IDLE_TIMEOUT_WHEN_FULL_MS:
+        return False
+    return idle_ms >= <int64_t>IDLE_TIMEOUT_MS or (
+        used > nearly_full_bytes
+        and used - min(evictable_bytes(s.versions.base, &s.versions.head, s.eviction), used) > nearly_full_bytes)
 
 
 cdef void schedule_next_sweep(Store* s) noexcept nogil:
