@@ -19,7 +19,7 @@ from tenure.migration.connection import RETRY_S, Interrupted
 from tenure.migration.copying import LOWER_VERSIONS_HINT, inspect_source, is_expiring, matches, skip_versions
 from tenure.migration.parts import PART_BYTES, batches_by_database, split_into_parts
 from tenure.migration.report import MigrationError, NothingFound, Report
-from tenure.migration.skipped_keys import OWN_PREFIXES, LeftOut
+from tenure.migration.skipped_keys import LeftOut
 from tenure.migration.unfinished import CHECKPOINT_KEY, STILL_WRITING_MESSAGE, UNFINISHED_IMPORT_MESSAGE
 from tenure.migration.values import key_label, size_bytes
 lazy from tenure.migration.changed_keys import ChangedKeys
@@ -196,7 +196,7 @@ class Mirror:
             self._touched.update(self._target_changes.take(all_acknowledged=all_acknowledged) or ())
         names = self._source_changes.take(all_acknowledged=all_acknowledged)
         self._needs_sweep |= names is None
-        ignored = OWN_PREFIXES if self._left_out.has_groups else ()
+        ignored = self._left_out.prefixes
         self._changed |= dict.fromkeys((name for name in names or () if not name.startswith(ignored)), time.monotonic())
 
     def _sweep(self) -> None:

@@ -1,8 +1,9 @@
-"""Tracks the keys that a copy skips, either on request or because the source or target is a multi-group store.
+"""Tracks the keys that a copy skips.
 
-A multi-group store exposes only database 0 to Redis clients, so other databases are skipped. Rate limit and schedule
-records are skipped too, because their keys do not show which group they belong to. Skipping those records or `cached`
-results only prints a note. Any other skipped key is reported as not copied, unless the operator excluded its database.
+The results of `cached` are never copied, since they may have been invalidated in the target. A multi-group store
+exposes only database 0 to Redis clients, so other databases are skipped. So are its rate limit and schedule records,
+because their keys do not show which group they belong to. Skipping results or those records only prints a note. Any
+other skipped key is reported as not copied, unless the operator excluded its database.
 """
 
 import dataclasses
@@ -16,7 +17,7 @@ lazy from tenure.migration.report import Progress, Report
 __all__ = ["SKIP_DATABASE_HINT", "LeftOut"]
 
 MAX_LISTED = 10
-OWN_PREFIXES = (b"tenure:limit:", RECORD_PREFIX, REQUEST_PREFIX, CACHED)
+OWN_PREFIXES = (b"tenure:limit:", RECORD_PREFIX, REQUEST_PREFIX)
 SKIP_DATABASE_HINT = "to skip the database, add --skip-database {}"
 ONE_DATABASE_MESSAGE = "a store with several groups has only database 0"
 MISPLACED_KEY_MESSAGE = (
@@ -34,6 +35,7 @@ class LeftOut:
         has_groups: whether the source or the target has several groups.
         databases: the key count of each omitted database, or 0 if unknown.
         records: the keys of tenure's own records in database 0.
+        has_results: whether results of `cached` were found.
     """
 
     report: Report
@@ -41,6 +43,12 @@ class LeftOut:
     has_groups: bool
     databases: dict[int, int] = dataclasses.field(default_factory=dict)
     records: set[bytes] = dataclasses.field(default_factory=set)
+    has_results: bool = False
+
+    @property
+    def prefixes(self) -> tuple[bytes, ...]:
+        """The prefixes of the keys whose changes need not be followed."""
+        return (CACHED, *OWN_PREFIXES) if self.has_groups else (CACHED,)
 
     def databases_to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
         """Filter a server's key counts down to the databases that must be scanned.
@@ -65,6 +73,8 @@ class LeftOut:
                 self.report.refused[key_label(database, key)] = (
                     f"{ONE_DATABASE_MESSAGE}; {SKIP_DATABASE_HINT.format(database)}"
                 )
+        elif key.startswith(CACHED):
+            self.has_results = True
         elif self.has_groups and key.startswith(OWN_PREFIXES):
             self.records.add(key)
         elif is_misplaced:
@@ -82,6 +92,8 @@ class LeftOut:
             size = f" with {count} keys" if count else ""
             reason = "as requested by --skip-database" if database in self.skipped else f"since {ONE_DATABASE_MESSAGE}"
             progress.note(f"left out: database {database}{size}, {reason}")
+        if self.has_results:
+            progress.note("left out: the results of `cached`, which are computed again")
         if self.records:
             names = ", ".join(key_label(0, key) for key in sorted(self.records)[:MAX_LISTED])
             more = f" and {len(self.records) - MAX_LISTED} more" if len(self.records) > MAX_LISTED else ""

@@ -19,6 +19,7 @@ from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, Site, token_of
 
 import tenure
+from tenure._api.databases import Database
 
 
 def output(*arguments):
@@ -173,6 +174,16 @@ def test_restored_cache_keeps_field_ttls_and_is_not_evicted(site, tmp_path):
     assert len(list(store.keys("key/"))) == 50
     assert 800 < store._backend.query([b"HTTL", b"flags/hash", b"FIELDS", b"1", b"field"], None)[0] <= 1000
     assert store._backend.instance.copy.driver.has_ttl_below(b"flags/")
+
+
+def test_restore_leaves_out_cached_results(site, tmp_path):
+    with tenure.open(tmp_path / "data", shared=True, config=STABLE) as store:
+        store["price"] = b"10"
+        assert store.cached(ttl=600, name="price", timeout=HANG_S)(lambda: 10)() == 10
+        output("backup", tmp_path / "file", "--url", tmp_path / "data")
+    output("restore", tmp_path / "file", site.url())
+    store = site.open()
+    assert (store["price"], list(Database(store._backend, 15).keys(b""))) == (b"10", [])
 
 
 def test_member_restored_from_postgresql_can_revoke_locks_immediately(site, tmp_path):

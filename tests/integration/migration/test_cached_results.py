@@ -1,0 +1,75 @@
+"""A restore or an import never brings back a result of `cached`, which may have been invalidated meanwhile."""
+
+import math
+
+import pytest
+from click.testing import CliRunner
+from tests.harness.timing import STABLE
+from tests.harness.waiting import HANG_S
+
+import tenure
+from tenure._api.databases import Database
+from tenure._storage.snapshot_file import SnapshotFolder
+from tenure.cli.app import app
+from tenure.engine._directory.cluster_name import cluster_uuid
+from tenure.migration import cached_results
+
+SESSION = b":1:django.contrib.sessions.cacheabc"
+
+
+def run(*arguments):
+    result = CliRunner().invoke(app, [*map(str, arguments)], catch_exceptions=False)
+    assert result.exit_code == 0, result.output
+    return result.output
+
+
+class Shop:
+    price = 10
+
+
+def cached_price(store, database=15):
+    return store.cached(ttl=math.inf, name="price", database=database, timeout=HANG_S)(lambda article: Shop.price)
+
+
+def fill(store):
+    store["colour"] = b"green"
+    Database(store._backend, 1).write(b"SET", SESSION, b"ann")
+    assert {cached_price(store, database)(article) for database in (1, 15) for article in range(5)} == {10}
+
+
+def check(store):
+    assert {cached_price(store, database)(article) for database in (1, 15) for article in range(5)} == {12}
+    assert (store["colour"], Database(store._backend, 1).get(SESSION, None)) == (b"green", b"ann")
+
+
+def test_restored_members_have_equal_states_without_results(tmp_path, monkeypatch):
+    monkeypatch.setattr(cached_results, "PAGE_KEYS", 2)
+    with tenure.open(tmp_path / "old", shared=True, config=STABLE) as store:
+        fill(store)
+        run("backup", tmp_path / "backup", "--url", tmp_path / "old")
+    dumps = set()
+    for id in (1, 2):
+        run("restore", tmp_path / "backup", tmp_path / str(id), "--cluster", "new", "--id", id, "--members", "1,2")
+        folder = SnapshotFolder(tmp_path / str(id), cluster_uuid("new").bytes)
+        dumps.add(folder.read(0, *folder.list(0)[0])[1])
+    assert len(dumps) == 1
+    run("restore", tmp_path / "backup", tmp_path / "new")
+    monkeypatch.setattr(Shop, "price", 12)
+    with tenure.open(tmp_path / "new", config=STABLE) as store:
+        check(store)
+
+
+@pytest.mark.parametrize("through_file", [False, True])
+def test_import_leaves_out_results_and_says_so(tmp_path, monkeypatch, through_file):
+    with (
+        tenure.open(tmp_path / "old", redis="127.0.0.1:0", config=STABLE) as old,
+        tenure.open(tmp_path / "new", redis="127.0.0.1:0", config=STABLE) as new,
+    ):
+        fill(old)
+        source, printed = f"redis://{old.engine.redis_address}", ""
+        if through_file:
+            printed = run("export", source, source := tmp_path / "dump.rdb")
+        printed += run("import", source, f"redis://{new.engine.redis_address}")
+        monkeypatch.setattr(Shop, "price", 12)
+        check(new)
+    assert "left out: the results of `cached`" in printed
