@@ -176,7 +176,7 @@ def container_shape(kind: type, arguments: tuple[Any, ...], depth: int, by_pydan
     if kind in COLLECTIONS:
         return ["list", inner(arguments[0]) if arguments else "any"]
     if kind.__name__ in ("dict", "frozendict", "Mapping") and kind.__module__ in ("builtins", "collections.abc"):
-        if arguments and is_key_type(arguments[0]) and not by_pydantic:
+        if arguments and not by_pydantic and is_key_type(named_type(arguments[0], ())):
             return ["mapping", *map(inner, arguments)]
         return ["dict", inner(arguments[1]) if arguments else "any"]
     is_model = hasattr(kind, "__pydantic_validator__") or dataclasses.is_dataclass(kind)
