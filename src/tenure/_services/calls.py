@@ -151,7 +151,7 @@ class AsyncServiceCalls:
     ) -> M:
         """Return a read-only object that is kept in sync with the keys `prefix + field`. Read it without `await`.
 
-        See `KeyValue.settings`.
+        Reads never wait for the group. In an outage, this call waits in their place. See `KeyValue.settings`.
         """
         self._store._groups.check_settings(key_bytes(prefix))
         services = self._store._services()

@@ -56,6 +56,7 @@ class Services:
         self._scheduler = PerProcess(self._new_scheduler)
         self._feeds: dict[tuple[bytes, int, bool, bool], LiveSettings] = {}
         self._outage_until = 0.0
+        self._has_waited_until = 0.0  # until then, an asyncio declaration does not wait out the same outage again
         self.declared: dict[str, Schedule[Any, Any]] = {}
         self.limiter = PerProcess(self._new_limiter)
         self._is_closed = False
@@ -122,8 +123,12 @@ class Services:
         """The asyncio version of `settings`."""
         name = (prefix, id(model), strict, copy)
         if (feed := self._feeds.get(name)) is None:
+            if timeout is None and not strict and now_s() < self._has_waited_until:
+                timeout, self._has_waited_until = OUTAGE_LOAD_TIMEOUT_S, now_s() + START_S
             feed, read = self._new_feed(prefix, model, timeout, strict=strict, copy=copy)
             feed = self._register_feed(name, feed, await background().run_async(read))
+        if timeout is None and not await feed.await_first_values():
+            self._has_waited_until = now_s() + START_S
         return feed.proxy
 
     def _new_feed(
@@ -140,6 +145,8 @@ class Services:
 
     def _register_feed(self, name: tuple[bytes, int, bool, bool], feed: LiveSettings, stored: Stored) -> LiveSettings:
         self._outage_until = 0.0 if stored.outage is None else now_s() + START_S
+        if stored.outage is None:
+            self._has_waited_until = 0.0
         feed.begin(stored)
         own_writes.add(feed)  # register before publishing the feed, in case the caller is interrupted
         if (first := self._feeds.setdefault(name, feed)) is feed:

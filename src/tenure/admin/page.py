@@ -78,6 +78,7 @@ class Page:
         self._edit_routes: dict[str, Callable[[Groups, Mapping[str, object], str], dict[str, object]]] = {
             "/page/flag": edits.toggle_flag,
             "/page/setting": editor.edit,
+            "/page/setting-outcome": editor.find_outcome,
             "/page/restore": editor.restore,
             "/page/run": edits.request_extra_run,
             "/page/cancel-run": edits.cancel_extra_run,

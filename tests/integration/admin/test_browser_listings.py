@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import threading
 
 import pytest
@@ -35,7 +36,28 @@ def test_last_of_sixty_locks_can_be_found_and_revoked(page, member, member_page)
         expect(row_of(page, "lock", "import:59")).to_be_focused()
         expect(page.locator("#lock-message")).to_contain_text("import:59 was revoked")
     expect(locks).to_contain_text("Nothing was found")
-    expect(page.locator("#lock-message")).to_be_empty()
+    expect(page.locator("#lock-message")).to_have_text("import:59 was revoked, and that holder no longer has it.")
+
+
+def test_revocation_is_confirmed_if_the_next_holder_has_the_lock_at_once(page, store, with_token):
+    def hand_over(request):
+        response = request.fetch()
+        lock.release(ticket)
+        successor.acquire()
+        request.fulfill(response=response)
+
+    lock, successor = store.lock("report", ttl=600), store.lock("report", ttl=600)
+    ticket = lock.acquire().detach()
+    unlock(page, with_token)
+    expect(row_of(page, "lock", "report")).to_contain_text("detached: any process with its ticket")
+    expect(row_of(page, "lock", "report")).not_to_contain_text(f"process {os.getpid()}")
+    picture(page, "detached", "#locks")
+    page.route("**/page/revoke", hand_over)
+    page.once("dialog", lambda dialog: dialog.accept())
+    press(page, "Revoke", "report")
+    expect(page.locator("#lock-message")).to_have_text("report was revoked, and that holder no longer has it.")
+    expect(row_of(page, "lock", "report")).to_contain_text(f"process {os.getpid()}")
+    successor.release()
 
 
 def test_problems_beyond_the_summary_are_listed(page, member, member_page):

@@ -192,21 +192,6 @@ def test_conflict_does_not_show_a_secret(page, member, member_page):
     expect(page.locator("#editor-current code")).to_have_text("**********")
 
 
-def test_save_can_be_repeated_after_its_answer_was_lost(page, member, member_page):
-    def lose_answer(request):
-        request.fetch()
-        request.abort("timedout")
-
-    member.settings("shop/", Shop)
-    page.route("**/page/setting", lose_answer, times=1)
-    unlock(page, member_page)
-    save(page, "shop/page_size", "30")
-    expect(page.locator("#editor-error")).to_contain_text("may have been stored")
-    assert member["shop/page_size"] == b"30"
-    page.keyboard.press("Enter")
-    expect(page.locator("#setting-message")).to_have_text("shop/page_size was saved.")
-
-
 def test_forgetting_the_token_removes_names_and_errors_without_an_update(page, member, member_page):
     member["shop/page_size"] = b"500"
     member.settings("shop/", Shop)

@@ -14,8 +14,9 @@ from tests.integration.cli.processes import environment
 import tenure
 from tenure._api.holders import held_from, holders_command
 from tenure._services.settings.secrets import mark_name
+from tenure.admin import serve
 
-from .endpoints import BEARER, ask
+from .endpoints import BEARER, TOKEN, ask
 
 pydantic = pytest.importorskip("pydantic")
 
@@ -98,3 +99,29 @@ def test_plain_declaration_reveals_a_former_secret_only_after_its_value_was_dele
     assert ask(member_page, "/page/restore", {"id": row["id"]}, BEARER)[0] == 409
     member["mail/password"] = b"public"
     assert shown(member_page) == {"mail/password": "public"}
+
+
+def test_long_url_stays_masked_after_its_program_has_exited(member, member_page, monkeypatch):
+    monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 3600)  # the field's own notice never appears
+    url = f"redis://{'u' * 200}:{'private' * 200}@cache/{'0' * 200}"
+    member.set_many({"app/cache": url.encode(), "app/note": b"http://user:shown@host"})
+    member.settings("app/", pydantic.create_model("App", cache=(pydantic.AnyUrl, ...), note=(str, "")))
+    assert "private" not in shown(member_page)["app/cache"]
+    assert shown(member_page)["app/note"] == "http://user:shown@host"
+    opened = ask(member_page, "/page/value", {"id": b"app/cache".hex()}, BEARER)[1]
+    assert opened["text"] == url.replace("private" * 200, "**********")
+
+
+def test_page_without_a_replica_notices_a_replaced_secret_and_confirms_no_guess(member):
+    member["mail/password"] = b"first"
+    member.settings("mail/", Mail)
+    with tenure.connect(member.engine.redis_address, timeout=HANG_S) as store, serve(store, token=TOKEN) as endpoint:
+
+        def send(route, value):
+            return ask(endpoint, route, {"id": row["id"], "digest": row["digest"], "value": value}, BEARER)[:2]
+
+        (row,) = wait_until(lambda: ask(endpoint, "/page/service", {}, BEARER)[1]["settings"])
+        assert send("/page/setting-outcome", "first") == send("/page/setting-outcome", "wrong")
+        assert send("/page/setting", "second")[0] == 200
+        assert send("/page/setting", "second")[0] == send("/page/setting", "wrong")[0] == 409
+        assert send("/page/setting-outcome", "second") == send("/page/setting-outcome", "wrong")

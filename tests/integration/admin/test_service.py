@@ -269,7 +269,7 @@ def test_a_pydantic_model_is_described_without_its_secrets():
         long=(str, "é" * 5000),
     )
     fields = describe_fields(model)
-    assert fields["key"] == ("SecretStr", '"**********"', (), True, ())
+    assert fields["key"][:4] == ("SecretStr", '"**********"', (), True)
     assert fields["page-size"][:4] == ("int | None", None, (), False)
     assert fields["mode"][:4] == ("choice", '"a"', ('"a"', "1"), False)
     assert json.loads(fields["long"].encode().partition(b"\n")[2])["default"].startswith('"éé')

@@ -23,7 +23,6 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.holders import Held
 
 PREFIX = b"\0setting:"
-SECRET_MASK = "**********"  # shown in place of a secret
 TTL_S = 600.0
 REVIEW_S = 120.0
 SETTLING_S = 1.0  # an initial delay, so that short-lived processes publish nothing
@@ -44,6 +43,7 @@ class Field(NamedTuple):
         choices: the allowed values as JSON, if there are only a few.
         is_secret: whether the page hides the field's value.
         shapes: alternative descriptions of the type, most exact first (see `shapes.py`). A note holds only one.
+        has_url: whether the page masks the passwords of URLs in the value. It learns this from marks, not from notes.
     """
 
     type: str
@@ -51,6 +51,7 @@ class Field(NamedTuple):
     choices: tuple[str, ...] = ()
     is_secret: bool = False
     shapes: tuple[str, ...] = ()
+    has_url: bool = False
 
     def encode(self) -> bytes:
         """Encode the field as a lock's note, shortened if necessary to fit in `MAX_NOTE_BYTES` bytes.

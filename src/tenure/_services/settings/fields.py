@@ -9,12 +9,13 @@ import re
 from enum import Enum, Flag
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
-from tenure._services.settings.catalog import SECRET_MASK, Field
+from tenure._services.settings.catalog import Field
 from tenure._services.settings.hints import first_field_key, pydantic_fields_of
 from tenure._services.settings.models import named_type
-from tenure._services.settings.schemas import secret_keys_of
+from tenure._services.settings.schemas import Schema
 from tenure._services.settings.shapes import describe_shapes
 from tenure._services.settings.text_types import TEXT_CLASSES, as_text_form
+from tenure._services.settings.url_passwords import SECRET_MASK, mask_strings
 
 MODULE = re.compile(r"(?:[\w<>]+\.)+(?=[A-Za-z_])")  # matches the module prefix of a class name
 
@@ -23,10 +24,7 @@ def describe_fields(model: Any) -> dict[str, Field]:
     """Describe each field of a dataclass or pydantic model, indexed by its store key without the prefix."""
     fields = pydantic_fields(model) if hasattr(model, "__pydantic_validator__") else dataclass_fields(model)
     for key, shapes in describe_shapes(model).items():
-        # Any text is a valid `SecretStr`. Adding a shape to its notice would briefly remove the notice, which is all
-        # that hides the value on the page of a member that runs `c1dcb18f`.
-        if not (fields[key].is_secret and shapes[0] in ('"str"', '"any"')):
-            fields[key] = fields[key]._replace(shapes=shapes)
+        fields[key] = fields[key]._replace(shapes=shapes)
     return fields
 
 
@@ -47,10 +45,10 @@ def dataclass_default(field: dataclasses.Field[Any]) -> str | None:
 def pydantic_fields(model: Any) -> dict[str, Field]:
     from pydantic_core import to_jsonable_python
 
-    fields, secret_keys = {}, secret_keys_of(model)
+    fields, schema = {}, Schema(model)
     is_root = getattr(model, "__pydantic_root_model__", False)
     for name, field in pydantic_fields_of(model).items():
-        is_secret = name in secret_keys or (is_root and bool(secret_keys))
+        is_secret = name in schema.secret_keys or (is_root and bool(schema.secret_keys))
         if field.is_required():
             default = None
         # Pydantic does not validate defaults, so a secret's default may be an unmasked string.
@@ -60,7 +58,10 @@ def pydantic_fields(model: Any) -> dict[str, Field]:
             default = "computed from the other fields"
         else:
             value = field.get_default(call_default_factory=True)
-            default = as_json(to_jsonable_python(value, serialize_unknown=True, bytes_mode="base64"))
+            value = to_jsonable_python(value, serialize_unknown=True, bytes_mode="base64")
+            default = as_json(
+                mask_strings(value) if schema.url_keys and (is_root or name in schema.url_keys) else value
+            )
         fields[first_field_key(name, field)] = describe_field(field.annotation, default)._replace(is_secret=is_secret)
     return fields
 

@@ -267,6 +267,14 @@ class LiveSettings(SettingsCell):
             self.refresh(left_s)
         self.here = self._followed_in
 
+    async def await_first_values(self) -> bool:
+        """Wait as long as the first read would, so that no read blocks an event loop. Returns False on a timeout."""
+        if self._state.stored.is_known or (left_s := self._reads_wait_until - now_s()) <= 0:
+            return True
+        has_loaded = await self.refresh_async(left_s)
+        self._reads_wait_until = 0.0
+        return has_loaded
+
     def follow_here(self) -> None:
         """Reload the settings, and try to start the update task if it is not running, for example after a fork.
 

@@ -94,7 +94,7 @@ def unfit_from(error: Exception, secrets: Mapping[str, bytes]) -> Unfit:
         return error
     pydantic = sys.modules.get("pydantic_core")
     if pydantic is None or not isinstance(error, pydantic.ValidationError):
-        return Unfit({}, without_quotes(text_of(error) or type(error).__name__, secrets))
+        return Unfit({}, without_quotes(text_of(error) or type(error).__name__, secrets, error))
     problems = problems_in(error, secrets)
     return Unfit(errors_by_field(problems), "; ".join(problem["msg"] for problem in problems if not problem["loc"]))
 
@@ -228,11 +228,10 @@ def build_pydantic(
         try:
             return validate_json(json.dumps(fields))
         except ValidationError as error:
-            problems = problems_in(error, secrets_in(model, schema.secret_keys, values))
+            problems = problems_in(error, secrets_in(model, schema, values), schema)
         except Exception as error:  # a validator may raise anything
-            if is_from_signal_handler(error) or not schema.secret_keys:
+            if is_from_signal_handler(error) or not (secrets := secrets_in(model, schema, values)):
                 raise
-            secrets = secrets_in(model, schema.secret_keys, values)
             problems = [{"loc": (), "msg": str(unfit_from(error, secrets))}]  # unlike `raise from`, drops the error
         invalid = errors_by_field(problems)
         first_errors = invalid | first_errors

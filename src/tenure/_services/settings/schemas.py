@@ -12,7 +12,7 @@ import inspect
 from functools import partial
 from types import FunctionType, MethodType
 from typing import Any, TypeAliasType, get_args, get_origin
-lazy from collections.abc import Iterator
+lazy from collections.abc import Callable, Iterator
 
 from tenure._services.settings.hints import declared_fields_of, is_pydantic, pydantic_fields_of
 from tenure.config import refuse
@@ -20,6 +20,7 @@ from tenure.config import refuse
 type Node = dict[str, Any]
 
 SECRET_TYPE_NAMES = frozenset({"Secret", "SecretStr", "SecretBytes"})
+URL_NODE_TYPES = ("url", "multi-host-url")
 
 
 class Number(float):
@@ -39,6 +40,7 @@ class Schema:
     Attributes:
         root: the node of the model itself.
         secret_keys: the keys whose value may contain a secret. None stands for all keys that are not a field's.
+        url_keys: the keys whose value may contain a URL, in the same form.
     """
 
     def __init__(self, model: Any) -> None:
@@ -49,7 +51,8 @@ class Schema:
             raise refuse("model", f"{model.__name__} uses a class that is not defined yet: define that first") from None
         self.root: Node = node["schema"] if node["type"] == "definitions" else node
         self._definitions = {definition["ref"]: definition for definition in node.get("definitions", ())}
-        self.secret_keys = self._find_secret_keys(annotations_of(model))
+        self.secret_keys = self._keys_with(self.has_secret, annotations_of(model))
+        self.url_keys = self._keys_with(self._has_url, {})
 
     def inside(self, node: Node) -> list[Node]:
         """Return the nodes to which `node` hands its whole input."""
@@ -64,15 +67,37 @@ class Schema:
         """Return the nodes that read the input of `node`, without unions, validators and other wrappers."""
         return [found for inner in self.inside(node) for found in self.alternatives(inner)] or [node]
 
-    def _find_secret_keys(self, annotations: dict[str, Any]) -> set[str | None]:
+    def _keys_with(self, has_it: Callable[[object], bool], annotations: dict[str, Any]) -> set[str | None]:
+        """Return the keys whose nodes satisfy `has_it`, or whose fields have a secret in `annotations`."""
         keys: set[str | None] = set()
         for node in self.alternatives(self.root):
             for name, field in fields_of(node).items():
-                if self.has_secret(field) or self._declares_secret(annotations.get(name)):
+                if has_it(field) or self._declares_secret(annotations.get(name)):
                     keys.update(keys_of(name, field))
-            if self.has_secret([part for key, part in node.items() if key not in ("fields", "computed_fields")]):
+            if has_it([part for key, part in node.items() if key not in ("fields", "computed_fields")]):
                 keys.add(None)
-        return keys
+        return keys | {None} if keys and self._can_read_any_key(self.root) else keys
+
+    def _can_read_any_key(self, node: Node, *, has_late_code: bool = False) -> bool:
+        """Whether the model's own code can fill a field from a key with another name, as `BaseSettings` does."""
+        has_late_code = has_late_code or node["type"] == "function-after" or bool(node.get("post_init"))
+        keeps_extras = node.get("config", {}).get("extra_fields_behavior") == "allow"
+        return (
+            has_early_code(node)
+            or (has_late_code and keeps_extras)
+            or any(self._can_read_any_key(inner, has_late_code=has_late_code) for inner in self.inside(node))
+        )
+
+    def _has_url(self, part: object) -> bool:
+        return any(node.get("type") in URL_NODE_TYPES for node in self._nodes(part))
+
+    def can_fetch_values(self) -> bool:
+        """Whether the model, or one inside it, has code that can take values from the environment or elsewhere."""
+        return self._can_read_any_key(self.root) or any(node.get("custom_init") for node in self._nodes(self.root))
+
+    def shows_fields_to_each_other(self) -> bool:
+        """Whether the validator of a field can see the other fields."""
+        return any(node.get("type") == "with-info" for node in self._nodes(self.root))
 
     def _declares_secret(self, annotation: object) -> bool:
         """Whether an annotation names a secret class, or a pydantic model with a field that does."""
@@ -88,18 +113,20 @@ class Schema:
 
     def has_secret(self, part: object) -> bool:
         """Whether anything in `part` refers to one of pydantic's secret classes."""
+        bases = (base for kind in self._parts(part) if isinstance(kind, type) for base in kind.__mro__)
+        return any(base.__name__ in SECRET_TYPE_NAMES and base.__module__.startswith("pydantic") for base in bases)
+
+    def _nodes(self, part: object) -> Iterator[Node]:
+        return (found for found in self._parts(part) if type(found) is dict and type(found.get("type")) is str)
+
+    def _parts(self, part: object) -> Iterator[object]:
+        """Yield `part` and everything that it refers to."""
         pending, seen = [part], {}
         while pending:
-            if id(part := pending.pop()) in seen:
-                continue
-            seen[id(part)] = part
-            if not isinstance(part, type):
+            if id(part := pending.pop()) not in seen:
+                seen[id(part)] = part
+                yield part
                 pending += self._references(part)
-            elif any(
-                base.__name__ in SECRET_TYPE_NAMES and base.__module__.startswith("pydantic") for base in part.__mro__
-            ):
-                return True
-        return False
 
     def _references(self, part: Any) -> Iterator[object]:
         if type(part) is dict and part.get("type") == "definition-ref":
@@ -141,6 +168,11 @@ class Schema:
 def secret_keys_of(model: Any) -> set[str | None]:
     """See `Schema.secret_keys`. Only a pydantic model can have secrets."""
     return Schema(model).secret_keys if is_pydantic(model) else set()
+
+
+def has_early_code(node: Node) -> bool:
+    """Whether the model's own code sees the input of `node` before pydantic does."""
+    return node["type"] in ("function-before", "function-wrap") or bool(node.get("custom_init"))
 
 
 def annotations_of(model: object) -> dict[str, Any]:

@@ -3,7 +3,8 @@
 A mark is a *notice* (a lock that serves only as a marker) that does not expire in practice. It is separate from the
 field's notice in `catalog.py`, which any process with another version of the model may replace. A key is marked even
 while it does not exist, because its value may be stored after the program has exited. If the model reads
-secrets from keys that are not its fields, as a `RootModel` can, one mark covers its whole prefix.
+secrets from keys that are not its fields, as a `RootModel` can, one mark covers its whole prefix. Keys that may hold
+a URL have marks of their own, with which the page masks only the password.
 """
 
 import asyncio
@@ -15,13 +16,15 @@ from tenure._api.codec import locks
 from tenure._api.holders import held_from, holders_command, notice_request
 from tenure._process.clock import now_s
 from tenure._services.settings import catalog
-from tenure._services.settings.schemas import secret_keys_of
+from tenure._services.settings.hints import is_pydantic
+from tenure._services.settings.schemas import Schema
 from tenure.errors import TenureError
 lazy from tenure._api.backend import Backend
 
 MARK_PREFIX = b"\0secret:"
 # Precedes the prefix in a prefix's mark. These marks sort together, since no key that a model reads has this byte.
 WHOLE_PREFIX = b"\xff"
+URL_PREFIX = b"\xfe"  # precedes the key, or `WHOLE_PREFIX`, in the mark of a URL
 MARK_TTL_S = 100 * 365 * 86400.0
 MAX_KEY_BYTES = 900  # lock names are limited in length, so longer keys share the mark of their beginning
 DECLARATION_WAIT_S = 1.0  # the longest that writing the marks may delay a declaration
@@ -38,9 +41,11 @@ class SecretMarks:
 
     def __init__(self, backend: Backend, prefix: bytes, model: type) -> None:
         self._backend = backend
+        schema = Schema(model) if is_pydantic(model) else None
         self._names = sorted(
-            mark_name(WHOLE_PREFIX + prefix if key is None else prefix + key.encode(errors="replace"))
-            for key in secret_keys_of(model)
+            mark_name(kind + (WHOLE_PREFIX + prefix if key is None else prefix + key.encode(errors="replace")))
+            for kind, keys in (() if schema is None else ((b"", schema.secret_keys), (URL_PREFIX, schema.url_keys)))
+            for key in keys
         )
         self._are_written = False
 

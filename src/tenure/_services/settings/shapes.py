@@ -12,6 +12,7 @@ know in the same way. A shape may refuse an unusual spelling that pydantic would
 but every value of the field has a spelling that the shape accepts.
 """
 
+import contextlib
 import dataclasses
 import json
 from datetime import date, datetime, time, timedelta
@@ -19,14 +20,14 @@ from decimal import Decimal
 from enum import Enum, Flag
 from functools import partial
 from itertools import takewhile
-from types import NoneType, SimpleNamespace, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_type_hints
+from types import NoneType, SimpleNamespace, UnionType, get_original_bases
+from typing import Annotated, Any, Literal, TypeAliasType, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 lazy from collections.abc import Mapping
 
 from tenure._api.holders import MAX_NOTE_BYTES
 from tenure._services.settings.field_limits import check_limits, check_with_pydantic, limits_in
-from tenure._services.settings.hints import first_field_key, is_pydantic, pydantic_fields_of
+from tenure._services.settings.hints import first_field_key, is_pydantic, pydantic_fields_of, with_arguments
 from tenure._services.settings.models import (
     COLLECTIONS,
     convert_choice,
@@ -126,6 +127,11 @@ def shape_of(hint: Any, depth: int, by_pydantic: bool) -> Any:
         return "any" if is_converted else within(shape_of(arguments[0], depth, by_pydantic), limits_in(arguments[1:]))
     if (supertype := getattr(hint, "__supertype__", None)) is not None:  # a `NewType`
         return shape_of(supertype, depth, by_pydantic)
+    if by_pydantic and type(kind) is TypeAliasType:
+        with contextlib.suppress(NameError, RecursionError):  # it names what only a type checker imports, or itself
+            return shape_of(with_arguments(kind.__value__, hint), depth, by_pydantic)
+    if by_pydantic and (content := secret_content(kind, arguments)) is not None:
+        return shape_of(content, depth, by_pydantic)
     if kind in (Union, UnionType):
         return ["any of", [shape_of(member, depth, by_pydantic) for member in arguments]]
     if kind is Literal:
@@ -140,6 +146,18 @@ def shape_of(hint: Any, depth: int, by_pydantic: bool) -> Any:
         is_closed = getattr(kind._missing_, "__func__", None) is vars(Enum)["_missing_"].__func__
         return choice_shape([member.value for member in kind], depth) if is_closed else "any"
     return scalar_shape(kind) or (container_shape(kind, arguments, depth - 1, by_pydantic) if depth else "any")
+
+
+def secret_content(kind: Any, arguments: tuple[Any, ...]) -> Any:
+    """Return `T` for pydantic's `Secret[T]`, or for a plain subclass of it. None for any other type."""
+    if not isinstance(kind, type):
+        return None
+    if kind.__name__ == "Secret" and kind.__module__.startswith("pydantic"):
+        return arguments[0] if arguments else None
+    if "__get_pydantic_core_schema__" in vars(kind):
+        return None
+    contents = (secret_content(get_origin(base) or base, get_args(base)) for base in get_original_bases(kind))
+    return next((content for content in contents if content is not None), None)
 
 
 def within(shape: Any, limits: dict[str, Any]) -> Any:

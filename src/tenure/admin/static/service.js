@@ -142,7 +142,7 @@ function showLimits({ limits }) {
 function showLocks({ locks }) {
   const cells = (one) => [
     [element("code", one.name), one.kind !== "lock" && element("span.note", ` (${one.kind})`)],
-    [holder(one), one.holder && element("code.note.line", one.holder)],
+    [one.is_detached ? "detached: any process with its ticket" : holder(one), one.holder && element("code.note.line", one.holder)],
     one.age_s === null ? "unknown" : `${span(one.age_s)} ago`,
     String(one.token),
     `in ${duration(one.ttl_ms / 1000)}`,
@@ -174,13 +174,15 @@ const ACTIONS = {
   async Revoke({ lock_id: id, name, token }) {
     if (!confirm(`Revoke ${name} from the holder with token ${token}? Its code may go on running.`)) return null;
     await ask("revoke", { id, token });
-    return (now) => now && ["good", `${name} was revoked. It passes on when it expires.`];
+    const isRecent = briefly();
+    return (now) => (now || isRecent()) && ["good", `${name} was revoked${now ? ". It passes on when it expires" : ", and that holder no longer has it"}.`];
   },
   async Edit(setting) {
     let isSaving = true;
-    const showProgress = () => tell("setting-message", () => shown && isSaving && ["warn", `${setting.name} is still being saved…`]);
-    const outcome = await edit(setting, showProgress).finally(() => (isSaving = false));
-    const isRecent = briefly();
+    const showProgress = (describe) => tell("setting-message", () => shown && isSaving && ["warn", describe()]);
+    const { outcome, failure, wasUnknown } = await edit(setting, showProgress).finally(() => (isSaving = false));
+    if (failure) return () => ["bad", failure];
+    const isRecent = wasUnknown ? () => true : briefly(); // the operator may have been away when the answer came
     const sentence = `${setting.name} was ${outcome}`;
     const rejection = setting.error ? "is still reported as invalid" : "the service rejects the change";
     return outcome && ((now) => {

@@ -19,7 +19,7 @@ export function forgetToken() {
 }
 
 // Rejects with an error whose `isOutage` is true if the endpoint or the store did not answer, and whose `isConflict` is
-// true if the data has changed since it was listed.
+// true if the data has changed since it was listed. Its `field` names the part of the request that was refused.
 export async function ask(route, request) {
   const used = token();
   const response = await fetch(`page/${route}`, {
@@ -34,8 +34,8 @@ export async function ask(route, request) {
   if (!answer?.error?.message) throw failure(`the endpoint did not answer${response ? ` (status ${response.status})` : ""}.`, true);
   if (response.status === 401) refuse("That is not this endpoint’s admin token.", true);
   if (response.status === 403) refuse(answer.error.message, false);
-  throw failure(answer.error.message, response.status > 501, response.status === 409);
+  throw failure(answer.error.message, response.status > 501, response.status === 409, answer.error.details?.field);
 }
 
-const failure = (message, isOutage, isConflict = false) => Object.assign(new Error(message), { isOutage, isConflict });
+const failure = (message, isOutage, isConflict = false, field = null) => Object.assign(new Error(message), { isOutage, isConflict, field });
 const refuse = (reason, askForToken) => session.dispatchEvent(new CustomEvent("refused", { detail: { reason, askForToken } }));

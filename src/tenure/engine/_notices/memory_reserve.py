@@ -13,7 +13,7 @@ from tenure.engine._directory.paths import has_member_files
 from tenure.engine._directory.version_file import ReserveNote, note_build, read_reserve_note
 from tenure.engine._notices import memory_limit
 from tenure.errors import StorageError
-lazy from tenure._host.python.host_core import GroupCore
+lazy from tenure._host.python.group_core import GroupCore
 
 # The share of the safe size above which an undecided store gives up its reserve.
 OUTGROWN_FRACTION = 0.5
