@@ -19,6 +19,7 @@ MEMBER_OF_PROCESS = (1, 2, 3, 1, 2)
 PROGRESS_BYTES = 20_000
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("reads", ["read_index", "lease"])
 def test_concurrent_awaited_reads_are_linearizable(tmp_path, seed, long, reads):
     luck, paths = random.Random(seed), [tmp_path / f"{number}.jsonl" for number in range(len(MEMBER_OF_PROCESS))]

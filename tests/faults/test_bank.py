@@ -17,6 +17,7 @@ def test_each_transfer_is_applied_once_despite_faults_and_an_upgrade(tmp_path):
         assert campaign.events["rolled back"]
 
 
+@pytest.mark.long
 def test_checker_detects_duplicates_when_deduplication_is_disabled(tmp_path):
     with Campaign(tmp_path, seed=1, deduplicates=False) as campaign:
         assert any("ran 2 times" in one for one in campaign.run(100, ["lose_answers"] * 8))

@@ -80,6 +80,7 @@ def move_leader(cluster: ProcessCluster, fault: str, source: random.Random) -> N
     end(leader)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("reads", ["lease", "read_index"])
 def test_history_is_linearizable_while_clients_follow_a_moving_leader(tmp_path, book, seed, long, reads, monkeypatch):
     monkeypatch.setattr(route, "CALLS_PER_LEADER_SEARCH", 10)

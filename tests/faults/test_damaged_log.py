@@ -24,6 +24,7 @@ def lose(cluster: ProcessCluster, load: Load, victim: int) -> Path:
     return damage.newest_segment(cluster.directories[victim])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, seed: int, who: str) -> None:
     """Treating the record as a torn tail would let the member rejoin without entries that it had acknowledged.
@@ -60,6 +61,7 @@ def test_a_member_with_a_damaged_record_is_replaced(tmp_path: Path, book: Book, 
         check_cluster(cluster, book)
 
 
+@pytest.mark.long
 def test_torn_tail_is_truncated_with_a_warning(tmp_path: Path, book: Book, seed: int) -> None:
     with ProcessCluster(tmp_path, config=SHORT_PROMISE) as cluster:
         victim = cluster.leader_id()

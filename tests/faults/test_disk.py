@@ -42,6 +42,7 @@ def replace_member(cluster: ProcessCluster, id: int) -> None:
     cluster.start(id)
 
 
+@pytest.mark.long
 def test_full_disk_stops_only_the_affected_member(tmp_path: Path, small_disk: Path, book: Book, seed: int) -> None:
     full = 1 + seed % 3
     cluster = ProcessCluster(tmp_path, config=SMALL)

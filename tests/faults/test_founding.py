@@ -250,6 +250,7 @@ def test_member_restored_from_old_copy_catches_up_before_voting(cluster: Process
     assert read(cluster, cluster.leader_id(among=(restored, behind)), "k") == "new"
 
 
+@pytest.mark.long
 def test_stale_directory_copy_cannot_elect_an_outdated_leader(cluster: ProcessCluster, tmp_path: Path) -> None:
     """Two processes run on copies of one directory. Then all members that have the write stop, and the copy is left."""
     leader = start_all(cluster)

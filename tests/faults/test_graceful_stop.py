@@ -14,6 +14,7 @@ from tests.harness.speed import took_less
 from tests.harness.waiting import HANG_S
 
 
+@pytest.mark.long
 @pytest.mark.speed
 def test_graceful_stop_transfers_leadership(tmp_path: Path, book: Book, seed: int, long: bool) -> None:
     """The new leader must not have to wait for an election timeout or for promises to expire.

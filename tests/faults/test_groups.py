@@ -66,6 +66,7 @@ class Clients:
         return sdk.get_item(**item, ConsistentRead=True).get("Item", {}).get("n", {}).get("N")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("rounds", [10 if LONG else 1, pytest.param(20, marks=pytest.mark.release)])
 def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, rounds):
@@ -118,6 +119,7 @@ def test_each_key_is_linearizable_while_leaders_are_killed_and_frozen(shop, roun
     assert report.verdict is Verdict.LINEARIZABLE, report.violation
 
 
+@pytest.mark.long
 def test_g6_quorum_loss_in_one_group_affects_only_its_keys(shop):
     keys = [shop.name_in(group, "lost") for group in GROUPS]
     items = [{"TableName": shop.name_in(group, "table"), "Key": {"id": {"S": "lost"}}} for group in GROUPS]

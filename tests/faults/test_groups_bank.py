@@ -10,6 +10,7 @@ from tests.soak.groups.layouts import LAYOUTS
 pytestmark = pytest.mark.uninstrumented
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("layout", "reads"), [("one_process", "everywhere"), ("separate_processes", "lease")])
 def test_audits_and_backups_are_right_and_the_history_is_strictly_serializable(tmp_path, seed, layout, reads):

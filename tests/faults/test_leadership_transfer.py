@@ -164,6 +164,7 @@ def race(cluster: ProcessCluster, load: Load, source: random.Random) -> None:
     print(f"race: {answer.get('code') or answer['out']}")
 
 
+@pytest.mark.long
 @pytest.mark.speed
 def test_leadership_transfer_is_safe_when_the_target_is_partitioned(
     tmp_path: Path, book: Book, seed: int, long: bool, network: str

@@ -46,6 +46,7 @@ def test_files_and_descriptors_do_not_grow_with_the_number_of_snapshots(tmp_path
         wait_until(lambda: all(now <= then + 4 for now, then in zip(counts(), before, strict=True)), f"about {before}")
 
 
+@pytest.mark.long
 def test_lagging_member_catches_up_from_snapshot_without_disrupting_writes(
     tmp_path: Path, book: Book, seed: int
 ) -> None:

@@ -71,6 +71,7 @@ def test_paused_follower_with_read_grant_serves_no_stale_read(tmp_path, book, lo
         check_cluster(cluster, book)
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
 def test_paused_follower_serves_stale_reads_without_the_expiry_check(tmp_path, book):

@@ -174,6 +174,7 @@ def test_paused_leader_serves_no_stale_read(tmp_path: Path, book: Book, long: bo
         check_cluster(cluster, book)
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(600)
 def test_paused_leader_serves_stale_reads_without_the_expiry_check(tmp_path: Path, book: Book) -> None:

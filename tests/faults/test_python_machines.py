@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
 from tests.harness.member_connection import NoAnswerError
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER
@@ -39,6 +40,7 @@ def write(cluster: ProcessCluster, id: int, outcomes: dict[str | None, set[str]]
             continue
 
 
+@pytest.mark.long
 def test_random_kills_keep_acknowledged_commands_and_discard_failed_ones(tmp_path, seed, long):
     source, over = random.Random(seed), threading.Event()
     outcomes: dict[str | None, set[str]] = defaultdict(set)

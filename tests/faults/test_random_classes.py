@@ -8,12 +8,14 @@ from tests.soak.classes.campaign import PLAIN, Campaign
 pytestmark = pytest.mark.uninstrumented
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(("offset", "size"), [(0, 1), (1, 3)])
 def test_random_replicated_class_matches_plain_object(tmp_path, seed, offset, size):
     with Campaign(tmp_path, seed=seed + offset, size=size) as campaign:
         campaign.run()
 
 
+@pytest.mark.long
 def test_injected_divergence_is_reported(tmp_path, seed):
     with Campaign(tmp_path, seed=seed, size=3) as campaign:
         campaign.start(PLAIN, *campaign.addresses)

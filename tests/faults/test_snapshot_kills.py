@@ -69,6 +69,7 @@ def live_and_die(folder: Path, source: random.Random, faults: str):
     return held, began_with, applied, acked
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("faults", ["", "hold_unsynced"], ids=["killed", "power_lost"])
 def test_crash_while_taking_snapshots_loses_no_acknowledged_write(tmp_path, faults):
     source = random.Random(7)

@@ -36,6 +36,7 @@ def check_background_tasks(instance: Instance) -> None:
     wait_until(lambda: instance.ask("/ticks") > ticks, "the elected task runs")
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented
 def test_a_rolling_restart_with_recycled_workers_fails_no_request(tmp_path: Path) -> None:
     pytest.importorskip("gunicorn")

@@ -133,7 +133,7 @@ def test_costs_name_unmarked_tests_whose_processes_are_costly_but_fail_none(proj
 
 
 def test_every_slow_test_that_the_gate_names_exists():
-    names = (name.split("::") for name in SLOW_IN_GATE)
+    names = ((path, name) for path, names in SLOW_IN_GATE.items() for name in names)
     assert [name for path, name in names if f"\ndef {name}(" not in (ROOT / path).read_text()] == []
 
 

@@ -24,6 +24,7 @@ from .endpoints import TOKEN
 pytestmark = pytest.mark.uninstrumented
 
 
+@pytest.mark.long
 def test_follower_page_shows_all_members_and_peer_errors(page, cluster, endpoints):
     for _ in range(50):
         cluster.stores[1].increment("visits")
@@ -67,6 +68,7 @@ def test_heading_shows_only_a_non_default_cluster_name(page, tmp_path, cluster, 
         expect(page).to_have_title(title)
 
 
+@pytest.mark.long
 def test_page_can_be_operated_with_the_keyboard_alone(page, store, with_token):
     store.set_many({"shop:new-checkout": b"false", "shop:limits": b'{"cart": 50}', "other": b"1"})
     store.set("shop:session:4f2a", b'{"user": 42, "cart": [%b]}' % b", ".join([b"1017"] * 60), ex=1800)
@@ -118,6 +120,7 @@ def test_page_escapes_stored_markup_fits_a_phone_and_supports_dark_mode(page, st
         expect(page.locator("body")).to_have_css("background-color", background)
 
 
+@pytest.mark.long
 def test_problem_details_require_the_token_and_are_escaped(page, store, with_token):
     problems.report(store._backend, "setting_invalid", b"key", MARKUP, lasting=True)
     try:
@@ -170,6 +173,7 @@ def shop(tmp_path, monkeypatch):
         yield store, store.settings("shop/", Shop)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("width", [1180, 360])
 def test_operator_can_fix_a_mistyped_flag_and_rerun_a_failed_job(page, shop, width):
     store, settings = shop

@@ -83,6 +83,7 @@ def operate(page, store):
     page.keyboard.press("Escape")
 
 
+@pytest.mark.long
 def test_demo_outlives_a_killed_member_whose_page_links_to_the_others(page, tmp_path):
     log = tmp_path / "log"
     with Process([*TENURE, "demo", "--dir", tmp_path], log=log, env=environment()) as demo:
@@ -101,6 +102,7 @@ def test_demo_outlives_a_killed_member_whose_page_links_to_the_others(page, tmp_
     assert "ok   all members stopped cleanly" in log.read_text()
 
 
+@pytest.mark.long
 def test_messages_of_an_outage_go_when_it_ends(page, monkeypatch, caplog):
     monkeypatch.setattr("tenure.admin.edits.INSPECT_TIMEOUT_S", 0.1)
     with LocalCluster(2, config=OUTAGE) as cluster, tenure.admin.serve(cluster.stores[1], token=TOKEN) as endpoint:
@@ -124,6 +126,7 @@ def test_messages_of_an_outage_go_when_it_ends(page, monkeypatch, caplog):
         expect(page.locator(".message.bad:not(:empty), li.bad, #summary li")).to_have_count(0)
 
 
+@pytest.mark.long
 def test_page_works_over_https_and_links_to_members_with_https(page, tmp_path):
     authority = Authority(tmp_path / "authority")
     own = authority.issue()
@@ -144,6 +147,7 @@ def test_page_works_over_https_and_links_to_members_with_https(page, tmp_path):
             operate(page, store)
 
 
+@pytest.mark.long
 def test_page_works_behind_a_proxy_with_a_path_prefix_and_recovers_from_its_errors(page, member, tmp_path):
     haproxy = shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin") or lacking("haproxy is not installed")
     port, target = free_port(), free_port()
@@ -164,6 +168,7 @@ def test_page_works_behind_a_proxy_with_a_path_prefix_and_recovers_from_its_erro
             expect(page.locator("#editor-value")).to_have_value("30")
 
 
+@pytest.mark.long
 def test_page_works_with_several_groups(page):
     with LocalCluster(1, groups=3) as cluster, contextlib.ExitStack() as stack:
         store = ShardedCoordinator.over(cluster.engines[1]).kv

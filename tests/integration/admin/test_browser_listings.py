@@ -18,6 +18,7 @@ from .browsing import MARKUP, expect, picture, press, row_of, unlock
 pytestmark = pytest.mark.uninstrumented
 
 
+@pytest.mark.long
 def test_last_of_sixty_locks_can_be_found_and_revoked(page, member, member_page):
     locks = page.locator("#locks")
     with contextlib.ExitStack() as stack:
@@ -60,6 +61,7 @@ def test_revocation_is_confirmed_if_the_next_holder_has_the_lock_at_once(page, s
     successor.release()
 
 
+@pytest.mark.long
 def test_problems_beyond_the_summary_are_listed(page, member, member_page):
     for number in range(12):
         problems.report(member._backend, "lock_lost", b"lock %02d" % number, f"lost {number} {MARKUP}", lasting=True)
@@ -68,6 +70,7 @@ def test_problems_beyond_the_summary_are_listed(page, member, member_page):
     expect(row_of(page, "problem", "lock 11")).to_contain_text(f"lost 11 {MARKUP}")
 
 
+@pytest.mark.long
 def test_key_is_found_by_its_escaped_name(page, member, member_page):
     member.set_many({b"odd\xff\n\xc2\xa0end": b"escaped", rb"odd\xff\n\xa0end": b"literal", "other": b"1"})
     unlock(page, member_page)
@@ -79,6 +82,7 @@ def test_key_is_found_by_its_escaped_name(page, member, member_page):
     expect(rows.locator("[data-heading=Value]")).to_have_text(["literal", "escaped"])
 
 
+@pytest.mark.long
 def test_long_value_can_be_opened_and_copied_whole(page, member, member_page, monkeypatch):
     monkeypatch.setattr("tenure.admin.values.PART_BYTES", 999)
     member["report"] = (
@@ -96,6 +100,7 @@ def test_long_value_can_be_opened_and_copied_whole(page, member, member_page, mo
     expect(page.get_by_role("button", name="Open: report")).to_be_focused()
 
 
+@pytest.mark.long
 def test_focus_stays_with_a_job_while_its_row_changes_and_moves(page, member, member_page):
     may_fail = threading.Event()
 
@@ -118,6 +123,7 @@ def test_focus_stays_with_a_job_while_its_row_changes_and_moves(page, member, me
     expect(page.locator("#schedule-message")).to_be_empty()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("section", ["lock", "key"])
 def test_next_and_previous_show_the_start_of_their_page(page, member, member_page, section):
     member.set_many({f"item:{number:03}": b"" for number in range(110)})
@@ -130,6 +136,7 @@ def test_next_and_previous_show_the_start_of_their_page(page, member, member_pag
             expect(row_of(page, section, first)).to_be_in_viewport(ratio=1)
 
 
+@pytest.mark.long
 def test_run_that_no_process_starts_is_explained_and_can_be_cancelled(page, member, member_page):
     with tenure.connect(member.engine.redis_address, timeout=HANG_S) as program:
         run_here(program.every(10**9, name="report")(lambda: None))
@@ -145,6 +152,7 @@ def test_run_that_no_process_starts_is_explained_and_can_be_cancelled(page, memb
     assert "tenure:schedule-request:report" not in member
 
 
+@pytest.mark.long
 def test_lost_keys_and_permits_are_listed_under_their_own_names(page, member, member_page):
     for number in range(10):  # the summary has no room for more
         problems.report(member._backend, "lock_lost", b"lock %d" % number, "lost", lasting=True)

@@ -31,6 +31,7 @@ for _ in range(6000):
 """
 
 
+@pytest.mark.long
 def test_lapse_lasts_as_long_as_the_followers_were_paused(page, tmp_path):
     with ServedCluster(tmp_path, config=FAILOVER) as cluster:
         old = cluster.leader_id()
@@ -63,6 +64,7 @@ def test_merged_lapse_runs_from_the_end_of_one_lease_to_the_start_of_the_next(ho
     assert (lapse["ago_s"], lapse["duration_s"]) == merged
 
 
+@pytest.mark.long
 def test_scrolled_page_of_a_killed_leader_says_who_leads_now(page, tmp_path):
     page.set_viewport_size({"width": 1180, "height": 500})
     with ServedCluster(tmp_path, config=FAILOVER) as cluster:
@@ -84,6 +86,7 @@ def test_scrolled_page_of_a_killed_leader_says_who_leads_now(page, tmp_path):
         expect(page.locator("#members .badge", has_text="leader")).to_have_count(0)
 
 
+@pytest.mark.long
 def test_page_shows_members_on_separate_hosts_and_outlives_its_own(browser, tmp_path):
     pytest.importorskip("cryptography")
     with machines(4, tmp_path) as (*hosts, laptop):

@@ -47,6 +47,7 @@ def test_secret_stays_hidden_after_its_program_has_exited(page, member, member_p
     assert "horse" not in page.content()
 
 
+@pytest.mark.long
 def test_secret_survives_an_empty_save_and_can_be_restored_without_being_sent(page, member, member_page):
     member["mail/password"] = b"correct horse"
     member.settings("mail/", Mail)
@@ -66,6 +67,7 @@ def test_secret_survives_an_empty_save_and_can_be_restored_without_being_sent(pa
     assert not any(b"horse" in response.body() for response in list(responses))
 
 
+@pytest.mark.long
 def test_value_of_the_wrong_type_is_refused_in_the_dialog(page, member, member_page):
     member["shop/page_size"] = b"50"
     member.settings("shop/", Shop)
@@ -80,6 +82,7 @@ def test_value_of_the_wrong_type_is_refused_in_the_dialog(page, member, member_p
     assert member["shop/page_size"] == b"60"
 
 
+@pytest.mark.long
 def test_default_text_is_edited_and_stored_without_quotes(page, member, member_page):
     shop = member.settings("shop/", Shop)
     unlock(page, member_page)
@@ -93,6 +96,7 @@ def test_default_text_is_edited_and_stored_without_quotes(page, member, member_p
     assert shop == Shop()
 
 
+@pytest.mark.long
 def test_rejected_value_is_reported_in_view_and_can_be_restored(page, member, member_page):
     member.settings("a/", dataclasses.make_dataclass("Many", [(f"field{number}", int, 0) for number in range(30)]))
     shop = member.settings("shop/", Shop)
@@ -128,6 +132,7 @@ def test_value_outside_its_limits_is_refused_in_the_dialog(page, member, member_
     assert member["shop/page_size"] == b"50"
 
 
+@pytest.mark.long
 def test_deleting_a_secret_needs_a_confirmation(page, member, member_page):
     member["mail/password"] = b"correct horse"
     member.settings("mail/", Mail)
@@ -153,6 +158,7 @@ def test_new_secret_is_masked_and_must_not_be_blank(page, member, member_page):
     assert member["mail/password"] == b"correct horse"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("text", "outcome"), [("30", "shop/page_size was saved."), ("3O", "the type is int")])
 def test_save_that_outlasts_its_dialog_reports_its_outcome(page, member, member_page, text, outcome):
     member.settings("shop/", Shop)
@@ -166,6 +172,7 @@ def test_save_that_outlasts_its_dialog_reports_its_outcome(page, member, member_
     expect(page.locator("#setting-message")).to_contain_text(outcome)
 
 
+@pytest.mark.long
 def test_conflict_shows_the_current_value_which_can_then_be_replaced(page, member, member_page):
     member.settings("shop/", Shop)
     unlock(page, member_page)
@@ -182,6 +189,7 @@ def test_conflict_shows_the_current_value_which_can_then_be_replaced(page, membe
     assert member["shop/banner"] == b"mine"
 
 
+@pytest.mark.long
 def test_conflict_does_not_show_a_secret(page, member, member_page):
     member.settings("mail/", Mail)
     unlock(page, member_page)

@@ -190,6 +190,7 @@ def test_leader_health_endpoint_returns_200_only_on_the_leader():
             assert ask(connected, "/health/leader")[0] == 503
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("has_certificate", [True, False])
 def test_documented_haproxy_config_routes_clients_to_the_leader(tmp_path, has_certificate):
     if (haproxy := shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin")) is None:

@@ -80,10 +80,12 @@ def follow_the_manual(python: Path, folder: Path) -> None:
     assert run(python, "-W", "error", "-c", SERVER).splitlines() == ANSWERS
 
 
+@pytest.mark.long
 def test_example_server_responds_while_python_holds_the_gil(tmp_path):
     follow_the_manual(Path(sys.executable), tmp_path)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)  # may have to wait for the wheel build
 def test_the_example_is_built_against_a_fresh_wheel(installed_python, tmp_path):
     follow_the_manual(installed_python, tmp_path)

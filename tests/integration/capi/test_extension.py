@@ -75,6 +75,7 @@ def test_unsupported_object_raises_type_error_naming_its_type(guest: ModuleType,
         guest.Reader(other)
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented
 @pytest.mark.timeout(1800)  # may have to wait for the wheel build
 def test_extension_builds_and_runs_against_the_installed_wheel(installed_python: Path, tmp_path: Path) -> None:

@@ -36,6 +36,7 @@ def with_more_time(attempt, seconds: int):
     raise AssertionError(f"the demo did not get far enough in {factor * seconds} s")
 
 
+@pytest.mark.long
 def test_plain_mode_prints_machine_readable_samples(tmp_path):
     def attempt(seconds):
         kept = tmp_path / f"kept-{seconds}"
@@ -64,6 +65,7 @@ def test_plain_mode_prints_machine_readable_samples(tmp_path):
     assert int(re.search(r"takes ([\d,]+) times", ratio)[1].replace(",", "")) > 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["pause", "kill"])
 def test_failover_events_are_printed_in_order(how):
     with start_demo("--fail-leader", "--how", how) as demo:
@@ -80,6 +82,7 @@ def test_failover_events_are_printed_in_order(how):
     assert re.search(r"ok .* the old lease was over at least \d+ ms before member", output)
 
 
+@pytest.mark.long
 def test_events_and_summary_fit_in_120_columns():
     with start_demo("--fail-leader", "--events") as demo:
         output = read_until(demo, "follows member")
@@ -120,6 +123,7 @@ def assert_whole(frames, columns, lines):
     assert all(len(line) <= columns and "…" not in line and "..." not in line for frame in frames for line in frame)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [(80, 24), (80, 42)])
 def test_failover_display_fits_the_terminal(size):
     _, frames = in_a_terminal(*size, "--fail-leader", until=b"follows member")
@@ -127,6 +131,7 @@ def test_failover_display_fits_the_terminal(size):
     assert all(part in "".join(frames[-1]) for part in ("leader of term", "follows member", "stale reads", "http://"))
 
 
+@pytest.mark.long
 def test_dashboard_fits_an_80_by_24_terminal():
     def attempt(seconds):
         text, frames = in_a_terminal(80, 24, "--seconds", seconds)
@@ -146,6 +151,7 @@ def test_dashboard_fits_an_80_by_24_terminal():
         assert part in text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_sigterm_and_sighup_remove_temporary_files(tmp_path, number):
     log = tmp_path / "log"
@@ -155,6 +161,7 @@ def test_sigterm_and_sighup_remove_temporary_files(tmp_path, number):
     assert list(tmp_path.iterdir()) == [log]
 
 
+@pytest.mark.long
 def test_unexpected_member_exit_fails_the_demo(tmp_path):
     with start_demo("--seconds", "300", "--dir", str(tmp_path)) as demo:
         victim = wait_for_member(demo, tmp_path)
@@ -165,6 +172,7 @@ def test_unexpected_member_exit_fails_the_demo(tmp_path):
     assert not members_of(tmp_path)
 
 
+@pytest.mark.long
 def test_ctrl_c_stops_the_demo_and_prints_the_summary(tmp_path):
     with start_demo("--dir", str(tmp_path)) as demo:
         read_until(demo, "leader=[123]")

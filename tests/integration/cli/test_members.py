@@ -82,6 +82,7 @@ def test_host_can_join_an_embedded_member(tmp_path):
             joined.clean_up()
 
 
+@pytest.mark.long
 def test_a_host_that_joins_late_gets_a_snapshot(hosts):
     while hosts.status(hosts.leader_id())["first_index"] == 1:
         write(hosts, 1000)
@@ -91,6 +92,7 @@ def test_a_host_that_joins_late_gets_a_snapshot(hosts):
     hosts.converge()
 
 
+@pytest.mark.long
 def test_a_learner_stays_a_learner_until_it_is_promoted(hosts):
     hosts.join(4, "--learner")
     assert hosts.command("members", "list")["learners"] == [4]
@@ -100,6 +102,7 @@ def test_a_learner_stays_a_learner_until_it_is_promoted(hosts):
     assert hosts.command("members", "remove", "4")["learners"] == []
 
 
+@pytest.mark.long
 def test_hosts_join_and_restart_after_a_founding_learner_was_removed(tmp_path):
     hosts = Hosts(tmp_path)
     hosts.file.write_text(hosts.file.read_text().replace("[members.3]", "[members.3]\nlearner = true"))
@@ -117,6 +120,7 @@ def test_hosts_join_and_restart_after_a_founding_learner_was_removed(tmp_path):
         hosts.converge()
 
 
+@pytest.mark.long
 def test_joined_member_remains_a_voter_after_a_full_cluster_restart(hosts_with_elections):
     hosts = hosts_with_elections
     hosts.join(4)
@@ -127,6 +131,7 @@ def test_joined_member_remains_a_voter_after_a_full_cluster_restart(hosts_with_e
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
+@pytest.mark.long
 def test_joined_member_restarts_while_all_other_members_are_down(hosts_with_elections):
     """On a restart, `--join` must not start another join."""
     hosts = hosts_with_elections
@@ -141,6 +146,7 @@ def test_joined_member_restarts_while_all_other_members_are_down(hosts_with_elec
     wait_until(lambda: hosts.status(4)["state"] in ("leader", "follower"), "the member takes part")
 
 
+@pytest.mark.long
 def test_join_interrupted_by_a_kill_resumes_on_restart(hosts):
     write(hosts, 5000)
     hosts.arguments[4] = hosts.join_flags(4)
@@ -157,6 +163,7 @@ def test_join_interrupted_by_a_kill_resumes_on_restart(hosts):
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 4]
 
 
+@pytest.mark.long
 def test_host_that_lost_its_directory_rejoins_with_the_same_command(hosts):
     hosts.join(4)
     hosts.kill(4)
@@ -170,6 +177,7 @@ def test_host_that_lost_its_directory_rejoins_with_the_same_command(hosts):
     hosts.whole()
 
 
+@pytest.mark.long
 def test_commands_accept_the_settings_file_after_membership_changes(hosts):
     by_file = ("--url", str(hosts.file), "--timeout", "60")
     hosts.kill(2)
@@ -189,6 +197,7 @@ def test_commands_accept_the_settings_file_after_membership_changes(hosts):
     assert "saved cluster test" in tenure("backup", str(hosts.folder / "saved"), *by_file).stdout
 
 
+@pytest.mark.long
 def test_join_with_a_removed_id_and_an_empty_directory_is_rejected(hosts):
     hosts.join(4)
     hosts.kill(4)
@@ -201,6 +210,7 @@ def test_join_with_a_removed_id_and_an_empty_directory_is_rejected(hosts):
     assert hosts.command("members", "list")["voters"] == [1, 2, 3, 5]
 
 
+@pytest.mark.long
 def test_removed_member_cannot_rejoin(hosts):
     hosts.join(4)
     hosts.stop(4)
@@ -211,6 +221,7 @@ def test_removed_member_cannot_rejoin(hosts):
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.long
 def test_invalid_membership_changes_are_rejected(hosts):
     for arguments, code in [
         (("promote", "1"), "not_a_learner"),
@@ -221,6 +232,7 @@ def test_invalid_membership_changes_are_rejected(hosts):
         assert hosts.command("members", *arguments, expect=1)["error"]["code"] == code
 
 
+@pytest.mark.long
 def test_removed_leader_transfers_leadership(hosts):
     leader = hosts.leader_id()
     made = hosts.command("members", "remove", str(leader))
@@ -239,6 +251,7 @@ def test_snapshot_command_writes_a_snapshot(hosts):
     assert list((hosts.folder / str(id)).glob("snap-*"))
 
 
+@pytest.mark.long
 def test_membership_commands_require_the_admin_token(tmp_path):
     with Hosts(tmp_path, token=True) as hosts:
         assert tenure("members", "list", *hosts.admins()).returncode == 1
@@ -254,6 +267,7 @@ def test_join_exits_with_status_2_when_the_cluster_is_unreachable(tmp_path):
     assert not (tmp_path / "4").exists()
 
 
+@pytest.mark.long
 def test_change_without_a_majority_names_the_unreachable_voters(hosts_with_elections):
     hosts = hosts_with_elections
     hosts.whole()

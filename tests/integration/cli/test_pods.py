@@ -3,6 +3,7 @@
 import json
 import subprocess
 
+import pytest
 from tests.harness.names import Names, own_names
 from tests.harness.ports import free_ports
 from tests.harness.served_cluster import toml
@@ -65,6 +66,7 @@ class Pods:
             one.clean_up()
 
 
+@pytest.mark.long
 @own_names
 def test_cluster_survives_ordered_startup_and_a_rolling_restart_with_new_addresses(names: Names) -> None:
     pods = Pods(names)

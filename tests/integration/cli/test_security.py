@@ -71,6 +71,7 @@ def local(address: str) -> str:
     return address.replace("0.0.0.0", "127.0.0.1")
 
 
+@pytest.mark.long
 def test_secured_cluster_works_with_tls_password_and_token(serve, tmp_path):
     file, authority = cluster_file(tmp_path)
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]
@@ -117,6 +118,7 @@ def test_status_reports_an_expired_certificate(serve, tmp_path):
     )
 
 
+@pytest.mark.long
 def test_joining_over_https_requires_credentials(serve, tmp_path):
     file, authority = cluster_file(tmp_path)
     members = [serve(str(file), "--id", str(id), name=str(id)) for id in (1, 2, 3)]

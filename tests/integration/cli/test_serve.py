@@ -141,6 +141,7 @@ def test_sigusr1_stops_the_synthetic_load(serve, tmp_path):
     assert member.end() == 0
 
 
+@pytest.mark.long
 def test_status_reports_all_members_and_fails_when_one_is_down(tmp_path):
     with ServedCluster(tmp_path) as cluster:
         admins = {id: cluster.address(id, "admin") for id in cluster.members}
@@ -163,6 +164,7 @@ def test_status_reports_all_members_and_fails_when_one_is_down(tmp_path):
         assert "no answer" in shown.stdout
 
 
+@pytest.mark.long
 def test_status_wait_blocks_until_all_members_are_up(unstarted):
     first = unstarted.start(1).ready["admin"]
     begin = time.monotonic()

@@ -41,6 +41,7 @@ def hosts(tmp_path):
         yield made
 
 
+@pytest.mark.long
 def test_admin_address_snapshots_one_member_and_settings_file_snapshots_all(hosts):
     file, two = str(hosts.file), hosts.address(2, "admin")
     assert snapshot("--admin", two, "--admin", hosts.address(3, "admin"), TENURE_URL=file) == (0, taken(2))
@@ -54,6 +55,7 @@ def test_admin_address_snapshots_one_member_and_settings_file_snapshots_all(host
     assert snapshot(TENURE_URL=file) == (0, taken(1, 2, 3))
 
 
+@pytest.mark.long
 def test_down_member_is_reported_and_the_others_still_take_snapshots(hosts):
     hosts.stop(1)
     code, (missed, *others) = snapshot("--url", hosts.file)
@@ -70,6 +72,7 @@ def test_down_member_is_reported_and_the_others_still_take_snapshots(hosts):
     assert (code, [line.partition(":")[0] for line in lines]) == (1, ["a member was missed"] * 3)
 
 
+@pytest.mark.long
 def test_snapshot_includes_joined_members_and_skips_removed_members(hosts):
     hosts.join(4)
     leaving = hosts.follower_ids()[0]
@@ -81,6 +84,7 @@ def test_snapshot_includes_joined_members_and_skips_removed_members(hosts):
     assert having_snapshots(hosts) == staying
 
 
+@pytest.mark.long
 def test_token_is_read_from_the_settings_file_and_a_wrong_token_is_reported(tmp_path):
     with Hosts(tmp_path, token=True) as hosts:
         hosts.whole()

@@ -137,6 +137,7 @@ def test_documented_hit_rate_query_matches_the_dashboard():
     assert "".join(WORKERS_HIT_RATE.split()) in shown
 
 
+@pytest.mark.long
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="needs prometheus")
 def test_the_hit_rate_shows_whether_workers_read_under_a_lease(tmp_path):
     pytest.importorskip("gunicorn", reason="no build for this interpreter")

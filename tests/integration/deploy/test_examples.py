@@ -195,12 +195,14 @@ def check(names: Names, example, scheme: str) -> None:
         wait_until(have_one_leader)
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented  # the pod's command runs in a shell
 @own_names
 def test_kubernetes_pods_form_a_cluster(names: Names) -> None:
     check(names, pods, "https")
 
 
+@pytest.mark.long
 @own_names
 def test_compose_services_form_a_cluster(names: Names) -> None:
     check(names, services, "http")

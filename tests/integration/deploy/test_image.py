@@ -72,6 +72,7 @@ def check_image(tmp_path: Path, instructions: list[tuple[str, str]]) -> None:
     assert "scripts" not in started.stderr  # no warning about missing Lua support
 
 
+@pytest.mark.long
 def test_final_docker_stage_can_start_a_member(distributions: tuple[Path, Path], tmp_path: Path) -> None:
     """Reuses the test suite's wheel, because the first stage takes minutes to compile."""
     (tmp_path / "wheels").mkdir()

@@ -152,6 +152,7 @@ def replace_machine(operator, lost, spare, others):
         operator.tenure("status --wait 60")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_service_keeps_every_write_through_a_renewal_and_a_replacement(tmp_path):
     pytest.importorskip("cryptography")

@@ -14,6 +14,7 @@ SERVICE = f"python {Path(__file__).with_name('growing_service.py')} {os.environ.
 CREDENTIALS = "TENURE_CA={0}/members/authority.crt TENURE_REDIS_PASSWORD_FILE={0}/members/redis.password"
 
 
+@pytest.mark.long
 @pytest.mark.speed
 def test_store_grows_from_one_group_to_three_and_its_service_stops_only_for_the_switch(folder):
     pytest.importorskip("cryptography")

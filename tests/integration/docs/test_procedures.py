@@ -124,6 +124,7 @@ def copy_file(source: Path, machine: Machine) -> None:
     (machine.home / source.name).write_bytes(source.read_bytes())
 
 
+@pytest.mark.long
 def test_routine_tasks(site):
     installed("curl")
     site.init()
@@ -143,6 +144,7 @@ def test_routine_tasks(site):
     site.check([1, 2, 3], site.servers[0])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("member_command", "old_machine_works"),
     [(UNIT, False), (SERVICE, False), (UNIT, True)],
@@ -171,6 +173,7 @@ def test_replacing_a_member(site, member_command, old_machine_works):
     assert re.findall(r"^member (\d) has a snapshot", site.ask("snapshot"), re.MULTILINE) == list("124")
 
 
+@pytest.mark.long
 def test_member_that_lost_its_disk_gets_a_new_id(site):
     site.found()
     site.run(site.servers[1], *site.section("members", "A member that lost its disk"))
@@ -189,6 +192,7 @@ def join(site: Site, servers: list[Machine], through: Machine) -> None:
     wait_until(lambda: '"ready": true' in (site.spare.root / "log").read_text(), "the new member is ready")
 
 
+@pytest.mark.long
 def test_adding_and_removing_a_member(site):
     site.found()
     join(site, site.servers, through=site.servers[0])
@@ -200,6 +204,7 @@ def test_adding_and_removing_a_member(site):
     site.check([1, 2, 4], site.spare)
 
 
+@pytest.mark.long
 def test_growing_from_one_member_to_three(site):
     alone = "import tenure; tenure.open('/var/lib/tenure/1', cluster='shop')['colour'] = b'green'"
     site.servers[0].run(f'mkdir -p /var/lib/tenure; python -c "{alone}"')
@@ -213,6 +218,7 @@ def test_growing_from_one_member_to_three(site):
     site.check([1, 2, 3], site.servers[2])
 
 
+@pytest.mark.long
 def test_recovering_from_the_loss_of_a_majority(site):
     site.found()
     site.ask("status --wait 60")
@@ -245,6 +251,7 @@ def test_restoring_the_whole_cluster(site):
     site.check([1, 2, 3], site.servers[0])
 
 
+@pytest.mark.long
 def test_restoring_several_groups(site):
     site.found(groups=2)
     site.run(site.computer, *site.section("backup", "Make a backup"))
@@ -259,6 +266,7 @@ def test_restoring_several_groups(site):
     assert site.ask("get colour") == "green\n"
 
 
+@pytest.mark.long
 def test_getting_lost_keys_back(site):
     site.member_command = SERVICE
     site.found()
@@ -274,6 +282,7 @@ def test_getting_lost_keys_back(site):
     assert site.ask("get colour") == "green\n"
 
 
+@pytest.mark.long
 def test_restoring_a_single_directory(site):
     site.computer.run("python -c \"import tenure; tenure.open('data')['size'] = b'small'\"")
     back_up, restore = site.section("backup", "A store in one directory")
@@ -281,6 +290,7 @@ def test_restoring_a_single_directory(site):
     assert site.run(site.computer, restore).endswith("\nsmall\n")
 
 
+@pytest.mark.long
 def test_using_and_replacing_credentials(site):
     installed("curl")
     installed("redis-cli")
@@ -297,6 +307,7 @@ def test_using_and_replacing_credentials(site):
     site.check([1, 2, 3], site.servers[0])
 
 
+@pytest.mark.long
 def test_moving_in_from_redis_and_out_again(site):
     installed("redis-server")
     site.init()

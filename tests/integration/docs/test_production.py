@@ -20,6 +20,7 @@ def test_checklist_stays_short():
     assert len((ROOT / DOCUMENT).read_text(encoding="utf-8").split()) <= MAX_WORDS
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("kind", ["address", "name"])
 def test_checklist_leads_to_a_running_service_a_backup_and_a_renewal(tmp_path, kind):
     pytest.importorskip("cryptography")

@@ -75,14 +75,17 @@ def check_logins(three):
     assert all(400 < int(headers["Retry-After"]) <= 601 for _, _, headers in answers[5:])
 
 
+@pytest.mark.long
 def test_rate_limit_is_shared_across_machines(machines):
     check_logins(machines("A limit as a dependency", "fastapi"))
 
 
+@pytest.mark.long
 def test_slowapi_limit_is_shared_across_machines(machines):
     check_logins(machines("limits and slowapi", "fastapi", "slowapi"))
 
 
+@pytest.mark.long
 def test_flask_rate_limit_spans_all_machines_and_sets_retry_after(machines):
     three = machines("Flask", "flask", change=lambda text: text.replace("100_000", "7"))  # startup probes use up 3
     answers = [ask(one.port, "/visit") for one in three * 2]
@@ -109,6 +112,7 @@ def test_websocket_receives_remote_changes_and_stops_watching_on_disconnect(mach
     assert "Traceback" not in processes.logs()
 
 
+@pytest.mark.long
 def test_openfeature_flag_change_reaches_all_machines(machines, processes):
     three = machines("OpenFeature", "flask", "gunicorn", "openfeature")
     assert {ask(one.port, "/checkout")[1] for one in three} == {"old"}
@@ -120,6 +124,7 @@ def test_openfeature_flag_change_reaches_all_machines(machines, processes):
         )
 
 
+@pytest.mark.long
 def test_celery_on_three_machines_sends_each_invoice_once(machines, processes):
     three = machines("Celery", "celery", BROKER="filesystem://", change=lambda text: text + OWN_QUEUE)
     for one in three:

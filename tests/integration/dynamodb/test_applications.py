@@ -32,6 +32,7 @@ def program(name):
     return path
 
 
+@pytest.mark.long
 def test_aws_cli_can_create_write_and_scan_a_table(server):
     aws = program("aws")
 

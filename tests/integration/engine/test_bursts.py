@@ -12,6 +12,7 @@ from tenure._store.machine import KeyValueMachine
 REQUESTS = 500
 
 
+@pytest.mark.long
 @pytest.mark.speed
 def test_burst_of_slow_requests_does_not_cause_an_election(clusters):
     """Evaluating the burst in one loop iteration would delay heartbeats."""

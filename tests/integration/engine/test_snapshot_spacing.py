@@ -41,6 +41,7 @@ def written_bytes():
     return int(Path("/proc/self/io").read_text().split("wchar:")[1].split()[0])
 
 
+@pytest.mark.long
 def test_small_writes_take_a_snapshot_at_an_eighth_of_the_store_even_across_a_restart(cluster, engine):
     """An increment counts as about 150 bytes, so an eighth of 56 MB is about 47,000 of them."""
     filled, before = fill(engine, 56), written_bytes()
@@ -166,6 +167,7 @@ def test_copies_before_the_latest_snapshot_and_ordinary_writes_do_not_end_the_wa
     assert snapshots_since(engine, before) == 0
 
 
+@pytest.mark.long
 def test_follower_postpones_its_snapshot_and_counts_copies_like_the_leader(clusters):
     cluster = clusters(2, config=CONFIG, machine=KeyValueMachine)
     leader, (follower,) = cluster.leading_engine(), cluster.following_engines()

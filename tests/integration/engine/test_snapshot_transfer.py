@@ -230,6 +230,7 @@ def test_log_from_before_a_download_does_not_count_against_the_hold_limit(linked
     assert (seen["snapshots_installed"], seen["snapshot_received_bytes"]) == (1, int(name.split("-")[5], 16))
 
 
+@pytest.mark.long
 def test_long_log_is_kept_for_a_member_that_has_installed_the_snapshot_before_it(linked):
     """The leader takes its next snapshot while the member is more than 64 MiB behind."""
     cluster, link = linked(snapshot_every=200, max_message_bytes=1 << 20)

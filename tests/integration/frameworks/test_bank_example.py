@@ -42,6 +42,7 @@ def post(port, path, body):
         pass
 
 
+@pytest.mark.long
 def test_three_servers_share_their_accounts_and_survive_a_kill_and_a_restart(tmp_path):
     *http, one, two, three = free_ports(6)
     command = [sys.executable, ROOT / "examples/bank/three_members.py", "--http", *http, "--peers", one, two, three]

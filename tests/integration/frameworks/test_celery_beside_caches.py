@@ -36,6 +36,7 @@ def double(number):
 """
 
 
+@pytest.mark.long
 def test_celery_loses_no_task_or_result_while_caches_are_evicted(tmp_path):
     (tmp_path / "tasks.py").write_text(WORKER)
     config = dataclasses.replace(STABLE, max_memory_bytes=LIMIT_BYTES)

@@ -164,6 +164,7 @@ for use in ("store.get('a')", "flags.banner", "lock.acquire()", "cache.get('a')"
 """
 
 
+@pytest.mark.long
 def test_command_starts_a_cluster_member_only_if_its_data_exists(project, processes):
     variables = three_members("data")[0]
     processes.run(shell(EACH_FIRST_USE), project, variables)
@@ -183,6 +184,7 @@ def test_a_command_that_serves_a_request_starts_its_member(project, processes):
     assert (project / "data" / "identity").exists()
 
 
+@pytest.mark.long
 def test_custom_command_starts_its_member_eagerly_if_its_data_exists(project, processes):
     variables = three_members("data")[0]
     assert "member 1 will not start until this command serves" in processes.run(

@@ -36,6 +36,7 @@ def command_in_readme(folder, purpose):
     return next(re.search(r"\| `(.*?)`", line)[1] for line in lines if line.startswith(f"| {purpose}"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "options", "passed"),
     [("shop", "", "7 passed"), ("site", "", "Ran 6 tests"), ("site", "--parallel 2", "Ran 6 tests")],
@@ -46,6 +47,7 @@ def test_example_test_suite_passes_without_opening_a_real_store(example, process
     assert not (folder / "data").exists()
 
 
+@pytest.mark.long
 def test_spawned_django_test_workers_use_the_sandbox(example, processes):
     folder = example("site")
     manage = folder / "manage.py"
@@ -55,6 +57,7 @@ def test_spawned_django_test_workers_use_the_sandbox(example, processes):
     assert not (folder / "data").exists()
 
 
+@pytest.mark.long
 def test_shop_example_readme_commands_work(example, processes):
     folder, port = example("shop"), free_port()
     processes.start(f"{command_in_readme(folder, 'start it,')} --port {port}", folder, {})
@@ -152,6 +155,7 @@ RESTARTS = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("machines", "name"), RESTARTS, indirect=["machines"])
 def test_a_rolling_restart_fails_no_request(example, machines, processes, name):
     command, request_of_visitor = SERVICES[name]

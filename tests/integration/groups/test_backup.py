@@ -183,10 +183,12 @@ def saved(shop, tmp_path_factory):
     return files
 
 
+@pytest.mark.long
 def test_backups_of_busy_processes_hold_whole_transfers(saved):
     assert [total(restored_items(file, file.parent, groups=3)) for file in saved] == [1200] * 4
 
 
+@pytest.mark.long
 def test_all_groups_are_restored_from_one_file_and_run_transactions(saved, tmp_path):
     copy = ServedGroups(tmp_path, (1, 2, 1), config=FAILOVER)
     for group, ids in enumerate(copy.groups):
@@ -228,6 +230,7 @@ def test_backup_of_one_group_has_no_claims_that_nobody_would_resolve(shop, tmp_p
     }
 
 
+@pytest.mark.long
 def test_backup_uses_another_member_but_needs_every_group(tmp_path, monkeypatch):
     file = tmp_path / "saved" / "backup"
     file.parent.mkdir()
@@ -255,6 +258,7 @@ def test_backup_uses_another_member_but_needs_every_group(tmp_path, monkeypatch)
     assert not list(file.parent.iterdir())
 
 
+@pytest.mark.long
 def test_backup_includes_a_recovered_group_and_a_full_one(tmp_path):
     with ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES) as shop:
         with shop.connect() as store:

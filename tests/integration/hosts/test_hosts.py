@@ -59,6 +59,7 @@ CASES = [
 ]
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(("name", "kind"), CASES)
 def test_application_survives_worker_recycling_reload_and_shutdown(tmp_path, name, kind):
     host = HOSTS[name]

@@ -74,6 +74,7 @@ def test_generated_lengths_cover_both_sides_of_every_threshold():
         assert {0, MIB + 1} <= {sizes.usual[role] for sizes in drawn}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("memory", MEMORY)
 def test_random_sizes_match_reference_short_run(walk, memory):
     walk("quick", SCENES, 1, memory)

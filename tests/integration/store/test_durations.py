@@ -63,6 +63,7 @@ SERVICES = {
 }  # these methods are tested separately
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_every_public_duration_parameter_is_annotated_to_accept_timedelta():
     only_numbers = []

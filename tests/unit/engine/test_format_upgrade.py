@@ -559,6 +559,7 @@ def finish_upgrade(folder: Path) -> tuple[int, str, str]:
     return process.returncode, out, err
 
 
+@pytest.mark.long
 @pytest.mark.system
 @pytest.mark.timeout(600)
 def test_killed_upgrade_resumes_when_run_again(tmp_path):

@@ -121,6 +121,7 @@ def test_field_ttls_are_loaded_with_their_hashes(hashes):
     assert_loads_as(original.dump(), original)
 
 
+@pytest.mark.long
 def test_chunk_may_end_at_any_byte():
     fields = [(name, b"v") for name in numbered(3)]
     records = [*strings(numbered(3 * LEAF + 2)), Record(0, b"hash", HASH, FAR_MS, fields), *strings([b"", b"k"], 1)]
