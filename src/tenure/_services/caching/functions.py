@@ -43,7 +43,7 @@ class Entry:
         keys: the keys that a cache hit reads.
         reads: the reader for the group that owns them.
         signature: ends the results that this call stores and accepts.
-        remember: makes later calls with the same arguments use another `Entry`.
+        remembered, name: the function's recently used entries, and this call's key among them.
         main: for a side entry (see `computation`), the call's main entry.
         listing: the last value of the index that had `item`, which spares a hit the search.
     """
@@ -55,7 +55,8 @@ class Entry:
     reads: LeaseReads
     signature: bytes
     load: Callable[[bytes], Any]
-    remember: Callable[[Entry], None]
+    remembered: dict[object, Entry]
+    name: object
     main: Entry | None = None
     listing: object = NotImplemented
 
@@ -74,7 +75,8 @@ class Entry:
             entry = replace(
                 main, key=key, index=index, item=generation, keys=[key, index], main=main, listing=NotImplemented
             )
-        self.remember(entry)
+        if self.name in self.remembered:
+            self.remembered[self.name] = entry
         return entry
 
 
@@ -166,21 +168,18 @@ class Decorator:
         def signed(variant: bytes) -> tuple[bytes, Callable[[bytes], Any]]:
             return (signature := signature_of(digest(), variant)), loader(signature)
 
-        def remember(call: object, entry: Entry) -> None:
-            if len(remembered) >= MAX_MEMOIZED_KEYS:
-                remembered.clear()
-            remembered[call] = entry
-
         def look_up(call: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Entry:
             if (found := keys.of(args, kwargs)) is None or not may_cache():
-                return Entry(None, b"", b"", [], store, UNSTORED, loader(UNSTORED), lambda _: None)
-            if (entry := remembered.get(found)) is None:
-                key, index, variant = found
-                reads = store if store._groups.sole_backend else LeaseReads(*self._data(key).backend.lease_source)
-                name = call if all(map(is_small_scalar, (*args, *kwargs.values()))) else found
-                item, read_keys = key[-HASH_CHARACTERS:], [key, index] if index else [key]
-                entry = Entry(key, index, item, read_keys, reads, *signed(variant), functools.partial(remember, name))
-                remember(name, entry)
+                return Entry(None, b"", b"", [], store, UNSTORED, loader(UNSTORED), remembered, None)
+            if not all(map(is_small_scalar, (*args, *kwargs.values()))) and (known := remembered.get(call := found)):
+                return known
+            key, index, variant = found
+            reads = store if store._groups.sole_backend else LeaseReads(*self._data(key).backend.lease_source)
+            signature, load = signed(variant)
+            item, read_keys = (key[-HASH_CHARACTERS:], [key, index]) if index else (b"", [key])
+            if len(remembered) >= MAX_MEMOIZED_KEYS:
+                remembered.clear()
+            entry = remembered[call] = Entry(key, index, item, read_keys, reads, signature, load, remembered, call)
             return entry
 
         def read(args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Entry, Any]:

@@ -409,7 +409,7 @@ def named_type(hint: Any, outer: tuple[Any, ...]) -> Any:
 
 
 def unsupported_type(hint: Any, outer: tuple[Any, ...]) -> InvalidArgument:
-    model = next(filter(dataclasses.is_dataclass, reversed(outer)), None)
+    model: Any = next(filter(dataclasses.is_dataclass, reversed(outer)), None)
     subject = f"the type {hint}" if model is None else f"{model.__name__} has a field of type {hint}, which"
     return InvalidArgument(f"model: {subject} is only supported in a pydantic model", field="model")
 
