@@ -32,7 +32,7 @@ for _ in range(6000):
 
 
 @pytest.mark.long
-def test_lapse_lasts_as_long_as_the_followers_were_paused(page, tmp_path):
+def test_pause_of_the_followers_is_one_lapse_and_no_clock_warning(page, tmp_path):
     with ServedCluster(tmp_path, config=FAILOVER) as cluster:
         old = cluster.leader_id()
         page.goto(f"http://{cluster.address(old, 'admin')}/")
@@ -48,6 +48,9 @@ def test_lapse_lasts_as_long_as_the_followers_were_paused(page, tmp_path):
         expect(page.locator("#members article", has_text="% full")).to_have_count(3)
         lapses = page.locator("#lapses li", has_text=re.compile(f"member {old}.s lease ended"))
         expect(lapses.filter(has_text=re.compile(r"After ([5-9]|\d\d)[\d.]*\ss, member"))).to_have_count(1)
+        for _ in range(4):  # updates of the page, which take longer than a difference must last
+            page.wait_for_event("response", lambda response: response.url.endswith("/page/group"))
+        assert "clock" not in page.locator("#summary").inner_text()
 
 
 @pytest.mark.parametrize(

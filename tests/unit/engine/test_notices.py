@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from tenure._store.machine import KeyValueMachine
 from tenure._version import __version__
 from tenure.engine._directory import version_file
 from tenure.engine._membership.status import Claim, Handshake, Other, Refusal, Report, Situation, notices_of
@@ -80,29 +79,30 @@ def test_backlog_warning_mentions_pauses_as_a_possible_cause(caplog: pytest.LogC
 
 
 def clock_warnings(monkeypatch: pytest.MonkeyPatch, *checks: tuple[float, float]) -> list[str]:
-    """Return the last notices. Each check has the seconds since the one before, and how far the wall clock is ahead."""
-    machine, now = KeyValueMachine(), SimpleNamespace(s=0.0, ahead_s=0.0)
-    wall = SimpleNamespace(time_ns=lambda: int((machine.date_ms() + 1000 * now.ahead_s) * 1_000_000))
-    monkeypatch.setattr(wall_clock, "time", wall)
-    monkeypatch.setattr(wall_clock, "monotonic_s", lambda: now.s)
-    monitor = wall_clock.ClockMonitor(MEMBER, machine)
-    for gap_s, now.ahead_s in checks:
-        now.s += gap_s
+    """Return the last notices. Each check has how far the wall clock, and the group's date, are ahead of the truth."""
+    now = SimpleNamespace(s=0.0, wall_s=0.0, date_s=0.0)
+    monkeypatch.setattr(wall_clock, "KeyValueMachine", SimpleNamespace)
+    monkeypatch.setattr(wall_clock, "time", SimpleNamespace(time_ns=lambda: (now.s + now.wall_s) * 1e9))
+    monkeypatch.setattr(wall_clock, "now_s", lambda: now.s)
+    machine = SimpleNamespace(date_ms=lambda: (now.s + now.date_s) * 1000)
+    monitor = wall_clock.ClockMonitor(MEMBER, machine, lambda: True)
+    for now.wall_s, now.date_s in checks:
+        now.s += 0.5
         monitor.check()
     return [notice.message for notice in monitor.notices()]
 
 
-@pytest.mark.parametrize(("ahead_s", "words"), [(30.0, "s ahead of"), (-3600.0, "s behind")])
+@pytest.mark.parametrize(("ahead_s", "words"), [(3.0, "3.0 s ahead of"), (-3600.0, "3600.0 s behind")])
 def test_lasting_wall_clock_skew_produces_a_notice(monkeypatch: pytest.MonkeyPatch, ahead_s: float, words: str) -> None:
-    assert words in clock_warnings(monkeypatch, *[(0.5, ahead_s)] * 5)[0]
-    assert words in clock_warnings(monkeypatch, (5, ahead_s), *[(0.5, ahead_s)] * 5)[0], "the pause is too short"
-    assert not clock_warnings(monkeypatch, *[(0.5, ahead_s)] * 5, (0.5, 0.0))
+    assert words in clock_warnings(monkeypatch, (0, 0), *[(ahead_s, 0)] * 5)[0]
+    assert not clock_warnings(monkeypatch, (0, 0), (ahead_s, 0))
+    assert not clock_warnings(monkeypatch, *[(ahead_s, 0)] * 5, (0.5, 0))
 
 
-def test_delayed_message_or_recent_pause_produces_no_clock_notice(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert not clock_warnings(monkeypatch, (0.5, 0), (0.5, 30), (0.5, 30))
-    assert not clock_warnings(monkeypatch, (30, 30), *[(0.5, 30)] * 130)
-    assert clock_warnings(monkeypatch, (30, 30), *[(0.5, 30)] * 150)
+def test_setback_of_the_groups_time_produces_a_notice_only_if_it_is_never_corrected(monkeypatch) -> None:
+    assert not clock_warnings(monkeypatch, (0, 0), *[(0, -30)] * 140)
+    assert clock_warnings(monkeypatch, (0, 0), *[(0, -30)] * 180)
+    assert clock_warnings(monkeypatch, (0, 0), *[(5, -30)] * 5), "the setback does not explain all of it"
 
 
 def test_version_file_records_the_last_version_to_write(tmp_path: Path) -> None:

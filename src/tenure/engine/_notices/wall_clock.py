@@ -1,43 +1,45 @@
 """Warns when this machine's wall clock differs from the group's.
 
-A message that has waited in a socket carries an old time, so the group's time can lag although every clock is right.
-The leader's next message corrects that. If a paused member is elected first, it corrects the date after a minute.
+A message that has waited for a paused member carries an old time, which sets the group's time back although every clock
+is right. The leader's next message corrects that. But if the paused member is elected first, all members lag until it
+corrects the date, a minute later. So a difference is not reported as far as such a setback explains it.
 """
 
 import math
 import time
+from collections import deque
+lazy from collections.abc import Callable
 
-from tenure._process.clock import monotonic_s
+from tenure._process.clock import now_s
 from tenure._store.machine import KeyValueMachine
 from tenure.engine.protocol import Notice
 
 MAX_CLOCK_SKEW_S = 1.0
 MIN_SKEW_DURATION_S = 2.0
-MIN_PAUSE_S = 1.0  # twice the usual time between two checks
-PAUSE_EFFECT_S = 70.0  # an election, and DATE_CORRECTION_DELAY_MS (_store/state/store.pyx)
+REMEMBERED_CHECKS = 160  # enough for an election and DATE_CORRECTION_DELAY_MS (_store/state/store.pyx)
 
 
 class ClockMonitor:
     """Compares the wall clock with the date of a key-value store. `notices` is thread-safe, but `check` is not."""
 
-    def __init__(self, member_id: int, machine: object) -> None:
-        self._member_id = member_id
+    def __init__(self, member_id: int, machine: object, has_leader: Callable[[], bool]) -> None:
+        self._member_id, self._has_leader = member_id, has_leader
         self._machine = machine if isinstance(machine, KeyValueMachine) else None
-        self._checked_at = monotonic_s()
-        self._pauses: list[tuple[float, float]] = []  # when each recent pause ended, and its length
+        self._offsets: deque[float] = deque(maxlen=REMEMBERED_CHECKS)  # the date minus this machine's steady clock
         self._skewed_since = math.inf
         self._lasting_skew_s = 0.0
 
     def check(self) -> None:
-        """Measure the difference. Must be called about twice a second, since a longer gap counts as a pause."""
+        """Measure the difference. Must be called about twice a second."""
         if self._machine is None:
             return
-        ahead_s, now = (time.time_ns() // 1_000_000 - self._machine.date_ms()) / 1000, monotonic_s()
-        self._pauses = [pause for pause in self._pauses if now - pause[0] < PAUSE_EFFECT_S]
-        if (gap_s := now - self._checked_at) > MIN_PAUSE_S:
-            self._pauses.append((now, gap_s))
-        self._checked_at = now
-        is_skewed = not -MAX_CLOCK_SKEW_S <= ahead_s <= MAX_CLOCK_SKEW_S + sum(length for _, length in self._pauses)
+        has_leader = self._has_leader()  # before the first leader, the date may be this machine's own
+        date_s, now = self._machine.date_ms() / 1000, now_s()
+        ahead_s, offset_s = time.time_ns() / 1e9 - date_s, date_s - now
+        if has_leader:
+            self._offsets.append(offset_s)
+        setback_s = max([offset_s, *self._offsets]) - offset_s
+        is_skewed = not -MAX_CLOCK_SKEW_S <= ahead_s <= MAX_CLOCK_SKEW_S + setback_s
         self._skewed_since = min(self._skewed_since, now) if is_skewed else math.inf
         self._lasting_skew_s = ahead_s if now - self._skewed_since >= MIN_SKEW_DURATION_S else 0.0
 
