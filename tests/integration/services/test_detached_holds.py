@@ -13,6 +13,7 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import environment
 
 import tenure
+from tenure._api.holders import held_from, holders_command
 from tenure._process.background import background
 from tenure._services.locks.renewals import renewals
 from tenure.errors import InvalidArgument, LockNotHeld, OutcomeUnknown, Timeout
@@ -35,6 +36,8 @@ def test_holds_survive_their_process_and_a_restart_of_the_store(tmp_path, ending
     assert (done.returncode, done.stderr) == (status, "")
     with tenure.open(tmp_path, config=STABLE) as store:
         assert store["job"] == b"up"
+        holds = map(held_from, store._backend.query(holders_command(), None))
+        assert sum(held.is_detached for held in holds) == len(CLAIMS) or status != 0, "an orderly exit marks them"
         for claim, ticket in zip(CLAIMS, done.stdout.split(), strict=True):
             eval(claim).renew(ticket)
             eval(claim).release(ticket)
