@@ -41,7 +41,8 @@ cdef class CopyPlan:
     cdef bint is_shared, is_frozen, is_plain, has_dict
     cdef tuple slots
 
-    def __cinit__(self, *, bint is_shared=False, bint is_frozen=False, bint is_plain=False, bint has_dict=False, tuple slots=()):
+    def __cinit__(self, *, bint is_shared=False, bint is_frozen=False, bint is_plain=False,
+                  bint has_dict=False, tuple slots=()):
         """Describe a class.
 
         Args:

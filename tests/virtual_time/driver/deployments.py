@@ -78,8 +78,7 @@ class Deployment(Cluster):
     def start_clients(self, machine: Machine) -> None:
         pass
 
-    def restart(self, machines: list[Machine], cls: type) -> None:
-        ending = self.random.choice(["close", "kill", "power cut"])
+    def restart(self, machines: list[Machine], cls: type, ending: str) -> None:
         note(f"{[machine.number for machine in machines]} get {cls.__name__} after a {ending}")
         if ending == "close":
             self.stop(machines)
@@ -92,10 +91,14 @@ class Deployment(Cluster):
         time.sleep(self.random.choice([0, 0, 0.3, 2]))
 
     def roll_out(self, machines: list[Machine], cls: type) -> None:
+        """Without calls and snapshots in between, the spoilt states are equal, which makes them a majority."""
+        ending = self.random.choice(["close", "close", "kill", "power cut"])
+        is_eventful = self.random.random() < 0.4
         for batch in itertools.batched(machines, self.random.choice([1, 1, len(machines)]), strict=False):
-            self.restart(list(batch), cls)
-            self.deposit(self.random.choice([0, 1, 4]))
-            self.take_snapshots([machine for machine in self.members if self.random.random() < 0.15])
+            self.restart(list(batch), cls, ending)
+            if is_eventful:
+                self.deposit(self.random.choice([0, 1, 4]))
+                self.take_snapshots([machine for machine in self.members if self.random.random() < 0.3])
 
     def deposit(self, count: int) -> None:
         """Make calls under a leader with the good code. That may be a member whose state the bad code has spoilt."""
@@ -142,6 +145,7 @@ class Deployment(Cluster):
         self.take_snapshots(self.random.choice([self.members, []]))
         self.roll_out(self.reached, BrokenBank)
         self.deposit(2)
+        self.take_snapshots(self.random.choice([self.reached, []]))
         self.roll_out(self.undone, Bank)
         self.check()
 
