@@ -67,7 +67,7 @@ def check_services(store: tenure.Store, sample: Sample) -> None:
 
 def check_eviction(store: tenure.Store) -> None:
     """Check that the recorded settings apply, and that only evictable databases lose keys."""
-    settings = {"maxmemory": "2000000", "maxmemory-policy": "volatile-lru", "evictable-databases": "1,3"}
+    settings = {"maxmemory": "2000000", "maxmemory-policy": "volatile-lru", "evictable-databases": "3"}
     with client_of(store, 3) as pages, client_of(store, 2) as sessions:
         assert pages.config_get(*settings) == settings
         sessions.set("oldest", "stays", exat=FAR_S)

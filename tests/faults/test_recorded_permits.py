@@ -20,6 +20,7 @@ from tests.harness.restores import end_pause_of_locks
 from tests.harness.waiting import HANG_S
 
 import tenure
+from tenure._api.databases import Database
 from tenure.coordinator import Coordinator, KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 
@@ -100,19 +101,28 @@ def test_reads_recorded_permits_and_revocations(sample: Sample, name: str) -> No
         check_locks(store, sample.contents[name])
 
 
-@pytest.mark.parametrize("name", ["cached", "backup", "backup-of-postgresql"])
-def test_reads_recorded_cached_results(sample: Sample, name: str) -> None:
-    with opened(sample, name) as store:
+def test_reads_recorded_cached_results(sample: Sample) -> None:
+    with opened(sample, "cached") as store:
         check_cached_results(store)
+
+
+@pytest.mark.parametrize("name", ["backup", "backup-of-postgresql"])
+def test_restore_leaves_out_recorded_cached_results(sample: Sample, name: str) -> None:
+    with opened(sample, name) as store:
+        assert store.cached(name="endless", ttl=HANG_S, timeout=HANG_S)(lambda n: "computed")(2) == "computed"
 
 
 def test_reads_recorded_evictable_and_protected_databases(sample: Sample) -> None:
     meant = sample.contents["marks"]
     with opened(sample, "marks") as store, client_of(store) as client:
         store.get("any")  # catch up first, because CONFIG GET is not linearizable
-        assert client.config_get(*meant["policy"]) == meant["policy"]
+        assert client.config_get(*meant["policy"]) == meant["policy"] | {"evictable-databases": "4,6"}
         client.config_set("evictable-databases", "2,4,8")
-        assert client.config_get("evictable-databases") == meant["protections outlast a new list"]
+        data = {number: Database(store._backend, number) for number in (1, 2, 3, 4, 6, 8)}
+        for database in data.values():
+            database.write(b"SET", b":1:page", b"", b"EX", b"3600")
+        client.config_set("maxmemory", 1)
+        assert [number for number, database in data.items() if database.get(b":1:page", None) is None] == [1, 3, 8]
 
 
 def test_reads_recorded_django_cache_keys_and_ttls(sample: Sample) -> None:

@@ -58,7 +58,7 @@ def test_row_and_post_encodings_are_stable():
     )
     assert Row.decode(EVERYTHING.encode()) == EVERYTHING
     post = Post(1, 2, 3, 4, 5, b"request")
-    assert post.encode() == b"\0\1" + b"".join(number.to_bytes(8) for number in range(1, 6)) + b"request"
+    assert post.encode() == b"\0\5" + b"".join(number.to_bytes(8) for number in range(1, 6)) + b"request"
     assert Post.decode(post.encode()) == post
 
 

@@ -10,6 +10,7 @@ from tests.virtual_time.driver.world import SECOND, now
 from tenure import errors
 
 GRACE_S = 3  # how long a call may outlast its timeout, not counting pauses
+ELECTION_S = 2  # a lock with a shorter timeout still waits for an election
 
 
 class Disconnected(Exception):
@@ -77,7 +78,8 @@ class Call:
             self.status = "fail" if isinstance(error, errors.Refused) else "unknown"
             counts[f"calls that raised {kind.__name__}"] += 1
             self._check_error(error)
-        if self.elapsed_s() > self.timeout + GRACE_S:
+        timeout = max(self.timeout, ELECTION_S) if self.kind == "acquire" else self.timeout
+        if self.elapsed_s() > timeout + GRACE_S:
             violation("a call outlasts its timeout", self._describe(), subject=self.kind)
         return True
 

@@ -18,10 +18,10 @@ class ResultPickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
         if issubclass(kind, Enum) and kind.__reduce_ex__ is Enum.__reduce_ex__:
-            if value._name_ in kind.__members__:
-                if getattr(kind, value._name_, None) is value and "." not in value._name_:
-                    return f"{kind.__qualname__}.{value._name_}"  # as a global, which is the fastest to load
-                return operator.getitem, (kind, value._name_)
+            if (name := value._name_) in kind.__members__:
+                if "." not in name and getattr(kind, name, None) is value:
+                    return f"{kind.__qualname__}.{name}"  # as a global, which is the fastest to load
+                return operator.getitem, (kind, name)
             if isinstance(value, Flag) and (flags := tuple(value)) and functools.reduce(operator.or_, flags) == value:
                 return functools.reduce, (operator.or_, flags)
         elif issubclass(kind, tuple) and is_plain_named_tuple(kind):
