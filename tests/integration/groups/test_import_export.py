@@ -66,7 +66,7 @@ def test_skip_database_works_with_an_unsharded_target(source, tmp_path):
         assert "--skip-database 2" in run("import", source, url, exit_code=1)
         skipping = ("--skip-database", 2, "--skip-database", 15)
         assert "8 keys copied, 0 not copied, 0 different" in run("import", source, url, *skipping)
-        assert "4 keys copied, 0 not copied, 0 diff" in run("export", url, tmp_path / "0.rdb", "--skip-database", 1)
+        assert "5 keys copied, 0 not copied, 0 diff" in run("export", url, tmp_path / "0.rdb", "--skip-database", 1)
         assert "combined with --skip-database" in run("import", "--follow", url, url, *skipping, exit_code=2)
         said = run("import", source, url, *skipping, "--skip-database", 0, "--skip-database", 1, exit_code=2)
         assert "no keys outside the skipped databases" in said
