@@ -113,3 +113,9 @@ def test_g10_credential_mismatch_is_reported_and_the_group_stays_in_the_map(tmp_
         wait_until(
             lambda: status()["layout"]["groups"][1]["leader"] == 2 and "group_refuses" not in notices_of(status())
         )
+
+
+def test_notice_reports_that_the_groups_have_different_users(tmp_path):
+    with ServedGroups(tmp_path, (1, 1)) as shop, shop.wire(2) as wire:
+        wire.call("ACL", "SETUSER", "reports", "on", ">a-long-password", "~report:*", "+@read")
+        wait_until(lambda: "group_users" in notices_of(shop.status(1)))

@@ -6,6 +6,7 @@ import sys
 from dataclasses import replace
 
 import pytest
+from tests.fuzz.inputs import KEPT
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.ports import free_addresses, free_port
 from tests.harness.preloading import preload
@@ -323,3 +324,24 @@ with Replicated(Counter, directory) as counter:
 @pytest.mark.parametrize("cause", ["memory", "too_many_open_files"])
 def test_rollback_that_lacks_resources_does_not_blame_the_class(tmp_path, cause):
     assert run(ROLL_BACK_DURING_A_SHORTAGE, tmp_path, cause) == cause
+
+
+FAIL_EACH_ALLOCATION_OF_A_SNAPSHOT_COPY = """
+from tenure._dev.fuzz import targets
+
+snapshot, countdown = open(sys.argv[2], "rb").read(), countdown_of_this_thread()
+(ctypes.c_char * 64).in_dll(ctypes.CDLL(None), "counted_folder").value = b"/_storage/"
+for failing in itertools.count(1):
+    countdown.value = failing
+    try:
+        targets.run("snapshot", snapshot)
+    except AssertionError:  # the target expects every step to succeed
+        assert countdown.value == 0
+    if countdown.value:
+        break
+print(failing)
+"""
+
+
+def test_failed_allocation_while_a_snapshot_is_received_or_rewritten_does_not_crash(tmp_path):
+    assert int(run(FAIL_EACH_ALLOCATION_OF_A_SNAPSHOT_COPY, tmp_path, KEPT / "snapshot" / "seed-one")) > 3

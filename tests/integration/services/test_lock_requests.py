@@ -1,6 +1,7 @@
-"""What a lock's background requests may achieve: a renewal that is answered late, and a cancellation."""
+"""The requests that the background thread sends for a lock: renewals, cancellations and releases."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 from tests.harness.waiting import HANG_S, wait_until
@@ -10,6 +11,7 @@ from tenure._api.codec import locks
 from tenure._process.background import background
 from tenure._process.clock import now_s
 from tenure._services.locks.renewal_batches import renew
+from tenure.errors import MemberFailed, Timeout
 
 HOUR = 3600
 
@@ -48,3 +50,20 @@ def test_cancellation_gets_no_permit_of_a_full_semaphore(store):
         cancellation = permit._required_acquisition().cancellation_request()
     with semaphore:
         assert locks.decode(store._backend.send(cancellation, HANG_S)) == 0
+
+
+def test_locks_are_still_released_after_a_release_has_outlasted_a_failure_of_the_member(store, monkeypatch):
+    send, failures = store._backend.send_async, [MemberFailed("the disk was full for a moment")]
+
+    async def fail_once(request, timeout_s):
+        if failures:
+            raise failures.pop()
+        return await send(request, timeout_s)
+
+    held = [store.lock(name, ttl=HOUR).acquire() for name in ("first", "second")]
+    monkeypatch.setattr(store._backend, "send_async", fail_once)
+    for lock in held:
+        with mock.patch.object(store._backend, "send", side_effect=Timeout("no answer")):
+            lock.release()  # leaves the request to the background thread
+        wait_until(lambda lock=lock: lock.owner() is None)
+    assert failures == []

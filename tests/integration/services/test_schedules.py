@@ -490,3 +490,11 @@ def test_jobs_start_only_after_import_and_a_startup_delay(cluster, addresses, tm
     for body in (short_command, slow_start):
         cluster.leader[KEY] = LONG_AGO
         assert run_program(addresses, head + body) == "True\n"
+
+
+def test_stopped_schedule_is_not_passed_on_to_forked_workers(store):
+    store.every(RARELY, name="kept")(print)
+    store.every(RARELY, name="stopped")(print).stop()
+    scheduler = store._services()._new_scheduler()  # as in a worker
+    scheduler.add_inherited()
+    assert scheduler.started() == ["kept"]

@@ -7,6 +7,7 @@ import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from tests.harness.ports import free_addresses
@@ -200,3 +201,35 @@ server = dynamodb.serve(store, address["dynamodb"])
         clients = [stack.enter_context(socket.create_connection((host, int(port)))) for _ in range(3)]
         wait_until(are_refused)
         assert member.do("store.engine.take_snapshot(timeout=HANG_S) and None") is None
+
+
+def test_holder_with_few_descriptors_left_refuses_channels_for_single_threads(holder, store, monkeypatch):
+    monkeypatch.setattr(acquisitions, "GRACE_S", HANG_S)
+    attached, threads = store._backend.attachment(None), 6
+
+    def take():
+        with store.lock("job", ttl=100):
+            pass
+
+    def share_one_channel():
+        assert len(sockets(holder) - before) < threads - 1, "the channels were admitted"
+        return attached._common and len(attached._common._pending) >= threads
+
+    with ThreadPoolExecutor(50) as pool:
+        with store.lock("job", ttl=100):
+            limit(holder)
+            holder.do(TAKE_ALL + "for _ in range(12): os.close(taken.pop())")
+            before = sockets(holder)
+            waiting = [pool.submit(take) for _ in range(len(attached._idle) + threads)]
+            wait_until(share_one_channel)
+        for one in waiting:
+            one.result()
+    holder.do(RELEASE_ALL)
+
+
+def test_calls_of_one_thread_use_the_same_channel(store):
+    attached = store._backend.attachment(None)
+    store.increment("n")
+    with mock.patch.object(attached, "_choose_channel", wraps=attached._choose_channel) as choose_channel:
+        assert [store.increment("n") for _ in range(20)][-1] == 21
+    assert choose_channel.call_count < 5  # a background call may borrow the idle channel

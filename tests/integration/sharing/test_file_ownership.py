@@ -112,3 +112,10 @@ def test_permission_error_names_the_file_owner(name, shared):
         command = [sys.executable, "-c", WITHOUT_PRIVILEGES, str(shared)]
         said = subprocess.run(command, cwd=top, capture_output=True, text=True, check=False).stderr
     assert f"{name} belongs to user 777, and this process runs as 4242" in said
+
+
+def test_existing_directory_does_not_inherit_its_parents_owner(tmp_path):
+    give_away(tmp_path)
+    (tmp_path / "data").mkdir()
+    tenure.open(tmp_path / "data").close()
+    assert owners(tmp_path / "data") == {(0, 0)}

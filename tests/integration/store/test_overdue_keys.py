@@ -6,15 +6,18 @@ import dataclasses
 import http.client
 import json
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from tests.harness.timing import NO_ELECTIONS
 from tests.harness.waiting import HANG_S, wait_until
 from tests.harness.wire import Error, Wire
 from tests.integration.store.awaited import Awaited
+from tests.integration.store.ways import WAYS
 
 import tenure
-from tenure._api.codec import pin
+from tenure._api.codec import UNDECIDED, pin
+from tenure._api.databases import Database
 from tenure.adapters import dynamodb
 from tenure.adapters.dynamodb.service import Service
 from tenure.adapters.space import OWN, StoreSpace
@@ -187,3 +190,13 @@ def all_reads():
 @pytest.mark.parametrize(("read", "database", "writes"), [pytest.param(*row, id=name) for name, *row in all_reads()])
 def test_read_adds_a_log_entry_only_if_it_could_see_the_overdue_key(clients, read, database, writes):
     assert adds_log_entry(clients, read, database) == writes
+
+
+def test_cache_read_asks_the_leader_if_the_replica_goes_away_while_an_expiry_is_confirmed(tmp_path):
+    """That happens to a worker of a shared store when another process takes over the member."""
+    undecided = SimpleNamespace(get_many=lambda *arguments: UNDECIDED)
+    with WAYS["connection"].open(tmp_path) as store:
+        database = Database(store._backend, 1, HANG_S)
+        database.write(b"SET", b"key", b"value")
+        with mock.patch.object(store._backend, "fence", side_effect=[undecided, None]):
+            assert database.get_many([b"key"], None) == [b"value"]
