@@ -1,12 +1,13 @@
 """A cached result has the classes that its function declares, also after a deployment has changed them."""
 
 import collections
+import copyreg
 import enum
 import sys
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from datetime import date, datetime, time
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
@@ -79,6 +80,14 @@ def changed(value, **attributes):
 def test_result_can_have_the_types_of_a_record(store, hint, result):
     function = returning(store, hint, result)
     assert [repr(function()), repr(function()), function.__wrapped__.runs] == [repr(result), repr(result), 1]
+
+
+class Page(NamedTuple):
+    items: list[int]
+
+
+def test_named_tuple_with_a_field_called_items_keeps_its_class(store):
+    assert type(returning(store, Page, Page([1]))()) is Page
 
 
 def test_result_needs_no_equality_of_its_own(store):
@@ -154,10 +163,27 @@ def line() -> Line:
     return Line(Status.PAID, {"name": "tea"})
 
 
-@pytest.mark.parametrize("function", [deferred, quoted, priced, either, either_quoted, line])
+type Rows = dict[int, Row | Status]
+
+
+def aliased() -> tuple[Rows, Status]:
+    return {7: Status.PAID}, Status.PAID
+
+
+@dataclass
+class Order:
+    template: ClassVar[Row]
+    number: int
+
+
+@pytest.mark.parametrize("function", [deferred, quoted, priced, either, either_quoted, line, aliased])
 def test_name_for_the_type_checker_voids_nothing_else_in_an_annotation(store, function):
     cached = store.cached(ttl=600)(function)
     assert repr(cached()) == repr(cached()) == repr(function())
+
+
+def test_class_variable_for_the_type_checker_keeps_the_keys_of_a_result(store):
+    assert returning(store, dict[int, Order | None], {7: None})() == {7: None}
 
 
 def test_refusal_names_a_container_that_only_the_type_checker_knows(store):
@@ -198,6 +224,33 @@ def test_named_tuple_keeps_its_fields_when_a_deployment_inserts_one(store, deplo
         result = price(net=100, gross=119)
         function = returning(store, price if is_declared else None, result, serializer=serializer)
         assert repr(function()) == repr(function()) == repr(result)
+
+
+@pytest.mark.parametrize("is_declared", [True, False])
+def test_pickled_dataclass_with_slots_keeps_its_fields_when_a_deployment_inserts_one(store, deploy, is_declared):
+    for names in ("net gross", "net discount gross"):
+        price = deploy(make_dataclass("Price", [(name, int, 0) for name in names.split()], frozen=True, slots=True))
+        result = [price(net=100, gross=119), price(gross=7)]
+        function = returning(store, list[price] if is_declared else None, result, serializer="pickle")
+        assert (function(), function(), function.__wrapped__.runs) == (result, result, 1)
+
+
+class Record(NamedTuple):
+    columns: dict
+
+    def __getattr__(self, name):
+        return self.columns[name]
+
+
+def test_pickled_result_keeps_shared_parts_and_may_have_dynamic_attributes(store):
+    first, second = returning(store, None, [record := Record({"a": 1}), record], serializer="pickle")()
+    assert (first.a, first is second) == (1, True)
+
+
+@pytest.mark.parametrize("value", [enum.Enum("Local", "A").A, collections.namedtuple("Local", "a")(1)], ids=repr)
+def test_pickled_result_uses_a_reducer_from_copyreg(store, monkeypatch, value):
+    monkeypatch.setitem(copyreg.dispatch_table, type(value), lambda _: (str, ("reduced",)))
+    assert returning(store, None, value, serializer="pickle")() == "reduced"
 
 
 class Labelled(collections.namedtuple("Labelled", "text")):  # noqa: SLOT002

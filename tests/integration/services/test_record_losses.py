@@ -4,7 +4,7 @@ import threading
 import uuid
 from dataclasses import dataclass, field, make_dataclass, replace
 from datetime import UTC, time
-from typing import Annotated, NewType
+from typing import Annotated, Any, ClassVar, NewType
 from zoneinfo import ZoneInfo
 
 import pydantic
@@ -142,3 +142,14 @@ def test_alias_and_new_type_work_like_the_type_that_they_name(store, hint, value
 def test_alias_without_an_end_or_a_value_is_refused_by_name(store, hint):
     with pytest.raises(InvalidArgument, match=hint.__name__):
         store.records("r/", make_dataclass("Model", [("value", hint)]))
+
+
+@dataclass
+class Hooked:
+    hook: ClassVar[Any | None] = None
+    size: int
+
+
+def test_model_can_have_a_class_variable_whose_union_has_any(store):
+    (records := store.records("hooked/", Hooked))["a"] = Hooked(1)
+    assert records["a"] == Hooked(1)

@@ -498,3 +498,19 @@ def test_stopped_schedule_is_not_passed_on_to_forked_workers(store):
     scheduler = store._services()._new_scheduler()  # as in a worker
     scheduler.add_inherited()
     assert scheduler.started() == ["kept"]
+
+
+@pytest.mark.parametrize("ending", ["returns", "raises", "is interrupted"])
+def test_lost_is_set_for_work_that_outlives_an_unschedule(store, ending):
+    def job(run):
+        runs.put(run)
+        if ending == "raises":
+            raise KeyError
+        if ending == "is interrupted" and run.attempt == 1:
+            run.mark_interrupted()
+
+    runs, store[KEY] = queue.Queue(), LONG_AGO
+    schedule = store.every(RARELY, name="job")(job)
+    run = runs.get(timeout=HANG_S)
+    finished(schedule)
+    assert run.lost.is_set() == (ending != "returns")

@@ -73,13 +73,14 @@ def build_restorer(hint: Any, classes: list[type] | None = None, outer: tuple[An
     for alternative in () if hint in outer else allowed_types(hint):
         kind, arguments = get_origin(alternative) or alternative, get_args(alternative)
         restore: Restorer | None = None
+        is_mapping = hasattr(kind, "items") and not is_named_tuple(kind)  # which may have a field of that name
         if kind is Literal and classes is not None:
             enums += (named := [type(member) for member in arguments if isinstance(member, Enum)])
             classes += named
         elif is_typeddict(kind):
             fields = {name: inner(field) for name, field in field_types_of(kind).items()}
             restore = partial(restore_fields, fields)
-        elif hasattr(kind, "items") and arguments:
+        elif is_mapping and arguments:
             value = arguments[1] if len(arguments) > 1 else Any  # `Counter` declares only its keys
             restore = partial(restore_dict, allowed_types(arguments[0]), inner(value))
             if classes is not None and isinstance(key := arguments[0], type) and issubclass(key, Enum):
@@ -96,7 +97,7 @@ def build_restorer(hint: Any, classes: list[type] | None = None, outer: tuple[An
                 continue
             restore = partial(restore_class, kind, restore or unchanged)
         if restore is not None:
-            by_shape.setdefault(dict if hasattr(kind, "items") or is_typeddict(kind) else list, restore)
+            by_shape.setdefault(dict if is_mapping or is_typeddict(kind) else list, restore)
     by_shape |= {type(member.value): partial(restore_member, enums) for kind in enums for member in kind}
     if not by_shape:
         return unchanged

@@ -164,10 +164,10 @@ class PickledResults:
     """Encodes one function's results with `pickle`."""
 
     def __init__(self, annotation: ReturnAnnotation) -> None:
-        pass
+        self._annotation = annotation
 
     def dump(self, result: object, signature: bytes) -> bytes:
-        return pickle_result(result) + signature
+        return pickle_result(result, self._annotation.types) + signature
 
     def loader(self, signature: bytes) -> Callable[[bytes], Any]:
         """See `JsonResults`."""

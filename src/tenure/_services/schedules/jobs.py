@@ -43,7 +43,7 @@ class Run:
         attempt: the attempt number, which is above 1 if earlier attempts were interrupted.
         token: the fencing token, higher than that of every earlier run and attempt.
         lost: an event that is set when another run may start concurrently, because this process has lost contact with
-            the group or the time limit has passed.
+            the group, the time limit has passed, or the function has ended without finishing the run.
         stopping: an event that is set when the function should return, because the schedule is stopping or the time
             limit has passed.
     """

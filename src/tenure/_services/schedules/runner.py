@@ -433,6 +433,8 @@ class Runner:
         except RuntimeError:  # no thread could be started, so this does not count as an attempt
             await self._replace(written, replace(record, attempt=record.attempt - 1))
             raise
+        if outcome.state != "done":  # a thread or task that the function has started may still be working
+            run.lost.set()
         if outcome.state == "handed back":
             await self._replace(written, replace(record, handed_back=record.handed_back + 1))
         if outcome.state in ("interrupted", "handed back"):

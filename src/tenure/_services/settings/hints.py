@@ -2,7 +2,7 @@
 
 import contextlib
 import dataclasses
-from annotationlib import Format
+from annotationlib import Format, call_evaluate_function
 from types import UnionType
 from typing import Annotated, Any, Literal, TypeVar, Union, cast, get_args, get_origin, get_type_hints, is_typeddict
 
@@ -63,16 +63,24 @@ def keys_read_for(name: str, field: Any) -> frozenset[str]:
     return frozenset({name, *(getattr(alias, "path", [alias])[0] for alias in aliases if alias is not None)})
 
 
-def allowed_types(hint: Any) -> list[Any]:
-    """Return the types that `hint` allows, flattening unions and unwrapping `Annotated`, `NewType` and type aliases."""
+def allowed_types(hint: Any, *, is_strict: bool = False) -> list[Any]:
+    """Return the types that `hint` allows, flattening unions and unwrapping `Annotated`, `NewType` and type aliases.
+
+    An undefined name in an alias raises `NameError` if `is_strict` is true, and otherwise counts as `Any`.
+    """
     if get_origin(hint) is Annotated:
-        return allowed_types(get_args(hint)[0])
+        return allowed_types(get_args(hint)[0], is_strict=is_strict)
     if get_origin(hint) in (Union, UnionType):
-        return [alternative for member in get_args(hint) for alternative in allowed_types(member)]
-    inner = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)  # `NewType`, and `type X = ...`
+        return [alternative for member in get_args(hint) for alternative in allowed_types(member, is_strict=is_strict)]
+    try:
+        inner = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)  # `NewType`, `type X = ...`
+    except NameError:
+        if is_strict:
+            raise
+        inner = without_undefined_names(call_evaluate_function(hint.evaluate_value, Format.FORWARDREF), [])
     if inner is None:
         return [hint]
-    return allowed_types(with_arguments(inner, hint))
+    return allowed_types(with_arguments(inner, hint), is_strict=is_strict)
 
 
 def with_arguments(value: Any, alias: Any) -> Any:
@@ -118,11 +126,7 @@ def types_in(hint: Any) -> list[Any]:
         if (current := pending.pop()) in seen:
             continue
         seen.append(current)
-        try:
-            alternatives = allowed_types(current)
-        except NameError:  # in the value of an alias
-            continue
-        for alternative in alternatives:
+        for alternative in allowed_types(current):
             kind, arguments = get_origin(alternative) or alternative, get_args(alternative)
             if kind is Literal:
                 pending += map(type, arguments)

@@ -401,7 +401,7 @@ def named_type(hint: Any, outer: tuple[Any, ...]) -> Any:
     if hint in outer or len(outer) > MAX_NESTING:
         raise unsupported_type(hint, outer)
     try:
-        return reduce(operator.or_, allowed_types(hint))
+        return reduce(operator.or_, allowed_types(hint, is_strict=True))
     except NameError as error:
         raise InvalidArgument(f"model: cannot resolve the type {hint}: {error}", field="model") from None
     except RecursionError:  # an alias that is one of its own alternatives

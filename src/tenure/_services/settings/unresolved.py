@@ -1,5 +1,6 @@
 """Replaces the names that only a type checker imports with `Any`, and keeps the rest of a hint."""
 
+import operator
 from annotationlib import ForwardRef
 from typing import Any, Literal, Self, Union, get_args, get_origin
 
@@ -31,7 +32,9 @@ def without_undefined_names(hint: Any, undefined: list[str]) -> Any:
     replaced = () if origin is Literal else tuple(without_undefined_names(part, undefined) for part in arguments)
     if origin is Union:  # `Any` accepts everything, so it must come last
         replaced = tuple(sorted(replaced, key=lambda member: member is Any))
-    return hint if origin is None or all(one is other for one, other in zip(replaced, arguments)) else origin[replaced]  # noqa: B905
+    if origin is None or all(map(operator.is_, replaced, arguments)):
+        return hint
+    return origin[replaced[0] if len(replaced) == 1 else replaced]  # `ClassVar` and `Final` refuse a tuple
 
 
 def evaluate(reference: ForwardRef, undefined: list[str]) -> Any:
