@@ -198,6 +198,7 @@ def test_build_replaces_the_version_file_atomically(tmp_path):
     assert version.read_text() == '__version__ = "7.9"\n'
 
 
+@pytest.mark.long
 def test_build_works_with_the_forkserver_start_method(tmp_path):
     """forkserver, the default start method, makes workers import the main script."""
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE"):

@@ -137,6 +137,7 @@ def brought_by(names):
     return found | {name.replace("-", "_") for name in found}
 
 
+@pytest.mark.long
 def test_cibuildwheel_tests_can_be_collected_without_an_in_place_build(tmp_path):
     """A collection error would block the release."""
     said = settings()

@@ -119,6 +119,7 @@ def operations(draw: st.DrawFn) -> Operation:
     return Operation(0, op, "k", value, out, call, call + length, status)  # type: ignore[arg-type]
 
 
+@pytest.mark.long
 @pytest.mark.system
 @settings(max_examples=1500, deadline=None)
 @given(st.lists(operations(), max_size=6))

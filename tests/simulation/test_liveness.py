@@ -51,6 +51,7 @@ def test_majority_outage_violates_liveness_only_if_it_persists(down_ms: int, fou
     assert [str(one).partition(": ")[2].partition(" (")[0] for one in report.violations] == [NO_PROGRESS] * found
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_deadlock_schedule_can_be_shrunk() -> None:
     """There are three members and three spares. Shrinking must leave no reference to a removed member."""

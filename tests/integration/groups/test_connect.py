@@ -95,6 +95,7 @@ def test_locks_limits_and_caches_are_shared_with_a_store_opened_by_url(shop, sto
         other.of("a").get("a")
 
 
+@pytest.mark.long
 def test_settings_watches_and_schedules_work_in_one_group(shop, store):
     ran, group = threading.Event(), store.of("{flags}")
     flags = group.settings("{flags}/", Flags, timeout=HANG_S)

@@ -230,6 +230,7 @@ def test_collection_reads_as_in_a_single_group(shop):
         store.delete(first)
 
 
+@pytest.mark.long
 def test_leased_reads_send_nothing_and_agree_with_a_concurrent_writer(tmp_path):
     with in_one_process(tmp_path) as (store, other):
         prefix, first, _, last = fresh_keys()

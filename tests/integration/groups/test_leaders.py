@@ -2,11 +2,13 @@
 
 import contextlib
 
+import pytest
 from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
 
 
+@pytest.mark.long
 def test_preferred_leader_takes_over_after_each_start(tmp_path):
     with contextlib.closing(ServedGroups(tmp_path, (3, 1), config=FAILOVER)) as shop:
         shop.changes[3] = {"preferred_leader": True}

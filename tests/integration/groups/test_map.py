@@ -18,6 +18,7 @@ from tests.integration.groups.maps import COUNTING, NODE_PACKAGES, has_node_pack
 from tenure.admin import ask_status, client_tls
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("sizes", [(3, 1), pytest.param((3, 3, 3), marks=pytest.mark.release)], ids=str)
 def test_g5_cluster_clients_fail_over_from_killed_and_frozen_leaders(tmp_path, sizes):
     """Includes the Node.js clients if they are installed."""
@@ -52,6 +53,7 @@ def test_g5_cluster_clients_fail_over_from_killed_and_frozen_leaders(tmp_path, s
                 list(map(mend, leaders))
 
 
+@pytest.mark.long
 def test_g2_clients_are_not_redirected_to_a_misconfigured_member(tmp_path):
     shop = ServedGroups(tmp_path, (1, 1, 1), config=SHORT_PROMISES, front_ends=("redis", "dynamodb"))
     shop.arguments[2][0] = str(shop.write(tmp_path / "copy.toml", cluster="copy"))
@@ -75,6 +77,7 @@ def test_g2_clients_are_not_redirected_to_a_misconfigured_member(tmp_path):
             wait_until(lambda: wire.call("GET", shop.name_in(1)).startswith(b"MOVED"))
 
 
+@pytest.mark.long
 def test_g10_credential_mismatch_is_reported_and_the_group_stays_in_the_map(tmp_path):
     first, second = Authority(tmp_path / "first"), Authority(tmp_path / "second")
     own, trusted = first.issue(), Path(shutil.copy(first.certificate, tmp_path / "trusted.crt"))

@@ -53,6 +53,7 @@ def with_successor(shop):
     shop.arguments[OTHER][0] = str(shop.write(shop.folder / "both.toml", [[OLD, NEW], [OTHER]]))
 
 
+@pytest.mark.long
 def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
     with ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES, front_ends=("redis", "dynamodb")) as shop:
         with shop.connect() as store:
@@ -97,6 +98,7 @@ def test_g13_no_client_returns_to_a_replaced_cluster(tmp_path):
         wait_until(lambda: "group_split" not in notices_of(shop.status(OTHER)))
 
 
+@pytest.mark.long
 def test_g13_client_stops_using_a_cluster_once_it_learns_of_the_replacement(tmp_path):
     """The old member stays unaware, because its settings list no other running member."""
     with contextlib.ExitStack() as stack:
@@ -127,6 +129,7 @@ def test_g13_client_stops_using_a_cluster_once_it_learns_of_the_replacement(tmp_
             assert wire.call("GET", KEY) == b"old"
 
 
+@pytest.mark.long
 def test_g13_repeated_recoveries_are_all_recorded_and_a_restore_supersedes_them(tmp_path):
     with ServedGroups(tmp_path, (1, 1), config=SHORT_PROMISES) as shop, shop.connect() as store:
         store[KEY] = b"saved"
@@ -149,6 +152,7 @@ def test_g13_repeated_recoveries_are_all_recorded_and_a_restore_supersedes_them(
         run("status", shop.address(2, "admin"), "--wait", HANG_S, *LONGEST)
 
 
+@pytest.mark.long
 def test_g13_cluster_reusing_a_replaced_identity_is_rejected_until_recovery(tmp_path):
     """With several founders the identity is derived, so the new cluster looks like the replaced one."""
 
@@ -191,6 +195,7 @@ def test_g13_recovered_member_reports_starting_rather_than_replaced(tmp_path):
             assert wait_until(reply).startswith(b"CLUSTERDOWN this member is starting")
 
 
+@pytest.mark.long
 def test_g13_two_clusters_claiming_one_group_are_reported_and_only_one_is_used(tmp_path):
     shop = ServedGroups(tmp_path, (2, 1), config=SHORT_PROMISES)
     for id in (1, 2):  # each founds group 0 alone

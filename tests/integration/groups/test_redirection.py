@@ -220,6 +220,7 @@ def test_g12_commands_queued_behind_an_unknown_outcome_are_not_redirected(island
     assert all(map(is_down, wait_until(replies_behind_doubt)))
 
 
+@pytest.mark.long
 @pytest.mark.speed
 @pytest.mark.parametrize(
     "config",
@@ -282,6 +283,7 @@ def test_g12_member_that_was_never_added_redirects_clients(tmp_path):
         wait_until(lambda: listed(shop, 2) == listed(shop, 3) == [1])
 
 
+@pytest.mark.long
 def test_g12_leader_change_does_not_redirect_clients(tmp_path):
     """The long election timeout keeps stalls from triggering redirections."""
     with ServedGroups(tmp_path, (2, 1), config=dataclasses.replace(STABLE, election_timeout_s=HANG_S)) as shop:

@@ -70,6 +70,7 @@ def requests_for(name, ours, theirs):
             yield [FOREIGN if at in foreign else OWN if word == "K" else word for at, word in enumerate(form)]
 
 
+@pytest.mark.long
 def test_g1_command_routing_matches_redis_including_in_scripts(shop, real):
     assert [shop.group_of(key) for key in (OWN, NEIGHBOUR, FOREIGN)] == [0, 0, 2]
     with shop.wire(1) as ours, Wire(real) as theirs:

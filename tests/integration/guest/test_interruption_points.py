@@ -57,11 +57,13 @@ def check(tmp_path, way, disturbance, points):
     return int(last[0].removeprefix("points: "))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("way", "disturbance"), SAMPLED)
 def test_calls_survive_interruption_at_sampled_points(tmp_path, way, disturbance):
     assert check(tmp_path, way, disturbance, "5") >= 50
 
 
+@pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("points", ["20", pytest.param("0", marks=pytest.mark.release)])
 @pytest.mark.parametrize("way", ["open", "shared"])

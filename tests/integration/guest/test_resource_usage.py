@@ -43,6 +43,7 @@ def counts():
     return len(threads_of()), len(list(Path("/proc/self/fd").iterdir()))
 
 
+@pytest.mark.long
 def test_background_services_use_few_threads_and_descriptors(store, monkeypatch):
     async def first_change(number):
         async with store.aio.watch(f"inbox/{number}/") as changes:
@@ -81,6 +82,7 @@ def test_background_services_use_few_threads_and_descriptors(store, monkeypatch)
     assert during[1] - before[1] < FEW
 
 
+@pytest.mark.long
 def test_threads_that_wait_for_a_lock_share_descriptors(store):
     def take_turn():
         with store.lock("popular", ttl=600):

@@ -61,6 +61,7 @@ def run(way, tmp_path):
     return run_to_its_end
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lazy_imports", ["normal", "all"])
 def test_job_that_runs_at_exit_can_still_start_a_thread_pool(run, monkeypatch, lazy_imports):
     monkeypatch.setenv("PYTHON_LAZY_IMPORTS", lazy_imports)

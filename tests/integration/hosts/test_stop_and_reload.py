@@ -106,6 +106,7 @@ class Deployment:
         return self.leader() == 1
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(("host", "reload", "status"), ROWS)
 def test_reload_and_stop_let_jobs_finish_and_release_locks(tmp_path, others, host, reload, status):
     if not host.is_installed():

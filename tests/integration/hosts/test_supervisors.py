@@ -105,6 +105,7 @@ def test_reloader_runs_only_schedules_missing_from_the_worker(start, tmp_path, e
     assert runners(tmp_path, "indented", "unindented") == {"indented": {"worker"}, "unindented": {"parent"}}
 
 
+@pytest.mark.long
 def test_uvicorn_parent_runs_parent_only_schedules_unless_deleted(start, tmp_path):
     stopped = "if __name__ != '__mp_main__':\n    starting.append(declare('stopped').stop)\n"
     parent = start(SCHEDULES + stopped + UVICORN)

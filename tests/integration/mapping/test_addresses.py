@@ -55,6 +55,7 @@ def test_groups_fit_within_an_address_space_limit(tmp_path, addresses_gib, group
     assert ended.stdout == "3000000\n", ended.stderr
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented
 def test_closing_an_engine_frees_its_address_space(tmp_path):
     ended = run_groups(tmp_path, 512, 16, times=12)

@@ -53,6 +53,7 @@ def test_removed_id_is_told_that_it_cannot_be_added_again(hosts, cluster):
     assert "if this id is new, add it with" in notice
 
 
+@pytest.mark.long
 def test_status_names_two_processes_with_one_id(tmp_path):
     def status(*addresses):
         return subprocess.run(

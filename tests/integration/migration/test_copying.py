@@ -155,6 +155,7 @@ def test_collections_are_written_in_parts(start, member, program, monkeypatch):
     assert list(copy(source.url, member).refused) == ["b'long'"]
 
 
+@pytest.mark.long
 def test_value_size_limit_applies_to_strings_but_not_collections(start, member):
     source, target = start(), start()
     for n in range(70):

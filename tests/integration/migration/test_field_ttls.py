@@ -53,6 +53,7 @@ def test_file_import_keeps_field_ttls_unless_asked_to_drop_them(member, tmp_path
     assert dates(member) == {key: [-1] * 3 for key in VALUES}
 
 
+@pytest.mark.long
 def test_export_to_an_older_server_requires_drop_field_ttls(start, member, tmp_path):
     target = start()
     if target.knows("HEXPIRE"):

@@ -36,6 +36,7 @@ def more_rounds(server, count=10):
     wait_until(lambda: int(server("GET rounds") or 0) >= wanted)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_live_import_and_export_round_trip_preserves_all_data(start, member, program, tmp_path):
@@ -71,6 +72,7 @@ def test_ttl_extension_during_replication_lag_does_not_lose_the_key(start, membe
     assert not any("copied again" in note for note in notes)
 
 
+@pytest.mark.long
 def test_import_resumes_after_disconnects_leader_changes_and_a_kill(start, cluster, member, tmp_path):
     source = start("redis-server", "--repl-backlog-size", "64mb")
     fill(source)

@@ -28,6 +28,7 @@ def output(*arguments):
     return done.stdout
 
 
+@pytest.mark.long
 def test_key_lock_and_status_commands_accept_a_postgresql_url(site):
     url, store = site.url(), site.open()
     output("set", "--url", url, "colour", "green")
@@ -99,6 +100,7 @@ def test_admin_page_serves_postgresql_metrics(site):
         assert f"\ntenure_postgresql_{name} " in texts["metrics"]
 
 
+@pytest.mark.long
 def test_demo_runs_a_failover_and_drops_its_schema(site):
     for seconds in (12, 40):  # retry for longer if a stall delays the failover
         shown = output("demo", "--url", site.server.url, "--seconds", seconds, "--fail-leader")
@@ -110,6 +112,7 @@ def test_demo_runs_a_failover_and_drops_its_schema(site):
     assert not site.sql("SELECT FROM pg_namespace WHERE starts_with(nspname, 'tenure_demo')")
 
 
+@pytest.mark.long
 def test_ttls_and_token_order_survive_migration_between_all_backends(site, stack, tmp_path):
     tokens, files = [], (tmp_path / f"{number}.zip" for number in range(9))
 

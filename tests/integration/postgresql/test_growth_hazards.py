@@ -127,6 +127,7 @@ def test_p18_long_lock_wait_leaves_the_tables_bounded(site, monkeypatch, broken)
     assert site.count("log") < 10
 
 
+@pytest.mark.long
 def test_p16_long_transaction_does_not_make_polls_more_expensive(site, broken):
     store = site.open()
     if broken:  # simulate a design that updates a head row

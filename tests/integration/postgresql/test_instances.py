@@ -216,6 +216,7 @@ def test_watchers_and_settings_see_writes_from_other_instances(site):
     wait_until(lambda: flags.size == 3)
 
 
+@pytest.mark.long
 def test_values_up_to_the_size_limit_are_accepted_and_larger_ones_rejected(site):
     one, other = site.open(), site.open()
     large = os.urandom(32 << 20)

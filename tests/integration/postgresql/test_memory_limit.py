@@ -41,6 +41,7 @@ def test_a_full_store_refuses_to_grow_until_keys_are_deleted(site, shared):
     store["row/0"] = VALUE
 
 
+@pytest.mark.long
 def test_cached_results_are_evicted_instead_of_blocking_writes(site):
     store, other = open_with_limit(site, LIMIT_BYTES), site.open()
     store["kept"] = VALUE

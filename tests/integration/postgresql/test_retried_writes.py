@@ -20,6 +20,7 @@ calls
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("was_applied", [True, False])
 def test_commit_that_is_resent_after_a_restart_conflicts_only_if_it_was_not_applied(own_site, was_applied):
     def lose_commit_or_reply(query):

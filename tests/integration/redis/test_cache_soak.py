@@ -9,6 +9,7 @@ from tests.harness.skips import installed
 from tests.harness.waiting import HANG_S
 
 
+@pytest.mark.long
 def test_django_cache_and_sessions_work_when_data_is_twice_the_memory_limit():
     pytest.importorskip("django")
     installed("redis-server")

@@ -89,6 +89,7 @@ async def use(shop: Shop) -> None:
 MODULES = [ROOT / "src/tenure/__init__.py", *(ROOT / "src/tenure/_services/caching").glob("*.py")]
 
 
+@pytest.mark.long
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize("checker", CHECKERS)
 def test_type_checker_flags_exactly_the_invalid_calls(tmp_path, checker):

@@ -223,6 +223,7 @@ def run_tenure(*arguments):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.long
 def test_copies_in_a_backup_and_an_export_expire_by_themselves(tmp_path):
     original, backup, dump = tmp_path / "original", tmp_path / "backup", tmp_path / "dump.rdb"
     with tenure.open(original, shared=True, redis="127.0.0.1:0", config=STABLE) as store:

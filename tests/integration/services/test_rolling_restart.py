@@ -191,6 +191,7 @@ def check_limits(service):
     return max(counts)
 
 
+@pytest.mark.long
 @pytest.mark.speed
 @pytest.mark.timeout(900)  # starts about forty processes, mostly in sequence
 def test_limits_schedules_and_settings_work_during_a_rolling_restart(service, store):
@@ -243,6 +244,7 @@ def test_limits_schedules_and_settings_work_during_a_rolling_restart(service, st
     took_less(max(delays), CURRENT_S)
 
 
+@pytest.mark.long
 def test_run_of_a_killed_worker_is_retried_only_if_retry_is_set(service, store):
     service.serve_for(1)
     changes = store.watch("tenure:schedule:not retried")

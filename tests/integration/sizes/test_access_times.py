@@ -2,6 +2,7 @@
 
 import dataclasses
 
+import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.redis_limits import long_time_limits
 from tests.harness.timing import STABLE, without_sync
@@ -21,6 +22,7 @@ def used(wire, keys):
     return [None if (idle_s := wire.call("OBJECT", "IDLETIME", key)) is None else idle_s < IDLE_S / 2 for key in keys]
 
 
+@pytest.mark.long
 def test_commands_reset_idle_time_of_the_same_keys_as_redis(tmp_path):
     """`maxmemory` is set because Redis otherwise shares small integer objects, and with them their idle time."""
     different, config = {}, without_sync(dataclasses.replace(STABLE, eviction_policy="allkeys-lru"))

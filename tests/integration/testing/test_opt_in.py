@@ -94,16 +94,19 @@ def test_ini_setting_takes_effect_before_conftest_imports_the_application(run):
     assert "6 passed" in run(settings="tenure_sandbox = true")
 
 
+@pytest.mark.long
 def test_each_xdist_worker_has_its_own_sandbox(run):
     pytest.importorskip("xdist")
     assert "6 passed" in run("--numprocesses=2", conftest="from tenure.testing import sandbox; sandbox(); import app")
 
 
+@pytest.mark.long
 def test_child_processes_get_empty_sandboxes(run, tmp_path):
     (tmp_path / "test_children.py").write_text(CHILDREN)
     assert "5 passed" in run("test_children.py", settings="tenure_sandbox = true")
 
 
+@pytest.mark.long
 def test_missing_or_late_opt_in_gives_a_helpful_error(run):
     assert "add `tenure_sandbox = true`" in run("-k", "with_the_fixtures")
     assert "a real store was opened before" in run(conftest="import app, tenure.testing; tenure.testing.sandbox()")
