@@ -4,6 +4,7 @@ import math
 
 import pytest
 from click.testing import CliRunner
+from tests.harness.progress_notes import Notes
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 
@@ -13,6 +14,8 @@ from tenure._storage.snapshot_file import SnapshotFolder
 from tenure.cli.app import app
 from tenure.engine._directory.cluster_name import cluster_uuid
 from tenure.migration import cached_results
+
+from .imports import follow
 
 SESSION = b":1:django.contrib.sessions.cacheabc"
 
@@ -73,3 +76,13 @@ def test_import_leaves_out_results_and_says_so(tmp_path, monkeypatch, through_fi
         monkeypatch.setattr(Shop, "price", 12)
         check(new)
     assert "left out: the results of `cached`" in printed
+
+
+def test_following_redis_leaves_out_the_results_that_an_earlier_export_has_put_there(start, member):
+    source = start("redis-server", "--repl-diskless-sync", "no")
+    source("SET colour green")
+    source("MSET tenure:cached:price:json:1 10 tenure:cached:price:json:2 10")
+    source("MOVE tenure:cached:price:json:2 15")
+    report = follow(source, member, notes=(notes := Notes()))
+    assert (report.copied, report.different, report.refused, member("GET colour")) == (1, [], {}, b"green")
+    assert any("the results of `cached`" in note for note in notes)
