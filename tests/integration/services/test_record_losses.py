@@ -100,6 +100,20 @@ def test_update_may_leave_a_derived_field_out_of_date_but_not_change_it(store):
     assert (quotas["a"], store["quotas/a"]) == (Quota(5), b'{"size":5}')
 
 
+def test_update_may_move_a_part_whose_derived_field_is_out_of_date(store):
+    def drop_first(team, **values):
+        del team.quotas[0]
+        changed(team.quotas[0], **values)
+        return team
+
+    model = make_dataclass("Team", [("quotas", list[Quota])])
+    (teams := store.records("teams/", model))["a"] = model([Quota(1), Quota(2)])
+    with pytest.raises(InvalidArgument, match="remove `init=False`"):
+        teams.update("a", lambda team: drop_first(team, left=1))
+    teams.update("a", lambda team: drop_first(team, size=3))
+    assert teams["a"].quotas == [Quota(3)]
+
+
 def test_stored_record_with_a_drawn_field_loads_but_is_not_updated(store):
     store["drawn/a"] = b"{}"
     records = store.records("drawn/", Drawn)

@@ -16,7 +16,7 @@ from tenure._api.commands import key_bytes
 from tenure._api.json_values import encode_json, from_json
 from tenure._api.pickles import pickled_as_part_of
 from tenure._process.signals import is_from_signal_handler
-from tenure._services.records.losses import field_names_of, find_losses, may_lose_data
+from tenure._services.records.losses import Original, field_names_of, find_losses, may_lose_data
 from tenure._services.records.unknown_fields import UnknownFields, members_of
 from tenure._services.settings.hints import is_pydantic, pydantic_fields_of
 from tenure._services.settings.models import MODEL_ERROR, Unfit, build_converter, unfit_from
@@ -213,16 +213,17 @@ class RecordCodec[M]:
         record = self.decode(key, stored)
         known = self._dump(key, record)
         unknown = None if known == stored else UnknownFields(record, from_json(key, stored), json.loads(known))
+        original = Original(record, self.decode(key, stored)) if self._may_lose_data else None
         self._check_class(key, record := function(record), "function")
         encoded = self._dump(key, record)
         if unknown is None:
-            return record, self._checked(key, record, encoded, stored)
+            return record, self._checked(key, record, encoded, original)
         after = json.loads(encoded)
         try:
             merged = unknown.added_to(record, after)
         except Unfit as unfit:
             raise self._write_refusal(key, unfit) from None
-        return record, self._checked(key, record, encoded if merged == after else encode_json(merged), stored)
+        return record, self._checked(key, record, encoded if merged == after else encode_json(merged), original)
 
     def _dump(self, key: bytes, record: M, only: str | None = None) -> bytes:
         """Return the JSON of a record, or `only` of one field, without checking it."""
@@ -242,10 +243,10 @@ class RecordCodec[M]:
             self._dump(key, record, name)
         raise self._write_refusal(key, Unfit({}, reason))
 
-    def _checked(self, key: bytes, record: M, encoded: bytes, replaced: bytes | None = None) -> bytes:
+    def _checked(self, key: bytes, record: M, encoded: bytes, original: Original | None = None) -> bytes:
         """Return `encoded` if reading it gives `record` again, and otherwise raise `InvalidArgument`.
 
-        `replaced` is the stored value from which an update has made `record`.
+        `original` is the record from which an update has made `record`.
         """
         try:
             read_back = self._convert(from_json(key, encoded) if self._adapter is None else encoded)
@@ -264,7 +265,7 @@ class RecordCodec[M]:
                 known = field_names_of(self._model)
                 changed |= {name: SUBCLASS_ERROR for name in field_names_of(type(record)) if name not in known}
             if self._may_lose_data:
-                changed |= find_losses(record, read_back, replaced and self.decode(key, replaced))
+                changed |= find_losses(record, read_back, original)
             if not changed:
                 return encoded
             unfit = Unfit(changed)

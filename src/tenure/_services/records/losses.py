@@ -39,17 +39,42 @@ def field_names_of(kind: type) -> list[str]:
     return list(pydantic_fields_of(kind))
 
 
-def find_losses(written: Any, read: Any, before: Any) -> dict[str, str]:
+class Original:
+    """Remembers a record as it was before an update, which may change and move its parts.
+
+    `copy` must be another reading of the same stored value.
+    """
+
+    def __init__(self, record: Any, copy: Any) -> None:
+        self.copy = copy
+        self._copies: dict[int, tuple[Any, Any]] = {}  # the part is kept, so that its id is not reused
+        pending = [(record, copy)]
+        while pending:
+            part, copied = pending.pop()
+            if id(part) in self._copies:
+                continue
+            self._copies[id(part)] = part, copied
+            unstored, copied_parts = unstored_fields_of(type(part)), parts_of(copied)
+            pending += [(item, copied_parts.get(name)) for name, item in parts_of(part).items() if name not in unstored]
+
+    def copy_of(self, part: Any, default: Any) -> Any:
+        """Return the earlier state of a part of the record, or `default` if the update has created the part."""
+        return self._copies.get(id(part), (part, default))[1]
+
+
+def find_losses(written: Any, read: Any, original: Original | None) -> dict[str, str]:
     """Return a message for each field of the record `written` from which `read` lacks something.
 
-    `before` is the record that an update began with, or None. An unstored field that the update has left alone is
-    derived from the others, and may be out of date. Any other difference may be a value that the program has set.
+    `original` is what an update began with, or None. An unstored field that the update has left alone is derived from
+    the others, and may be out of date. Any other difference may be a value that the program has set.
     """
-    return dict(losses_by_part(written, read, before))
+    return dict(losses_by_part(written, read, original and original.copy, original))
 
 
-def losses_by_part(written: Any, read: Any, before: Any) -> Iterator[tuple[Any, str]]:
+def losses_by_part(written: Any, read: Any, before: Any, original: Original | None) -> Iterator[tuple[Any, str]]:
     unstored = unstored_fields_of(type(written))
+    if unstored and original is not None:
+        before = original.copy_of(written, before)
     parts, read_parts, earlier_parts = parts_of(written), parts_of(read), parts_of(before)
     for name, part in parts.items():
         read_part, earlier_part = read_parts.get(name, ABSENT), earlier_parts.get(name, ABSENT)
@@ -59,7 +84,7 @@ def losses_by_part(written: Any, read: Any, before: Any) -> Iterator[tuple[Any, 
         elif isinstance(part, time):
             if part.tzinfo is not None and getattr(read_part, "tzinfo", None) is None:
                 yield name, ZONE_ERROR
-        elif loss := next(losses_by_part(part, read_part, earlier_part), None):
+        elif loss := next(losses_by_part(part, read_part, earlier_part, original), None):
             yield name, loss[1]
 
 
