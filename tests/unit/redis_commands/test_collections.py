@@ -130,6 +130,7 @@ def set_request(rng: random.Random) -> list[bytes]:
 UNORDERED = {b"HGETALL", b"HKEYS", b"HVALS", b"SMEMBERS", b"SINTER", b"SUNION", b"SDIFF"}
 
 
+@pytest.mark.long(keep=6)
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("request_of", [list_request, hash_request, set_request], ids=["lists", "hashes", "sets"])
 @pytest.mark.parametrize("seed", range(3))

@@ -117,6 +117,7 @@ def one_set(rng: random.Random) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_random_commands_match_redis(both: Comparison, seed: int):

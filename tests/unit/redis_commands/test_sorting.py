@@ -49,6 +49,7 @@ def sort(rng: random.Random) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(3))
 def test_sort_matches_redis(both: Comparison, seed: int):

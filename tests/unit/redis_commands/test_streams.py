@@ -170,6 +170,7 @@ def groups(rng: random.Random, ids: Ids) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(6))
 def test_random_commands_match_redis(both: Comparison, seed: int):

@@ -94,6 +94,7 @@ def request(rng: random.Random) -> list[bytes]:
     )
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.system(keep=2)
 @pytest.mark.parametrize("seed", range(4))
 def test_random_commands_match_redis(both: Comparison, seed: int):

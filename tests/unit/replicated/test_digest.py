@@ -336,6 +336,7 @@ def test_set_that_computes_its_items_is_digested_by_what_it_stores(cls, stop):
     assert digest(cls(stop)) == digest(cls(stop)) != digest(cls(stop + 1))
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("value", [SlowSpan(5), [SlowToPickle() for _ in range(5)]], ids=["items", "objects"])
 def test_clock_is_checked_between_slow_steps_of_the_users_code(value):
     pauses = []

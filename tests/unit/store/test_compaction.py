@@ -140,6 +140,7 @@ def test_compaction_preserves_shared_values_and_terminates():
     assert group.follower.bytes_in_use == group.control.bytes_in_use
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(8))
 def test_compaction_under_random_operations_loses_no_data_or_memory(seed):

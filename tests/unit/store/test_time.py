@@ -132,6 +132,7 @@ def store_time(member: Member) -> int:
     return max(member.clock_ms, member.machine.time_ms)
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_expired_key_never_reappears_despite_clock_skew_and_failover(seed):
