@@ -8,7 +8,7 @@ decides how each class is treated.
 import builtins
 
 cimport cython
-from cpython.dict cimport PyDict_Copy
+from cpython.dict cimport PyDict_Copy, PyDict_Items
 from cpython.object cimport PyObject, PyObject_GenericSetAttr
 
 cdef extern from "Python.h":
@@ -64,6 +64,7 @@ cdef class GraphCopier:
 
     cdef object plan_of, otherwise
     cdef frozenset shared_ids
+    # Threads share these dicts. Without a GIL, it is not safe to rebind them, or to use `get`, which borrows its result.
     cdef dict plans
     cdef dict remembered        # large immutable values by address, oldest first
 
@@ -79,10 +80,12 @@ cdef class GraphCopier:
         return self.otherwise(value) if copy is NOT_COPIED else copy
 
     cdef CopyPlan plan(self, kind):
-        if (plan := self.plans.get(kind)) is None:
+        try:
+            return self.plans[kind]
+        except KeyError:
             if len(self.plans) >= MAX_COPY_PLANS:
                 self.plans.clear()
-            plan = self.plans[kind] = self.plan_of(kind)
+        plan = self.plans[kind] = self.plan_of(kind)
         return plan
 
     cdef object visit(self, value, dict copies, int depth, size_t* items):
@@ -151,14 +154,14 @@ cdef class GraphCopier:
 
     cdef int remember(self, address, value) except -1:
         """Remember an immutable value, and release those that the state no longer has."""
-        cdef PyObject* known
-        cdef dict remembered = {}
-        for earlier in list(self.remembered.items())[1 - MAX_REMEMBERED:]:
-            known = <PyObject*>(<tuple>earlier)[1]
-            if reference_count(known) > 2:  # the old dict has one, and `earlier` the other
-                remembered[earlier[0]] = earlier[1]
-        remembered[address] = value
-        self.remembered = remembered
+        cdef list pairs = PyDict_Items(self.remembered)
+        cdef Py_ssize_t newer = len(pairs)
+        for pair in pairs:
+            newer -= 1
+            # The dict has one reference, and `pair` the other.
+            if newer >= MAX_REMEMBERED - 1 or reference_count(<PyObject*>(<tuple>pair)[1]) <= 2:
+                self.remembered.pop(pair[0], None)
+        self.remembered[address] = value
         return 0
 
     cdef bint keeps_all(self, members, dict copies, int depth, size_t* items) except -1:

@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import contextvars
 import dataclasses
 import enum
 import functools
@@ -98,7 +99,7 @@ def test_constants_and_objects_that_cannot_be_copied_keep_their_identity(shop, r
     shop.call(Shop.promote)
     lock, guarded = threading.Lock(), Order(threading.Lock(), [])
     assert read(lambda state: state.role) == (ADMIN, Size.LARGE)
-    for kept in (ADMIN, MISSING, Size.SMALL, Order, len, lambda: None, lock, guarded):
+    for kept in (ADMIN, MISSING, Size.SMALL, Order, len, lambda: None, lock, guarded, contextvars.Token.MISSING):
         assert read(lambda _, kept=kept: kept) is kept
         assert read(lambda _, kept=kept: [kept])[0] is kept
 
@@ -135,6 +136,16 @@ def test_object_with_only_immutable_attributes_is_copied_whole(shop, original):
     assert shop.read(lambda _: ADMIN) is ADMIN
 
 
+class ComputedSlot(Slotted):
+    __slots__ = ("_names",)
+    names = property(lambda self: [*self._names], lambda self, names: setattr(self, "_names", tuple(names)))
+
+
+def test_values_that_a_property_computes_during_the_copy_are_not_confused(shop):
+    originals = [ComputedSlot([number]) for number in range(10)]
+    assert shop.read(lambda _: originals) == originals
+
+
 @dataclasses.dataclass(frozen=True, slots=True)
 class FrozenSlots:
     value: object
@@ -156,7 +167,7 @@ WRAPPERS = {
     "dataclass": (lambda value: Price(value, Size.SMALL), lambda found: found.cents),
     **{
         cls.__name__: (lambda value, cls=cls: cls(value=value), lambda found: found.value)
-        for cls in (FrozenSlots, FrozenAttrs, FrozenModel, Named)
+        for cls in (FrozenSlots, FrozenAttrs, Named)
     },
 }
 
@@ -183,6 +194,31 @@ class WithCache:
 class WithOwnCache:
     def remember(self):
         object.__setattr__(self, "parts", [])
+
+
+class Lazy:
+    def __get__(self, instance, owner):
+        return self if instance is None else vars(instance).setdefault("parts", [])
+
+
+@dataclasses.dataclass(frozen=True)
+class WithDescriptor:
+    parts = Lazy()
+
+
+def memoized(method):
+    @functools.wraps(method)
+    def wrapper(self):
+        return self.__dict__.setdefault("memo", method(self))
+
+    return wrapper
+
+
+@dataclasses.dataclass(frozen=True)
+class WithDecorator:
+    @memoized
+    def parts(self):
+        return []
 
 
 @attrs.frozen
@@ -216,8 +252,8 @@ class OpenNamed(Named):
 @pytest.mark.parametrize(
     "original",
     [
-        *(cls() for cls in (WithCache, WithOwnCache, AttrsWithCache)),
-        *(cls(value=1) for cls in (WithPrivate, WithUndeclaredPrivate, WithExtras, OpenNamed)),
+        *(cls() for cls in (WithCache, WithOwnCache, WithDescriptor, WithDecorator, AttrsWithCache)),
+        *(cls(value=1) for cls in (FrozenModel, WithPrivate, WithUndeclaredPrivate, WithExtras, OpenNamed)),
         OpenPrice(1, Size.SMALL),
     ],
     ids=lambda original: type(original).__name__,
@@ -226,6 +262,21 @@ def test_frozen_object_that_can_still_change_is_copied(shop, original):
     (copy,) = shop.read(lambda _: (original,))
     assert copy == original
     assert copy is not original
+
+
+def test_copy_of_a_model_shares_nothing_with_it(shop):
+    class Visited(pydantic.BaseModel, extra="allow"):
+        tags: list[str]
+        size: int = 0
+        _visits: list[int] = pydantic.PrivateAttr(default_factory=list)
+
+    original = Visited(tags=["new"], notes=[])
+    copy = shop.read(lambda _: original)
+    assert (copy, copy.model_fields_set) == (original, {"tags", "notes"})
+    for items in (copy.tags, copy.notes, copy._visits):
+        items.append(1)
+    copy.size = copy.other = 1
+    assert (original, original.model_fields_set) == (Visited(tags=["new"], notes=[]), {"tags", "notes"})
 
 
 def test_shared_parts_and_cycles_survive_the_copy(shop):
