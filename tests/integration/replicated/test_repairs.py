@@ -12,12 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.ports import free_addresses
 from tests.harness.timing import SHORT_PROMISES
 from tests.harness.waiting import wait_until
 from tests.integration.docs.documents import parsed
 
 from tenure.engine import State
 from tenure.engine._directory import differed_states
+from tenure.engine._directory.recovery import recover
 from tenure.engine._machines import comparisons, downloads, time_shares
 from tenure.engine._machines.donor import Donor
 from tenure.engine._machines.messages import Part, Peers, decode
@@ -300,6 +302,45 @@ def test_undone_release_loses_to_a_member_that_was_never_compared(deploy, monkey
         monkeypatch.setattr(comparisons.Comparisons, "step", step)
         await_repair(cluster, 2, 3)
         assert balances(cluster) == [100] * 3
+
+
+def test_member_that_is_deployed_last_does_not_overrule_the_new_leader(deploy, monkeypatch):
+    old, new = deploy(BANK).Bank, deploy(BANK, ("+= cents", "+= cents or id(self)")).Bank
+    step = comparisons.Comparisons.step
+    monkeypatch.setattr(comparisons.Comparisons, "step", lambda *_: False)
+    with LocalCluster(3, machine=old, config=CONFIG) as cluster:
+        for id in (2, 3):
+            cluster.stop(id)
+            cluster.start(id, state_machine=new())
+        cluster.replicas[1].call(old.deposit, 100)
+        assert balances(cluster) == [100] * 3
+        cluster.stop(1)
+        wait_until(lambda: cluster.campaign(2) or cluster.engines[2].state is State.LEADER)
+        cluster.replicas[2].call(new.deposit, 0)
+        cluster.start(1, state_machine=new())
+        _, told, _ = differing = balances(cluster)
+        assert len(set(differing)) == 3
+        monkeypatch.setattr(comparisons.Comparisons, "step", step)
+        wait_until(lambda: len(set(balances(cluster))) == 1)
+        assert balances(cluster) == [told] * 3
+
+
+@pytest.mark.usefixtures("without_checkpoints")
+def test_doubt_is_stored_again_after_a_failed_write_and_ends_with_a_recovery(deploy):
+    good, bad = deploy(BANK).Bank, deploy(BANK, FEE).Bank
+    with LocalCluster(3, machine=good, config=CONFIG) as cluster:
+        cluster.stop(3)
+        cluster.start(3, state_machine=bad())
+        (path := cluster.directory / "3" / "doubt").mkdir()
+        cluster.replicas[3].call(bad.deposit, 100)
+        cluster.engines[3].take_snapshot()
+        path.rmdir()
+        cluster.replicas[3].call(bad.deposit, 100)
+        cluster.engines[3].take_snapshot()
+        assert path.is_file()
+        cluster.stop(3)
+        recover(path.parent, 3, free_addresses([3])[3])
+        assert not path.exists()
 
 
 @pytest.mark.usefixtures("without_checkpoints")

@@ -36,7 +36,7 @@ class CodeHistory:
 
     Attributes:
         fingerprint: the fingerprint of this member's code, or 0 if unknown.
-        other_code_term: the term whose commands must go through `check_replay`, or 0 for none.
+        watched_term: the term whose commands must go through `on_command`, or 0 for none.
         has_replayed_other_code: whether this process has replayed a call that originally ran under different code.
         is_provisional: whether the state results from such a replay, here or on a donor. Until the next regular
             snapshot, it must not be stored, so that the previous code can still rebuild the state from the log.
@@ -52,7 +52,7 @@ class CodeHistory:
         self._sync = sync
         self.has_replayed_other_code = self.is_provisional = False
         self._stored_doubt, _ = self._read(DOUBT_FILE)
-        self.standing = STARTED - self._stored_doubt
+        self.standing = self._first_standing = STARTED - self._stored_doubt
         self._stored_note = self._read(NOTE_FILE)
         self._adopt_note(self._stored_note)
         self._saved_applied_index, _ = self._read(PASSED_FILE)
@@ -67,11 +67,13 @@ class CodeHistory:
                 return PAIR.unpack(pieces[0])
         return 0, 0
 
-    def _write(self, name: str, pair: tuple[int, int], *, sync: bool) -> None:
+    def _write(self, name: str, pair: tuple[int, int], *, sync: bool) -> bool:
         try:
             pieces_file.write(self._directory / name, [PAIR.pack(*pair)], sync=sync)
         except StorageError as error:  # leave it to the write-ahead log to report disk failures
             logger.debug("member %d: %s", self._member, error)
+            return False
+        return True
 
     def on_host_entry(self, term: int, data: bytes) -> None:
         """Record the entry if it is a code note. Must be called for each committed host entry, in order."""
@@ -80,17 +82,25 @@ class CodeHistory:
 
     def _adopt_note(self, note: tuple[int, int]) -> None:
         self._note = note
-        self.other_code_term = note[0] if note[1] != self.fingerprint else 0
+        self.watched_term = note[0] if note[1] != self.fingerprint or self.standing < self._first_standing else 0
 
-    def check_replay(self, command: Command, machine: ObjectMachine) -> None:
+    def on_command(self, command: Command, machine: ObjectMachine) -> None:
+        """Update the standing before a command of `watched_term` runs."""
+        if (name := machine.name_of(command)) is None:
+            return
+        self.watched_term = 0
+        if self._note[1] != self.fingerprint:
+            self._on_other_code(command, name, machine)
+        elif self._edge.leader == self._member:  # the deployment has gone ahead, and callers now rely on this state
+            self.standing = max(self.standing, self._first_standing)
+
+    def _on_other_code(self, command: Command, name: str, machine: ObjectMachine) -> None:
         """Note that a command runs with other code than its leader's.
 
         If it is an old call, warn once, and have the machine check the results. New calls cause no warning, since
         members normally run different code during an upgrade.
         """
-        if (name := machine.name_of(command)) is None:
-            return
-        self.other_code_term, self.standing = 0, min(self.standing, STARTED - command.term)
+        self.standing = min(self.standing, STARTED - command.term)
         is_new = command.index > self._edge.last_index and command.term >= self._edge.first_leader_term
         if not (is_new or self.has_replayed_other_code):
             self.has_replayed_other_code = self.is_provisional = True
@@ -115,8 +125,8 @@ class CodeHistory:
 
     def store_doubt(self) -> None:
         """Persist a standing below `STARTED`, or its end. Must be called before the state is stored in any form."""
-        if (doubt := max(STARTED - self.standing, 0)) != self._stored_doubt:
-            self._write(DOUBT_FILE, (doubt, 0), sync=self._sync)
+        doubt = max(STARTED - self.standing, 0)
+        if doubt != self._stored_doubt and self._write(DOUBT_FILE, (doubt, 0), sync=self._sync):
             self._stored_doubt = doubt
 
     def save_applied_index(self, applied: int) -> None:

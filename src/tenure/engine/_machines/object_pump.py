@@ -196,8 +196,8 @@ class ObjectPump(ApplyPump):
                 elif kind == ENTRY_NORMAL and data is not None:
                     results[index - first] = NotImplemented  # a caller that still waits must ask again
                 continue
-            if term == history.other_code_term:
-                history.check_replay(Command(index, term, data), machine)
+            if term == history.watched_term:
+                history.on_command(Command(index, term, data), machine)
             if not is_locked or readers:
                 edge.end_call()
                 if not (is_locked := guard.lock_for_commands(index - 1)):
