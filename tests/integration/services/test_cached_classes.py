@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, make_dataclass
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
-from uuid import UUID
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pydantic
@@ -88,6 +88,21 @@ class Page(NamedTuple):
 
 def test_named_tuple_with_a_field_called_items_keeps_its_class(store):
     assert type(returning(store, Page, Page([1]))()) is Page
+
+
+class Patch(pydantic.BaseModel):
+    id: UUID = pydantic.Field(default_factory=uuid4)
+    note: str = ""
+    users: list[User] = []
+
+
+def test_pydantic_result_keeps_its_unset_fields_and_their_values(store):
+    result = {"a": Patch(users=[User(joined=date.min), User(joined=date.max, password=None)]), "b": Patch(note="\n")}
+    function = returning(store, dict[str, Patch], result)
+    for loaded in (function(), function()):
+        assert loaded == result
+        for name, patch in result.items():
+            assert loaded[name].model_dump(exclude_unset=True) == patch.model_dump(exclude_unset=True)
 
 
 def test_result_needs_no_equality_of_its_own(store):

@@ -1,17 +1,19 @@
 """Stores a cached result of the types that only records support, such as `Decimal`, dates and dataclasses.
 
-The conversion is that of records, so a hint with a pydantic model is left to pydantic.
+The conversion is that of records, so a hint with a pydantic model is left to pydantic. Its JSON has every field,
+since a default factory could return something else later. A second line lists the fields that each model had unset.
 """
 
 import dataclasses
 from collections.abc import Mapping
 from datetime import datetime, time
 from typing import Any
+lazy from collections.abc import Iterator
 
 from tenure._api.json_values import encode_json, from_json
 from tenure._services.settings.hints import is_pydantic, pydantic_fields_of, types_in
 from tenure._services.settings.models import build_converter
-from tenure._services.settings.plain_data import as_plain_data
+from tenure._services.settings.plain_data import PLAIN_CLASSES, as_plain_data
 
 
 class ResultConverter:
@@ -32,11 +34,36 @@ class ResultConverter:
             value = encode_json(as_plain_data(result))
         else:
             value = self._adapter.dump_json(result, by_alias=True, round_trip=True, warnings=False)
-        return value if is_same(result, self.load(value)) else None
+        if not is_same(result, self.load(value)):
+            return None
+        unset = [list(unset_fields_of(model)) for model in models_in(result)] if self._adapter is not None else []
+        return value + b"\n" + encode_json(unset) if any(unset) else value
 
     def load(self, value: bytes) -> Any:
-        """Return the result whose JSON is `value`."""
-        return self._convert(from_json(b"", value)) if self._adapter is None else self._adapter.validate_json(value)
+        """Return the result that `dump` has encoded."""
+        if self._adapter is None:
+            return self._convert(from_json(b"", value))
+        value, _, unset = value.partition(b"\n")
+        result = self._adapter.validate_json(value)
+        for model, names in zip(models_in(result), from_json(b"", unset), strict=True) if unset else ():
+            model.model_fields_set.difference_update(names)
+        return result
+
+
+def models_in(value: Any) -> Iterator[Any]:
+    """Yield the pydantic models in a result, in an order that JSON preserves. Those in sets have none."""
+    if hasattr(type(value), "model_fields_set"):
+        yield value
+        value = [getattr(value, name) for name in pydantic_fields_of(type(value))]
+    elif dataclasses.is_dataclass(value):
+        value = [getattr(value, field.name) for field in dataclasses.fields(value) if field.init]
+    for part in value.values() if isinstance(value, Mapping) else value if isinstance(value, list | tuple) else ():
+        if type(part) not in PLAIN_CLASSES:
+            yield from models_in(part)
+
+
+def unset_fields_of(model: Any) -> Iterator[str]:
+    return (name for name in pydantic_fields_of(type(model)) if name not in model.model_fields_set)
 
 
 def is_same(result: Any, loaded: Any) -> bool:
