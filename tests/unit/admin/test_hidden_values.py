@@ -1,5 +1,8 @@
 """What counts as a secret in a URL, in a model's keys and in a validator's message, and what an edit would drop."""
 
+from typing import Annotated
+from urllib.parse import unquote
+
 import pytest
 
 from tenure._observation.setting_values import type_error
@@ -23,11 +26,12 @@ SECRET = "Zq8xVv31kPw7"
         "postgresql://app:{}@db:5432/shop",
         "redis://:{}@[::1]/0",
         "postgresql://app:{}@one:5432,other:{}@two/shop",
+        "mssql://db/shop?PWD={}",
         "postgresql://db/shop?user=app&password={}&sslmode=require",
         '{{"replicas": ["amqp://app:{}@one"], "owner": "me@example.com"}}',
     ],
 )
-@pytest.mark.parametrize("password", [SECRET, "p@ss:word", "12"])
+@pytest.mark.parametrize("password", [SECRET, "p@ss:word", "12", "#1", "12#a", "a@b#c"])
 def test_only_the_password_of_a_url_is_masked(template, password):
     assert mask_passwords(template.format(password, password).encode()).decode() == template.format(*[SECRET_MASK] * 2)
 
@@ -38,6 +42,10 @@ def test_only_the_password_of_a_url_is_masked(template, password):
         b'"pg:\\/\\/app\\u003asecret@db"',
         "pg://app:secret@db".encode("utf-16"),
         b"pg://app:sec/ret@db",
+        b"pg://app:/secret@db",
+        b"pg://app:?secret@db",
+        b"pg://[::1]:5432,app:secret@db",
+        b"host=db password=secret",
         b'["pg://a:secret@db',
     ],
 )
@@ -47,7 +55,15 @@ def test_password_is_masked_however_the_value_is_spelled(stored):
 
 
 @pytest.mark.parametrize(
-    "stored", [b"https://host:8080/@me", b"ssh://git@host:22", b"http://[::1]/a@b", b'{"a":NaN}', b"\xff"]
+    "stored",
+    [
+        b"https://host:8080/@me",
+        b"ssh://git@host:22",
+        b"http://[::1]/a@b",
+        b"https://a.org or write: me@a.org",
+        b'{"a":NaN}',
+        b"\xff",
+    ],
 )
 def test_value_without_a_password_is_unchanged(stored):
     assert mask_passwords(stored) == stored
@@ -102,6 +118,20 @@ def test_message_that_quotes_a_secret_which_is_not_stored_is_withheld(monkeypatc
 
     assert WITHHELD_ERROR in rejection(base, fields, quote, by_field=by_field)
     assert "too large for localhost" in rejection(base, fields, explain, by_field=by_field)
+
+
+def test_error_shows_neither_a_decoded_password_nor_one_in_a_dictionarys_key():
+    def quote(url):
+        raise ValueError(f"cannot log in with {unquote(url.password)}")
+
+    class Model(pydantic.BaseModel):
+        url: Annotated[pydantic.AnyUrl, pydantic.AfterValidator(quote)]
+        weights: dict[pydantic.AnyUrl, int]
+
+    with pytest.raises(Unfit) as raised:
+        ModelBuilder(Model).build({"url": b"pg://a:%24%26%2B%3D@db", "weights": b'{"pg://a:Zq8x@db": "x"}'})
+    assert WITHHELD_ERROR in str(raised.value)
+    assert f"pg://a:{SECRET_MASK}@db" in str(raised.value)
 
 
 def test_all_undeclared_keys_are_secret_only_if_the_models_code_can_read_them():

@@ -3,15 +3,16 @@
 import json
 import re
 from typing import Any
+lazy from urllib.parse import unquote
 
 SECRET_MASK = "**********"  # shown in place of a secret
 PASSWORD_PATTERN = re.compile(
     r"""
-    (?::[/\\]{1,4} [^:/?\#\[\s]*: (?P<of_user>
-        [^/?\#]+  # up to the last @ before the path
-        | (?!\d*(?:[/?\#,\s"]|$)) [^@]{1,200}  # no port number, so a password with a slash that was not escaped
+    (?::[/\\]{1,4} (?:\[[^\[\]/]*\] | [^:/?\#\[\s])*+ : (?P<of_user>
+        [^/?]+  # up to the last @ before the path
+        | (?!\d+(?:[/?,\s"]|$)) [^@]{1,200}  # no port number, so a password with a slash that was not escaped
     ) (?=@))
-    | [?&] \w*password= (?P<in_query>[^&\#]+)
+    | [?&;\s] \w*(?:password|passwd|pwd)= (?P<in_query>[^&]+)
     """,
     re.VERBOSE | re.IGNORECASE,
 )
@@ -19,9 +20,10 @@ NEXT_HOST_PATTERN = re.compile(r"(@[^@,]*,[^@,:]*:)")  # in a URL with several h
 
 
 def passwords_in(text: str) -> list[str]:
-    """Return the passwords of the URLs in `text`."""
+    """Return the passwords of the URLs in `text`, both as they are written and without percent-encoding."""
     found = (match[match.lastgroup or 0] for match in PASSWORD_PATTERN.finditer(text))
-    return [password for part in found for password in NEXT_HOST_PATTERN.split(part)[::2]]
+    written = [password for part in found for password in NEXT_HOST_PATTERN.split(part)[::2]]
+    return [*written, *map(unquote, written)]
 
 
 def mask_match(match: re.Match[str]) -> str:
