@@ -53,6 +53,10 @@ def hold_requests(page, route):
     return held
 
 
+def lose_next_answer(page, route, *, arrives):
+    page.route(f"**/page/{route}", lambda request: (arrives and request.fetch(), request.abort("timedout")), times=1)
+
+
 def save(page, name, text):
     """Edit a setting with the keyboard."""
     press(page, "Edit", name)

@@ -9,7 +9,7 @@ from tests.harness.waiting import HANG_S, wait_until
 import tenure
 from tenure._services.settings import catalog
 
-from .browsing import expect, hold_requests, picture, press, row_of, save, unlock
+from .browsing import expect, hold_requests, lose_next_answer, picture, press, row_of, save, unlock
 
 pytestmark = pytest.mark.uninstrumented
 pydantic = pytest.importorskip("pydantic")
@@ -136,10 +136,6 @@ def test_secret_that_another_operator_has_replaced_causes_a_conflict(page, store
     page.keyboard.press("Enter")
     expect(page.locator("#setting-message")).to_have_text("both/token was saved.")
     assert store["both/token"] == b"mine"
-
-
-def lose_next_answer(page, route, *, arrives):
-    page.route(f"**/page/{route}", lambda request: (arrives and request.fetch(), request.abort("timedout")), times=1)
 
 
 @pytest.mark.parametrize(

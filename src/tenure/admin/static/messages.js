@@ -3,6 +3,7 @@
 import { byId, show } from "./elements.js";
 
 const BRIEF_MS = 30000;
+const CATCH_UP_MS = 2000; // how long the store must have worked for this machine's copy to be current
 const messages = new Map();
 let workingSince = null; // null during an outage
 
@@ -31,6 +32,16 @@ export function noteHealth(isWorking) {
 
 // The milliseconds for which the store has been working without a break, as far as this page has seen.
 export const workingMs = () => (workingSince === null ? 0 : performance.now() - workingSince);
+
+// Resolves to the result of `load` once the store works again, or to null once `isWanted()` is false.
+export async function loadAfterOutage(load, isWanted) {
+  let answer = null;
+  while (isWanted() && !answer) {
+    await new Promise((resolve) => setTimeout(resolve, CATCH_UP_MS));
+    if (workingMs() >= CATCH_UP_MS) answer = await load().catch(() => null);
+  }
+  return answer;
+}
 
 export function review() {
   for (const [id, current] of messages) {

@@ -2,7 +2,7 @@
 
 import { edit } from "./editor.js";
 import { button, byId, duration, element, focusRow, number, show, table } from "./elements.js";
-import { briefly, review, tell, tellError, workingMs } from "./messages.js";
+import { briefly, loadAfterOutage, review, tell, tellError, workingMs } from "./messages.js";
 import { pager } from "./paging.js";
 import { ask, token } from "./session.js";
 import { view } from "./viewer.js";
@@ -36,9 +36,11 @@ export function loadService() {
   return (latestLoad = load);
 }
 
+// A row names the lock and its fencing token, so that a click cannot revoke the lock's next holder.
+const withRowIds = (service) => ({ ...service, locks: service.locks.map((lock) => ({ ...lock, id: `${lock.id}:${lock.token}`, lock_id: lock.id })) });
+
 function showService(service) {
-  // A row names the lock and its fencing token, so that a click cannot revoke the lock's next holder.
-  shown = { ...service, locks: service.locks.map((lock) => ({ ...lock, id: `${lock.id}:${lock.token}`, lock_id: lock.id })) };
+  shown = withRowIds(service);
   for (const [name, pages] of Object.entries(pagers)) pages.form.hidden = !pages.show(service.pages[name]);
   show("service-error");
   for (const draw of [showSchedules, showSettings, showLimits, showLocks, showProblems]) draw(shown);
@@ -197,22 +199,62 @@ const ACTIONS = {
   },
 };
 
+// For an action that got no answer, each returns the message that its row supports once the store works again. `before`
+// is the row on which the operator clicked. `now` is undefined if the row is gone.
+const OUTCOMES = {
+  "Run now"({ name, last_run }, now) {
+    if (now?.is_requested) return ["good", `A run of ${name} was requested.`];
+    return now && now.last_run !== last_run ? ["good", `A run of ${name} has started since.`] : ["warn", `No run of ${name} was requested.`];
+  },
+  Cancel({ name, last_run }, now) {
+    if (now?.is_requested) return ["warn", `The requested run of ${name} was not cancelled.`];
+    return now && now.last_run !== last_run ? ["warn", `A run of ${name} has started since.`] : ["good", `The requested run of ${name} was cancelled.`];
+  },
+  Revoke({ name }, now) {
+    if (!now) return ["good", `That holder no longer has ${name}.`];
+    return now.is_revoked ? ["good", `${name} was revoked.`] : ["warn", `${name} was not revoked.`];
+  },
+  "Restore the previous value"({ name }, now) {
+    if (now?.can_restore) return ["warn", `${name} was not restored.`];
+    if (!now) return ["warn", `${name} may not have been restored, and no running process uses it any longer.`];
+    return now.error ? ["warn", `${name} is still reported as invalid.`] : ["good", `${name} no longer has the rejected value.`];
+  },
+};
+
+// Loads a row by its name, since the operator may have turned the page. The permits of a semaphore share one name.
+async function findRow(section, { id, name }) {
+  for (let offset = 0; ; ) {
+    const service = withRowIds(await ask("service", { [section]: { prefix: name, offset } }));
+    const [now, page] = [service[section].find((one) => one.id === id), service.pages[section]];
+    offset += page.page_size;
+    if (now || offset >= page.total) return { now };
+  }
+}
+
+async function reportOutcome(section, action, before, error) {
+  const id = `${section.slice(0, -1)}-message`;
+  tell(id, () => shown && ["bad", `${before.name}: ${error.message} It may have taken effect all the same.`]);
+  const found = await loadAfterOutage(() => findRow(section, before), () => shown);
+  if (found) tell(id, () => shown && OUTCOMES[action](before, found.now));
+}
+
 byId("service").onclick = async ({ target }) => {
   const { action } = target.dataset;
   if (!action) return;
   const [section, { id }] = [target.closest("section").id, target.closest("tr").dataset];
   const name = section.slice(0, -1);
   const row = () => shown?.[section].find((one) => one.id === id);
-  const subject = row().name;
+  const before = row();
   tell(`${name}-message`);
   try {
-    const message = await ACTIONS[action](row());
+    const message = await ACTIONS[action](before);
     // The row may have been redrawn while a dialog was open.
     if (document.activeElement === document.body || document.activeElement.closest("dialog:not([open])")) focusRow(byId(`${name}-rows`), id, action);
     if (!message || !token()) return;
     await loadService();
     tell(`${name}-message`, () => shown && message(row()));
   } catch (error) {
-    if (shown) tellError(`${name}-message`, subject, error);
+    if (shown && error.isOutage && action in OUTCOMES) reportOutcome(section, action, before, error);
+    else if (shown) tellError(`${name}-message`, before.name, error);
   }
 };
