@@ -9,6 +9,7 @@ from datetime import datetime, time
 from typing import Any
 
 from tenure._core.graph_copy import CopyPlan
+from tenure._process.signals import is_from_signal_handler
 from tenure.engine._machines.fingerprint import SCALAR_TYPES
 from tenure.replicated._digest import is_cache
 from tenure.replicated._fields import AS_LIST, PICKLING_METHODS, fields_of, layout_of, name_of
@@ -31,6 +32,15 @@ def is_shared_class(cls: type) -> bool:
 
 def plan_of(cls: Any) -> CopyPlan:
     """Return the plan for a class that is not one of the built-in containers."""
+    try:
+        return inspect_class(cls)
+    except Exception as error:  # a metaclass or a descriptor can raise anything, and pickle may still cope
+        if is_from_signal_handler(error):
+            raise
+        return CopyPlan()
+
+
+def inspect_class(cls: Any) -> CopyPlan:
     if is_shared_class(cls):
         return CopyPlan(is_shared=True)
     if issubclass(cls, tuple):

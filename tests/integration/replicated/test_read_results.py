@@ -299,3 +299,19 @@ def test_remembered_value_is_released_after_later_reads(shop, are_others_kept):
     if not are_others_kept:
         shop.read(lambda _: frozenset(range(100)))
     assert first() is None
+
+
+class Registry(type):
+    def __getattr__(cls, name):
+        raise (AttributeError if name.startswith("__") and name != "__attrs_attrs__" else KeyError)(name)
+
+
+class Registered(metaclass=Registry):
+    def __init__(self):
+        self.tags = []
+
+
+def test_result_whose_class_cannot_be_inspected_is_still_copied(shop):
+    original = Registered()
+    copy = shop.read(lambda _: original)
+    assert (type(copy), copy.tags, copy.tags is original.tags) == (Registered, [], False)
