@@ -95,7 +95,7 @@ CALLS = st.one_of(
 )
 
 
-@pytest.mark.long
+@pytest.mark.long(keep=1)
 @settings(max_examples=30, deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(CALLS, min_size=8, max_size=25))
 def test_results_and_stored_data_match_redis_cache(store, theirs, calls):

@@ -224,7 +224,6 @@ def test_empty_oversized_or_duplicate_group_list_is_rejected(sharded):
             ShardedCoordinator(invalid)
 
 
-@pytest.mark.long
 @given(st.binary() | st.text() | st.text("{}aé", max_size=40), st.just(SLOTS) | st.integers(1, SLOTS))
 def test_compiled_and_python_slot_hashes_agree(key, groups):
     assert group_number(key, groups) == slot_of(key) * groups // SLOTS
