@@ -2,7 +2,7 @@
 #
 #     state      of the group's own database: key: a zero byte and "reserve"; its value: one byte, a `ReserveDecision`
 #
-# The leader makes the decision (../memory_reserve.pyx). See docs/internals/design/0021-eviction.md for the invariants.
+# The leader makes the decision (../reserve_decision.pyx). See docs/internals/design/0021-eviction.md for the invariants.
 
 from libc.stdint cimport uint64_t
 

@@ -21,11 +21,11 @@ lazy from collections.abc import Callable
 
 from tenure._api.json_values import encode_json, has_converted_keys, make_encoder
 from tenure._process.signals import is_from_signal_handler
+from tenure._services.caching.converted_results import ResultConverter
 from tenure._services.caching.pickling import pickle_result
 from tenure._services.caching.restorers import build_restorer, has_same_keys, is_faithful
 from tenure.errors import InvalidArgument
 lazy from tenure._services.caching.annotations import ReturnAnnotation
-lazy from tenure._services.caching.converted_results import ResultConverter
 lazy from tenure._services.caching.restorers import Restorer
 
 CONVERTED_KEYS_MARK = b"!"  # follows the signature
