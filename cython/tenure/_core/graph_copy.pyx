@@ -27,7 +27,7 @@ cdef enum ItemsOutcome:
 
 cdef object NOT_COPIED = object()
 cdef object new_object = object.__new__, new_tuple = tuple.__new__, iterate_tuple = tuple.__iter__
-cdef object frozendict = builtins.frozendict
+cdef object FROZEN_DICT = builtins.frozendict
 
 
 cdef inline bint is_atom(object value) noexcept:
@@ -94,7 +94,7 @@ cdef class GraphCopier:
         cdef CopyPlan plan = None
         if kind is tuple:
             plan = PLAN_OF_TUPLES
-        elif not (kind is list or kind is dict or kind is set or kind is frozenset or kind is frozendict):
+        elif not (kind is list or kind is dict or kind is set or kind is frozenset or kind is FROZEN_DICT):
             plan = self.plan(kind)
             if plan.is_shared:
                 return value

@@ -29,6 +29,11 @@ def is_called_by(frames: list[FrameType], *names: str) -> bool:
     return any(f"{module_of(frame)}.{frame.f_code.co_name}.".startswith(prefixes) for frame in frames)
 
 
+def is_importing_main_again() -> bool:
+    """Whether `multiprocessing` is importing the parent's main module, for a child or for the fork server."""
+    return is_called_by(main_stack(), "multiprocessing.spawn.prepare", "multiprocessing.spawn.import_main_path")
+
+
 def running_frames() -> list[FrameType]:
     """Return the frames of all OS threads, and under gevent those of the main greenlet, which may be suspended."""
     tops: list[FrameType | None] = [*sys._current_frames().values()]

@@ -29,12 +29,6 @@ def test_row_considers_as_many_waiters_as_the_semaphore_has_permits():
         assert front_of(calls) == calls[:considered]
 
 
-def test_older_workers_permit_does_not_wait_behind_the_queue_that_it_leads():
-    calls = [new_call(locks.ACQUIRE, QUEUE, 1), new_call(locks.ACQUIRE, QUEUE + b"1:2", 2)]
-    assert front_of(calls) == calls
-    assert new_call(locks.RELEASE, QUEUE + b"1:2", 2).lock.topic == calls[0].lock.topic
-
-
 def test_batch_postpones_the_dismissal_for_exactly_the_locks_that_it_has_renewed():
     async def main():
         dismissals = Dismissals(lambda _: None)

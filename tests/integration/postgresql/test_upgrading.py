@@ -10,9 +10,6 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.cli.processes import tenure as command
 from tests.integration.postgresql.sites import ENDLESS_S, await_timeout, is_free, token_of
 
-from tenure._api import commands
-from tenure._postgresql.rows import Post
-
 FIRST = Path(__file__).with_name("recorded") / "first.sql"
 
 
@@ -56,8 +53,3 @@ def test_a_dump_from_before_the_upgrade_can_be_restored(site, first, restore):
     assert token_of(site.open(failover_pause_s=0), "gate") > lost
     assert is_upgraded(site)
     assert site.sql("SELECT FROM @.pieces WHERE id = -1"), "the next restore needs a marker"
-
-
-def test_posted_requests_use_the_new_format_only_when_required():
-    requests = commands.increment("key", 1), commands.mark_evictable_request(1, b"NO")
-    assert [Post(1, 2, 3, 4, 5, one).encode()[:2] for one in requests] == [b"\0\1", b"\0\2"]

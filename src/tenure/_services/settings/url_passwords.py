@@ -3,7 +3,7 @@
 import json
 import re
 from typing import Any
-lazy from urllib.parse import unquote
+from urllib.parse import unquote
 
 SECRET_MASK = "**********"  # shown in place of a secret
 PASSWORD_PATTERN = re.compile(
