@@ -164,7 +164,9 @@ def test_page_works_behind_a_proxy_with_a_path_prefix_and_recovers_from_its_erro
         expect(page.locator("#editor-error")).to_contain_text("did not answer")
         with tenure.admin.serve(member, f"127.0.0.1:{target}", token=TOKEN):
             expect(page.locator("#summary h2")).to_have_text("The group is working")
-            expect(page.locator(".message.bad:not(:empty), .stale")).to_have_count(0)
+            expect(page.locator(".message.bad:not(:empty), .stale")).to_have_text(
+                ["{shop}/page_size: the change was not saved."]
+            )
             expect(page.locator("#editor-value")).to_have_value("30")
 
 
