@@ -33,6 +33,7 @@ from tenure._store.tree.compiled cimport (
 cdef enum:
     MAX_TURN_MS = 2000          # no turn holds back a write for longer, whatever its TTL
     COVER_HEADER_BYTES = 5
+    KIND_HOLD = 0
     MAX_BRAKE_MS = 250
     CLAIM_RETRY_MS = 250        # claims also end without a signal, if the log refuses the entry that made them
 
@@ -88,7 +89,8 @@ cdef int64_t end_of_covering_turns(const Store* s, const Change* c, uint64_t ran
     cdef Key value
     while item != NULL:
         value = value_bytes(s.versions.base, item)
-        if value.size >= NOTE_OFFSET + COVER_HEADER_BYTES:
+        if value.size >= NOTE_OFFSET + COVER_HEADER_BYTES and (
+                s.attempt.wait.rank & HAS_READ or value.bytes[value.size - 1] == KIND_HOLD):
             memcpy(&held, value.bytes, sizeof(held))
             memcpy(&granted_ms, value.bytes + sizeof(held), sizeof(granted_ms))
             end_ms = min(expiry_of(item), granted_ms + MAX_TURN_MS)
@@ -312,7 +314,8 @@ cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept n
     """Undo the request that was just evaluated, and make it wait, if it has changed a covered key."""
     cdef const Root* before = &s.attempt.before.root
     cdef bint ends_turn = False
-    cdef int64_t until_ms = end_of_wait_for_effects(s, before, examine_lock_effects(s, before, s.attempt.wait.rank, &ends_turn))
+    cdef uint64_t rank = examine_lock_effects(s, before, s.attempt.wait.rank & ~HAS_READ, &ends_turn)
+    cdef int64_t until_ms = end_of_wait_for_effects(s, before, rank)
     if until_ms:
         undo_attempt(s, answer)
         return add_turn_waiter(s, ticket, until_ms)

@@ -151,6 +151,7 @@ cdef StepAnswer check_part(Store* s, Reader* r) noexcept nogil:
     s.attempt.has_met_claim = False
     store_meet_claim(s, find_footprint_claim(s.versions.base, &s.versions.head, r[0], s.attempt.own_id, &claimed))
     position = count_unchanged_reads(s.versions.base, &s.versions.head, 0, r, &changed)
+    s.attempt.wait.rank |= HAS_READ if position else 0
     is_held = not database or holds_required_locks(s, r, &position, &turn, &fits)
     if r.failed or not fits:
         return step_answer(ANSWER_MALFORMED if r.failed else ANSWER_NO_SPACE)

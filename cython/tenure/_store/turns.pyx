@@ -2,16 +2,17 @@
 
 A *turn* is an ordinary lock (locks.pxd), whose name is a zero byte, "turn:" and eight more bytes. Its note is the *cover*:
 
-    cover      database u8, count u32, then count + 1 offsets u32 into the cover, then the bounds, then a zero byte
+    cover      database u8, count u32, then count + 1 offsets u32 into the cover, then the bounds, then its kind u8
 
 Bound i lies between offsets i and i + 1. The bounds ascend, and alternately begin and end a range, so a key is covered if an
-odd number of bounds are at or below it. The final byte keeps the note from ending with a newline (see locks.pxd).
+odd number of bounds are at or below it. Kind 1 is an ordinary turn, which only commits that have read something obey. Kind 0 is
+a *hold*, which all writes obey. Release c2fd04af writes only 0, and ignores the kind.
 
 While a turn, or a request that waits for a turn or a claim, may exist, the table of blocked requests begins with a *marker*, a
 waiter with ticket 0 that nothing wakes. Only then does held_writes.pyx look for turns. The marker ends with the leadership.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t
+from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memset
 
 from tenure._core.literals cimport starts_with_literal
@@ -24,6 +25,7 @@ cdef enum:
     TURN_NAME_BYTES = 14
     TURN_MARKER_TICKET = 0
 
+cdef uint64_t HAS_READ = <uint64_t>1 << 63      # in `Wait.rank`: the request is a commit with reads, and obeys ordinary turns
 cdef Key TURN_KEY_PREFIX = Key(b"lock\0turn:", len(b"lock\0turn:"))
 
 

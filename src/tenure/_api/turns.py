@@ -1,8 +1,9 @@
 """`Turn`: the lock that a transaction takes after a conflict, so that its next attempt wins.
 
-The lock's note lists what the failed attempts have read. While the lock is held, the leader makes other writes to those
-keys wait, and the commit releases it. A turn only saves attempts, so a caller that cannot get one goes on without it.
-A turn is never renewed. See docs/internals/design/0030-turns.md.
+The lock's note lists what the failed attempts have read, and the commit releases it. Meanwhile, the leader makes other
+transactions that change those keys wait. Only a caller that has lost in its turn asks for a *hold*, a turn that makes
+all writes wait. A turn only saves attempts, so a caller that cannot get one goes on without it.
+See docs/internals/design/0030-turns.md.
 """
 
 import contextlib
@@ -25,8 +26,8 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
 
 SHORTEST_S, LONGEST_S = 0.25, MAX_TURN_MS / 1000  # a turn's TTL, which matters only if its holder is slow or gone
-TOO_SLOW_S = 0.9 * LONGEST_S  # a caller that loses an attempt of this length in the longest turn must rest
-REST_S = 20.0  # how long such a caller takes no turn, so that it does not keep delaying the others
+MAX_LOST_S = 0.5  # a caller must rest once it has lost this much time in holds, or in the longest turn
+REST_FACTOR = 4  # it then takes no turn for this multiple of that time, so that it does not keep delaying the others
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
 RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task counts as its retry
 MIN_ATTEMPT_S = 0.001
@@ -57,10 +58,13 @@ class Turn:
     Attributes:
         proof: the lock's name, token and holder while it is held, for the commit; otherwise None.
         spans_groups: whether the transaction takes turns in other groups too.
+        losses: the attempts that have conflicted before their turn had run out.
     """
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, *, is_hold: bool = False) -> None:
         self.backend = backend
+        self.losses = 0
+        self._is_hold = self._is_reader = is_hold  # a reader holds from the start, and limits its own attempts
         self.spans_groups = False
         self.proof: tuple[bytes, int, int] | None = None
         self._name = b""
@@ -68,11 +72,11 @@ class Turn:
         self._reads = self._conflicts = Cover(0)
         self._is_too_large = False  # whether the turn covers only `_conflicts`, since the store cannot hold `_reads`
         self._length_s, self._wait_s = SHORTEST_S, FIRST_WAIT_S
-        self._began_at = self._ends_at = self._rests_until = 0.0
+        self._began_at = self._ends_at = self._rests_until = self._lost_s = 0.0
 
     # ------------------------------------------------------------------------------------------------ after an attempt
 
-    def record_conflict(self, backend: Backend, reads: Reads, key: bytes | None) -> None:
+    def record_conflict(self, backend: Backend, reads: Reads, key: bytes | None, is_loss: bool = True) -> None:
         """Record that an attempt has conflicted on `key`. Keeps the lock if another attempt can use it."""
         if backend is not self.backend or reads.database != self._reads.database:
             self.end()
@@ -86,7 +90,9 @@ class Turn:
         if self.proof is not None:
             if self._cover != former:  # a listing that stops elsewhere each time, as at a queue's head, would never win
                 self._reads = self._reads.extended(reads.listed)
-            if self._has_time_for_another_attempt() and self._cover == former:
+            self.losses += is_loss and now_s() < self._ends_at
+            is_in_vain = self.losses > 1 and not self._is_hold
+            if self._has_time_for_another_attempt() and self._cover == former and not is_in_vain:
                 return  # an older turn or write came first, and there are fewer of those with each attempt
         self.end()
         self._name = turn_name(key if key is not None else min(self._reads.bounds, default=b""))
@@ -99,10 +105,12 @@ class Turn:
         """Whether the lock will outlast an attempt like the last one. If not, lengthen the next turn."""
         now = now_s()
         took_s = now - self._began_at
-        if now + took_s < self._ends_at:
+        if self._is_hold and not self._is_reader if now < self._ends_at else self._length_s == LONGEST_S:
+            self._lost_s += min(took_s, LONGEST_S)
+        if self._lost_s > MAX_LOST_S:
+            self._rests_until, self._lost_s = now + REST_FACTOR * self._lost_s, 0.0
+        elif now + took_s < self._ends_at:
             return True
-        if self._length_s == LONGEST_S and took_s >= TOO_SLOW_S:
-            self._rests_until = now + REST_S
         self._length_s = min(max(2 * self._length_s, 4 * took_s), LONGEST_S)
         return False
 
@@ -142,9 +150,10 @@ class Turn:
         return self._wait_s if deadline is None else min(self._wait_s, deadline - now)
 
     def _request(self, wait_s: float) -> bytes:
-        if len(note := self._cover.encode()) > MAX_COVER_BYTES:
+        self._is_hold |= self.losses > 0
+        if len(note := self._cover.encode(is_hold=self._is_hold)) > MAX_COVER_BYTES:
             self._is_too_large = True
-            note = self._cover.encode()
+            note = self._cover.encode(is_hold=self._is_hold)
         self._holder = secrets.randbits(64) | 1
         if self.spans_groups:
             self._name = SPANNING_TURN_NAME
@@ -186,21 +195,26 @@ class Turns:
         claimed: a group, and keys in it whose claims the next attempt must outwait, because its reads cannot wait.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, are_holds: bool = False) -> None:
+        self._are_holds = are_holds
         self.by_group: dict[Backend, Turn] = {}
         self.claimed: tuple[Backend, KeyRange] | None = None
 
-    def record_conflict(self, order: Sequence[Backend], reads: Mapping[Backend, Reads], key: bytes | None) -> None:
+    def record_conflict(
+        self, order: Sequence[Backend], reads: Mapping[Backend, Reads], key: bytes | None, is_loss: bool = True
+    ) -> None:
         """Record that an attempt with these `reads` has conflicted on `key`. `order` has all groups of the store."""
         if not reads.keys() <= self.by_group.keys():
             self.end()
             kept = self.by_group if len(reads) > 1 or len(self.by_group) > 1 else {}
             self.by_group = {
-                backend: kept.get(backend) or Turn(backend) for backend in order if backend in reads or backend in kept
+                backend: kept.get(backend) or Turn(backend, is_hold=self._are_holds)
+                for backend in order
+                if backend in reads or backend in kept
             }
         for backend, turn in self.by_group.items():
             turn.spans_groups = len(self.by_group) > 1
-            turn.record_conflict(backend, reads.get(backend, Reads(0, ())), key if backend in reads else None)
+            turn.record_conflict(backend, reads.get(backend, Reads(0, ())), key if backend in reads else None, is_loss)
         if any(turn.proof is None for turn in self.by_group.values()):
             self.end()
 

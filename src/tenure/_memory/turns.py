@@ -6,10 +6,10 @@ The compiled store undoes a request that turns out to change a covered key. This
 from typing import NamedTuple
 
 from tenure._api.codec_python import REDIS, TRANSACTION_EXTENDED
-from tenure._api.covers import MAX_TURN_MS, Cover, is_turn_name
+from tenure._api.covers import HOLD, MAX_TURN_MS, Cover, is_turn_name
 from tenure._memory.locks import Grant, is_held
 from tenure._memory.state import LOCKS
-from tenure._memory.transactions import check_sizes, first_changed_read, read_writes
+from tenure._memory.transactions import check_reads, check_sizes, read_writes
 from tenure._memory.wire import CommandError, Reader
 lazy from tenure._memory.state import State
 
@@ -27,11 +27,13 @@ class Write(NamedTuple):
     Attributes:
         keys: None for all keys of the database.
         rank: the highest token that the request waits for.
+        has_read: whether it commits a transaction that has read something, and so obeys ordinary turns too.
     """
 
     database: int
     keys: list[bytes] | None
     rank: int
+    has_read: bool = False
 
 
 def parse_write(state: State, request: bytes) -> Write:
@@ -42,7 +44,7 @@ def parse_write(state: State, request: bytes) -> Write:
         name, *arguments = (fields.string() for _ in range(fields.number()))
         return Write(database, None if name == b"FLUSHDB" else arguments[WRITTEN_KEYS.get(name, slice(0))], rank)
     is_extended, database = divmod(fields.number(), TRANSACTION_EXTENDED)
-    if first_changed_read(state, database, fields) is not None:
+    if any(changes := check_reads(state, database, fields)):
         return Write(database, [], rank)
     for _ in range(fields.number() if is_extended else 0):
         name, token, holder = fields.string(), fields.number(), fields.number()
@@ -53,7 +55,7 @@ def parse_write(state: State, request: bytes) -> Write:
         check_sizes(pairs)
     except CommandError:  # the commit raises, which must happen in its own caller's thread
         return Write(database, [], rank)
-    return Write(database, [key for key, _ in pairs], rank)
+    return Write(database, [key for key, _ in pairs], rank, bool(changes))
 
 
 class HeldWrites:
@@ -90,7 +92,8 @@ class HeldWrites:
     def _must_wait(self, write: Write) -> bool:
         held = self._state.databases[LOCKS]
         for grant in (Grant.decode(held[name].value) for name in self._names if name in held):
-            if grant.token <= write.rank and self._state.now_ms < grant.granted_ms + MAX_TURN_MS:
+            applies = grant.token <= write.rank and (write.has_read or grant.note.endswith(HOLD))
+            if applies and self._state.now_ms < grant.granted_ms + MAX_TURN_MS:
                 cover = Cover.decode(grant.note)
                 if cover.database == write.database and (write.keys is None or any(map(cover.contains, write.keys))):
                     return True

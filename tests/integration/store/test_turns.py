@@ -243,9 +243,9 @@ def test_caller_whose_turn_has_not_come_waits_twice_as_long_for_the_next(store, 
 @only("member")
 def test_caller_that_loses_the_longest_turn_stops_delaying_others(store, covers, monkeypatch):
     monkeypatch.setattr(turns, "LONGEST_S", turns.SHORTEST_S)
-    monkeypatch.setattr(turns, "TOO_SLOW_S", 0)
+    monkeypatch.setattr(turns, "MAX_LOST_S", 0)
     store.run(conflicting(store, 10))
-    assert len(covers) == 1
+    assert len(covers) == 2  # an ordinary turn, and a hold
 
 
 @only("member")
@@ -264,7 +264,7 @@ def test_lock_with_the_name_of_a_turn_is_refused(store):
 
 def stalled_turn(store, monkeypatch):
     monkeypatch.setattr(turns, "SHORTEST_S", turns.LONGEST_S)
-    turn = Turn(store._backend)
+    turn = Turn(store._backend, is_hold=True)
     turn.record_conflict(store._backend, Reads(0, [range_of_key(KEY)]), KEY)
     turn.take(None)
     return turn

@@ -76,6 +76,16 @@ def test_moves_wait_if_they_change_a_covered_key(leader, command, waits):
     assert leader.waits(command) == waits
 
 
+def test_ordinary_turn_delays_only_commits_that_have_read(leader):
+    proof = leader.take(note=Cover(0).extended([range_of_key(b"k")]).encode(is_hold=False))
+    assert not leader.waits("SET k v")
+    assert leader.commit(b"k") in leader.answers
+    commit = leader.commit(b"k", reads={b"k": True})
+    assert commit not in leader.answers
+    leader.release(proof)
+    assert leader.status(commit) == transaction.DONE
+
+
 def test_read_that_removes_an_expired_key_does_not_wait(leader):
     leader.command("SET k v PX 10")
     leader.take(b"k")

@@ -12,8 +12,8 @@ def take_no_turn(take, turn, deadline):
 
 
 @instead_of(Turn, "record_conflict")
-def cover_no_reads(record_conflict, turn, backend, reads, key):
-    record_conflict(turn, backend, reads._replace(ranges=[], listed=[]), key)
+def cover_no_reads(record_conflict, turn, backend, reads, *rest):
+    record_conflict(turn, backend, reads._replace(ranges=[], listed=[]), *rest)
 
 
 @instead_of(Turn, "take")
