@@ -12,7 +12,7 @@ transaction may prepare while it waits, unless the claim is so old that its tran
 
 from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport free
-from libc.string cimport memcpy
+from libc.string cimport memcpy, memset
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES
 from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_PAUSED
@@ -34,6 +34,7 @@ cdef enum:
     MAX_TURN_MS = 2000          # no turn holds back a write for longer, whatever its TTL
     COVER_HEADER_BYTES = 5
     KIND_HOLD = 0
+    MAX_HELD_REQUESTS = 1000    # waking them takes a time that grows with the square of their number
     MAX_BRAKE_MS = 250
     CLAIM_RETRY_MS = 250        # claims also end without a signal, if the log refuses the entry that made them
 
@@ -239,10 +240,26 @@ cdef Wait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint3
     return wait
 
 
+cdef void pass_turns_if_crowded(Store* s) noexcept nogil:
+    """If too many requests wait for turns, let them all pass, in order. That costs the turns' holders only a retry."""
+    cdef size_t i, count = 0
+    if s.head.blocked.waiters.size < MAX_HELD_REQUESTS or has_claims(&s.versions.head):
+        return
+    for i in range(s.head.blocked.waiters.size):
+        count += waits_for_turns(s.head.blocked.waiters.data[i])
+    if count < MAX_HELD_REQUESTS:
+        return
+    for i in range(s.head.blocked.waiters.size):
+        if waits_for_turns(s.head.blocked.waiters.data[i]):
+            memset(<char*>s.head.blocked.waiters.data[i].note.bytes, 0, sizeof(uint64_t))      # `Wait.rank`
+    blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
+
+
 cdef int add_turn_waiter(Store* s, uint64_t ticket, int64_t until_ms) noexcept nogil:
     cdef Key note = Key(<const char*>&s.attempt.wait, sizeof(Wait))
     add_turn_marker(s)                      # the waiter's lane must stay blocked after the last claim has gone
     if blocked_add(&s.head.blocked, ticket, until_ms, True, INTERNAL_DATABASE, &TURN_WAIT_KEY, 1, note):
+        pass_turns_if_crowded(s)
         return EVALUATION_BLOCKED
     return EVALUATION_NO_MEMORY
 
