@@ -304,7 +304,7 @@ cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) 
     elif code == EVALUATION_BLOCKED:
         blocked_remove(&s.head.blocked, ticket)
     undo_attempt(s, answer)
-    if s.attempt.policy == CLAIM_REFUSES:
+    if s.attempt.policy == CLAIM_REFUSES and s.head.now_ms >= s.attempt.claim.prepared_ms + MAX_BRAKE_MS:
         return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
     if wait.first_claim == 0:
         wait.first_claim = met
