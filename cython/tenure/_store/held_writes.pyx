@@ -304,7 +304,8 @@ cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) 
     elif code == EVALUATION_BLOCKED:
         blocked_remove(&s.head.blocked, ticket)
     undo_attempt(s, answer)
-    if s.attempt.policy == CLAIM_REFUSES and s.head.now_ms >= s.attempt.claim.prepared_ms + MAX_BRAKE_MS:
+    if <int>s.attempt.policy == CLAIM_NEVER_WAITS or (
+            s.attempt.policy == CLAIM_REFUSES and s.head.now_ms >= s.attempt.claim.prepared_ms + MAX_BRAKE_MS):
         return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
     if wait.first_claim == 0:
         wait.first_claim = met
@@ -335,6 +336,8 @@ cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept n
     cdef int64_t until_ms = end_of_wait_for_effects(s, before, rank)
     if until_ms:
         undo_attempt(s, answer)
+        if <int>s.attempt.policy == CLAIM_NEVER_WAITS:
+            return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
         return add_turn_waiter(s, ticket, until_ms)
     if ends_turn:
         blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)

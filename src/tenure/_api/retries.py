@@ -12,6 +12,13 @@ from tenure._wire.varints import VARINT_PATTERN, pad_varint
 
 # Request type, session id, two numbers.
 NUMBERED_HEADER_PATTERN = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)
+NUMBER_PATTERN = re.compile(rb"\x03.{8}" + VARINT_PATTERN, re.DOTALL)
+
+
+def mark_as_impatient(numbered: bytes) -> bytes:
+    """Ask the leader to refuse a numbered request, if it would have to wait for a turn or a claim."""
+    head = NUMBER_PATTERN.match(numbered)
+    return numbered if head is None else pad_varint(head[0]) + numbered[head.end() :]
 
 
 def mark_as_retry(request: bytes) -> bytes:
