@@ -10,6 +10,7 @@ An asyncio block cannot wait for a look. It therefore begins with two states of 
 and one from after, and its instant never moves. Nor can it wait for a claim, so it raises `Conflict` at one.
 """
 
+import contextlib
 import copy
 from typing import Self
 lazy from collections.abc import Callable, Collection, Iterable, Sequence
@@ -90,11 +91,13 @@ class SpanningState:
         claimed: the group and the read whose claim has caused `conflict`, if the read could not wait for it.
         conflict: the `Conflict` that a read has raised; None if there was none.
         is_lenient: whether the reads belong to a listing that accepts expiries; see `find_instant`.
+        take_turns: called before each read with a test for its keys, until it returns that it has waited for turns.
     """
 
     conflict: Conflict | None = None
     claimed: tuple[Backend, KeyRange] | None = None
     is_lenient = False
+    take_turns: Callable[[Callable[[bytes], bool]], bool] | None = None
     _timeout_s: float | None = None
     _last_key: bytes | None = None
     _last_owner: Backend
@@ -108,7 +111,7 @@ class SpanningState:
         self._has_instant = True  # False from the read that moves the instant until the looks have passed
 
     @classmethod
-    def of_one_group(cls, backend: Backend, state: pin, deadline: float | None, *, can_wait: bool) -> Self:
+    def of_one_group(cls, backend: Backend, state: PinnedState, deadline: float | None, *, can_wait: bool) -> Self:
         """Wrap the newest state of a single group, so that its reads respect the claims in it."""
         group = GroupReads(state)
         wrapper = cls(Groups((backend,)), deadline, None if can_wait else {backend: group})
@@ -144,7 +147,7 @@ class SpanningState:
         if len(backends := self.written.union(self.opened)) != 1:
             raise SpansGroups(NO_VERSION_ERROR if backends else NO_GROUP_ERROR, groups=len(self._groups.backends))
         if not self.opened:
-            self._read(backends, lambda state: (None, (), ()))
+            self._read(backends, lambda state: (None, (), ()), ().__contains__)
         return self.opened[backends.pop()].state.version
 
     def fix_version(self) -> int:
@@ -160,7 +163,7 @@ class SpanningState:
         backend = self.owner_of(key)
         if not self.opened:
             self._open(backend)
-        if backend is not self._unchecked:
+        if backend is not self._unchecked or self.take_turns is not None:
             return self._values_in(backend, [key])[0]
         group = self.opened[backend]
         group.keys.add(key)
@@ -182,14 +185,14 @@ class SpanningState:
                     raise
                 return copy.copy(error), keys, ()
 
-        (values,) = self._read((backend,), fetch)
+        (values,) = self._read((backend,), fetch, keys.__contains__)
         if isinstance(values, InvalidArgument):
             raise copy.copy(values)
         return values
 
     def ttl_ms(self, key: bytes, database: int = 0) -> int | None:
         """Return the remaining TTL of a key. See `PinnedState.ttl_ms`."""
-        return self._read((self._groups.owner_of(key),), lambda state: (state.ttl_ms(key), (key,), ()))[0]
+        return self._read((self._groups.owner_of(key),), lambda state: (state.ttl_ms(key), (key,), ()), key.__eq__)[0]
 
     def count_live(self, first: bytes, end: bytes | None, database: int = 0) -> int:
         """Count the keys of a range that was read."""
@@ -213,7 +216,8 @@ class SpanningState:
             seen = (first, end) if more is None else (more, end) if backwards else (first, more)
             return (pairs, more), (), [seen] if end != b"" else []
 
-        pages = self._read(self._groups.owners_of_range(first, end), fetch)
+        owners = self._groups.owners_of_range(first, end)
+        pages = self._read(owners, fetch, lambda key: first <= key and (end is None or key < end))
         if len(pages) == 1:
             return pages[0]
         merged = list(merge_pages(self._groups, [iter([pairs]) for pairs, _ in pages], backwards, None))
@@ -224,13 +228,19 @@ class SpanningState:
 
     # ----------------------------------------------------------------------------------------------------- the instant
 
-    def _read[T](self, backends: Iterable[Backend], fetch: Fetch[T]) -> list[T]:
+    def _read[T](self, backends: Iterable[Backend], fetch: Fetch[T], is_read: Callable[[bytes], bool]) -> list[T]:
         """Call `fetch` with the state of each group, and make its reads part of the instant."""
         if self.conflict is not None:
             raise copy.copy(self.conflict)
         if self._timeout_s is not None:
             self._deadline = deadline_after(self._timeout_s)
         results, newest = [], None
+        if self.take_turns is not None and self.take_turns(is_read):
+            self.take_turns = self._unchecked = None
+            for backend, group in self.opened.items():
+                if type(group.state) is pin:
+                    with contextlib.suppress(Conflict):  # the commit reports it, unless the block only reads
+                        self._renew(backend, group)
         try:
             for backend in backends:
                 newest = None if backend in self.opened else backend

@@ -29,7 +29,7 @@ SHORTEST_S, LONGEST_S = 0.25, MAX_TURN_MS / 1000  # a turn's TTL, which matters 
 MAX_LOST_S = 0.5  # a caller must rest once it has lost this much time in holds, or in the longest turn
 REST_FACTOR = 4  # it then takes no turn for this multiple of that time, so that it does not keep delaying the others
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
-RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task counts as its retry
+RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task may be its retry
 MIN_ATTEMPT_S = 0.001
 # With different names, each of two transactions could hold the older turn in one group, and block the other there.
 SPANNING_TURN_NAME = turn_name(b"\0groups")
@@ -193,12 +193,18 @@ class Turns:
     Attributes:
         by_group: the turns, in that order.
         claimed: a group, and keys in it whose claims the next attempt must outwait, because its reads cannot wait.
+        keys: the keys on which `with` blocks in a row have conflicted; None stands for an unknown one.
     """
 
     def __init__(self, *, are_holds: bool = False) -> None:
         self._are_holds = are_holds
         self.by_group: dict[Backend, Turn] = {}
         self.claimed: tuple[Backend, KeyRange] | None = None
+        self.keys: list[bytes | None] = []
+
+    def have_read(self, key: bytes | None) -> bool:
+        """Whether the attempts so far may have read `key`."""
+        return key is None or any(turn._reads.contains(key) for turn in self.by_group.values())
 
     def record_conflict(
         self, order: Sequence[Backend], reads: Mapping[Backend, Reads], key: bytes | None, is_loss: bool = True
@@ -236,8 +242,9 @@ class Turns:
         for turn in self.by_group.values():
             turn.end()
 
-    def leave_for_next_block(self) -> None:
+    def leave_for_next_block(self, key: bytes | None) -> None:
         """Let this task's next block take the turns. Otherwise a program's own retries would lose to every `run`."""
+        self.keys = [*self.keys[-3:], key]
         left_turn.set([(self, now_s())])
 
 

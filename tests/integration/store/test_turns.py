@@ -248,6 +248,26 @@ def test_caller_that_loses_the_longest_turn_stops_delaying_others(store, covers,
     assert len(covers) == 2  # an ordinary turn, and a hold
 
 
+@only("member", "connection", "groups")
+def test_only_a_block_that_reads_the_conflicting_key_takes_the_turn(store, covers):
+    def lose():
+        with pytest.raises(Conflict), store.transaction() as transaction:
+            conflicting(store, 1, lambda tx: (tx.get(b"{t}/config"), tx.get(KEY)))(transaction)
+
+    lose()
+    store.run(lambda transaction: transaction.increment(b"{t}/other"))
+    with store.transaction() as transaction:
+        transaction.get(b"{t}/config")
+        transaction.increment(b"{t}/other")
+    assert covers == []
+    lose()
+    with store.transaction() as transaction:
+        transaction.get(b"{t}/config")
+        total = store.increment(KEY)
+        assert transaction.increment(KEY) == total + 1
+    assert len(covers) == 1
+
+
 @only("member")
 def test_turns_are_counted(store):
     before = activity_of(store._backend).turns.total
