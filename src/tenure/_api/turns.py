@@ -31,7 +31,8 @@ REST_FACTOR = 4  # it then takes no turn for this multiple of that time, so that
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
 RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task may be its retry
 MIN_ATTEMPT_S = 0.001
-# With different names, each of two transactions could hold the older turn in one group, and block the other there.
+# With different names, each of two transactions could hold the older turn in one group, and block the other there. So
+# one that keeps losing in its turns changes to a name that all share.
 SPANNING_TURN_NAME = turn_name(b"\0groups")
 SHORTAGES = (MemoryError, OSError)  # raised when the process has run out of memory or file descriptors
 
@@ -57,7 +58,7 @@ class Turn:
 
     Attributes:
         proof: the lock's name, token and holder while it is held, for the commit; otherwise None.
-        spans_groups: whether the transaction takes turns in other groups too.
+        spans_groups: whether to queue with all other transactions over groups.
         losses: the attempts that have conflicted before their turn had run out.
     """
 
@@ -218,9 +219,10 @@ class Turns:
                 for backend in order
                 if backend in reads or backend in kept
             }
+        is_spanning = len(self.by_group) > 1  # BUSY names no key, so each turn is then named after its first key
         for backend, turn in self.by_group.items():
-            turn.spans_groups = len(self.by_group) > 1
-            turn.record_conflict(backend, reads.get(backend, Reads(0, ())), key if backend in reads else None, is_loss)
+            turn.record_conflict(backend, reads.get(backend, Reads(0, ())), None if is_spanning else key, is_loss)
+            turn.spans_groups = is_spanning and turn.losses > 1
         if any(turn.proof is None for turn in self.by_group.values()):
             self.end()
 
