@@ -353,13 +353,14 @@ def test_interrupted_commit_is_ended_without_waiting_for_the_groups(stores, step
 
 def test_commit_waits_for_a_backup_until_its_timeout(stores):
     (store, other), (_, first, _, last) = stores, fresh_keys()
-    backend = other._groups.backends[0]
-    backend.send(locks.encode(locks.ACQUIRE, spans.BACKUP_LOCK, 1, 600_000), None)
+    for backend in other._groups.backends:
+        backend.send(locks.encode(locks.ACQUIRE, spans.BACKUP_LOCK, 1, 600_000), None)
     try:
         with pytest.raises(Timeout, match="nothing was written"):
             store.set_many({first: b"", last: b""}, timeout=0.3)
     finally:
-        backend.send(locks.encode(locks.RELEASE, spans.BACKUP_LOCK, 1), None)
+        for backend in other._groups.backends:
+            backend.send(locks.encode(locks.RELEASE, spans.BACKUP_LOCK, 1), None)
     assert other.get_many([first, last]) == [None, None]
 
 
