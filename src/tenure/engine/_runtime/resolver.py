@@ -28,6 +28,7 @@ INTERNAL_DATABASE = 16
 ROUND_S = 0.25
 ROUNDS_PER_SWEEP = 4
 STEP_TIMEOUT_S = 2.0
+FOLLOWER_DELAY_MS = 500  # a follower steps in too, since the leader's Python may be busy
 IN_DOUBT_MS = 5000  # the age at which a part causes a notice
 MAX_NAMED_IDS = 5
 IDS_PER_FORGET = 500
@@ -85,10 +86,13 @@ class Resolver:
 
     def _states_with_work(self) -> Iterator[tuple[int, Snapshot]]:
         for number, group in self._groups.items():
-            if not self._lifecycle.closing.is_set() and group.calls.leader == self._member_id:
-                state = Snapshot(group.machine.view)
-                if any(state.count(*bounds_of(prefix), INTERNAL_DATABASE) for prefix in PREFIXES):
+            if not self._lifecycle.closing.is_set():
+                state, prefixes = Snapshot(group.machine.view), PREFIXES if self._leads(number) else PREFIXES[:1]
+                if any(state.count(*bounds_of(prefix), INTERNAL_DATABASE) for prefix in prefixes):
                     yield number, state
+
+    def _leads(self, number: int) -> bool:
+        return self._groups[number].calls.leader == self._member_id
 
     async def _run(self) -> None:
         if self._is_running:
@@ -107,10 +111,11 @@ class Resolver:
         """Start the steps that are due. Returns whether there may be more later."""
         states = dict(self._states_with_work())
         for number, state in states.items():
+            delay_ms = 0 if (leads := self._leads(number)) else FOLLOWER_DELAY_MS
             for id, part in parts_of(state):
-                if age_ms(state, part) >= part.timeout_ms and (number, id) not in self._tasks:
+                if age_ms(state, part) >= part.timeout_ms + delay_ms and (number, id) not in self._tasks:
                     self._start(number, id, self._resolve(number, id, part))
-            if sweeps and (number, b"") not in self._tasks:
+            if sweeps and leads and (number, b"") not in self._tasks:
                 self._start(number, b"", self._sweep(number, dict(records_of(state, spans.DECISION_PREFIX))))
         return bool(states)
 
