@@ -39,12 +39,13 @@ def with_retries[T](attempt: Callable[[bool], T]) -> T:
     """Call `attempt` until it does not raise `CutMissed`.
 
     Its argument says whether to keep the locks until the snapshots are on disk. That delays transactions for longer,
-    but also works while a member is busy with an earlier snapshot.
+    but also works while a member is busy with an earlier snapshot. It is the last resort: a member that was busy has
+    finished its snapshots by the time that an attempt fails.
     """
     reason = ""
     for number in range(ATTEMPTS):
         try:
-            return attempt(number > 0)
+            return attempt(number == ATTEMPTS - 1)
         except CutMissed as error:
             reason = str(error)
     raise Timeout(f"no backup was made in {ATTEMPTS} attempts: {reason}")
