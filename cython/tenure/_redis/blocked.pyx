@@ -49,7 +49,7 @@ cdef bint block_on_keys(
         until_ms = waited.deadline_ms
     elif timeout_ms and timeout_ms < INT64_MAX - c.now_ms - 1:
         until_ms = c.now_ms + timeout_ms + 1        # the current millisecond is already partly over
-    c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, wake_on_delete, c.database, keys, count, note)
+    c.blocked = blocked_add(&c.store.head.blocked, c.ticket, until_ms, wake_on_delete, c.database, keys, count, note) != NULL
     c.store_full = not c.blocked
     return True
 

@@ -16,6 +16,9 @@
 # A retry is flagged by *padding* the varint `below` with a redundant zero byte. Builds that predate the flag decode the
 # same number.
 #
+# A client of `tenure.connect` pads the varint `number` in the same way, if the request shares its connection with other calls.
+# The request is then refused with TRYAGAIN instead of waiting for a turn or a claim. Release c2fd04af ignores this padding.
+#
 # The requests of one connection are ordered. A retry that is evaluated after a later request of its connection would see
 # that request's effect: a pipeline's LRANGE would miss the list that its DEL has removed. So the numbers of such requests
 # include their connection (`lane_request_number`), and a retry that was overtaken is refused. The answer to the first

@@ -5,25 +5,28 @@ nothing deadlocks, and later turns never prolong a wait. No answer depends on a 
 turn that is lost or ignored costs only a retry. See docs/internals/design/0030-turns.md.
 
 Answers do depend on claims (state/claims.pxd), so every request obeys them. Reads report theirs with `store_meet_claim`, and
-changes are found in the request's effects. All waiters are retried in order whenever a transaction releases its claims. One
+changes are found in the request's effects. A request is retried when the transaction that it has met releases its claims. One
 that needs several keys, such as KEYS, could find another claim each time. From the second one on, it therefore *brakes*: no
 transaction may prepare while it waits, unless the claim is so old that its transaction must be stuck.
+
+The later requests of a waiting request's connection wait behind it, in its lane (state/blocked_requests.pxd).
 """
 
-from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport free
-from libc.string cimport memcpy, memset
+from libc.string cimport memcpy
 
 from tenure._core.blob cimport BLOB_HEADER_BYTES
 from tenure._core.evaluation cimport EVALUATION_BLOCKED, EVALUATION_DONE, EVALUATION_NO_MEMORY, EVALUATION_PAUSED
-from tenure._core.literals cimport equals_literal, starts_with_literal
+from tenure._core.literals cimport starts_with_literal
 from tenure._core.vec cimport Vec
 from tenure._store.state.compiled cimport (
-    ALL_DATABASES, CLAIM_IGNORES, CLAIM_REFUSES, CLAIM_WAITS, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE, EFFECT_DROP,
-    EFFECT_FLUSH, EFFECT_JUMP, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_RENEWAL, EFFECT_SWAP, EFFECT_TIME, TRANSACTION_ID_BYTES,
-    Change, Store, Wait, Waiter, blocked_add, blocked_find_retrying, blocked_remove, blocked_signal_key, decode_change,
-    ephemeral_key_of, expiry_of, find_claim, find_claim_in_range, has_claims, is_expired, key_find, put_claim_refusal,
-    store_meet_claim, store_undo, value_bytes,
+    ALL_DATABASES, CLAIM_IGNORES, CLAIM_NEVER_WAITS, CLAIM_REFUSES, CLAIM_WAITS, EFFECT_ATOMIC_WRITE, EFFECT_COPY, EFFECT_DATE,
+    EFFECT_DROP, EFFECT_FLUSH, EFFECT_JUMP, EFFECT_MESSAGE, EFFECT_MOVE, EFFECT_RENEWAL, EFFECT_SWAP, EFFECT_TIME,
+    RECORD_KEY_BYTES, STUCK_CLAIM_MS, TRANSACTION_ID_BYTES, BlockedRequests, Change, Store, Wait, Waiter, blocked_add,
+    blocked_find_retrying, blocked_first_for_key, blocked_first_in_lane, blocked_hold, blocked_remove, blocked_signal_key,
+    decode_change, ephemeral_key_of, expiry_of, find_claim, find_claim_in_range, has_claims, is_expired, key_find,
+    put_claim_refusal, store_meet_claim, store_undo, transaction_record_key, value_bytes,
 )
 from tenure._store.tree.compiled cimport (
     INTERNAL_DATABASE, Cursor, Item, Key, Reader, Root, cursor_next, decode_varint, digest_bytes, key_compare, make_reader,
@@ -33,12 +36,11 @@ from tenure._store.tree.compiled cimport (
 cdef enum:
     MAX_TURN_MS = 2000          # no turn holds back a write for longer, whatever its TTL
     COVER_HEADER_BYTES = 5
-    KIND_HOLD = 0
-    MAX_HELD_REQUESTS = 1000    # waking them takes a time that grows with the square of their number
-    MAX_BRAKE_MS = 250
-    CLAIM_RETRY_MS = 250        # claims also end without a signal, if the log refuses the entry that made them
+    MAX_HELD_REQUESTS = 1000    # every turn that ends retries them all
 
-cdef Key TURN_WAIT_KEY = Key(b"turn", len(b"turn"))     # never exists; the end of any turn or claim signals it
+# These keys never exist.
+cdef Key TURN_WAIT_KEY = Key(b"turn", len(b"turn"))     # the end of any turn signals it
+cdef Key BRAKE_KEY = Key(b"brake", len(b"brake"))       # only marks the requests that brake
 
 
 # ---------------------------------------------------------------------------------------------------------------- covers
@@ -91,11 +93,11 @@ cdef int64_t end_of_covering_turns(const Store* s, const Change* c, uint64_t ran
     while item != NULL:
         value = value_bytes(s.versions.base, item)
         if value.size >= NOTE_OFFSET + COVER_HEADER_BYTES and (
-                s.attempt.wait.rank & HAS_READ or value.bytes[value.size - 1] == KIND_HOLD):
+                s.attempt.has_read or value.bytes[value.size - 1] == KIND_EXCLUSIVE):
             memcpy(&held, value.bytes, sizeof(held))
             memcpy(&granted_ms, value.bytes + sizeof(held), sizeof(granted_ms))
             end_ms = min(expiry_of(item), granted_ms + MAX_TURN_MS)
-            if held.token <= rank and end_ms > max(until_ms, s.head.now_ms) and is_change_covered(
+            if s.overruled_token < held.token <= rank and end_ms > max(until_ms, s.head.now_ms) and is_change_covered(
                     c, Key(value.bytes + NOTE_OFFSET, value.size - NOTE_OFFSET)):
                 until_ms = end_ms
         cursor_next(&at)
@@ -187,42 +189,9 @@ cdef uint64_t lane_of_request(uint64_t ticket, const char* request, uint32_t siz
     return <uint64_t>1 << 63 | (session ^ (number & mask)) if has_lane(number) else 0
 
 
-cdef inline bint waits_for_turns(const Waiter* waiter) noexcept nogil:
-    return (
-        waiter.database == INTERNAL_DATABASE and waiter.key_count == 1
-        and equals_literal(waiter.keys[0].bytes, waiter.keys[0].size, b"turn"))
-
-
-cdef int64_t end_of_wait_in_lane(const Store* s, uint64_t ticket, uint64_t lane) noexcept nogil:
-    """Return the deadline of the lane's last earlier request that waits for turns; 0 if there is none."""
-    cdef size_t low = 0, high = s.head.blocked.waiters.size if lane else 0, middle
-    cdef const Waiter* waiter
-    cdef Wait wait
-    while low < high:
-        middle = (low + high) // 2
-        if s.head.blocked.waiters.data[middle].ticket < ticket:
-            low = middle + 1
-        else:
-            high = middle
-    while low:
-        low -= 1
-        waiter = s.head.blocked.waiters.data[low]
-        if waits_for_turns(waiter):
-            memcpy(&wait, waiter.note.bytes, sizeof(wait))
-            if wait.lane == lane:
-                return max(waiter.deadline_ms, s.head.now_ms + 1)
-    return 0
-
-
-cdef void drop_unneeded_turn_marker(Store* s) noexcept nogil:
-    cdef Cursor at
-    cdef size_t i
-    if first_turn(s, &at) != NULL:
-        return
-    for i in range(s.head.blocked.waiters.size):
-        if waits_for_turns(s.head.blocked.waiters.data[i]):
-            return
-    blocked_remove(&s.head.blocked, TURN_MARKER_TICKET)
+cdef inline bint is_behind_in_lane(const Store* s, uint64_t ticket, uint64_t lane) noexcept nogil:
+    cdef const Waiter* first = blocked_first_in_lane(&s.head.blocked, lane) if lane else NULL
+    return first != NULL and first.ticket < ticket
 
 
 cdef Wait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint32_t size) noexcept nogil:
@@ -230,38 +199,36 @@ cdef Wait resume_turn_wait(Store* s, uint64_t ticket, const char* request, uint3
     cdef const Waiter* waited = blocked_find_retrying(&s.head.blocked, ticket)
     cdef Wait wait
     if waited == NULL:
-        return Wait(s.versions.head.version, lane_of_request(ticket, request, size), 0, 0)
-    if not waits_for_turns(waited):
-        return Wait(0, 0, 0, 0)             # a BLPOP that was woken keeps its position, and waits for no turn
+        return Wait(s.versions.head.version, lane_of_request(ticket, request, size), 0)
+    if not waited.is_held:
+        return Wait(0, 0, 0)                # a BLPOP that was woken keeps its position, and waits for no turn
     memcpy(&wait, waited.note.bytes, sizeof(wait))
     free(s.head.blocked.retrying)           # a blocking command must not take this waiter for its own
     s.head.blocked.retrying = NULL
-    wait.brakes_until_ms = 0
     return wait
 
 
-cdef void pass_turns_if_crowded(Store* s) noexcept nogil:
-    """If too many requests wait for turns, let them all pass, in order. That costs the turns' holders only a retry."""
-    cdef size_t i, count = 0
-    if s.head.blocked.waiters.size < MAX_HELD_REQUESTS or has_claims(&s.versions.head):
-        return
-    for i in range(s.head.blocked.waiters.size):
-        count += waits_for_turns(s.head.blocked.waiters.data[i])
-    if count < MAX_HELD_REQUESTS:
-        return
-    for i in range(s.head.blocked.waiters.size):
-        if waits_for_turns(s.head.blocked.waiters.data[i]):
-            memset(<char*>s.head.blocked.waiters.data[i].note.bytes, 0, sizeof(uint64_t))      # `Wait.rank`
-    blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
+cdef void overrule_turns_if_crowded(Store* s) noexcept nogil:
+    """If too many requests wait, void all turns that exist now. That costs their holders only a retry."""
+    cdef BlockedRequests* blocked = &s.head.blocked
+    if blocked.held_count > MAX_HELD_REQUESTS and blocked_first_for_key(blocked, INTERNAL_DATABASE, TURN_WAIT_KEY) != NULL:
+        s.overruled_token = s.versions.head.version
+        blocked_signal_key(blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
 
 
-cdef int add_turn_waiter(Store* s, uint64_t ticket, int64_t until_ms) noexcept nogil:
+cdef int hold_request(Store* s, uint64_t ticket, int64_t until_ms, const Key* keys, uint32_t count) noexcept nogil:
+    """Make the current request wait for `keys`, or without any for the earlier requests of its lane."""
     cdef Key note = Key(<const char*>&s.attempt.wait, sizeof(Wait))
-    add_turn_marker(s)                      # the waiter's lane must stay blocked after the last claim has gone
-    if blocked_add(&s.head.blocked, ticket, until_ms, True, INTERNAL_DATABASE, &TURN_WAIT_KEY, 1, note):
-        pass_turns_if_crowded(s)
-        return EVALUATION_BLOCKED
-    return EVALUATION_NO_MEMORY
+    cdef Waiter* waiter = blocked_add(&s.head.blocked, ticket, until_ms, True, INTERNAL_DATABASE, keys, count, note)
+    if waiter == NULL:
+        return EVALUATION_NO_MEMORY
+    blocked_hold(&s.head.blocked, waiter, s.attempt.wait.lane)
+    overrule_turns_if_crowded(s)
+    return EVALUATION_BLOCKED
+
+
+cdef inline int refuse_instead_of_waiting(Vec[char]* answer) noexcept nogil:
+    return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
 
 
 cdef void undo_attempt(Store* s, Vec[char]* answer) noexcept nogil:
@@ -298,32 +265,30 @@ cdef bint has_met_claim(Store* s) noexcept nogil:
 cdef int wait_for_claim(Store* s, uint64_t ticket, int code, Vec[char]* answer) noexcept nogil:
     """Undo the current request, whose evaluation has returned `code`, and make it wait or refuse it."""
     cdef Wait* wait = &s.attempt.wait
-    cdef uint64_t met = digest_bytes(s.attempt.claim.id, TRANSACTION_ID_BYTES, 0) | 1
+    cdef Key id = Key(&s.attempt.claim.id[0], TRANSACTION_ID_BYTES)
+    cdef uint64_t met = digest_bytes(id.bytes, id.size, 0) | 1
+    cdef int64_t age_ms = s.head.now_ms - s.attempt.claim.prepared_ms
+    cdef bint is_stuck = age_ms >= STUCK_CLAIM_MS
+    cdef char name[RECORD_KEY_BYTES]
+    cdef Key keys[2]
     if code == EVALUATION_PAUSED:
         dispatch_resume(s, answer, True)
     elif code == EVALUATION_BLOCKED:
         blocked_remove(&s.head.blocked, ticket)
     undo_attempt(s, answer)
-    if <int>s.attempt.policy == CLAIM_NEVER_WAITS or (
-            s.attempt.policy == CLAIM_REFUSES and s.head.now_ms >= s.attempt.claim.prepared_ms + MAX_BRAKE_MS):
-        return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
-    if wait.first_claim == 0:
-        wait.first_claim = met
-    elif wait.first_claim != met:
-        wait.brakes_until_ms = s.attempt.claim.prepared_ms + MAX_BRAKE_MS
-    return add_turn_waiter(s, ticket, s.head.now_ms + CLAIM_RETRY_MS)
+    if not s.attempt.is_resent and (s.attempt.policy == CLAIM_NEVER_WAITS or (s.attempt.policy == CLAIM_REFUSES and is_stuck)):
+        return refuse_instead_of_waiting(answer)
+    wait.first_claim = wait.first_claim or met
+    keys[0], keys[1] = transaction_record_key(b"part", id, name), BRAKE_KEY
+    # A claim also ends without a signal, if the log refuses the entry that made it. Hence the deadline, which doubles.
+    if is_stuck:
+        return hold_request(s, ticket, s.head.now_ms + age_ms, keys, 1)
+    return hold_request(s, ticket, s.attempt.claim.prepared_ms + STUCK_CLAIM_MS, keys, 1 if wait.first_claim == met else 2)
 
 
-cdef bint is_braked(const Store* s) noexcept nogil:
+cdef inline bint is_braked(const Store* s) noexcept nogil:
     """Whether a request waits for claims that keep being replaced by others."""
-    cdef Wait wait
-    cdef size_t i
-    for i in range(s.head.blocked.waiters.size if has_turn_marker(s) else 0):
-        if waits_for_turns(s.head.blocked.waiters.data[i]):
-            memcpy(&wait, s.head.blocked.waiters.data[i].note.bytes, sizeof(wait))
-            if wait.brakes_until_ms > s.head.now_ms:
-                return True
-    return False
+    return blocked_first_for_key(&s.head.blocked, INTERNAL_DATABASE, BRAKE_KEY) != NULL
 
 
 # ---------------------------------------------------------------------------------------------------------- evaluating
@@ -332,16 +297,17 @@ cdef int wait_for_turns(Store* s, uint64_t ticket, Vec[char]* answer) noexcept n
     """Undo the request that was just evaluated, and make it wait, if it has changed a covered key."""
     cdef const Root* before = &s.attempt.before.root
     cdef bint ends_turn = False
-    cdef uint64_t rank = examine_lock_effects(s, before, s.attempt.wait.rank & ~HAS_READ, &ends_turn)
+    cdef Cursor at
+    cdef uint64_t rank = examine_lock_effects(s, before, s.attempt.wait.rank, &ends_turn)
     cdef int64_t until_ms = end_of_wait_for_effects(s, before, rank)
     if until_ms:
         undo_attempt(s, answer)
-        if <int>s.attempt.policy == CLAIM_NEVER_WAITS:
-            return EVALUATION_DONE if put_claim_refusal(answer) else EVALUATION_NO_MEMORY
-        return add_turn_waiter(s, ticket, until_ms)
+        if s.attempt.policy == CLAIM_NEVER_WAITS and not s.attempt.is_resent:
+            return refuse_instead_of_waiting(answer)
+        return hold_request(s, ticket, until_ms, &TURN_WAIT_KEY, 1)
     if ends_turn:
         blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
-    drop_unneeded_turn_marker(s)
+    s.head.blocked.may_hold = s.head.blocked.held_count != 0 or first_turn(s, &at) != NULL
     return EVALUATION_DONE
 
 
@@ -349,17 +315,17 @@ cdef int evaluate_beside_turns(
         Store* s, uint64_t ticket, const char* request, uint32_t size, int64_t now_ms, Vec[char]* answer) noexcept nogil:
     """Like `dispatch_evaluate`, but return EVALUATION_BLOCKED if the request must wait for a turn or a claim."""
     s.attempt.wait = resume_turn_wait(s, ticket, request, size)
-    s.attempt.policy, s.attempt.has_met_claim = CLAIM_WAITS, False
+    s.attempt.policy, s.attempt.has_met_claim, s.attempt.has_read = CLAIM_WAITS, False, False
+    s.attempt.is_resent = size != 0 and request[0] == LANGUAGE_DEDUPLICATED and retry_flag_offset(request, size) == 0
     s.head.now_ms = max(s.head.now_ms, now_ms)
-    cdef int64_t until_ms = end_of_wait_in_lane(s, ticket, s.attempt.wait.lane)
-    if until_ms:
-        return add_turn_waiter(s, ticket, until_ms)
+    if is_behind_in_lane(s, ticket, s.attempt.wait.lane):
+        return hold_request(s, ticket, INT64_MAX, NULL, 0)
     versions_save(s.versions, &s.attempt.before)
     cdef int code = dispatch_evaluate(s, ticket, request, size, now_ms, answer)
     if has_met_claim(s):
         return wait_for_claim(s, ticket, code, answer)
     s.attempt.ticket = ticket if code == EVALUATION_PAUSED else 0
-    if code == EVALUATION_DONE and s.attempt.policy != CLAIM_IGNORES and has_turn_marker(s):
+    if code == EVALUATION_DONE and s.attempt.policy != CLAIM_IGNORES and s.head.blocked.may_hold:
         return wait_for_turns(s, ticket, answer)
     return code
 

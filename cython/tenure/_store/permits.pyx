@@ -12,18 +12,14 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from tenure._store.state.compiled cimport (
-    BlockedRequests, Store, WaitedKey, blocked_find_retrying, blocked_signal_key, expiry_of, store_find_key,
+    BlockedRequests, Store, WaitedKey, Waiter, blocked_find_retrying, blocked_first_for_key, blocked_signal_key, expiry_of,
+    store_find_key,
 )
 from tenure._store.state.lock_queues cimport belongs_to_semaphore, queue_of
 from tenure._store.tree.compiled cimport (
-    BY_KEY, INTERNAL_DATABASE, Cursor, Key, Reader, cursor_item, cursor_next, cursor_seek, decode_varint, digest_bytes,
-    item_key, make_reader,
+    BY_KEY, INTERNAL_DATABASE, Cursor, Key, Reader, cursor_item, cursor_next, cursor_seek, decode_varint, item_key,
+    make_reader,
 )
-
-ctypedef bint (*DigestOrder)(WaitedKey one, uint64_t digest) noexcept nogil
-
-cdef extern from "<algorithm>" namespace "std" nogil:
-    WaitedKey* lower_bound(WaitedKey* begin, WaitedKey* end, uint64_t digest, DigestOrder before) noexcept
 
 cdef enum:
     MAX_PERMITS = 1000          # bounds the time that counting takes
@@ -37,23 +33,17 @@ cdef uint64_t decode_semaphore_size(Key value) noexcept nogil:
     return 0 if r.failed or r.at != r.end or size > MAX_PERMITS else size
 
 
-cdef bint has_lower_digest(WaitedKey one, uint64_t digest) noexcept nogil:
-    return one.digest < digest
-
-
 cdef bint has_earlier_waiter(const BlockedRequests* w, Key queue, uint64_t ticket) noexcept nogil:
     """Whether another request is ahead in the queue. A request that cannot wait has the ticket 0, and comes last."""
-    cdef uint64_t digest = digest_bytes(queue.bytes, queue.size, INTERNAL_DATABASE)
-    cdef WaitedKey* end = <WaitedKey*>w.keys.data + w.keys.size
-    cdef WaitedKey* first = lower_bound(<WaitedKey*>w.keys.data, end, digest, has_lower_digest)
-    return first != end and first.digest == digest and (first.ticket < ticket or ticket == 0)
+    cdef const Waiter* first = blocked_first_for_key(w, INTERNAL_DATABASE, queue)
+    return first != NULL and (first.ticket < ticket or ticket == 0)
 
 
 cdef inline bint is_behind_in_semaphore(const BlockedRequests* w, const WaitedKey* one) noexcept nogil:
     """Whether a woken request is not the first in a semaphore's queue, so that neither it nor a later one can be granted."""
     return (
         one.waiter.database == INTERNAL_DATABASE and one.key_index == 0 and belongs_to_semaphore(one.waiter.keys[0])
-        and one != w.keys.data and (one - 1).digest == one.digest)
+        and has_earlier_waiter(w, one.waiter.keys[0], one.waiter.ticket))
 
 
 cdef bint has_free_permit(Store* s, Key queue, uint64_t size, bint* fits) noexcept nogil:

@@ -30,9 +30,10 @@ from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVAL
 from tenure._core.literals cimport starts_with_literal
 from tenure._core.vec cimport Vec
 from tenure._store.state.compiled cimport (
-    CLAIM_IGNORES, EFFECT_CLAIM, EFFECT_STRING, NEVER, TRANSACTION_ID_BYTES, Change, Claim, Store, blocked_signal_key, drop_key,
-    find_claim, is_expired, key_find, put_claim, put_string, store_admits_growth, store_begin_write, store_confirm_expiries,
-    store_find_key, store_lacked_memory, store_meet_claim, store_undo, swap_version, value_bytes,
+    CLAIM_IGNORES, EFFECT_CLAIM, EFFECT_STRING, NEVER, RECORD_KEY_BYTES, RECORD_PREFIX_BYTES, TRANSACTION_ID_BYTES, Change, Claim,
+    Store, drop_key, find_claim, is_expired, key_find, put_claim, put_string, store_admits_growth, store_begin_write,
+    store_confirm_expiries, store_find_key, store_lacked_memory, store_meet_claim, store_undo, swap_version,
+    transaction_record_key, value_bytes,
 )
 from tenure._store.tree.compiled cimport (
     BY_KEY, INTERNAL_DATABASE, MAX_VARINT_BYTES, Cursor, Item, Key, Reader, Savepoint, cursor_item, cursor_next, cursor_seek,
@@ -61,8 +62,6 @@ cdef enum:
     ANSWER_NO_SPACE = 10        # an effect has failed
 
 cdef enum:
-    RECORD_PREFIX_BYTES = 4
-    RECORD_KEY_BYTES = RECORD_PREFIX_BYTES + TRANSACTION_ID_BYTES
     PART_HEADER_NUMBERS = 4
     WRITE_OVERHEAD_BYTES = 48   # an upper bound on what a write and its claim take in a log entry, beside the key and the value
     MAX_EVENTS_PER_WRITE = 8
@@ -78,12 +77,6 @@ cdef Key BACKUP_LOCK_KEY = Key(b"lock\0backup", len(b"lock\0backup"))
 
 cdef inline StepAnswer step_answer(uint64_t status, uint64_t number=0) noexcept nogil:
     return StepAnswer(status, number, 0)
-
-
-cdef Key record_key(const char* prefix, Key id, char* into) noexcept nogil:
-    memcpy(into, prefix, RECORD_PREFIX_BYTES)
-    memcpy(into + RECORD_PREFIX_BYTES, id.bytes, TRANSACTION_ID_BYTES)
-    return Key(into, RECORD_KEY_BYTES)
 
 
 cdef inline const Item* find_record(const Store* s, Key key) noexcept nogil:
@@ -128,7 +121,7 @@ cdef StepAnswer check_writes(Store* s, Reader r, uint64_t rank) noexcept nogil:
         if result.status != ANSWER_DONE:
             continue
         if find_claim(s.versions.base, &s.versions.head, c.key) != NULL or (
-                has_turn_marker(s) and end_of_covering_turns(s, &c, rank)):
+                s.head.blocked.may_hold and end_of_covering_turns(s, &c, rank)):
             result.status = ANSWER_BUSY
         elif size <= s.head.max_value_size // 2:
             result.deleted += store_find_key(s, 0, c.key, &fits) != NULL and write.action == ACTION_DELETE
@@ -151,7 +144,7 @@ cdef StepAnswer check_part(Store* s, Reader* r) noexcept nogil:
     s.attempt.has_met_claim = False
     store_meet_claim(s, find_footprint_claim(s.versions.base, &s.versions.head, r[0], s.attempt.own_id, &claimed))
     position = count_unchanged_reads(s.versions.base, &s.versions.head, 0, r, &changed)
-    s.attempt.wait.rank |= HAS_READ if position else 0
+    s.attempt.has_read = position != 0
     is_held = not database or holds_required_locks(s, r, &position, &turn, &fits)
     if r.failed or not fits:
         return step_answer(ANSWER_MALFORMED if r.failed else ANSWER_NO_SPACE)
@@ -176,7 +169,7 @@ cdef bint claim_writes(Store* s, Key id, Reader r) noexcept nogil:
 cdef StepAnswer prepare_part(Store* s, Key id, Reader* r) noexcept nogil:
     cdef uint64_t decider = decode_varint(r), ticket = decode_varint(r), timeout_ms = decode_varint(r)
     cdef char name[RECORD_KEY_BYTES]
-    cdef Key key = record_key(b"part", id, name)
+    cdef Key key = transaction_record_key(b"part", id, name)
     cdef const Item* backup = find_record(s, BACKUP_LOCK_KEY)
     cdef Vec[char] part
     if s.head.max_effect_kind < EFFECT_CLAIM:
@@ -215,7 +208,7 @@ cdef bint apply_claimed_write(Store* s, const TransactionWrite* write) noexcept 
 
 cdef bint finish_part(Store* s, Key id, bint commits) noexcept nogil:
     cdef char name[RECORD_KEY_BYTES]
-    cdef Key key = record_key(b"part", id, name)
+    cdef Key key = transaction_record_key(b"part", id, name)
     cdef const Item* item = find_record(s, key)
     cdef TransactionWrite write
     if item == NULL:
@@ -231,8 +224,7 @@ cdef bint finish_part(Store* s, Key id, bint commits) noexcept nogil:
         # The claim goes first, or deleting an absent key would be logged (`drop_key`).
         if not put_claim(&s.head, write.key, Key(b"", 0)) or (commits and not apply_claimed_write(s, &write)):
             return False
-    blocked_signal_key(&s.head.blocked, INTERNAL_DATABASE, TURN_WAIT_KEY)
-    return drop_key(&s.head, INTERNAL_DATABASE, key)
+    return drop_key(&s.head, INTERNAL_DATABASE, key)    # this wakes the requests that wait for the claims
 
 
 cdef StepAnswer decide_transaction(Store* s, Key id, Reader* r) noexcept nogil:
@@ -253,7 +245,7 @@ cdef StepAnswer decide_transaction(Store* s, Key id, Reader* r) noexcept nogil:
             return result
         apply_writes(s, r, 0, &fits)
     if fits and groups.size:
-        fits = put_string(&s.head, INTERNAL_DATABASE, record_key(b"made", id, name), NEVER, groups)
+        fits = put_string(&s.head, INTERNAL_DATABASE, transaction_record_key(b"made", id, name), NEVER, groups)
     return result if fits else step_answer(ANSWER_NO_SPACE)
 
 
@@ -261,7 +253,7 @@ cdef StepAnswer resolve_transaction(Store* s, Key id, uint64_t ticket) noexcept 
     cdef char name[RECORD_KEY_BYTES]
     # The write of the horizon raises the version, so that the next ticket is valid.
     cdef uint64_t horizon = min(ticket, s.versions.head.version) + 1
-    if find_record(s, record_key(b"made", id, name)) != NULL:
+    if find_record(s, transaction_record_key(b"made", id, name)) != NULL:
         return step_answer(ANSWER_DONE, 1)
     if horizon > read_horizon(s) and not put_string(
             &s.head, INTERNAL_DATABASE, HORIZON_KEY, NEVER, Key(<const char*>&horizon, sizeof(horizon))):
@@ -272,7 +264,7 @@ cdef StepAnswer resolve_transaction(Store* s, Key id, uint64_t ticket) noexcept 
 cdef StepAnswer forget_decisions(Store* s, Reader* r) noexcept nogil:
     cdef char name[RECORD_KEY_BYTES]
     while r.end - r.at >= TRANSACTION_ID_BYTES:
-        if not drop_key(&s.head, INTERNAL_DATABASE, record_key(b"made", Key(r.at, TRANSACTION_ID_BYTES), name)):
+        if not drop_key(&s.head, INTERNAL_DATABASE, transaction_record_key(b"made", Key(r.at, TRANSACTION_ID_BYTES), name)):
             return step_answer(ANSWER_NO_SPACE)
         r.at += TRANSACTION_ID_BYTES
     return step_answer(ANSWER_DONE if r.at == r.end else ANSWER_MALFORMED)

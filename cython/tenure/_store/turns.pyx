@@ -5,27 +5,25 @@ A *turn* is an ordinary lock (locks.pxd), whose name is a zero byte, "turn:" and
     cover      database u8, count u32, then count + 1 offsets u32 into the cover, then the bounds, then its kind u8
 
 Bound i lies between offsets i and i + 1. The bounds ascend, and alternately begin and end a range, so a key is covered if an
-odd number of bounds are at or below it. Kind 1 is an ordinary turn, which only commits that have read something obey. Kind 0 is
-a *hold*, which all writes obey. Release c2fd04af writes only 0, and ignores the kind.
+odd number of bounds are at or below it. Kind 1 is an *ordinary* turn, which only commits that have read something obey. Kind 0
+is an *exclusive* turn, which all writes obey. Release c2fd04af writes only 0, and ignores the kind.
 
-While a turn, or a request that waits for a turn or a claim, may exist, the table of blocked requests begins with a *marker*, a
-waiter with ticket 0 that nothing wakes. Only then does held_writes.pyx look for turns. The marker ends with the leadership.
+held_writes.pyx looks for turns only while `BlockedRequests.may_hold` is set. That flag ends with the leadership.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t
 from libc.string cimport memcmp, memset
 
 from tenure._core.literals cimport starts_with_literal
 from tenure._core.vec cimport Vec
-from tenure._store.state.compiled cimport Store, blocked_add, put_string
+from tenure._store.state.compiled cimport Store, put_string
 from tenure._store.tree.compiled cimport BY_KEY, INTERNAL_DATABASE, Cursor, Item, Key, cursor_item, cursor_seek, item_key
 
 cdef enum:
     MAX_COVER_BYTES = 1 << 20
     TURN_NAME_BYTES = 14
-    TURN_MARKER_TICKET = 0
+    KIND_EXCLUSIVE = 0
 
-cdef uint64_t HAS_READ = <uint64_t>1 << 63      # in `Wait.rank`: the request is a commit with reads, and obeys ordinary turns
 cdef Key TURN_KEY_PREFIX = Key(b"lock\0turn:", len(b"lock\0turn:"))
 
 
@@ -49,21 +47,11 @@ cdef const Item* first_turn(const Store* s, Cursor* at) noexcept nogil:
     return turn_at(at)
 
 
-cdef inline bint has_turn_marker(const Store* s) noexcept nogil:
-    return s.head.blocked.waiters.size != 0 and s.head.blocked.waiters.data[0].ticket == TURN_MARKER_TICKET
-
-
-cdef void add_turn_marker(Store* s) noexcept nogil:
-    """Have later requests checked against turns. If memory is short, they are not checked, which costs only retries."""
-    if not has_turn_marker(s):
-        blocked_add(&s.head.blocked, TURN_MARKER_TICKET, INT64_MAX, False, INTERNAL_DATABASE, NULL, 0, Key(b"", 0))
-
-
 cdef void mark_inherited_turns(Store* s) noexcept nogil:
     """Call when evaluation begins, since an earlier leader may have granted turns."""
     cdef Cursor at
     if first_turn(s, &at) != NULL:
-        add_turn_marker(s)
+        s.head.blocked.may_hold = True
 
 
 cdef bint put_turn(Store* s, Key key, Key held, int64_t expiry_ms, Key cover) noexcept nogil:
@@ -74,5 +62,5 @@ cdef bint put_turn(Store* s, Key key, Key held, int64_t expiry_ms, Key cover) no
         value.append(held.bytes, held.size) and value.append(&s.head.now_ms, 8) and value.append(cover.bytes, cover.size)
         and put_string(&s.head, INTERNAL_DATABASE, key, expiry_ms, Key(value.data, <uint32_t>value.size)))
     value.release()
-    add_turn_marker(s)
+    s.head.blocked.may_hold = True
     return fits

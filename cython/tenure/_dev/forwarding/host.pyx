@@ -12,12 +12,13 @@ from libc.string cimport memset
 from tenure._core.blob cimport Blob, blob_new, blob_release
 from tenure._core.compiled cimport NativeMachine
 from tenure._core.evaluation cimport REPORTED_ALL
+from tenure._core.treap cimport TreapNode, treap_first, treap_next
 from tenure._core.vec cimport Vec
 from tenure._dev.forwarding.compiled cimport (
-    Evaluator, Forwarder, PeerRequests, evaluator_end, evaluator_free, evaluator_new, evaluator_step, evaluator_tick,
-    forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free, forwarder_new, forwarder_on_answer,
-    forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick, peer_requests_cancel, peer_requests_free,
-    peer_requests_new, peer_requests_on_data, peer_requests_tick,
+    Evaluator, Forwarder, ParkedRequest, PeerRequests, evaluator_end, evaluator_free, evaluator_new, evaluator_step,
+    evaluator_tick, forwarder_answers_lost, forwarder_applied, forwarder_commands_lost, forwarder_free, forwarder_new,
+    forwarder_on_answer, forwarder_step, forwarder_submit, forwarder_submit_in_lane, forwarder_tick, peer_requests_cancel,
+    peer_requests_free, peer_requests_new, peer_requests_on_data, peer_requests_tick,
 )
 from tenure._dev.forwarding.stage cimport (
     MAX_MEMBER_ID, OUTCOME_CLOSED, OUTCOME_LOST, OUTCOME_OK, OUTCOME_UNKNOWN, FakeRaft, Member, Proposal, Transport,
@@ -227,9 +228,11 @@ cdef class Host:
     @property
     def blocked(self) -> int:
         """The number of blocked requests, excluding cancelled ones."""
-        cdef size_t i, count = 0
-        for i in range(self.evaluator.blocked_requests.size):
-            count += not caller_gave_up(&self.evaluator.blocked_requests.data[i].caller)
+        cdef const TreapNode* node = treap_first(&self.evaluator.blocked_requests)
+        cdef size_t count = 0
+        while node != NULL:
+            count += not caller_gave_up(&(<const ParkedRequest*>node).request.caller)
+            node = treap_next(&self.evaluator.blocked_requests, node)
         return count
 
     # ------------------------------------------------------------------------------------------------- connections

@@ -10,6 +10,7 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
 from tenure._core.blob cimport Blob
 from tenure._core.evaluation cimport Evaluation, MemberBuilds
+from tenure._core.treap cimport Treap, TreapNode
 from tenure._core.vec cimport Vec
 from tenure._host.group.compiled cimport Member
 from tenure._host.state.compiled cimport Caller, Completion
@@ -24,6 +25,10 @@ cdef struct Request:
     uint64_t ticket             # identifies the request; increases in order of arrival
     Blob* request
     Caller caller
+
+cdef struct ParkedRequest:
+    TreapNode node              # must be the first field, because its address is cast to ParkedRequest*
+    Request request
 
 cdef struct EvaluatedRequest:
     Caller caller
@@ -58,7 +63,7 @@ cdef struct Evaluator:
     int64_t gather_until_ns
     # a long request, such as a script, that continues in the next loop iteration; `paused_request.request` is null if none
     Request paused_request
-    Vec[Request] blocked_requests   # requests that are blocked until some event, as BLPOP is; sorted by ticket
+    Treap blocked_requests          # a `ParkedRequest` for each request that is blocked until some event, as BLPOP is
     Vec[char] answer                # the buffer for the current request's answer; keeps a paused request's partial answer
     Vec[char] pause_answer          # a second answer buffer, for requests answered while `paused_request` occupies `answer`
     # when to check next whether a request in `queue` can be answered without waiting for `paused_request` to finish

@@ -6,56 +6,73 @@
 # changed nothing, and is sent to the next leader when leadership changes.
 #
 #     signal     a touched key, and the last ticket that was retried for that key; the next higher ticket is retried next
+#     held       a waiter for a turn or a claim (held_writes.pyx)
+#     lane       the held requests of one connection. Only the first has keys; each of the others is retried once it is first.
 #
-# Only the store's writer uses the table.
+# Adding, waking or removing a waiter takes logarithmic time for each of its keys. Only the store's writer uses the table.
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
+from tenure._core.treap cimport Treap, TreapNode
 from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport Key
 
 cdef enum:
+    LANE_KEY_INDEX = 0xFFFFFFFE
     ID_KEY_INDEX = 0xFFFFFFFF
     WITHDRAWN_DEADLINE = 0
+
+cdef struct WaitedKey:
+    TreapNode node              # must be the first field, because its address is cast to WaitedKey*
+    Waiter* waiter
+    uint32_t key_index          # an index into the waiter's keys, or the constant for its id or its lane
 
 cdef struct Waiter:
     uint64_t ticket
     int64_t deadline_ms         # the deadline, in the group's time; INT64_MAX if none
     bint wake_on_delete         # the waiter is also retried when one of its keys is deleted
+    bint is_held
     uint32_t database
     uint32_t key_count
-    Key* keys                   # stored after the struct, in one allocation with the keys' bytes and the note
+    Key* keys                   # stored after the struct, in one allocation with `by_key`, the keys' bytes and the note
     Key note                    # bytes that the blocked command saved, and gets back when it is retried
     uint64_t id                 # a number by which the waiter can be signalled without a key (`blocked_set_id`); 0 if none
-
-cdef struct WaitedKey:
-    uint64_t digest
-    uint64_t ticket
-    Waiter* waiter
-    uint32_t key_index          # an index into the waiter's keys; ID_KEY_INDEX: this entry stands for the waiter's id
+    uint64_t lane               # 0 if none
+    WaitedKey* by_key
+    WaitedKey by_ticket, by_deadline, by_id, by_lane
 
 cdef struct Signal:
     uint64_t digest
     uint64_t last_visited_ticket
 
 cdef struct BlockedRequests:
-    Vec[Waiter*] waiters          # sorted by ticket
-    Vec[WaitedKey] keys           # an entry for each key or id of each waiter; sorted by digest, then by ticket
+    Treap waiters                 # by ticket
+    Treap keys                    # a node for each key, id and lane of each waiter; by digest, then by ticket
+    Treap deadlines               # by deadline, then by ticket. A deadline that has been found to be over counts as 0.
     Vec[Signal] signals
-    int64_t earliest_deadline_ms  # no waiter times out before this
+    size_t held_count
+    bint may_hold                 # a turn or a held request may exist, so every request must be checked
     uint32_t wake_on_delete       # the number of waiters with `wake_on_delete`
     Waiter* retrying              # the waiter that is being retried; the table frees it
     bint timed_out                # the waiter in `retrying` is being retried because it has timed out
 
-# Adds a waiter. `note` is copied, and the command gets it back when it is retried. Returns False if out of memory.
-cdef bint blocked_add(
+# Adds a waiter. `note` is copied, and the command gets it back when it is retried. Returns null if out of memory.
+cdef Waiter* blocked_add(
     BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint wake_on_delete, uint32_t database, const Key* keys,
     uint32_t count, Key note) noexcept nogil
-# Gives a waiter an id, which `blocked_signal` accepts instead of a key. False if out of memory.
-cdef bint blocked_set_id(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil
+# Marks a waiter that was just added as held, and puts it into `lane`, unless that is 0.
+cdef void blocked_hold(BlockedRequests* w, Waiter* waiter, uint64_t lane) noexcept nogil
+# Gives a waiter an id other than 0, which `blocked_signal` accepts instead of a key.
+cdef void blocked_set_id(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil
 cdef void blocked_remove(BlockedRequests* w, uint64_t ticket) noexcept nogil
 # Cancels the wait of the waiters with this key and note. Their deadline becomes WITHDRAWN_DEADLINE, so they time out at once.
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil
+
+# These return the waiter with the lowest ticket; null if there is none.
+cdef const Waiter* blocked_first_for_key(const BlockedRequests* w, uint32_t database, Key key) noexcept nogil
+cdef const Waiter* blocked_first_in_lane(const BlockedRequests* w, uint64_t lane) noexcept nogil
+# INT64_MAX if no waiter has a deadline.
+cdef int64_t blocked_earliest_deadline_ms(const BlockedRequests* w) noexcept nogil
 
 # Reports that a key was changed.
 cdef void blocked_signal_key(BlockedRequests* w, uint32_t database, Key key) noexcept nogil
@@ -68,7 +85,7 @@ cdef const WaitedKey* blocked_next_signalled(BlockedRequests* w) noexcept nogil
 cdef uint64_t blocked_retry(BlockedRequests* w, const WaitedKey* key) noexcept nogil
 cdef void blocked_skip(BlockedRequests* w, const WaitedKey* key) noexcept nogil
 cdef void blocked_drop_signal(BlockedRequests* w) noexcept nogil
-# Removes a waiter that has timed out and returns its ticket; 0 if none.
+# Removes the first to arrive of the waiters that have timed out, and returns its ticket; 0 if none.
 cdef uint64_t blocked_retry_timed_out(BlockedRequests* w, int64_t now_ms) noexcept nogil
 # Returns the waiter of `ticket` if that request is being retried; null on a request's first attempt.
 cdef const Waiter* blocked_find_retrying(const BlockedRequests* w, uint64_t ticket) noexcept nogil

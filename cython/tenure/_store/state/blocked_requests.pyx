@@ -1,21 +1,14 @@
-"""Keeps blocked requests in arrays sorted by ticket and by key, and finds those that a write wakes."""
+"""Keeps blocked requests in order of ticket, of key and of deadline, and finds those that a write wakes."""
 
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int64_t, uint32_t, uint64_t
 from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp
+
+from tenure._core.treap cimport Treap, TreapNode, treap_find, treap_first, treap_insert, treap_next, treap_remove, treap_seek
 from tenure._core.vec cimport Vec
 from tenure._store.tree.compiled cimport digest_bytes
 
-ctypedef bint (*Order)(WaitedKey a, WaitedKey b) noexcept nogil
-
-cdef extern from "<algorithm>" namespace "std" nogil:
-    void sort(WaitedKey* begin, WaitedKey* end, Order before) noexcept
-    void inplace_merge(WaitedKey* begin, WaitedKey* middle, WaitedKey* end, Order before) noexcept
-
 cdef enum:
-    # If a waiter has at most this many keys, they are inserted and removed one by one, which shifts the sorted array
-    # each time. More keys are merged or removed in one pass.
-    BULK_KEYS_THRESHOLD = 32
     # `blocked_signal` searches this many of the latest signals for the same key, before it adds a new one. A missed
     # duplicate only costs a retry.
     RECENT_SIGNALS = 32
@@ -25,34 +18,13 @@ cdef enum:
 cdef uint64_t SIGNAL_DONE = UINT64_MAX
 
 
-cdef bint waited_key_less(WaitedKey a, WaitedKey b) noexcept nogil:
-    return a.digest < b.digest or (a.digest == b.digest and a.ticket < b.ticket)
+cdef inline Waiter* waiter_at(const TreapNode* node) noexcept nogil:
+    return (<const WaitedKey*>node).waiter if node != NULL else NULL
 
 
-cdef size_t position_of_ticket(const BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    """The position of the first waiter whose ticket is at least `ticket`."""
-    cdef size_t low = 0, high = w.waiters.size, middle
-    while low < high:
-        middle = (low + high) // 2
-        if w.waiters.data[middle].ticket < ticket:
-            low = middle + 1
-        else:
-            high = middle
-    return low
-
-
-cdef size_t position_of_key(const BlockedRequests* w, uint64_t digest, uint64_t ticket) noexcept nogil:
-    """The position of the first entry of `w.keys` that does not sort before (digest, ticket)."""
-    cdef size_t low = 0, high = w.keys.size, middle
-    cdef const WaitedKey* one
-    while low < high:
-        middle = (low + high) // 2
-        one = &w.keys.data[middle]
-        if one.digest < digest or (one.digest == digest and one.ticket < ticket):
-            low = middle + 1
-        else:
-            high = middle
-    return low
+cdef void link_waiter(Treap* tree, WaitedKey* entry, Waiter* waiter, uint64_t major, uint32_t key_index) noexcept nogil:
+    entry.waiter, entry.key_index = waiter, key_index
+    treap_insert(tree, &entry.node, major, waiter.ticket)
 
 
 cdef Key append_key_copy(Vec[char]* out, Key bytes) noexcept nogil:
@@ -68,11 +40,13 @@ cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogi
     cdef uint32_t i
     for i in range(count):
         size += keys[i].size
-    waiter = <Waiter*>malloc(sizeof(Waiter) + count * sizeof(Key) + size)
+    waiter = <Waiter*>malloc(sizeof(Waiter) + count * (sizeof(WaitedKey) + sizeof(Key)) + size)
     if waiter == NULL:
         return NULL
-    waiter.id = 0
-    waiter.keys = <Key*>(waiter + 1)
+    waiter.id = waiter.lane = 0
+    waiter.is_held = False
+    waiter.by_key = <WaitedKey*>(waiter + 1)
+    waiter.keys = <Key*>(waiter.by_key + count)
     waiter.key_count = count
     out.borrow(<char*>(waiter.keys + count), size)
     for i in range(count):
@@ -84,110 +58,99 @@ cdef Waiter* waiter_new(const Key* keys, uint32_t count, Key note) noexcept nogi
     return waiter
 
 
-cdef bint blocked_add(
+cdef Waiter* blocked_add(
         BlockedRequests* w, uint64_t ticket, int64_t until_ms, bint wake_on_delete, uint32_t database, const Key* keys,
         uint32_t count, Key note) noexcept nogil:
-    cdef Waiter* waiter
-    cdef WaitedKey one
-    cdef size_t earlier = w.keys.size
+    cdef Waiter* waiter = waiter_new(keys, count, note)
     cdef uint32_t i
-    if not w.keys.reserve(w.keys.size + count) or not w.waiters.reserve(w.waiters.size + 1):
-        return False
-    waiter = waiter_new(keys, count, note)
     if waiter == NULL:
-        return False
-    waiter.ticket = one.ticket = ticket
+        return NULL
+    waiter.ticket = ticket
     waiter.deadline_ms = until_ms
     waiter.wake_on_delete = wake_on_delete
     waiter.database = database
-    one.waiter = waiter
     for i in range(count):
-        one.digest = digest_bytes(keys[i].bytes, keys[i].size, database)
-        one.key_index = i
-        w.keys.insert(position_of_key(w, one.digest, ticket) if count <= BULK_KEYS_THRESHOLD else w.keys.size, one)
-    if count > BULK_KEYS_THRESHOLD:
-        sort(w.keys.data + earlier, w.keys.data + w.keys.size, waited_key_less)
-        inplace_merge(w.keys.data, w.keys.data + earlier, w.keys.data + w.keys.size, waited_key_less)
-    w.waiters.insert(position_of_ticket(w, ticket), waiter)
-    w.earliest_deadline_ms = min(w.earliest_deadline_ms, until_ms) if w.waiters.size > 1 else until_ms
+        link_waiter(&w.keys, &waiter.by_key[i], waiter, digest_bytes(keys[i].bytes, keys[i].size, database), i)
+    link_waiter(&w.waiters, &waiter.by_ticket, waiter, ticket, 0)
+    link_waiter(&w.deadlines, &waiter.by_deadline, waiter, <uint64_t>max(until_ms, <int64_t>0), 0)
     w.wake_on_delete += wake_on_delete
-    return True
+    return waiter
 
 
-cdef bint blocked_set_id(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
-    cdef size_t at = position_of_ticket(w, ticket)
-    cdef WaitedKey one
-    if at == w.waiters.size or w.waiters.data[at].ticket != ticket:
-        return True
-    one.digest = id
-    one.ticket = ticket
-    one.waiter = w.waiters.data[at]
-    one.key_index = ID_KEY_INDEX
-    if not w.keys.insert(position_of_key(w, id, ticket), one):
-        return False
-    one.waiter.id = id
-    return True
+cdef void blocked_hold(BlockedRequests* w, Waiter* waiter, uint64_t lane) noexcept nogil:
+    waiter.is_held = w.may_hold = True
+    w.held_count += 1
+    if lane:
+        waiter.lane = lane
+        link_waiter(&w.keys, &waiter.by_lane, waiter, lane, LANE_KEY_INDEX)
 
 
-cdef void remove_keys_singly(BlockedRequests* w, const Waiter* waiter) noexcept nogil:
-    cdef uint64_t digest
+cdef void blocked_set_id(BlockedRequests* w, uint64_t ticket, uint64_t id) noexcept nogil:
+    cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, ticket, 0))
+    if waiter != NULL and waiter.id == 0:
+        waiter.id = id
+        link_waiter(&w.keys, &waiter.by_id, waiter, id, ID_KEY_INDEX)
+
+
+cdef Waiter* remove_waiter(BlockedRequests* w, Waiter* waiter) noexcept nogil:
+    """Remove a waiter from the table, and return it."""
     cdef uint32_t i
     for i in range(waiter.key_count):
-        digest = digest_bytes(waiter.keys[i].bytes, waiter.keys[i].size, waiter.database)
-        w.keys.remove(position_of_key(w, digest, waiter.ticket))
+        treap_remove(&w.keys, &waiter.by_key[i].node)
     if waiter.id:
-        w.keys.remove(position_of_key(w, waiter.id, waiter.ticket))
-
-
-cdef void remove_keys_in_one_pass(BlockedRequests* w, const Waiter* waiter) noexcept nogil:
-    cdef size_t kept = 0, i
-    for i in range(w.keys.size):
-        if w.keys.data[i].waiter != waiter:
-            w.keys.data[kept] = w.keys.data[i]
-            kept += 1
-    w.keys.size = kept
-
-
-cdef Waiter* remove_waiter(BlockedRequests* w, size_t at) noexcept nogil:
-    """Remove a waiter from the table."""
-    cdef Waiter* waiter = w.waiters.data[at]
-    if waiter.key_count <= BULK_KEYS_THRESHOLD:
-        remove_keys_singly(w, waiter)
-    else:
-        remove_keys_in_one_pass(w, waiter)
-    w.waiters.remove(at)
+        treap_remove(&w.keys, &waiter.by_id.node)
+    if waiter.lane:
+        treap_remove(&w.keys, &waiter.by_lane.node)
+        blocked_signal(w, waiter.lane)
+    treap_remove(&w.waiters, &waiter.by_ticket.node)
+    treap_remove(&w.deadlines, &waiter.by_deadline.node)
+    w.held_count -= waiter.is_held
     w.wake_on_delete -= waiter.wake_on_delete
     return waiter
 
 
 cdef void blocked_remove(BlockedRequests* w, uint64_t ticket) noexcept nogil:
-    cdef size_t at = position_of_ticket(w, ticket)
-    if at < w.waiters.size and w.waiters.data[at].ticket == ticket:
-        free(remove_waiter(w, at))
+    cdef Waiter* waiter = waiter_at(treap_find(&w.waiters, ticket, 0))
+    if waiter != NULL:
+        free(remove_waiter(w, waiter))
+
+
+cdef void mark_as_timed_out(BlockedRequests* w, Waiter* waiter) noexcept nogil:
+    treap_remove(&w.deadlines, &waiter.by_deadline.node)
+    treap_insert(&w.deadlines, &waiter.by_deadline.node, 0, waiter.ticket)
 
 
 cdef void blocked_withdraw(BlockedRequests* w, uint32_t database, Key key, Key note) noexcept nogil:
     cdef uint64_t digest = digest_bytes(key.bytes, key.size, database)
-    cdef size_t i = position_of_key(w, digest, 0)
-    cdef Waiter* waiter
-    while i < w.keys.size and w.keys.data[i].digest == digest:
-        waiter = w.keys.data[i].waiter
+    cdef Waiter* waiter = waiter_at(treap_find(&w.keys, digest, 0))
+    while waiter != NULL:
         if waiter.note.size == note.size and memcmp(waiter.note.bytes, note.bytes, note.size) == 0:
-            waiter.deadline_ms = w.earliest_deadline_ms = WITHDRAWN_DEADLINE
-        i += 1
+            waiter.deadline_ms = WITHDRAWN_DEADLINE
+            mark_as_timed_out(w, waiter)
+        waiter = waiter_at(treap_find(&w.keys, digest, waiter.ticket + 1))
 
 
 cdef void blocked_clear(BlockedRequests* w) noexcept nogil:
     """Drops all waiters and frees all memory."""
-    cdef size_t i
-    for i in range(w.waiters.size):
-        free(w.waiters.data[i])
+    while w.waiters.root != NULL:
+        free(remove_waiter(w, waiter_at(w.waiters.root)))
     free(w.retrying)
     w.retrying = NULL
-    w.waiters.release()
-    w.keys.release()
     w.signals.release()
-    w.wake_on_delete = 0
+    w.may_hold = False
+
+
+cdef const Waiter* blocked_first_for_key(const BlockedRequests* w, uint32_t database, Key key) noexcept nogil:
+    return waiter_at(treap_find(&w.keys, digest_bytes(key.bytes, key.size, database), 0))
+
+
+cdef const Waiter* blocked_first_in_lane(const BlockedRequests* w, uint64_t lane) noexcept nogil:
+    return waiter_at(treap_find(&w.keys, lane, 0))
+
+
+cdef int64_t blocked_earliest_deadline_ms(const BlockedRequests* w) noexcept nogil:
+    cdef const Waiter* first = waiter_at(treap_first(&w.deadlines))
+    return first.deadline_ms if first != NULL else INT64_MAX
 
 
 # ------------------------------------------------------------------------------------------------------------- signals
@@ -206,8 +169,8 @@ cdef Signal* first_signal(BlockedRequests* w) noexcept nogil:
 
 cdef void blocked_signal(BlockedRequests* w, uint64_t digest) noexcept nogil:
     cdef Signal fresh
-    cdef size_t i = position_of_key(w, digest, 0)
-    if i == w.keys.size or w.keys.data[i].digest != digest:
+    cdef size_t i
+    if treap_find(&w.keys, digest, 0) == NULL:
         return
     for i in range(w.signals.size - min(w.signals.size, <size_t>RECENT_SIGNALS), w.signals.size):
         if w.signals.data[i].digest == digest and w.signals.data[i].last_visited_ticket != SIGNAL_DONE:
@@ -224,38 +187,42 @@ cdef void blocked_signal_key(BlockedRequests* w, uint32_t database, Key key) noe
 
 cdef void blocked_signal_database(BlockedRequests* w, uint32_t database) noexcept nogil:
     """Reports that any key of a database may have changed."""
-    cdef size_t i
-    for i in range(w.keys.size):
-        if w.keys.data[i].waiter.database == database and (i == 0 or w.keys.data[i - 1].digest != w.keys.data[i].digest):
-            blocked_signal(w, w.keys.data[i].digest)
+    cdef const TreapNode* node = treap_first(&w.keys)
+    cdef uint64_t signalled = 0
+    while node != NULL:
+        if waiter_at(node).database == database and node.major != signalled:
+            signalled = node.major
+            blocked_signal(w, signalled)
+        node = treap_next(&w.keys, node)
 
 
 cdef const WaitedKey* blocked_next_signalled(BlockedRequests* w) noexcept nogil:
-    cdef Signal* first
-    cdef size_t at
+    cdef const Signal* signal
+    cdef const WaitedKey* one
     while w.signals.size:
-        first = first_signal(w)
-        at = position_of_key(w, first.digest, first.last_visited_ticket + 1)
-        if at < w.keys.size and w.keys.data[at].digest == first.digest:
-            return &w.keys.data[at]
+        signal = first_signal(w)
+        one = <const WaitedKey*>treap_find(&w.keys, signal.digest, signal.last_visited_ticket + 1)
+        if one != NULL and (one.key_index != LANE_KEY_INDEX or (
+                one.waiter.key_count == 0 and one.waiter == blocked_first_in_lane(w, signal.digest))):
+            return one
         blocked_drop_signal(w)
     return NULL
 
 
-cdef uint64_t begin_retry(BlockedRequests* w, size_t at, bint timed_out) noexcept nogil:
+cdef uint64_t begin_retry(BlockedRequests* w, Waiter* waiter, bint timed_out) noexcept nogil:
     free(w.retrying)
-    w.retrying = remove_waiter(w, at)
+    w.retrying = remove_waiter(w, waiter)
     w.timed_out = timed_out
-    return w.retrying.ticket
+    return waiter.ticket
 
 
 cdef uint64_t blocked_retry(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    first_signal(w).last_visited_ticket = key.ticket
-    return begin_retry(w, position_of_ticket(w, key.ticket), False)
+    blocked_skip(w, key)
+    return begin_retry(w, key.waiter, False)
 
 
 cdef void blocked_skip(BlockedRequests* w, const WaitedKey* key) noexcept nogil:
-    first_signal(w).last_visited_ticket = key.ticket
+    first_signal(w).last_visited_ticket = key.waiter.ticket
 
 
 cdef void blocked_drop_signal(BlockedRequests* w) noexcept nogil:
@@ -265,16 +232,14 @@ cdef void blocked_drop_signal(BlockedRequests* w) noexcept nogil:
 
 
 cdef uint64_t blocked_retry_timed_out(BlockedRequests* w, int64_t now_ms) noexcept nogil:
-    cdef int64_t earliest_ms = INT64_MAX
-    cdef size_t i
-    if w.waiters.size == 0 or w.earliest_deadline_ms > now_ms:
-        return 0
-    for i in range(w.waiters.size):
-        if w.waiters.data[i].deadline_ms <= now_ms:
-            return begin_retry(w, i, True)
-        earliest_ms = min(earliest_ms, w.waiters.data[i].deadline_ms)
-    w.earliest_deadline_ms = earliest_ms
-    return 0
+    cdef Waiter* waiter
+    while True:
+        waiter = waiter_at(treap_seek(&w.deadlines, 1, 0, NULL))
+        if waiter == NULL or waiter.deadline_ms > now_ms:
+            break
+        mark_as_timed_out(w, waiter)
+    waiter = waiter_at(treap_find(&w.deadlines, 0, 0))
+    return begin_retry(w, waiter, True) if waiter != NULL else 0
 
 
 cdef const Waiter* blocked_find_retrying(const BlockedRequests* w, uint64_t ticket) noexcept nogil:

@@ -9,6 +9,7 @@
 # The lookups are thread-safe, and `find_claim` terminates even under a revoked pin.
 
 from libc.stdint cimport int64_t
+from libc.string cimport memcpy
 
 from tenure._core.literals cimport append_literal
 from tenure._core.vec cimport Vec
@@ -16,6 +17,9 @@ from tenure._store.tree.compiled cimport CLAIMS_KEYSPACE, Item, Key, Root
 
 cdef enum:
     TRANSACTION_ID_BYTES = 16
+    STUCK_CLAIM_MS = 250        # a commit takes milliseconds, so the transaction of an older claim must be stuck
+    RECORD_PREFIX_BYTES = 4
+    RECORD_KEY_BYTES = RECORD_PREFIX_BYTES + TRANSACTION_ID_BYTES
 
 cdef struct Claim:
     char id[TRANSACTION_ID_BYTES]
@@ -38,6 +42,19 @@ cdef inline bint is_claimed(const char* base, const Root* root, unsigned int dat
     return has_claims(root) and database == 0 and find_claim(base, root, key) != NULL
 
 
+cdef inline Key transaction_record_key(const char* prefix, Key id, char* into) noexcept nogil:
+    """Write the key of a transaction's record to `into`. Its record "part" exists exactly as long as its claims."""
+    memcpy(into, prefix, RECORD_PREFIX_BYTES)
+    memcpy(into + RECORD_PREFIX_BYTES, id.bytes, TRANSACTION_ID_BYTES)
+    return Key(into, RECORD_KEY_BYTES)
+
+
 cdef inline bint put_claim_refusal(Vec[char]* reply) noexcept nogil:
-    """Append the Redis reply for `tenure.connect`, whose tasks share connections, and so must not wait at a member."""
-    return append_literal(reply, b"-TRYAGAIN a transaction over groups has claimed the key: the command was not executed\r\n")
+    """Append the Redis reply for `tenure.connect`, whose tasks share connections, and so must not wait at a member.
+
+    Clients recognize the reply by its first five words.
+    """
+    return append_literal(
+        reply,
+        b"-TRYAGAIN a transaction over groups has claimed the key, or a transaction has its turn: "
+        b"the command was not executed\r\n")
