@@ -20,6 +20,7 @@ from tests.fuzz.report import Report, as_command, excerpt, read_log, table
 
 TARGETS = (
     "frame", "message", "handshake", "roster", "core", "resp", "redis", "log", "history", "snapshot", "entry", "dump",
+    "waiting",
 )  # fmt: skip
 CANARY = "canary"
 CANARY_SECONDS = 180

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.faults import record_formats
-from tests.fuzz import archive, command_seeds
+from tests.fuzz import archive, command_seeds, waiting_seeds
 from tests.fuzz.command_seeds import array
 
 from tenure._dev import handshake_driver as handshake
@@ -364,6 +364,7 @@ def seeds() -> dict[str, dict[str, bytes]]:
         "entry": programs(),
         "dump": dumps(),
         "core": cores(),
+        "waiting": waiting_seeds.seeds(),
     }
 
 

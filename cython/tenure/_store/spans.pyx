@@ -30,8 +30,8 @@ from tenure._core.evaluation cimport EVALUATION_DONE, EVALUATION_MALFORMED, EVAL
 from tenure._core.literals cimport starts_with_literal
 from tenure._core.vec cimport Vec
 from tenure._store.state.compiled cimport (
-    CLAIM_IGNORES, EFFECT_CLAIM, EFFECT_STRING, NEVER, RECORD_KEY_BYTES, RECORD_PREFIX_BYTES, TRANSACTION_ID_BYTES, Change, Claim,
-    Store, drop_key, find_claim, is_expired, key_find, put_claim, put_string, store_admits_growth, store_begin_write,
+    CLAIM_IGNORES, EFFECT_CLAIM, EFFECT_STRING, NEVER, RECORD_KEY_BYTES, RECORD_PREFIX_BYTES, TRANSACTION_ID_BYTES, Change,
+    Claim, Store, drop_key, find_claim, is_expired, key_find, put_claim, put_string, store_admits_growth, store_begin_write,
     store_confirm_expiries, store_find_key, store_lacked_memory, store_meet_claim, store_undo, swap_version,
     transaction_record_key, value_bytes,
 )

@@ -148,6 +148,40 @@ def test_later_commands_of_a_connection_wait_behind_the_one_at_a_claim(group):
     assert [ticket for ticket in group.answers if ticket in tickets] == tickets
 
 
+def count_retries(group) -> list[int]:
+    """Return a list that receives the ticket of each request that the group retries."""
+    retried, host = [], group.machine._host
+
+    class Counting:
+        def __getattr__(self, name):
+            return getattr(host, name)
+
+        def woken(self, now_ms):
+            if ticket := host.woken(now_ms):
+                retried.append(ticket)
+            return ticket
+
+    group.machine._host = Counting()
+    return retried
+
+
+def test_requests_at_a_claim_are_retried_neither_by_other_commits_nor_often(group):
+    group.prepare()
+    alone = group.command("GET k")
+    pipeline = [group.command("APPEND k +", lane=7) for _ in range(50)]
+    retried = count_retries(group)
+    group.prepare(TWO, {b"other": None})
+    group.finish(TWO)
+    assert retried == []
+    for _ in range(40):
+        group.advance(250)
+    assert retried == [alone, pipeline[0]] * 6  # after 0.25, 0.5, 1, 2, 4 and 8 s
+    retried.clear()
+    group.finish()
+    assert retried == [alone, *pipeline]
+    assert group.answers[pipeline[-1]] == b":53\r\n"
+
+
 def test_prepare_checks_reads_locks_and_other_claims(group):
     assert group.prepare(reads={b"free": True, b"k": False})[:2] == (Status.CHANGED, 1)
     assert group.prepare(proofs=[(b"lock", 1, 1)])[:2] == (Status.NOT_HELD, 0)

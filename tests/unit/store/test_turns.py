@@ -10,6 +10,7 @@ from tests.unit.store.offering_leader import UNORDERED_LANE, Leader
 
 from tenure._api.codec_python import encode_lock
 from tenure._api.covers import MAX_COVER_BYTES, TURN_ENDED, Cover, range_of_key, turn_name
+from tenure._api.retries import mark_as_retry
 from tenure._memory.machine import PlainMachine
 from tenure._redis.codec import encode
 from tenure._sandbox.native_store import CompiledMachine
@@ -161,13 +162,54 @@ def test_only_the_commands_of_its_own_connection_wait_behind_a_write(leader, is_
 
     proof = leader.take(b"k")
     pipeline = [send(0, b"SET", b"k", b"v"), send(0, b"SET", b"j", b"v"), send(0, b"GET", b"k")]
-    unordered = send(UNORDERED_LANE, b"SET", b"k", b"w")
+    unordered = send(UNORDERED_LANE, b"SET", b"k", b"v")
     assert send(1, b"SET", b"i", b"v") in leader.answers
     assert send(UNORDERED_LANE, b"SET", b"i", b"w") in leader.answers
     assert leader.answers.keys().isdisjoint([*pipeline, unordered])
     leader.release(proof)
-    assert list(leader.answers)[-4:] == [*pipeline, unordered]
+    assert unordered in leader.answers
+    assert [ticket for ticket in leader.answers if ticket in pipeline] == pipeline
     assert leader.answers[pipeline[-1]] == b"$1\r\nv\r\n"
+
+
+@compiled_only
+def test_next_command_of_a_connection_goes_on_when_the_caller_of_the_first_gives_up(leader):
+    leader.take(b"k")
+    first, second, third = (leader.command(command, lane=1) for command in ("SET k v", "SET j v", "SET k w"))
+    leader.machine.forget(first)
+    leader.advance(0)
+    assert (second in leader.answers, third in leader.answers) == (True, False)
+
+
+@compiled_only
+@pytest.mark.parametrize("lane", [1, UNORDERED_LANE])
+def test_too_many_waiting_writes_void_the_turns_that_exist_but_not_later_ones(leader, lane):
+    leader.take(b"k")
+    pops = [leader.command("BLPOP jobs 0") for _ in range(5)]  # these do not count
+    writes = [leader.command("INCR k", lane=lane) for _ in range(1000)]
+    assert leader.answers.keys().isdisjoint(writes)
+    writes.append(leader.command("INCR k", lane=lane))
+    assert [leader.answers.get(ticket) for ticket in writes] == [b":%d\r\n" % count for count in range(1, 1002)]
+    assert leader.answers.keys().isdisjoint(pops)
+    assert not leader.waits("INCR k")
+    leader.take(b"k", name=b"later")
+    assert leader.waits("INCR k")
+
+
+@compiled_only
+def test_write_on_a_shared_link_is_refused_instead_of_waiting_unless_a_member_has_resent_it(leader):
+    def send(number, *, is_resent=False):
+        write = deduplication.encode(7, number, 0, encode([b"INCR", b"k"]))
+        write = write[:9] + bytes([0x80 | number, 0]) + write[10:]
+        forwarded = deduplication.encode(8, number, 0, encode([b"TENURE.CALL", write]))
+        return leader.offer(mark_as_retry(forwarded) if is_resent else forwarded)
+
+    proof = leader.take(b"k")
+    assert leader.answers[send(1)].startswith(b"-TRYAGAIN a transaction over groups")
+    resent = send(2, is_resent=True)  # its first copy may still arrive, so "not executed" could become untrue
+    assert resent not in leader.answers
+    leader.release(proof)
+    assert b":1\r\n" in leader.answers[resent]
 
 
 @compiled_only

@@ -7,6 +7,7 @@ include "kit.pyx"             # helpers of all targets
 include "sizes.pyx"           # abbreviations of long strings and many elements
 include "state.pyx"           # entries and dumps of the store
 include "commands.pyx"        # Redis commands
+include "waiting.pyx"         # requests beside turns and claims
 include "core.pyx"            # the Raft core
 include "memory_files.pyx"    # a directory in memory
 include "recovered.pyx"       # checks of a recovered log

@@ -39,7 +39,7 @@ cdef const char* fuzz_canary(const char* data, size_t size, uint64_t* accepted) 
 
 
 cdef enum:
-    TARGET_COUNT = 13
+    TARGET_COUNT = 14
 
 cdef TargetSpec[TARGET_COUNT] descriptions
 
@@ -69,6 +69,7 @@ register_target(9, b"entry", fuzz_entry, stretch_string, 0, 96 * MEBIBYTE, 4096)
 register_target(10, b"dump", fuzz_dump, stretch_string, 0, 96 * MEBIBYTE, 4096)
 register_target(11, b"core", fuzz_core, NULL, 2 * KIBIBYTE, 64 * KIBIBYTE, 1024)
 register_target(12, b"roster", fuzz_roster, NULL, 64, 16 * KIBIBYTE, 4096)
+register_target(13, b"waiting", fuzz_waiting, NULL, 0, 96 * MEBIBYTE, 1024)
 
 Addresses = namedtuple("Addresses", ["run", "reseal", "bytes_per_byte", "base_bytes", "longest_input"])
 
