@@ -40,6 +40,13 @@ def parse_arguments() -> argparse.Namespace:
     deployments = searches.add_parser("deployments", parents=[common], help="a bad release of a class, which is undone")
     deployments.add_argument("seeds", type=parse_seeds, help="SEED, or FIRST:END without END")
     deployments.set_defaults(only="", faults="all")
+    for name, description, choices in [
+        ("commits", "one fault at one step of a commit over groups", "deployments or workloads"),
+    ]:
+        search = searches.add_parser(name, parents=[common], help=description)
+        search.add_argument("seeds", type=parse_seeds, help="SEED, or FIRST:END without END")
+        search.add_argument("--only", default="", metavar="NAME,...", help=f"choose only from these {choices}")
+        search.set_defaults(faults="all")
     steps = searches.add_parser("steps", parents=[common], help="one fault at each step of each rare procedure")
     steps.add_argument("patterns", nargs="*", default=["*"], metavar="PROCEDURE[/FAULT[/STEP]]", help="may contain *")
     steps.add_argument("--sample", type=int, metavar="N", help="try at most N steps for each procedure and fault")
@@ -54,7 +61,7 @@ def run_search(arguments: argparse.Namespace, simulations: list[Simulation]) -> 
     if arguments.search == "all":
         yield from run_steps(simulations, Case("steps", arguments.first_seed), "*")
         seeds = range(arguments.first_seed, arguments.first_seed + FULL_SEED_COUNT)
-        for search in ("deployments", "replacements", "random"):
+        for search in ("deployments", "commits", "replacements", "random"):
             yield from run_cases(simulations, [Case(search, seed) for seed in seeds])
     elif arguments.search == "steps":
         template = Case("steps", arguments.seed, plant=arguments.plant)

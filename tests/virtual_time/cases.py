@@ -10,7 +10,7 @@ UNREACHABLE_STEP = 10**9
 
 @dataclass(frozen=True)
 class Case:
-    search: str  # "random", "replacements", "deployments" or "steps"
+    search: str  # such as "random" or "steps"
     seed: int = 0
     series: str = ""  # "PROCEDURE/FAULT", for the search "steps"
     step: int = 0  # where the series' fault strikes; with 0, the run only counts the steps

@@ -43,6 +43,13 @@ def test_histories_of_lost_disks(simulation, first_seed):
     assert expect_no_failure(run_cases([simulation], cases)).counts["replacements begun"] > 5
 
 
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("seeds", [range(2, 3), *(range(first, 100, 10) for first in range(3))], ids=str)
+def test_bank_over_connections_survives_a_fault_at_a_step_of_its_commit(simulation, seeds):
+    counts = expect_no_failure(run_cases([simulation], [Case("commits", seed) for seed in seeds])).counts
+    assert counts["faults"] >= len(seeds) < counts["transfers over groups"]
+
+
 def test_undone_deployment_keeps_what_callers_were_told(simulation):
     assert expect_no_failure(run_cases([simulation], [Case("deployments", 1)])).counts["calls that succeeded"] >= 5
 

@@ -15,8 +15,8 @@ from tenure import errors
 from tenure.engine import State
 
 # "open" uses `tenure.open`, which reopens a failed member by itself. "engine" and "groups" use a `NativeEngine` with
-# one and three groups, and "class" uses `Replicated`.
-DEPLOYMENTS = ("open", "engine", "groups", "class")
+# one and three groups, "served" has three groups behind `tenure.connect`, and "class" uses `Replicated`.
+DEPLOYMENTS = ("open", "engine", "groups", "served", "class")
 QUERY_ERRORS = (errors.TenureError, MemoryError)  # the member may lack memory for its answer
 
 
@@ -95,7 +95,9 @@ class Cluster:
         running = {(machine.engine.member_id, machine.address) for machine in self.members}
         if listed != running or len(listed) != self.voter_count:
             return None
-        return membership if self._have_other_groups_followed(membership.voters) else None
+        return (
+            membership if self.deployment == "served" or self._have_other_groups_followed(membership.voters) else None
+        )
 
     def _have_other_groups_followed(self, voters) -> bool:
         """They follow the first group after about a second. Until then, they cannot afford to lose another disk."""

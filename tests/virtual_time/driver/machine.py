@@ -9,6 +9,7 @@ from tests.virtual_time.driver.calls import Call
 from tests.virtual_time.driver.findings import note, violation
 from tests.virtual_time.driver.first_group import FirstGroupStore
 from tests.virtual_time.driver.ledger import Ledger
+from tests.virtual_time.driver.served import ServedMembers, connect_to_groups
 from tests.virtual_time.driver.world import SECOND, Step, now, wait_until
 
 import tenure
@@ -142,6 +143,9 @@ class Machine:
         redis = f"{host_of(self.number)}:{REDIS_PORT}"
         member = {"member_id": self.member_id, "members": self.peers, "config": self.config}
         admin = self.admin_address if self.cluster.has_admin_endpoints else None
+        if deployment == "served":
+            store = connect_to_groups(self.cluster.member_nodes) if self.member_id is None else ServedMembers(self)
+            return store, getattr(store, "api", store)
         if self.member_id is None:
             store = tenure.connect([f"{host_of(node)}:{REDIS_PORT}" for node in self.cluster.member_nodes])
         elif deployment == "open":

@@ -28,11 +28,14 @@ REMOTE_CLIENT_NODES = (14, 15)
 class RandomRun(Cluster):
     """A *gentle* run strikes one machine at a time, and calls on the other machines must then succeed."""
 
-    def __init__(self, request: Request) -> None:
+    calm_s = 6  # how long the clients go on once all calls must succeed
+
+    def __init__(self, request: Request, deployment: str = "", voter_count: int = 0) -> None:
         choices = random.Random(request.seed)
         pick = choices.choice
-        deployment = pick(request.narrow(["open"] * 4 + list(DEPLOYMENTS)))
-        super().__init__(choices, deployment, voter_count=pick([3] * 7 + [5, 5, 4, 2, 1]))
+        deployment = deployment or pick(request.narrow(["open"] * 4 + list(DEPLOYMENTS)))
+        voter_count = voter_count or pick([3] * 7 + [5, 5, 4, 2, 1])
+        super().__init__(choices, deployment, min(voter_count, 3) if deployment == "served" else voter_count)
         self.request = request
         self.is_gentle = self.voter_count > 2 and pick([False, False, True])
         self.longest_fault_s = pick([3, 12, 12, 25])
@@ -116,9 +119,9 @@ class RandomRun(Cluster):
         self.machines = list(self.members)
         for machine in self.members:
             self.configure(machine)
-        if not faults.USING_NEW_MACHINES.isdisjoint(self.faults):
+        if self.deployment != "served" and not faults.USING_NEW_MACHINES.isdisjoint(self.faults):
             self.member_nodes += NEW_MEMBER_NODES
-        if self.deployment in ("open", "engine"):
+        if self.deployment in ("open", "engine", "served"):
             self.machines += [Machine(self, node) for node in REMOTE_CLIENT_NODES[: self.random.choice([0, 1, 2])]]
 
     # ---- clients
@@ -176,7 +179,7 @@ class RandomRun(Cluster):
     def begin_membership_change(self):
         """Return the membership if it may change now. One change at a time ensures that a majority keeps its data."""
         membership = self.complete_membership()
-        if membership is None or self.membership_changes == MAX_MEMBERSHIP_CHANGES:
+        if membership is None or self.membership_changes == MAX_MEMBERSHIP_CHANGES or self.deployment == "served":
             return None
         self.membership_changes += 1
         self.voters_before_change = membership.voters
@@ -213,14 +216,10 @@ class RandomRun(Cluster):
     def run(self) -> None:
         threads.in_background(self._supervise)
         self.start_all()
-        if self.random.random() < 0.3 and self.request.faults != "none":
-            faults.processes.maybe_interrupt(self, self.random.choice(self.members), self.choices_for("founding"))
-        time.sleep(self.random.choice([0.5, 3, 3]))
-        if self.request.faults != "none":
-            self._inject_faults()
+        self._disturb()
         self._heal()
         self.calm_at = now() + 14 * SECOND  # calls that began before then may have met a stale connection
-        time.sleep(20)
+        time.sleep(14 + self.calm_s)
         self.is_ending = True
         wait_until(lambda: not any(machine.client_count for machine in self.machines), 60)
         self.check_and_stop()
@@ -238,6 +237,13 @@ class RandomRun(Cluster):
                     if self.deployment != "open":
                         machine.kill()
                         self.start_if_down(machine)
+
+    def _disturb(self) -> None:
+        if self.random.random() < 0.3 and self.request.faults != "none":
+            faults.processes.maybe_interrupt(self, self.random.choice(self.members), self.choices_for("founding"))
+        time.sleep(self.random.choice([0.5, 3, 3]))
+        if self.request.faults != "none":
+            self._inject_faults()
 
     def _inject_faults(self) -> None:
         mean_gap_s = self.random.choice([0.7, 2, 4])

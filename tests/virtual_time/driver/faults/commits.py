@@ -1,22 +1,26 @@
 """Faults that strike at one step of a commit over groups."""
 
 import inspect
+import itertools
 import time
 
 from tests.virtual_time.driver import world
 from tests.virtual_time.driver.faults import clocks, network, operations, processes
 from tests.virtual_time.driver.faults.comparisons import cut_power_at_once, kill_at_once
 from tests.virtual_time.driver.findings import counts, note
+from tests.virtual_time.driver.workloads.workload import WITH_SEVERAL_GROUPS
 
 from tenure._api import spans as client
+from tenure._remote.backend import RemoteBackend
 from tenure._wire import spans
 from tenure.coordinator._backend import MemberBackend
 from tenure.engine import State
 from tenure.engine._runtime.resolver import Resolver
 
-LONGEST_WAIT_S = 3
+LONGEST_WAIT_S = 5
 STEPS = {getattr(spans, name): name for name in ("PREPARE", "DECIDE", "FINISH", "RESOLVE", "LIST", "FORGET")}
 CLIENT_STEPS = ("PREPARE", "look", "DECIDE", "FINISH")
+STEP_NAMES = (*STEPS.values(), "look")
 STRIKES = (
     kill_at_once,
     kill_at_once,
@@ -57,27 +61,26 @@ def step_of_request(request: bytes) -> str | None:
     return STEPS.get(request[1]) if request[0] == spans.LANGUAGE else None
 
 
-for method in ("send", "send_async"):
-    set_trap(MemberBackend, method, lambda backend, request, timeout_s: step_of_request(request))
+for owner, method in itertools.product((MemberBackend, RemoteBackend), ("send", "send_async")):
+    set_trap(owner, method, lambda backend, request, timeout_s: step_of_request(request))
 set_trap(Resolver, "_send", lambda resolver, group, request: step_of_request(request))
 set_trap(client, "find_instant", lambda *_: "look")
 
 
 def interrupt_commit(run, victim, choices):
     """Wait for one step, and strike its sender or the leader of a group. Then do the same at a resolver's step."""
-    if run.deployment == "groups":
-        strike_at(run, choices.choice(CLIENT_STEPS), choices)
-        strike_at(run, choices.choice(["RESOLVE", "FINISH", "LIST", "FORGET"]), choices)
+    if run.deployment in WITH_SEVERAL_GROUPS:
+        for steps in (CLIENT_STEPS, ("RESOLVE", "FINISH", "LIST", "FORGET")):
+            moment = f"{choices.choice(['before', 'after'])} {choices.choice(steps)}"
+            strike_at(run, moment, choices.choice(STRIKES), choices)
 
 
-def strike_at(run, step: str, choices) -> None:
-    moment, strike = f"{choices.choice(['before', 'after'])} {step}", choices.choice(STRIKES)
-
+def strike_at(run, moment: str, strike, choices, only_the_sender: bool = False) -> None:
     def trap(sender_node):
         group = choices.randrange(3)
-        sender = [machine for machine in run.members if machine.number == sender_node]
+        sender = [machine for machine in run.machines if machine.number == sender_node]
         leader = [one for one in run.members if one.is_up and one.engine.groups[group].state is State.LEADER]
-        target = choices.choice([*sender * 2, *leader] or run.members)
+        target = choices.choice([*sender * 2, *([] if only_the_sender else leader)] or run.members)
         note(f"{strike.__name__} strikes {target.number} {moment}")
         counts[f"faults {moment}"] += 1
         run.start_fault(strike, target, choices)

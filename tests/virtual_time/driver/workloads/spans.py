@@ -6,7 +6,8 @@ from pathlib import Path
 
 from tests.virtual_time.driver.findings import counts, note, violation
 from tests.virtual_time.driver.machine import CLUSTER_NAME, OPEN_ERRORS, host_of
-from tests.virtual_time.driver.workloads.workload import Workload, check_effects, split_tokens
+from tests.virtual_time.driver.served import GROUPS
+from tests.virtual_time.driver.workloads.workload import WITH_SEVERAL_GROUPS, Workload, check_effects, split_tokens
 from tests.virtual_time.driver.world import current_node, wait_until
 
 from tenure._api.codec import pin
@@ -16,8 +17,6 @@ from tenure.engine import NativeEngine
 from tenure.engine._runtime.resolver import PREFIXES, records_of
 from tenure.migration import backup
 from tenure.migration.report import MigrationError
-
-GROUPS = 3
 
 
 def key_in(group: int, stem: str) -> bytes:
@@ -55,7 +54,7 @@ async def read_together(client, prefix: bytes, keys) -> list | None:
 
 
 class SpanningWorkload(Workload):
-    deployments = ("groups",)
+    deployments = WITH_SEVERAL_GROUPS
 
     async def step(self, client) -> None:
         await self.act(client)
@@ -67,8 +66,10 @@ class SpanningWorkload(Workload):
     def check(self, api) -> None:
         """The groups must resolve all parts, and then forget all decisions."""
 
+        (machine,) = (machine for machine in self.cluster.members if machine.api is api)
+
         def leftovers() -> list:
-            states = [pin(backend.view()) for backend in api._groups.backends]
+            states = [pin(group.state_machine.view) for group in machine.engine.groups]
             records = [prefix for state in states for prefix in PREFIXES for _ in records_of(state, prefix)]
             return records + [b"claim" for state in states if state.has_claims()]
 
@@ -79,7 +80,7 @@ class SpanningWorkload(Workload):
 class Transfers(SpanningWorkload):
     """A bank whose accounts are in all groups. Transfers are atomic and take effect once, and every audit adds up.
 
-    The audits include backups, which are made during the faults and restored at the end.
+    With all groups in one engine, the audits include backups, which are made during the faults and restored at the end.
     """
 
     ACCOUNTS = tuple(key_in(number % GROUPS, f"accounts/{number}-") for number in range(6))
@@ -91,10 +92,10 @@ class Transfers(SpanningWorkload):
         self.backups = []
 
     async def act(self, client) -> None:
-        if not client.is_async and client.random.random() < 0.04:
+        if not client.is_async and client.random.random() < 0.04 and self.cluster.deployment == "groups":
             self.back_up(client.machine.engine)
         elif client.random.random() < 0.6:
-            await self.transfer(client)
+            await self.transfer(client, self.ACCOUNTS)
         elif (balances := await read_together(client, b"accounts/", self.ACCOUNTS)) is not None:
             self.audit(balances)
 
@@ -120,8 +121,8 @@ class Transfers(SpanningWorkload):
             self.audit(ShardedCoordinator.over(engine).kv.get_many(list(self.ACCOUNTS)))
         counts["backups audited"] += 1
 
-    async def transfer(self, client) -> None:
-        token, (source, target, witness) = client.new_token(), client.random.sample(self.ACCOUNTS, 3)
+    async def transfer(self, client, accounts) -> None:
+        token, (source, target, witness) = client.new_token(), client.random.sample(accounts, 3)
         has_witness = client.random.random() < 0.3  # a key that is only read needs the long form of the commit
 
         def move_one(transaction) -> None:
@@ -143,6 +144,22 @@ class Transfers(SpanningWorkload):
             self.audit_backup(number)
         receipts = b"".join(value for _, value in api.items(self.RECEIPTS))
         check_effects("transaction over groups", self.transfers, split_tokens(receipts))
+
+
+class Branches(Transfers):
+    """The same bank, but each client has accounts of its own. Only the audits, which list all of them, contend."""
+
+    RECEIPTS = b"branch-receipts/"
+
+    async def act(self, client) -> None:
+        if client.random.random() < 0.7:
+            await self.transfer(client, [key_in(group, f"branches/{client.name}/") for group in range(GROUPS)])
+        elif (call := await listing(client, client.api, b"branches/")).ok:
+            self.audit(call.value.values())
+
+    def check(self, api) -> None:
+        super().check(api)
+        self.audit(value for _, value in api.items(b"branches/"))
 
 
 class Twins(SpanningWorkload):
@@ -173,8 +190,11 @@ class Twins(SpanningWorkload):
         key, earlier = client.random.choice(self.COUNTERS), self.highest
         group = client.blocking_api.of(key).aio if client.is_async else client.blocking_api.of(key)
         match client.random.randrange(5):
-            case 0:
+            case 0 if self.cluster.deployment == "groups":
                 call = await client.perform(client.new_call("snapshot"), group.snapshot)
+            case 0 if not client.is_async:  # over a connection, the read can fail too
+                with client.new_call("snapshot") as call:
+                    call.value = group.snapshot(timeout=call.timeout).get(key)
             case 1:
                 call = await listing(client, group, b"twins/")
             case 2:

@@ -47,9 +47,7 @@ class Turns(Workload):
 
     async def run_against_rival(self, client) -> None:
         attempt_s, is_healed = client.random.choice([0.05, 0.4, 1.0]), self.cluster.is_healed
-        holds_back_pipelines = self.cluster.deployment != "groups" and any(
-            isinstance(workload, Pipelines) for workload in self.cluster.workloads
-        )
+        holds_back_pipelines = any(isinstance(workload, Pipelines) for workload in self.cluster.workloads)
 
         def write(key: bytes, token: bytes) -> None:
             call = self.writes[token] = client.new_call("append", 10)

@@ -7,12 +7,13 @@ from tests.virtual_time.driver.findings import violation
 from tests.virtual_time.driver.world import SECOND
 
 WITH_ONE_GROUP = ("open", "engine")
+WITH_SEVERAL_GROUPS = ("groups", "served")
 
 
 class Workload:
     """One instance serves all clients of a run, so it can compare what they have seen."""
 
-    deployments = ("open", "engine", "groups")
+    deployments = WITH_ONE_GROUP + WITH_SEVERAL_GROUPS
     needs_thread = False  # true if `step` blocks, so that tasks cannot run it
 
     def __init__(self, cluster) -> None:
