@@ -26,6 +26,7 @@ class Activity:
         lock_timeouts: attempts that timed out because another client held the lock.
         locks_lost: locks and roles that were lost while the protected code was running.
         turns: turns that transactions have taken after conflicts.
+        exclusive_turns: those of `turns` for which all writes had to wait.
         turn_wait_us: the total time that transactions have waited for turns.
         reported_limits: the rate limits whose refusals were already reported to the group, and when to clear that set.
     """
@@ -40,6 +41,7 @@ class Activity:
         self.lock_timeouts = Tally()
         self.locks_lost = Tally()
         self.turns = Tally()
+        self.exclusive_turns = Tally()
         self.turn_wait_us = Tally()
         self.reported_limits: tuple[set[object], float] = (set(), 0.0)
 

@@ -16,7 +16,7 @@ TURN_ENDED = 4  # the status of a commit that has succeeded, and has released it
 MAX_TURN_MS = 2000
 MAX_COVER_BYTES = 1 << 20
 OWN_PREFIX = b"tenure:"  # no turn covers these keys
-HOLD, ORDINARY = b"\0", b"\1"  # the last byte of a turn's note
+EXCLUSIVE, ORDINARY = b"\0", b"\1"  # the last byte of a turn's note; release c2fd04af always writes the first
 HEADER = struct.Struct("<BI")
 
 
@@ -46,12 +46,13 @@ class Cover(NamedTuple):
         offsets = struct.unpack_from(f"<{count + 1}I", note, HEADER.size)
         return cls(database, tuple(note[first:end] for first, end in pairwise(offsets)))
 
-    def encode(self, *, is_hold: bool = True) -> bytes:
-        """Return the note of a turn with this cover. All writes obey a hold, but only transactions an ordinary turn."""
+    def encode(self, *, is_exclusive: bool = True) -> bytes:
+        """Return the note of a turn with this cover. An ordinary turn delays only commits that have read something."""
         count = len(self.bounds)
         offsets = accumulate(map(len, self.bounds), initial=HEADER.size + 4 * (count + 1))
         table = struct.pack(f"<{count + 1}I", *offsets)
-        return b"".join([HEADER.pack(self.database, count), table, *self.bounds, HOLD if is_hold else ORDINARY])
+        kind = EXCLUSIVE if is_exclusive else ORDINARY
+        return b"".join([HEADER.pack(self.database, count), table, *self.bounds, kind])
 
     def contains(self, key: bytes) -> bool:
         """Whether a write to `key` must wait."""

@@ -48,7 +48,7 @@ async def retry_in_turns[T](
     deadline: float | None,
 ) -> T:
     """Repeat `attempt(is_lenient)` until it raises no `Conflict`. `covered` returns what it reads in a group."""
-    turns, number = Turns(are_holds=True), 1
+    turns, number = Turns(are_exclusive=True), 1
     try:
         while True:
             try:

@@ -1,7 +1,7 @@
-"""Flags a resent request as a retry when the outcome of the original is unknown.
+"""Flags a request as a retry, or as one that must not wait. Each flag is encoded by padding one of its varints.
 
-Because the original may still arrive later, the leader stores its answer to every flagged request, even one that
-changed nothing, and replays that answer for any duplicate. The flag is encoded by padding one of the request's varints.
+A request is flagged as a retry when the outcome of the original is unknown. Because the original may still arrive, the
+leader stores its answer to every retry, even one that changed nothing, and replays that answer for any duplicate.
 See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """
 
@@ -12,13 +12,13 @@ from tenure._wire.varints import VARINT_PATTERN, pad_varint
 
 # Request type, session id, two numbers.
 NUMBERED_HEADER_PATTERN = re.compile(rb"\x03.{8}" + VARINT_PATTERN * 2, re.DOTALL)
-NUMBER_PATTERN = re.compile(rb"\x03.{8}" + VARINT_PATTERN, re.DOTALL)
+LAST_NUMBER_BYTE = 17  # after the type and the session id, a client's number always takes nine bytes
+PADDED_BYTES = [pad_varint(bytes([byte])) for byte in range(0x80)]
 
 
 def mark_as_impatient(numbered: bytes) -> bytes:
-    """Ask the leader to refuse a numbered request, if it would have to wait for a turn or a claim."""
-    head = NUMBER_PATTERN.match(numbered)
-    return numbered if head is None else pad_varint(head[0]) + numbered[head.end() :]
+    """Ask the leader to refuse a request of a `Session` if it would have to wait for a turn or a claim."""
+    return numbered[:LAST_NUMBER_BYTE] + PADDED_BYTES[numbered[LAST_NUMBER_BYTE]] + numbered[LAST_NUMBER_BYTE + 1 :]
 
 
 def mark_as_retry(request: bytes) -> bytes:

@@ -7,10 +7,11 @@ from tenure._api import spans
 from tenure._api.commands import deadline_after
 from tenure._api.covers import range_of_key
 from tenure._api.footprints import Footprint
+from tenure._api.inheritance import left_inheritance
 from tenure._api.lock_names import split_stored_name
 from tenure._api.spanning_state import SpanningState, fix_instant
 from tenure._api.transactions import Transaction
-from tenure._api.turns import Reads, Turns, left_turn
+from tenure._api.turns import Reads
 from tenure._api.views import WriteBuffer
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
 lazy from tenure._api.backend import Backend
@@ -38,7 +39,7 @@ class RoutedTransaction(Transaction):
     def __enter__(self) -> Self:
         self._all.check()
         deadline = None if self._timeout is None else deadline_after(self._timeout)
-        if self._turns is not None or left_turn.get():
+        if self._turns is not None or left_inheritance.get():
             return self._enter_in_turn(deadline)
         self._enter(deadline)
         self._open_block(deadline)
@@ -95,5 +96,4 @@ class RoutedTransaction(Transaction):
             parts[groups.owner_of(key)].writes[key] = written
         for acquisition in self._required:
             parts[groups.owner_of(split_stored_name(acquisition.options.name)[1])].required.append(acquisition)
-        self._turns = self._turns or Turns()
-        return (await spans.commit(waits, groups, parts, self._turns, self._deadline)).version
+        return (await spans.commit(waits, groups, parts, self._own_turns(changes), self._deadline)).version

@@ -10,7 +10,6 @@ An asyncio block cannot wait for a look. It therefore begins with two states of 
 and one from after, and its instant never moves. Nor can it wait for a claim, so it raises `Conflict` at one.
 """
 
-import contextlib
 import copy
 from typing import Self
 lazy from collections.abc import Callable, Collection, Iterable, Sequence
@@ -29,6 +28,7 @@ from tenure._api.waits import BLOCKING, run_blocking
 from tenure.errors import Conflict, InvalidArgument, SpansGroups
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
+lazy from tenure._api.inheritance import Inheritance
 lazy from tenure._api.pages import Page
 lazy from tenure._api.views import PinnedState
 
@@ -91,13 +91,13 @@ class SpanningState:
         claimed: the group and the read whose claim has caused `conflict`, if the read could not wait for it.
         conflict: the `Conflict` that a read has raised; None if there was none.
         is_lenient: whether the reads belong to a listing that accepts expiries; see `find_instant`.
-        take_turns: called before each read with a test for its keys, until it returns that it has waited for turns.
+        inheritance: the turns of the task's previous block, until this block takes them or can no longer use them.
     """
 
     conflict: Conflict | None = None
     claimed: tuple[Backend, KeyRange] | None = None
     is_lenient = False
-    take_turns: Callable[[Callable[[bytes], bool]], bool] | None = None
+    inheritance: Inheritance | None = None
     _timeout_s: float | None = None
     _last_key: bytes | None = None
     _last_owner: Backend
@@ -152,6 +152,7 @@ class SpanningState:
 
     def fix_version(self) -> int:
         """Return `version`. See `CheckedState.fix_version`."""
+        self._settle_inheritance()
         version = self.version
         (group,) = self.opened.values()
         return group.state.fix_version() if isinstance(group.state, CheckedState) else version
@@ -163,7 +164,7 @@ class SpanningState:
         backend = self.owner_of(key)
         if not self.opened:
             self._open(backend)
-        if backend is not self._unchecked or self.take_turns is not None:
+        if backend is not self._unchecked or self.inheritance is not None:
             return self._values_in(backend, [key])[0]
         group = self.opened[backend]
         group.keys.add(key)
@@ -235,12 +236,8 @@ class SpanningState:
         if self._timeout_s is not None:
             self._deadline = deadline_after(self._timeout_s)
         results, newest = [], None
-        if self.take_turns is not None and self.take_turns(is_read):
-            self.take_turns = self._unchecked = None
-            for backend, group in self.opened.items():
-                if type(group.state) is pin:
-                    with contextlib.suppress(Conflict):  # the commit reports it, unless the block only reads
-                        self._renew(backend, group)
+        if self.inheritance is not None and self.inheritance.is_for_reader(is_read):
+            self._take_turns(self.inheritance)
         try:
             for backend in backends:
                 newest = None if backend in self.opened else backend
@@ -256,6 +253,23 @@ class SpanningState:
             raise
         self._has_instant = True
         return results
+
+    def _take_turns(self, inheritance: Inheritance) -> None:
+        """Wait for the inherited turns, and continue on the newest state unless an earlier read has changed."""
+        inheritance.turns.take(self._deadline)
+        self.inheritance = self._unchecked = None
+        for backend, group in self.opened.items():
+            try:
+                if type(group.state) is pin:
+                    self._renew(backend, group)
+            except Conflict as conflict:  # the commit reports it, unless the block only reads
+                inheritance.add_key(conflict.key)
+
+    def _settle_inheritance(self) -> None:
+        """Take the inherited turns now or never, because a block must not move on from a version that it has seen."""
+        if self.inheritance is not None and self.inheritance.is_due_before_version():
+            self._take_turns(self.inheritance)
+        self.inheritance = None
 
     def _open(self, backend: Backend) -> GroupReads:
         group = GroupReads(self._newest_state(backend)) if self._fixed is None else self._fixed[backend]
@@ -312,7 +326,8 @@ class SpanningState:
     def _renew(self, backend: Backend, group: GroupReads) -> None:
         """Continue with the group's newest state. Raises `Conflict` if an earlier read has changed, or is about to."""
         state, footprint = self._newest_state(backend), group.footprint()
-        assert isinstance(state, pin)
+        if type(state) is not pin:  # the group cannot confirm expiries at the moment
+            raise Conflict(CHANGED_ERROR)
         result = look_locally(state, footprint)
         if (position := max(result.changed, result.claimed)) >= 0:
             raise Conflict(CHANGED_ERROR, key=footprint.key_at(position))

@@ -1,14 +1,13 @@
 """`Turn`: the lock that a transaction takes after a conflict, so that its next attempt wins.
 
-The lock's note lists what the failed attempts have read, and the commit releases it. Meanwhile, the leader makes other
-transactions that change those keys wait. Only a caller that has lost in its turn asks for a *hold*, a turn that makes
-all writes wait. A turn only saves attempts, so a caller that cannot get one goes on without it.
+The lock's note lists what the failed attempts have read, and the commit releases it. During an *ordinary* turn, the
+leader makes other transactions that change those keys wait. A caller that loses even then asks for an *exclusive* turn,
+which makes all writes wait. A turn only saves attempts, so a caller that cannot get one goes on without it.
 See docs/internals/design/0030-turns.md.
 """
 
 import contextlib
 import secrets
-from contextvars import ContextVar
 from typing import NamedTuple
 lazy from collections.abc import Iterator, Mapping, Sequence
 
@@ -26,19 +25,15 @@ lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
 
 SHORTEST_S, LONGEST_S = 0.25, MAX_TURN_MS / 1000  # a turn's TTL, which matters only if its holder is slow or gone
-MAX_LOST_S = 0.5  # a caller must rest once it has lost this much time in holds, or in the longest turn
-REST_FACTOR = 4  # it then takes no turn for this multiple of that time, so that it does not keep delaying the others
+MAX_LOST_S = 0.5  # a caller must rest once it has delayed others for this long in vain
+REST_FACTOR = 4  # the length of that rest, as a multiple of the lost time
+MAX_ORDINARY_LOSSES = 2  # the first loss may be due to a transaction that was already waiting
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
-RETRY_WITHIN_S = 1.0  # a block that begins this soon after a conflict in the same task may be its retry
 MIN_ATTEMPT_S = 0.001
 # With different names, each of two transactions could hold the older turn in one group, and block the other there. So
 # one that keeps losing in its turns changes to a name that all share.
 SPANNING_TURN_NAME = turn_name(b"\0groups")
 SHORTAGES = (MemoryError, OSError)  # raised when the process has run out of memory or file descriptors
-
-# The turn of a `with` block that has conflicted. It is in a list, so that only one of the tasks that inherit the
-# variable can pop it.
-left_turn: ContextVar[list[tuple[Turns, float]] | None] = ContextVar("tenure.left_turn", default=None)
 
 
 class Reads(NamedTuple):
@@ -52,6 +47,34 @@ class Reads(NamedTuple):
     ranges: Sequence[KeyRange]
     listed: Sequence[KeyRange] = ()
 
+    def include(self, key: bytes) -> bool:
+        """Whether the attempt has read `key`, or has listed a range that contains it."""
+        return any(first <= key and (end is None or key < end) for first, end in (*self.ranges, *self.listed))
+
+
+class Ration:
+    """Limits the share of the time for which a caller that cannot win delays others. While it rests, it takes no turn.
+
+    Attributes:
+        deadline: the caller's deadline, if it has one.
+    """
+
+    def __init__(self) -> None:
+        self.deadline: float | None = None
+        self._lost_s = self._rests_until = 0.0
+
+    def is_resting(self) -> bool:
+        """Whether the caller must do without a turn."""
+        return now_s() < self._rests_until
+
+    def charge(self, lost_s: float) -> None:
+        """Record that the caller has delayed others in vain, and begin a rest if that has happened for too long."""
+        self._lost_s += lost_s
+        rested_at = now_s() + REST_FACTOR * self._lost_s
+        # A job that starts over after each `Timeout` would never rest if it could put that off until its deadline.
+        if self._lost_s > MAX_LOST_S or (self.deadline is not None and rested_at > self.deadline):
+            self._rests_until, self._lost_s = rested_at, 0.0
+
 
 class Turn:
     """What the attempts of one transaction have learned from their conflicts, and the lock that they may hold.
@@ -62,38 +85,39 @@ class Turn:
         losses: the attempts that have conflicted before their turn had run out.
     """
 
-    def __init__(self, backend: Backend, *, is_hold: bool = False) -> None:
+    def __init__(self, backend: Backend, *, is_exclusive: bool = False) -> None:
+        """`is_exclusive` is for readers, which compete with plain writes, and limit their attempts themselves."""
         self.backend = backend
         self.losses = 0
-        self._is_hold = self._is_reader = is_hold  # a reader holds from the start, and limits its own attempts
         self.spans_groups = False
         self.proof: tuple[bytes, int, int] | None = None
+        self._is_exclusive = self._is_reader = is_exclusive
+        self._ration = Ration()
         self._name = b""
         self._holder = 0  # 0 unless the group may list this turn as held or waiting
         self._reads = self._conflicts = Cover(0)
         self._is_too_large = False  # whether the turn covers only `_conflicts`, since the store cannot hold `_reads`
         self._length_s, self._wait_s = SHORTEST_S, FIRST_WAIT_S
-        self._began_at = self._ends_at = self._rests_until = self._lost_s = 0.0
+        self._began_at = self._ends_at = 0.0
 
     # ------------------------------------------------------------------------------------------------ after an attempt
 
     def record_conflict(self, backend: Backend, reads: Reads, key: bytes | None, is_loss: bool = True) -> None:
-        """Record that an attempt has conflicted on `key`. Keeps the lock if another attempt can use it."""
+        """Record that an attempt has conflicted on `key`. Keeps the lock if another attempt can use it.
+
+        Without `is_loss`, the conflict does not count towards an exclusive turn.
+        """
         if backend is not self.backend or reads.database != self._reads.database:
             self.end()
             self.backend = backend
             self._reads = self._conflicts = Cover(reads.database)
-        former = self._cover
-        self._reads = self._reads.extended(reads.ranges)
-        if key is not None:
-            conflicts = [key_range for key_range in reads.ranges if key_range[0] == key]
-            self._conflicts = self._conflicts.extended(conflicts or [range_of_key(key)])
+        has_grown = self._extend_cover(reads, key)
         if self.proof is not None:
-            if self._cover != former:  # a listing that stops elsewhere each time, as at a queue's head, would never win
-                self._reads = self._reads.extended(reads.listed)
-            self.losses += is_loss and now_s() < self._ends_at
-            is_in_vain = self.losses > 1 and not self._is_hold
-            if self._has_time_for_another_attempt() and self._cover == former and not is_in_vain:
+            took_s = now_s() - self._began_at
+            self._record_failure(took_s, is_loss)
+            if now_s() + took_s >= self._ends_at:
+                self._length_s = min(max(2 * self._length_s, 4 * took_s), LONGEST_S)
+            elif not has_grown and self._is_worth_keeping():
                 return  # an older turn or write came first, and there are fewer of those with each attempt
         self.end()
         self._name = turn_name(key if key is not None else min(self._reads.bounds, default=b""))
@@ -102,18 +126,30 @@ class Turn:
     def _cover(self) -> Cover:
         return self._conflicts if self._is_too_large else self._reads
 
-    def _has_time_for_another_attempt(self) -> bool:
-        """Whether the lock will outlast an attempt like the last one. If not, lengthen the next turn."""
-        now = now_s()
-        took_s = now - self._began_at
-        if self._is_hold and not self._is_reader if now < self._ends_at else self._length_s == LONGEST_S:
-            self._lost_s += min(took_s, LONGEST_S)
-        if self._lost_s > MAX_LOST_S:
-            self._rests_until, self._lost_s = now + REST_FACTOR * self._lost_s, 0.0
-        elif now + took_s < self._ends_at:
-            return True
-        self._length_s = min(max(2 * self._length_s, 4 * took_s), LONGEST_S)
-        return False
+    def _extend_cover(self, reads: Reads, key: bytes | None) -> bool:
+        """Add an attempt's reads to the cover of the next turn. Returns whether that has grown."""
+        former = self._cover
+        self._reads = self._reads.extended(reads.ranges)
+        if key is not None:
+            conflicts = [key_range for key_range in reads.ranges if key_range[0] == key]
+            self._conflicts = self._conflicts.extended(conflicts or [range_of_key(key)])
+        has_grown = self._cover != former
+        if has_grown and self.proof is not None:
+            # A listing that stops elsewhere each time, as at a queue's head, would never win.
+            self._reads = self._reads.extended(reads.listed)
+        return has_grown
+
+    def _record_failure(self, took_s: float, is_loss: bool) -> None:
+        """Record that an attempt in this turn has conflicted after `took_s` seconds."""
+        has_expired = now_s() >= self._ends_at
+        if is_loss and not has_expired:
+            self.losses += 1
+        is_too_slow = has_expired and self._length_s == LONGEST_S
+        if is_too_slow or (self._is_exclusive and not self._is_reader):
+            self._ration.charge(min(took_s, self._length_s))
+
+    def _is_worth_keeping(self) -> bool:
+        return not self._ration.is_resting() and (self._is_exclusive or self.losses < MAX_ORDINARY_LOSSES)
 
     def record_end(self) -> None:
         """Record that the lock was released."""
@@ -145,16 +181,16 @@ class Turn:
         self._began_at = now_s()
 
     def _time_to_wait_s(self, deadline: float | None) -> float:
-        now = now_s()
-        if self.proof is not None or now < self._rests_until:
+        self._ration.deadline = deadline
+        if self.proof is not None or self._ration.is_resting():
             return 0.0
-        return self._wait_s if deadline is None else min(self._wait_s, deadline - now)
+        return self._wait_s if deadline is None else min(self._wait_s, deadline - now_s())
 
     def _request(self, wait_s: float) -> bytes:
-        self._is_hold |= self.losses > 0
-        if len(note := self._cover.encode(is_hold=self._is_hold)) > MAX_COVER_BYTES:
+        self._is_exclusive = self._is_reader or self.losses > 0
+        if len(note := self._cover.encode(is_exclusive=self._is_exclusive)) > MAX_COVER_BYTES:
             self._is_too_large = True
-            note = self._cover.encode(is_hold=self._is_hold)
+            note = self._cover.encode(is_exclusive=self._is_exclusive)
         self._holder = secrets.randbits(64) | 1
         if self.spans_groups:
             self._name = SPANNING_TURN_NAME
@@ -165,7 +201,9 @@ class Turn:
     def _record_answer(self, answer: bytes) -> None:
         if token := locks.decode(answer):
             self.proof, self._ends_at = (self._name, token, self._holder), now_s() + self._length_s
-            count(activity_of(self.backend).turns)
+            activity = activity_of(self.backend)
+            count(activity.turns)
+            count(activity.exclusive_turns, self._is_exclusive)
 
     @contextlib.contextmanager
     def _acquiring(self, deadline: float | None) -> Iterator[None]:
@@ -194,18 +232,12 @@ class Turns:
     Attributes:
         by_group: the turns, in that order.
         claimed: a group, and keys in it whose claims the next attempt must outwait, because its reads cannot wait.
-        keys: the keys on which `with` blocks in a row have conflicted; None stands for an unknown one.
     """
 
-    def __init__(self, *, are_holds: bool = False) -> None:
-        self._are_holds = are_holds
+    def __init__(self, *, are_exclusive: bool = False) -> None:
+        self._are_exclusive = are_exclusive
         self.by_group: dict[Backend, Turn] = {}
         self.claimed: tuple[Backend, KeyRange] | None = None
-        self.keys: list[bytes | None] = []
-
-    def have_read(self, key: bytes | None) -> bool:
-        """Whether the attempts so far may have read `key`."""
-        return key is None or any(turn._reads.contains(key) for turn in self.by_group.values())
 
     def record_conflict(
         self, order: Sequence[Backend], reads: Mapping[Backend, Reads], key: bytes | None, is_loss: bool = True
@@ -215,7 +247,7 @@ class Turns:
             self.end()
             kept = self.by_group if len(reads) > 1 or len(self.by_group) > 1 else {}
             self.by_group = {
-                backend: kept.get(backend) or Turn(backend, is_hold=self._are_holds)
+                backend: kept.get(backend) or Turn(backend, is_exclusive=self._are_exclusive)
                 for backend in order
                 if backend in reads or backend in kept
             }
@@ -244,21 +276,7 @@ class Turns:
         for turn in self.by_group.values():
             turn.end()
 
-    def leave_for_next_block(self, key: bytes | None) -> None:
-        """Let this task's next block take the turns. Otherwise a program's own retries would lose to every `run`."""
-        self.keys = [*self.keys[-3:], key]
-        left_turn.set([(self, now_s())])
-
 
 async def release(backend: Backend, request: bytes) -> None:
     with contextlib.suppress(TenureError, *SHORTAGES):
         await backend.send_async(request, LONGEST_S)
-
-
-def turns_of_last_block(backends: Sequence[Backend]) -> Turns | None:
-    """Return the turns that this task's last block has left, if the block that begins now may be its retry."""
-    with contextlib.suppress(IndexError):
-        turns, left_at = (left_turn.get() or []).pop()
-        if turns.by_group.keys() <= set(backends) and now_s() < left_at + RETRY_WITHIN_S:
-            return turns
-    return None

@@ -6,7 +6,7 @@ The compiled store undoes a request that turns out to change a covered key. This
 from typing import NamedTuple
 
 from tenure._api.codec_python import REDIS, TRANSACTION_EXTENDED
-from tenure._api.covers import HOLD, MAX_TURN_MS, Cover, is_turn_name
+from tenure._api.covers import EXCLUSIVE, MAX_TURN_MS, Cover, is_turn_name
 from tenure._memory.locks import Grant, is_held
 from tenure._memory.state import LOCKS
 from tenure._memory.transactions import check_reads, check_sizes, read_writes
@@ -92,7 +92,7 @@ class HeldWrites:
     def _must_wait(self, write: Write) -> bool:
         held = self._state.databases[LOCKS]
         for grant in (Grant.decode(held[name].value) for name in self._names if name in held):
-            applies = grant.token <= write.rank and (write.has_read or grant.note.endswith(HOLD))
+            applies = grant.token <= write.rank and (write.has_read or grant.note.endswith(EXCLUSIVE))
             if applies and self._state.now_ms < grant.granted_ms + MAX_TURN_MS:
                 cover = Cover.decode(grant.note)
                 if cover.database == write.database and (write.keys is None or any(map(cover.contains, write.keys))):

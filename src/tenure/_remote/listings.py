@@ -13,7 +13,7 @@ async def list_in_turn(
     backend: Backend, bounds: KeyRange, reverse: bool, limit: int | None, values: bool, deadline: float | None
 ) -> list[tuple[bytes, bytes]]:
     """Return the pairs of a range at one instant. Raises `Conflict` if no turn is long enough."""
-    turn, attempts = Turn(backend, is_hold=True), 0
+    turn, attempts = Turn(backend, is_exclusive=True), 0
     try:
         while True:
             state, attempts = CheckedState(backend, None), attempts + 1

@@ -1,13 +1,14 @@
 """A transaction that has conflicted takes a turn, and so ends even beside a client that never stops writing.
 
-`tests/unit/store/test_turns.py` has the leader's rules.
+`tests/unit/store/test_turns.py` has the leader's rules, and `tests/unit/coordinator/test_turn_policy.py` the client's.
 """
 
 import asyncio
 import contextlib
 import itertools
 import threading
-from concurrent.futures import ThreadPoolExecutor
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from types import SimpleNamespace
 
 import pytest
@@ -17,11 +18,12 @@ from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
 
 import tenure
-from tenure._api import turns
+from tenure._api import inheritance, turns
 from tenure._api.activity import activity_of
 from tenure._api.covers import TURN_PREFIX, Cover, range_of_key, turn_name
 from tenure._api.turns import Reads, Turn
-from tenure.errors import Conflict, InvalidArgument, Timeout
+from tenure._remote import backend as remote
+from tenure.errors import Conflict, InvalidArgument, OutcomeUnknown, Timeout
 
 KEY = b"{t}/hot"
 ATTEMPT_S = 0.1
@@ -51,7 +53,9 @@ def opened(request, tmp_path_factory):
 
 
 @pytest.fixture
-def store(opened):
+def store(opened, monkeypatch):
+    monkeypatch.setattr(inheritance, "RETRY_WITHIN_S", HANG_S)
+    inheritance.left_inheritance.set(None)
     for key in list(opened.keys()):
         opened.delete(key)
     return opened
@@ -106,6 +110,18 @@ def conflicting(store, times, read=lambda transaction: transaction.get(KEY)):
         transaction[b"{t}/done"] = b""
 
     return function
+
+
+def lose(store, read=lambda transaction: transaction.get(KEY)):
+    """Make a `with` block conflict."""
+    with pytest.raises(Conflict), store.transaction() as transaction:
+        conflicting(store, 1, read)(transaction)
+
+
+async def lose_async(store, function=None):
+    with pytest.raises(Conflict):
+        async with store.aio.transaction() as transaction:
+            (function or conflicting(store, 1))(transaction)
 
 
 def held_turns(store):
@@ -213,66 +229,123 @@ def test_turn_is_released_if_the_retry_raises(store, monkeypatch):
 def test_block_that_ends_without_a_commit_releases_its_turn(store, monkeypatch):
     """The turn would also end by its expiry, so this waits for the request."""
     released, release = [], turns.release
-    monkeypatch.setattr(turns, "RETRY_WITHIN_S", HANG_S)
     monkeypatch.setattr(turns, "release", lambda *arguments: released.append(arguments) or release(*arguments))
-    with pytest.raises(Conflict), store.transaction() as transaction:
-        conflicting(store, 1)(transaction)
-    with pytest.raises(KeyError), store.transaction() as transaction:
-        transaction[b"missing"]
+    lose(store)
+    lose(store)
+    wait_until(lambda: not held_turns(store))
+    released.clear()
+    with store.transaction() as transaction:
+        transaction.get(KEY)
     wait_until(lambda: released and not held_turns(store))
 
 
-@only("member")
-def test_caller_whose_turn_has_not_come_waits_twice_as_long_for_the_next(store, monkeypatch):
-    waits = []
-
-    def stay_in_queue(request, wait_s):
-        waits.append(wait_s)
-        return b"\0"
-
-    monkeypatch.setattr(turns, "now_s", lambda: sum(waits))
-    monkeypatch.setattr(store._backend, "send", stay_in_queue)
-    turn = Turn(store._backend)
-    for _ in range(3):
-        turn.record_conflict(store._backend, Reads(0, [range_of_key(KEY)]), KEY)
-        turn.take(None)
-    assert waits == [turns.FIRST_WAIT_S * factor for factor in (1, 2, 4)]
-
-
-@pytest.mark.system
-@only("member")
-def test_caller_that_loses_the_longest_turn_stops_delaying_others(store, covers, monkeypatch):
-    monkeypatch.setattr(turns, "LONGEST_S", turns.SHORTEST_S)
-    monkeypatch.setattr(turns, "MAX_LOST_S", 0)
-    store.run(conflicting(store, 10))
-    assert len(covers) == 2  # an ordinary turn, and a hold
+def read_config_and_key(transaction):
+    transaction.get(b"{t}/config")
+    transaction.get(KEY)
 
 
 @only("member", "connection", "groups")
-def test_only_a_block_that_reads_the_conflicting_key_takes_the_turn(store, covers):
-    def lose():
-        with pytest.raises(Conflict), store.transaction() as transaction:
-            conflicting(store, 1, lambda tx: (tx.get(b"{t}/config"), tx.get(KEY)))(transaction)
-
-    lose()
-    store.run(lambda transaction: transaction.increment(b"{t}/other"))
+@pytest.mark.parametrize("conflicts", [1, 3])
+def test_block_on_other_keys_inherits_no_turn(store, covers, conflicts):
+    for _ in range(conflicts):
+        lose(store, read_config_and_key)
+    covers.clear()
     with store.transaction() as transaction:
         transaction.get(b"{t}/config")
         transaction.increment(b"{t}/other")
     assert covers == []
-    lose()
+
+
+@only("member", "connection", "memory")
+def test_run_inherits_no_turn(store, covers):
+    lose(store)
+    lose(store)
+    covers.clear()
+    store.run(lambda transaction: transaction.increment(KEY))
+    assert covers == []
+
+
+@only("member", "attached", "connection", "postgresql", "groups")
+def test_retried_block_takes_its_turn_at_the_conflicting_key_and_continues_on_the_newest_state(store, covers):
+    lose(store, read_config_and_key)
     with store.transaction() as transaction:
         transaction.get(b"{t}/config")
+        assert covers == []
         total = store.increment(KEY)
         assert transaction.increment(KEY) == total + 1
     assert len(covers) == 1
 
 
 @only("member")
+def test_retried_block_whose_earlier_read_has_changed_keeps_its_state_and_takes_the_next_turn_sooner(store, covers):
+    def list_and_read(transaction):
+        list(transaction.items(b"{t}/rows/"))
+        store.set_many({b"{t}/rows/1": b"", KEY: b"10"})
+        assert transaction.get(KEY) == b"1"
+
+    lose(store, lambda transaction: (list(transaction.items(b"{t}/rows/")), transaction.get(KEY)))
+    lose(store, list_and_read)
+    with store.transaction() as transaction:
+        list(transaction.items(b"{t}/rows/"))
+        assert len(covers) == 2
+
+
+@only("member")
+def test_retried_block_that_has_read_its_version_stays_there_and_takes_the_next_turn_before_that(store, covers):
+    def read_version_first(transaction):
+        version = transaction.version
+        store.increment(KEY)
+        assert (transaction.get(KEY), transaction.version) == (b"1", version)
+
+    lose(store)
+    lose(store, read_version_first)
+    assert covers == []
+    with store.transaction() as transaction:
+        total = store.increment(KEY)
+        version = transaction.version
+        assert (transaction.increment(KEY), transaction.version) == (total + 1, version)
+    assert len(covers) == 1
+
+
+@only("member", "groups", "memory")
+def test_async_block_takes_a_turn_only_after_two_conflicts_on_the_same_keys(store, covers):
+    async def lose_four_times():
+        await lose_async(store)
+        await lose_async(store, lambda tx: (tx.increment(b"{t}/other"), store.increment(b"{t}/other")))
+        await lose_async(store)
+        await lose_async(store)
+        assert covers == []
+        async with store.aio.transaction() as transaction:
+            transaction.increment(KEY)
+
+    asyncio.run(lose_four_times())
+    assert covers == [Cover(0).extended([range_of_key(KEY)])]
+
+
+@only("member")
+def test_async_block_that_conflicts_on_a_new_head_of_a_queue_each_time_gets_a_turn(store, covers):
+    def pop_head_too_late(transaction):
+        transaction.pop(head := next(transaction.keys("jobs/")))
+        store.delete(head)
+
+    async def lose_each_head():
+        for _ in range(2):
+            await lose_async(store, pop_head_too_late)
+        async with store.aio.transaction():
+            assert len(covers) == 1
+
+    store.set_many({f"jobs/{number}": b"" for number in range(3)})
+    asyncio.run(lose_each_head())
+
+
+@only("member")
 def test_turns_are_counted(store):
-    before = activity_of(store._backend).turns.total
-    store.run(conflicting(store, 1))
-    assert activity_of(store._backend).turns.total == before + 1
+    activity = activity_of(store._backend)
+    before = activity.turns.total, activity.exclusive_turns.total
+    for is_exclusive in (False, True):
+        with stalled_turn(store, is_exclusive=is_exclusive):
+            pass
+    assert (activity.turns.total, activity.exclusive_turns.total) == (before[0] + 2, before[1] + 1)
 
 
 @only("member", "memory")
@@ -282,43 +355,135 @@ def test_lock_with_the_name_of_a_turn_is_refused(store):
             api.lock(turn_name(KEY))
 
 
-def stalled_turn(store, monkeypatch):
-    monkeypatch.setattr(turns, "SHORTEST_S", turns.LONGEST_S)
-    turn = Turn(store._backend, is_hold=True)
+@contextlib.contextmanager
+def stalled_turn(store, *, is_exclusive=True):
+    """Take the longest turn on `KEY`. Yields a function that returns whether less than half of it has passed."""
+    turn = Turn(store._backend, is_exclusive=is_exclusive)
+    turn._length_s = turns.LONGEST_S
     turn.record_conflict(store._backend, Reads(0, [range_of_key(KEY)]), KEY)
-    turn.take(None)
-    return turn
+    began = time.monotonic()
+    while turn.proof is None:
+        turn.take(None)
+    try:
+        yield lambda: time.monotonic() < began + turns.LONGEST_S / 2
+    finally:
+        turn.end()
+    wait_until(lambda: not held_turns(store))
+
+
+def commit_blindly(store):
+    with store.transaction() as transaction:
+        transaction[KEY] = b"1"
+
+
+def commit_after_reading(store):
+    with store.transaction() as transaction:
+        transaction.increment(KEY)
+
+
+@pytest.mark.system
+@only("member", "connection", "postgresql", "memory")
+def test_writes_that_have_read_nothing_pass_an_ordinary_turn(store):
+    def pass_turn():
+        with stalled_turn(store, is_exclusive=False) as is_young:
+            commit_blindly(store)
+            store.set(KEY, b"2")
+            assert store.compare_and_set(KEY, b"2", b"3")
+            assert asyncio.run(store.aio.increment(KEY)) == 4
+            return is_young()
+
+    wait_until(pass_turn)  # a stall can spoil an attempt
+
+
+@pytest.mark.system
+@only("member", "connection", "postgresql", "memory")
+@pytest.mark.parametrize(("is_exclusive", "write"), [(False, commit_after_reading), (True, commit_blindly)])
+def test_write_that_obeys_a_turn_waits_for_its_end(store, is_exclusive, write):
+    with ThreadPoolExecutor(1) as pool, stalled_turn(store, is_exclusive=is_exclusive) as is_young:
+        written = pool.submit(write, store)
+        assert not (wait([written], ATTEMPT_S).done and is_young())
+    written.result()
+    assert store[KEY] == b"1"
+
+
+@pytest.mark.system
+@only("connection")
+def test_waiting_write_delays_no_other_call_of_its_event_loop_and_is_applied_once(store):
+    async def write_beside_turn():
+        store.delete(KEY)
+        await store.aio.set("other", b"")  # opens the link
+        with stalled_turn(store) as is_young:
+            waiting = asyncio.gather(*(store.aio.increment(KEY) for _ in range(3)))
+            await asyncio.sleep(ATTEMPT_S)
+            await store.aio.set("other", b"")
+            assert await store.aio.limit("user", 1000, per=60)
+            has_passed = not waiting.done() and is_young()
+        assert (sorted(await waiting), store[KEY]) == ([1, 2, 3], b"3")
+        return has_passed
+
+    wait_until(lambda: asyncio.run(write_beside_turn()))
+
+
+@pytest.mark.system
+@only("connection")
+def test_write_that_times_out_while_it_waits_at_the_leader_has_an_unknown_outcome(store):
+    def is_unknown():
+        with stalled_turn(store):
+            try:
+                asyncio.run(store.aio.increment(KEY, timeout=ATTEMPT_S))
+            except (Timeout, OutcomeUnknown) as error:
+                return isinstance(error, OutcomeUnknown)
+        return False
+
+    wait_until(is_unknown)
+
+
+@pytest.mark.system
+@only("connection")
+def test_write_that_times_out_before_it_is_resent_has_no_effect(store, monkeypatch):
+    def expire_if_refused(call):
+        if call.must_wait:
+            call.deadline = 0
+        return choose_link_mode(call)
+
+    def is_refused():
+        store.delete(KEY)
+        with stalled_turn(store), contextlib.suppress(Timeout):
+            return not asyncio.run(store.aio.increment(KEY))
+        return True
+
+    choose_link_mode = remote.choose_link_mode
+    monkeypatch.setattr(remote, "choose_link_mode", expire_if_refused)
+    wait_until(is_refused)
+    assert store.increment(KEY) == 1
 
 
 @pytest.mark.system
 @only("member")
-def test_timeout_limits_the_wait_for_a_turn(store, monkeypatch):
+def test_timeout_limits_the_wait_for_a_turn(store):
     def read_and_lose(transaction):
         conflict(transaction)
-        held.append(stalled_turn(store, monkeypatch))
+        stack.enter_context(stalled_turn(store))
 
-    conflict, held = conflicting(store, 1), []
-    with pytest.raises(Timeout):
+    conflict = conflicting(store, 1)
+    with contextlib.ExitStack() as stack, pytest.raises(Timeout):
         store.run(read_and_lose, timeout=0.2)
-    for turn in held:
-        turn.end()
     assert b"{t}/done" not in store
 
 
 @pytest.mark.system
 @pytest.mark.parametrize("member", [1, 2], ids=["leader", "follower"])
-def test_pipeline_keeps_its_order_while_its_first_write_waits(tmp_path, monkeypatch, member):
+def test_pipeline_keeps_its_order_while_its_first_write_waits(tmp_path, member):
     with LocalCluster(3, directory=tmp_path, redis=True) as cluster, ThreadPoolExecutor(1) as pool:
         store, leader = cluster.stores[member], cluster.engines[1]
         with redis.Redis.from_url(f"redis://{cluster.engines[member].redis_address}", socket_timeout=HANG_S) as client:
-            turn = stalled_turn(store, monkeypatch)
-            pipeline = client.pipeline(transaction=False).set(KEY, 1).set("later", 1).get(KEY).incr(KEY)
-            replies = pool.submit(pipeline.execute)
-            wait_until(lambda: replies.done() or leader._core.gauges()["waiting"])
-            client.set("other connection", 1)
-            store.set("other thread", b"1")
-            assert store.get_many([KEY, "later"]) != [None, b"1"]
-            turn.end()
+            with stalled_turn(store):
+                pipeline = client.pipeline(transaction=False).set(KEY, 1).set("later", 1).get(KEY).incr(KEY)
+                replies = pool.submit(pipeline.execute)
+                wait_until(lambda: replies.done() or leader._core.gauges()["waiting"])
+                client.set("other connection", 1)
+                store.set("other thread", b"1")
+                assert store.get_many([KEY, "later"]) != [None, b"1"]
             assert replies.result() == [True, True, b"1", 2]
 
 

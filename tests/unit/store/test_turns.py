@@ -78,7 +78,7 @@ def test_moves_wait_if_they_change_a_covered_key(leader, command, waits):
 
 
 def test_ordinary_turn_delays_only_commits_that_have_read(leader):
-    proof = leader.take(note=Cover(0).extended([range_of_key(b"k")]).encode(is_hold=False))
+    proof = leader.take(note=Cover(0).extended([range_of_key(b"k")]).encode(is_exclusive=False))
     assert not leader.waits("SET k v")
     assert leader.commit(b"k") in leader.answers
     commit = leader.commit(b"k", reads={b"k": True})
