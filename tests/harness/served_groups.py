@@ -81,6 +81,13 @@ class ServedGroups(ServedCluster):
     def group_of(self, name: str | bytes) -> int:
         return slot_of(name) * len(self.groups) // SLOTS
 
+    def emptied(self):
+        """Delete all keys and functions, and return the store."""
+        for id, *_ in self.groups:
+            with self.wire(id) as wire:
+                wire.run("FLUSHALL; FUNCTION FLUSH")
+        return self
+
     def name_in(self, group: int, stem: str = "key") -> str:
         """A name for a key, a lock or a table that belongs to this group."""
         return next(name for number in itertools.count() if self.group_of(name := f"{stem}{number}") == group)

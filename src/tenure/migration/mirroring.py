@@ -14,9 +14,11 @@ import math
 import time
 lazy from collections.abc import Callable, Iterable, Iterator
 
+from tenure._services.caching.keys import PREFIX as CACHED
 from tenure.migration.changed_keys import ReplicatedKeys, TrackedKeys
 from tenure.migration.connection import RETRY_S, Interrupted
 from tenure.migration.copying import LOWER_VERSIONS_HINT, inspect_source, is_expiring, matches, skip_versions
+from tenure.migration.holds import ephemeral_keys, list_holds, reserve_holds
 from tenure.migration.parts import PART_BYTES, batches_by_database, split_into_parts
 from tenure.migration.report import MigrationError, NothingFound, Report
 from tenure.migration.skipped_keys import LeftOut
@@ -35,7 +37,13 @@ MARK = b"mirror"  # begins the checkpoint, and is followed by `Mirror._origin`
 ROUND_PAUSE_S = 0.05
 QUIET_PERIOD_S = 0.5
 RECONNECT_DELAY_S = 0.5
+SOURCE_RETRY_S = 5.0  # outlasts an election in tenure, and soon tells the operator that the source has stopped
 LARGE_KEY_REST_S = 5.0  # before the switch, a large key is copied again only once it has been unchanged for this long
+SERVE_SOURCE_HINT = (
+    "if the old members have stopped with their service, start them with `tenure serve`: they have the last writes"
+)
+ABANDON_HINT = "If they are lost for good, stop this command, run it again, and switch over"
+ABANDON_WARNING = "Switching over without them gives those writes up"
 REPLACE_HINT = "add --replace to make the target match this source, deleting the keys that the source lacks"
 
 
@@ -67,26 +75,25 @@ class Mirror:
         self._large: set[bytes] = set()
         self._suspects: set[Address] = set()  # keys that differed when they were last read back
         self._needs_sweep = True
+        self._follows_tenure = False  # whether this run has reached a tenure source
+        self._is_interrupted = False
+        self._source_lost_at: float | None = None
         self._written_at = 0.0  # when a client's write was last found
 
     def run(self, checkpoint: bytes | None) -> Report:
         """Follow the source until the switch is complete. `checkpoint` is the one that the target has."""
-        self._checkpoint, report, lost_at = checkpoint, self._copier.report, None
+        self._checkpoint, report = checkpoint, self._copier.report
         while True:
             try:
                 with contextlib.ExitStack() as resources:
                     self._connect(resources)
-                    lost_at = None
                     self._follow()
                     self._switch()
                 break
             except Interrupted as error:
                 if not (self._checkpoint or b"").startswith(MARK):
                     raise
-                if lost_at is None:
-                    lost_at = time.monotonic()
-                    self._progress.note(f"{error}; reconnecting, and then comparing all keys again")
-                if self._switch_requested() and time.monotonic() - lost_at > RETRY_S:
+                if self._gives_up_after(error):
                     report.refused["the source's last writes"] = f"any key may be outdated or missing: {error}"
                     break
                 time.sleep(RECONNECT_DELAY_S)
@@ -97,6 +104,25 @@ class Mirror:
         if report == Report() and not self._allow_empty:
             raise NothingFound(f"{self._source.name} has no keys: check the address")
         return report
+
+    def _gives_up_after(self, error: Interrupted) -> bool:
+        """Report an interruption, and return whether to switch over without the source.
+
+        A tenure store's directories outlive its members, which may only have stopped with the service that runs them.
+        So a run that has reached such a source waits for it for ever. Only a new run can give it up.
+        """
+        if not self._is_interrupted:
+            self._is_interrupted = True
+            self._progress.note(f"{error}; reconnecting, and then comparing all keys again")
+        if self._source.is_reachable():
+            self._source_lost_at = None
+            return False
+        if self._source_lost_at is None:
+            self._source_lost_at = time.monotonic()
+            if b" id:" not in (self._checkpoint or b""):  # the source is tenure
+                self._progress.note(f"{SERVE_SOURCE_HINT}. {ABANDON_HINT if self._follows_tenure else ABANDON_WARNING}")
+        is_overdue = time.monotonic() - self._source_lost_at >= RETRY_S
+        return is_overdue and not self._follows_tenure and self._switch_requested()
 
     # --------------------------------------------------------------------------------------------------------- starting
 
@@ -128,6 +154,8 @@ class Mirror:
         self._target_changes = TrackedKeys(target, resources) if self._check else None
         self._left_out = LeftOut(self._copier.report, (), source.has_groups or target.has_groups)
         self._copier.left_out = source.left_out = self._left_out
+        self._follows_tenure, self._is_interrupted, self._source_lost_at = source.is_tenure, False, None
+        source.retry_s = SOURCE_RETRY_S if source.is_tenure else None
 
     def _checked_origin(self) -> list[bytes]:
         """Return Redis's run id, or each group's version. Raises unless the target's keys came from this source."""
@@ -196,8 +224,7 @@ class Mirror:
             self._touched.update(self._target_changes.take(all_acknowledged=all_acknowledged) or ())
         names = self._source_changes.take(all_acknowledged=all_acknowledged)
         self._needs_sweep |= names is None
-        ignored = self._left_out.prefixes
-        self._changed |= dict.fromkeys((name for name in names or () if not name.startswith(ignored)), time.monotonic())
+        self._changed |= dict.fromkeys((name for name in names or () if not name.startswith(CACHED)), time.monotonic())
 
     def _sweep(self) -> None:
         """Make every key match. SCAN only misses keys that change meanwhile."""
@@ -272,3 +299,6 @@ class Mirror:
         self._left_out.announce(self._progress)
         if problem := self._skip_versions():
             raise MigrationError(f"{problem}; then run the command again")
+        holds = list_holds(self._source, self._target, report)
+        self._store(0, self._differing(0, ephemeral_keys(holds)))  # their renewals are not reported as changes
+        reserve_holds(holds, self._target, self._progress, report)

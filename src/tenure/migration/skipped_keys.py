@@ -1,8 +1,7 @@
 """Tracks the keys that a copy skips.
 
 The results of `cached` are never copied, since they may have been invalidated in the target. A multi-group store
-exposes only database 0 to Redis clients, so other databases are skipped. So are its rate limit and schedule records,
-because their keys do not show which group they belong to. Skipping results or those records only prints a note. Any
+exposes only database 0 to Redis clients, so other databases are skipped. Skipping results only prints a note. Any
 other skipped key is reported as not copied, unless the operator excluded its database.
 """
 
@@ -10,14 +9,11 @@ import dataclasses
 lazy from collections.abc import Collection
 
 from tenure._services.caching.keys import PREFIX as CACHED
-from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 from tenure.migration.values import key_label
 lazy from tenure.migration.report import Progress, Report
 
 __all__ = ["SKIP_DATABASE_HINT", "LeftOut"]
 
-MAX_LISTED = 10
-OWN_PREFIXES = (b"tenure:limit:", RECORD_PREFIX, REQUEST_PREFIX)
 SKIP_DATABASE_HINT = "to skip the database, add --skip-database {}"
 ONE_DATABASE_MESSAGE = "a store with several groups has only database 0"
 MISPLACED_KEY_MESSAGE = (
@@ -34,7 +30,6 @@ class LeftOut:
         skipped: the databases excluded with --skip-database.
         has_groups: whether the source or the target has several groups.
         databases: the key count of each omitted database, or 0 if unknown.
-        records: the keys of tenure's own records in database 0.
         has_results: whether results of `cached` were found.
     """
 
@@ -42,13 +37,7 @@ class LeftOut:
     skipped: Collection[int]
     has_groups: bool
     databases: dict[int, int] = dataclasses.field(default_factory=dict)
-    records: set[bytes] = dataclasses.field(default_factory=set)
     has_results: bool = False
-
-    @property
-    def prefixes(self) -> tuple[bytes, ...]:
-        """The prefixes of the keys whose changes need not be followed."""
-        return (CACHED, *OWN_PREFIXES) if self.has_groups else (CACHED,)
 
     def databases_to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
         """Filter a server's key counts down to the databases that must be scanned.
@@ -75,8 +64,6 @@ class LeftOut:
                 )
         elif key.startswith(CACHED):
             self.has_results = True
-        elif self.has_groups and key.startswith(OWN_PREFIXES):
-            self.records.add(key)
         elif is_misplaced:
             self.report.refused[key_label(database, key)] = MISPLACED_KEY_MESSAGE
         else:
@@ -87,14 +74,10 @@ class LeftOut:
         return database in self.skipped or (self.has_groups and database != 0)
 
     def announce(self, progress: Progress) -> None:
-        """Print a summary of the skipped databases and records."""
+        """Print a summary of the skipped databases and results."""
         for database, count in sorted(self.databases.items()):
             size = f" with {count} keys" if count else ""
             reason = "as requested by --skip-database" if database in self.skipped else f"since {ONE_DATABASE_MESSAGE}"
             progress.note(f"left out: database {database}{size}, {reason}")
         if self.has_results:
             progress.note("left out: the results of `cached`, which are computed again")
-        if self.records:
-            names = ", ".join(key_label(0, key) for key in sorted(self.records)[:MAX_LISTED])
-            more = f" and {len(self.records) - MAX_LISTED} more" if len(self.records) > MAX_LISTED else ""
-            progress.note(f"left out: tenure's own records, such as rate limit and schedule state: {names}{more}")

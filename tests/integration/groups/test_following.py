@@ -2,12 +2,13 @@
 
 import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.group_commands import follow, items
 from tests.harness.progress_notes import Notes
 from tests.harness.served_groups import ServedGroups
-from tests.harness.waiting import wait_until
+from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.migration.data import assert_equal, fill, writing
 from tests.integration.migration.servers import Client, redis_server
 
@@ -30,13 +31,6 @@ def is_unfinished(store):
         return server.has_unfinished_import()
 
 
-def emptied(store):
-    for id, *_ in store.groups:
-        with store.wire(id) as wire:
-            wire.run("FLUSHALL; FUNCTION FLUSH")
-    return store
-
-
 @pytest.fixture(scope="module")
 def stores(tmp_path_factory):
     with (
@@ -48,12 +42,12 @@ def stores(tmp_path_factory):
 
 @pytest.fixture
 def one(stores):
-    return emptied(stores[0])
+    return stores[0].emptied()
 
 
 @pytest.fixture
 def three(stores):
-    return emptied(stores[1])
+    return stores[1].emptied()
 
 
 @pytest.fixture
@@ -201,6 +195,28 @@ def test_import_survives_restarts_of_source_and_target(one, three):
 
     follow(one.url(1), three, lambda: restart(one, 1), lambda: restart(three, 2), allow_empty=True)
     assert items(three) == {b"restarts": b"2"}
+
+
+def test_switch_waits_for_members_that_have_stopped_with_their_service(one, three, monkeypatch):
+    monkeypatch.setattr(mirroring, "RETRY_S", 0)
+    monkeypatch.setattr(mirroring, "SOURCE_RETRY_S", 0.01)
+    monkeypatch.setattr(mirroring, "RECONNECT_DELAY_S", 0.01)
+    notes = Notes()
+
+    def stop_the_service():
+        with one.connect() as store:
+            store["last"] = b"acknowledged"
+        one.kill(1)
+
+    with ThreadPoolExecutor(1) as pool:
+        importing = pool.submit(follow, one.url(1), three, stop_the_service, notes=notes)
+        try:
+            wait_until(lambda: any("`tenure serve`" in note for note in notes))
+            assert is_unfinished(three)
+        finally:
+            one.start(1)
+        report = importing.result(HANG_S)
+    assert (items(three), report.refused) == ({b"last": b"acknowledged"}, {})
 
 
 def test_source_that_restarts_empty_does_not_empty_the_target(three, tmp_path, monkeypatch):

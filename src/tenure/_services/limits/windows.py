@@ -23,6 +23,7 @@ from tenure.config import as_seconds
 from tenure.errors import InvalidArgument
 lazy from tenure.config import Duration
 
+COUNTER_PREFIX = b"tenure:limit:"
 MAX_KEY_BYTES = 1000  # keys come from clients, and one huge key must not fail the write of a whole batch
 MAX_COST = 2**50  # so that no batch overflows a counter
 MAX_TOTAL = 2**62
@@ -83,7 +84,7 @@ def counter_key_and_ttl(key: bytes, per: float) -> tuple[bytes, int]:
     if len(key) > MAX_KEY_BYTES:
         raise InvalidArgument(f"key: a rate limit's key must be at most {MAX_KEY_BYTES} bytes", field="key")
     per_ms = window_ms(per)
-    return b"tenure:limit:%d:%b" % (per_ms, key), per_ms
+    return COUNTER_PREFIX + b"%d:%b" % (per_ms, key), per_ms
 
 
 class Window:
@@ -114,7 +115,7 @@ class Window:
         if self.slides:
             index, elapsed_ms = divmod(wall_ms(), per_ms)
             now = now_s()  # must follow `wall_ms()`, or a pause between the two calls would shorten `retry_after`
-            self.counters = tuple(b"tenure:limit:%d/%d:%b" % (per_ms, period, key) for period in (index, index - 1))
+            self.counters = tuple(COUNTER_PREFIX + b"%d/%d:%b" % (per_ms, period, key) for period in (index, index - 1))
             self.ttl_ms, self.end = 2 * per_ms - elapsed_ms, now + (per_ms - elapsed_ms) / 1000
         else:
             self.counters = (counter,)
