@@ -20,6 +20,7 @@ from tenure._api.covers import MAX_COVER_BYTES, MAX_TURN_MS, Cover, range_of_key
 from tenure._api.footprints import claim_wait_command
 from tenure._process.background import background
 from tenure._process.clock import now_s
+from tenure._process.forks import PerProcess
 from tenure.errors import CommandFailed, InvalidArgument, TenureError, Timeout
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
@@ -29,11 +30,14 @@ MAX_LOST_S = 0.5  # a caller must rest once it has delayed others for this long 
 REST_FACTOR = 4  # the length of that rest, as a multiple of the lost time
 MAX_ORDINARY_LOSSES = 2  # the first loss may be due to a transaction that was already waiting
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
+WAIT_PER_CALLER_S, MAX_FIRST_WAIT_S = 0.05, 10.0  # that time is longer if many callers in this process are waiting
 MIN_ATTEMPT_S = 0.001
 # With different names, each of two transactions could hold the older turn in one group, and block the other there. So
 # one that keeps losing in its turns changes to a name that all share.
 SPANNING_TURN_NAME = turn_name(b"\0groups")
 SHORTAGES = (MemoryError, OSError)  # raised when the process has run out of memory or file descriptors
+
+queued_turns: PerProcess[set[Turn]] = PerProcess(set)
 
 
 class Reads(NamedTuple):
@@ -184,6 +188,8 @@ class Turn:
         self._ration.deadline = deadline
         if self.proof is not None or self._ration.is_resting():
             return 0.0
+        # A caller that leaves a long queue too early makes a hopeless attempt, and then joins it at the end again.
+        self._wait_s = max(self._wait_s, min(len(queued_turns.get()) * WAIT_PER_CALLER_S, MAX_FIRST_WAIT_S))
         return self._wait_s if deadline is None else min(self._wait_s, deadline - now_s())
 
     def _request(self, wait_s: float) -> bytes:
@@ -207,14 +213,16 @@ class Turn:
 
     @contextlib.contextmanager
     def _acquiring(self, deadline: float | None) -> Iterator[None]:
-        began = now_s()
+        began, queued = now_s(), queued_turns.get()
         try:
+            queued.add(self)
             yield
         except InvalidArgument, CommandFailed:  # the note exceeds `max_unit_bytes`
             self._is_too_large = True
         except TenureError:  # an outage is for the attempt to report
             pass
         finally:
+            queued.discard(self)
             count(activity_of(self.backend).turn_wait_us, round((now_s() - began) * 1e6))
             if self.proof is None:
                 self.end()

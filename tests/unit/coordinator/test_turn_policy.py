@@ -1,5 +1,6 @@
 """Which turns a caller asks for after its conflicts, and when it rests. The clock and the store are simulated."""
 
+import contextlib
 import math
 
 import pytest
@@ -79,3 +80,13 @@ def test_caller_whose_turn_has_not_come_waits_twice_as_long_for_the_next(caller)
     caller.is_queued = True
     caller.lose(4, 0.001)
     assert caller.waits_s == [turns.FIRST_WAIT_S * factor for factor in (1, 2, 4)]
+
+
+@pytest.mark.parametrize(("queued", "wait_s"), [(10, 2), (100, 5), (300, 10)])
+def test_caller_waits_longer_for_its_first_turn_if_many_others_in_its_process_are_waiting(caller, queued, wait_s):
+    with contextlib.ExitStack() as stack:
+        for _ in range(queued):
+            stack.enter_context(Turn(caller)._acquiring(None))
+        caller.lose(2, 0.001)
+    caller.lose(2, 0.001)
+    assert caller.waits_s == [wait_s, turns.FIRST_WAIT_S]
