@@ -60,6 +60,7 @@ class Call:
         is_in_doubt: whether the request's outcome may be in log rows that are no longer available.
         due_at: when the next statement should be sent for this call.
         abandoned_at: when the caller stopped waiting.
+        held_since_row: the log's last row when the write first had to wait for a turn; None if it never had to.
     """
 
     __slots__ = (
@@ -70,6 +71,7 @@ class Call:
         "began",
         "due_at",
         "has_lost",
+        "held_since_row",
         "id",
         "is_fenced",
         "is_in_doubt",
@@ -96,6 +98,7 @@ class Call:
         self.abandoned_at = self.waits_since = math.inf
         self.posted_at = -math.inf
         self.arrived_ms = 1 << 62
+        self.held_since_row: int | None = None
         self._send_state: dict[None, str] = {}  # SENT or WITHDRAWN; one atomic `setdefault` decides the race
 
     def is_over(self) -> bool:

@@ -7,25 +7,23 @@ import asyncio
 import contextlib
 import itertools
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from types import SimpleNamespace
 
 import pytest
 import redis
 from tests.harness.local_cluster import LocalCluster
+from tests.harness.turns import KEY, held_turns, stalled_turn
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.store.ways import WAYS
 
 import tenure
 from tenure._api import inheritance, turns
 from tenure._api.activity import activity_of
-from tenure._api.covers import TURN_PREFIX, Cover, range_of_key, turn_name
-from tenure._api.turns import Reads, Turn
+from tenure._api.covers import Cover, range_of_key, turn_name
 from tenure._remote import backend as remote
 from tenure.errors import Conflict, InvalidArgument, OutcomeUnknown, Timeout
 
-KEY = b"{t}/hot"
 ATTEMPT_S = 0.1
 only = lambda *ways: pytest.mark.parametrize("opened", ways, indirect=True)  # noqa: E731
 
@@ -122,10 +120,6 @@ async def lose_async(store, function=None):
     with pytest.raises(Conflict):
         async with store.aio.transaction() as transaction:
             (function or conflicting(store, 1))(transaction)
-
-
-def held_turns(store):
-    return store._backend.query([b"TENURE.HOLDERS", TURN_PREFIX, TURN_PREFIX + b"\xff" * 9], HANG_S)
 
 
 @pytest.mark.system
@@ -353,22 +347,6 @@ def test_lock_with_the_name_of_a_turn_is_refused(store):
     for api in (store, store.aio):
         with pytest.raises(InvalidArgument, match=r"name: .*reserved"):
             api.lock(turn_name(KEY))
-
-
-@contextlib.contextmanager
-def stalled_turn(store, *, is_exclusive=True):
-    """Take the longest turn on `KEY`. Yields a function that returns whether less than half of it has passed."""
-    turn = Turn(store._backend, is_exclusive=is_exclusive)
-    turn._length_s = turns.LONGEST_S
-    turn.record_conflict(store._backend, Reads(0, [range_of_key(KEY)]), KEY)
-    began = time.monotonic()
-    while turn.proof is None:
-        turn.take(None)
-    try:
-        yield lambda: time.monotonic() < began + turns.LONGEST_S / 2
-    finally:
-        turn.end()
-    wait_until(lambda: not held_turns(store))
 
 
 def commit_blindly(store):
