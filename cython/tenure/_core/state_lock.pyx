@@ -17,6 +17,7 @@ from libcpp.atomic cimport atomic, memory_order_acq_rel, memory_order_acquire, m
 
 from tenure._core.posix cimport futex_wait, futex_wake
 
+import datetime
 import types
 
 from tenure.errors import InvalidArgument
@@ -37,6 +38,7 @@ cdef enum:
 
 BUSY = object()
 cdef object busy = BUSY
+cdef object timedelta_type = datetime.timedelta
 cdef object coroutine_type = types.CoroutineType
 cdef object generator_type = types.GeneratorType
 cdef object async_generator_type = types.AsyncGeneratorType
@@ -214,8 +216,12 @@ cdef class StateLock:
         self.word.fetch_and(~<uint32_t>WRITER_BIT, memory_order_release)
 
 
-cdef inline bint is_plain_number(object given) noexcept:
-    return type(given) is float or type(given) is int
+cdef inline bint is_plain_duration(object given) noexcept:
+    return type(given) is float or type(given) is int or type(given) is timedelta_type
+
+
+cdef inline bint is_valid_age(object given) except -1:
+    return is_plain_duration(given) and (given.days if type(given) is timedelta_type else given) >= 0
 
 
 @cython.final
@@ -252,7 +258,7 @@ cdef class LeasedRead:
                 state machine written in Python.
         """
         cdef Cover cover
-        if (timeout is None or is_plain_number(timeout)) and (max_age is None or (is_plain_number(max_age) and max_age >= 0)):
+        if (timeout is None or is_plain_duration(timeout)) and (max_age is None or is_valid_age(max_age)):
             cover = cover_unless_closed(self.fence)
             if covers_all_keys(cover):
                 result = self.lock.call(function, cover.applied)

@@ -137,8 +137,9 @@ class KeyValue(
 
         If you use a custom Raft engine, it must have an `aio` attribute.
         """
-        if (cached := self._kept_aio) is not None:
-            return cached
+        return self._kept_aio or self._look_up_aio()  # its closure would slow down every call of this function
+
+    def _look_up_aio(self) -> AsyncKeyValue:
         if self._find_aio is None:
             for backend in self._groups.backends:
                 backend.check_async()
