@@ -15,7 +15,8 @@ class KeyWatch:
     def __init__(self, url: str, node: str | None = None) -> None:
         """Start watching. Raises `MigrationError` if the server refuses."""
         self._connection = connection = Connection(url, 0, node)
-        replies = connection.run([(b"CLIENT", b"ID")])
+        # The read confirms our sign-in. Until then, a follower reports the first change as "everything has changed".
+        replies = connection.run([(b"CLIENT", b"ID"), (b"DBSIZE",)])
         if not first_error(replies):
             tracking = (b"CLIENT", b"TRACKING", b"ON", b"BCAST", b"REDIRECT", b"%d" % replies[0])
             replies = connection.run([tracking, (b"SUBSCRIBE", b"__redis__:invalidate")])
