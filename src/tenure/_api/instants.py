@@ -3,14 +3,13 @@
 An attempt reads each group, and then looks at all but the last (`looks.py`). Looks alone would starve beside busy
 writers, so later attempts hold back those writers with turns. Turns do not stop expiries, so the last attempts accept
 them: the result may then include a key that has expired during the call.
-
-While a member runs a release without looks, the groups are read one after another, as that release would.
 """
 
-lazy from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+lazy from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
 from tenure._api import reads
-from tenure._api.checked_state import CheckedState
+from tenure._api.checked_state import CheckedState, checked_range_async
 from tenure._api.codec import UNDECIDED, pin
 from tenure._api.commands import refusal, seconds_until
 from tenure._api.covers import range_of_key
@@ -19,6 +18,7 @@ from tenure._api.looks import CHANGED_ERROR, find_instant, wait_for_claims
 from tenure._api.pages import Pages, merge_pages, pairs_of
 from tenure._api.spanning_state import SpanningState
 from tenure._api.turns import Reads, Turns
+from tenure._api.versions import store_version
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
 from tenure.errors import Conflict, Timeout
 lazy from tenure._api.backend import Backend
@@ -145,6 +145,48 @@ async def local_states(
         return state, Footprint(state.version, {}, [(*bounds, state.count_live(*bounds))])
 
     return await read_together(waits, groups, in_all_groups(groups, bounds), read, deadline)
+
+
+async def range_async(
+    groups: Groups,
+    bounds: Bounds,
+    deadline: float | None,
+    of_any_type: Collection[bytes],
+    relevant: Collection[bytes] | None,
+) -> tuple[dict[bytes, bytes | None], int]:
+    """Like `reads.range_async`, for all groups.
+
+    Unless `relevant` is None, only these keys are of one instant, so writes to others cause no retry and never wait.
+    """
+
+    def own_keys(backend: Backend) -> list[bytes] | None:
+        return None if relevant is None else [key for key in relevant if groups.owner_of(key) is backend]
+
+    def covered(backend: Backend) -> list[KeyRange]:
+        return [bounds] if (keys := own_keys(backend)) is None else list(map(range_of_key, keys))
+
+    async def read(backend: Backend) -> tuple[tuple[dict[bytes, bytes | None], int], Footprint]:
+        keys = own_keys(backend)
+        if backend.view() is None:
+            pairs, version = await checked_range_async(backend, *bounds, deadline)
+            count = len(pairs)
+        else:
+            state = await unclaimed_state(ASYNCIO, backend, bounds, False, None, deadline)
+            pairs, version = reads.list_range(state, *bounds, [*of_any_type, *(keys or ())]), state.version
+            count = state.count_live(*bounds)
+        own = {
+            key: value
+            for key, value in pairs.items()
+            if groups.owner_of(key) is backend and (value is not None or key in of_any_type)
+        }
+        if keys is None:
+            return (own, version), Footprint(version, {}, [(*bounds, count)])
+        return (own, version), Footprint(version, {key: key in pairs for key in keys})
+
+    in_groups = {backend: partial(covered, backend) for backend in groups.backends}
+    parts = await read_together(ASYNCIO, groups, in_groups, read, deadline)
+    listed = {key: value for pairs, _ in parts for key, value in pairs.items()}
+    return listed, store_version([version for _, version in parts])
 
 
 def count_keys(groups: Groups) -> int:

@@ -41,6 +41,17 @@ def merge_pages(groups: Groups, listings: list[Iterator[Page]], reverse: bool, l
     return pairs_of(listings[0] if len(listings) == 1 else MergedPages(groups, listings, reverse, limit), [])
 
 
+def join_pages(groups: Groups, pages: list[tuple[Page, bytes | None]], reverse: bool) -> tuple[Page, bytes | None]:
+    """Merge the results of `PinnedState.page` in all groups, up to the nearest of their bounds."""
+    if len(pages) == 1:
+        return pages[0]
+    merged = list(merge_pages(groups, [iter([pairs]) for pairs, _ in pages], reverse, None))
+    if not (bounds := [more for _, more in pages if more is not None]):
+        return merged, None
+    bound = max(bounds) if reverse else min(bounds)
+    return [pair for pair in merged if (pair[0] >= bound) == bool(reverse)], bound
+
+
 def pairs_of(pages: Iterator[Page], first_page: Page) -> Pairs:
     """Return an iterator over the pairs of `first_page`, and then over those of `pages`."""
     rows: Pairs | None = iter(first_page)  # unlike a list, its iterator releases the values once it is exhausted

@@ -1,4 +1,4 @@
-"""`SpanningState`: one instant of a store with several groups, for a transaction or a listing.
+"""`SpanningState`: one instant of a store with several groups, for a transaction, a listing or a remote snapshot.
 
 A group is opened by the first read that needs it, so a transaction needs no group that it does not use. The invariant
 is that all reads so far were true at one instant:
@@ -22,10 +22,11 @@ from tenure._api.covers import range_of_key
 from tenure._api.footprints import Footprint
 from tenure._api.groups import Groups
 from tenure._api.looks import CHANGED_ERROR, MAX_ROUNDS, find_instant, look, look_locally, wait_for_claims
-from tenure._api.pages import merge_pages
+from tenure._api.pages import join_pages
+from tenure._api.versions import store_version
 from tenure._api.views import ReadView
 from tenure._api.waits import BLOCKING, run_blocking
-from tenure.errors import Conflict, InvalidArgument, SpansGroups
+from tenure.errors import Conflict, InvalidArgument
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.covers import KeyRange
 lazy from tenure._api.inheritance import Inheritance
@@ -35,9 +36,6 @@ lazy from tenure._api.views import PinnedState
 type Fetch[T] = Callable[
     [PinnedState], tuple[T, Collection[bytes], Sequence[KeyRange]]
 ]  # also returns what it has read
-
-NO_GROUP_ERROR = "this transaction has no group yet: read or write a key first, or select a group with `of(key)`"
-NO_VERSION_ERROR = "a transaction that uses several groups has no single version: use `of(key)` to select a group"
 
 
 class GroupReads:
@@ -98,6 +96,7 @@ class SpanningState:
     claimed: tuple[Backend, KeyRange] | None = None
     is_lenient = False
     inheritance: Inheritance | None = None
+    _is_version_fixed = False  # once a program has the version, no read may continue on a newer state
     _timeout_s: float | None = None
     _last_key: bytes | None = None
     _last_owner: Backend
@@ -143,19 +142,22 @@ class SpanningState:
 
     @property
     def version(self) -> int:
-        """The version of the only group in use. Raises `SpansGroups` if there is none, or more than one."""
-        if len(backends := self.written.union(self.opened)) != 1:
-            raise SpansGroups(NO_VERSION_ERROR if backends else NO_GROUP_ERROR, groups=len(self._groups.backends))
+        """The version of the only group in use, for a commit in that group."""
+        (backend,) = self.written.union(self.opened)
         if not self.opened:
-            self._read(backends, lambda state: (None, (), ()), ().__contains__)
-        return self.opened[backends.pop()].state.version
+            self._read((backend,), lambda state: (None, (), ()), ().__contains__)
+        return self.opened[backend].state.version
 
     def fix_version(self) -> int:
-        """Return `version`. See `CheckedState.fix_version`."""
+        """Return the version of the store, which needs every group. See `CheckedState.fix_version`."""
+
+        def fix(state: PinnedState) -> tuple[int, tuple[()], tuple[()]]:
+            return state.fix_version() if isinstance(state, CheckedState) else state.version, (), ()
+
         self._settle_inheritance()
-        version = self.version
-        (group,) = self.opened.values()
-        return group.state.fix_version() if isinstance(group.state, CheckedState) else version
+        versions = self._read(self._groups.backends, fix, ().__contains__)
+        self._is_version_fixed = True
+        return store_version(versions)
 
     # ----------------------------------------------------------------------------------------------------------- reads
 
@@ -219,13 +221,7 @@ class SpanningState:
 
         owners = self._groups.owners_of_range(first, end)
         pages = self._read(owners, fetch, lambda key: first <= key and (end is None or key < end))
-        if len(pages) == 1:
-            return pages[0]
-        merged = list(merge_pages(self._groups, [iter([pairs]) for pairs, _ in pages], backwards, None))
-        if not (bounds := [more for _, more in pages if more is not None]):
-            return merged, None
-        bound = max(bounds) if backwards else min(bounds)
-        return [pair for pair in merged if (pair[0] >= bound) == bool(backwards)], bound
+        return join_pages(self._groups, pages, backwards)
 
     # ----------------------------------------------------------------------------------------------------- the instant
 
@@ -301,7 +297,7 @@ class SpanningState:
         result, keys, ranges = fetch(group.state)
         rounds = 0
         while (claimed := group.first_claimed(keys, ranges)) or not self._is_true_at_instant(group, keys, ranges):
-            if self._fixed is not None or (rounds := rounds + 1) > MAX_ROUNDS:
+            if self._fixed is not None or self._is_version_fixed or (rounds := rounds + 1) > MAX_ROUNDS:
                 self.claimed = claimed and (backend, claimed)
                 raise self._conflict_on(group, keys, ranges)
             if claimed:

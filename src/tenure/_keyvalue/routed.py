@@ -1,6 +1,6 @@
 """`RoutedKeyValue`: the API of a store that consists of several local or remote groups.
 
-Each group has a *part*: a single-group store that accepts any key, and owns the group's rate limiter and schedules.
+Each group has a *part*: a single-group store that accepts any key, and owns the group's rate limiter.
 """
 
 from functools import partial
@@ -9,6 +9,7 @@ lazy from collections.abc import Callable, Iterable, Sequence
 from tenure._api.commands import key_bytes
 from tenure._api.groups import Groups, require_single_owner
 from tenure._keyvalue import KeyValue
+from tenure._services.calls import ServiceCalls
 from tenure.errors import SpansGroups
 lazy from tenure._api.backend import Backend
 lazy from tenure._api.commands import Key
@@ -24,6 +25,17 @@ FOREIGN_NAME_ERROR = (
 )
 
 
+class ServiceOwner(ServiceCalls):
+    """Owns the schedules and settings that a store shares with its views from `of`.
+
+    If the views referred to the store instead, the cycle would keep an abandoned store open until a garbage collection.
+    """
+
+    def __init__(self, groups: Groups, parts: Sequence[KeyValue]) -> None:
+        self._groups = groups
+        self._parts = parts  # the services keep them open
+
+
 class RoutedKeyValue(KeyValue):
     """Sends each call to the group that owns its key or name."""
 
@@ -32,9 +44,17 @@ class RoutedKeyValue(KeyValue):
         self._parts = {part._groups.backends[0]: part for part in parts}
         self._views: dict[Backend, KeyValue] = {}
         KeyValue.__init__(self, Groups(tuple(self._parts)), None)
+        self._service_owner = ServiceOwner(self._groups, parts)
+
+    @property
+    def _background(self) -> Services | None:  # type: ignore[override]
+        return self._service_owner._background
+
+    def _services(self) -> Services:
+        return self._service_owner._services()
 
     def _new_view(self, key: Key, part: KeyValue) -> KeyValue:
-        return OneGroup(self._groups, key, part)
+        return OneGroup(self, key, part)
 
     def of(self, key: Key) -> KeyValue:
         """Return a store restricted to the group that owns `key`. It raises `SpansGroups` for keys in other groups."""
@@ -75,13 +95,14 @@ def limiter_of(part: KeyValue, key: Key) -> Limiter | None:
 
 
 class OneGroup(KeyValue):
-    """The single-group store that `of` returns. Listings and watches see only this group's keys.
+    """The single-group store that `of` returns. Its schedules and settings are those of the whole store.
 
-    Locks with the same name in different groups are independent, and settings in other groups are not visible. So
-    a name that may belong to another group raises `SpansGroups`.
+    It raises `SpansGroups` for a key, a range or a name that may belong to another group. Locks with the same name in
+    different groups would be independent, and a listing would be incomplete.
     """
 
-    def __init__(self, whole: Groups, key: Key, part: KeyValue) -> None:
+    def __init__(self, store: RoutedKeyValue, key: Key, part: KeyValue) -> None:
+        whole, self._service_owner = store._groups, store._service_owner
         groups = whole.of(key, with_records=True)
         groups.check_name = partial(check_name, whole, groups.backends[0])
         super().__init__(groups, None)
@@ -101,10 +122,10 @@ class OneGroup(KeyValue):
         return self._part._read_handle()
 
     def _services(self) -> Services:
-        return self._part._services()
+        return self._service_owner._services()
 
 
-def check_name(whole: Groups, owner: Backend, name: bytes | None, what: str) -> None:
+def check_name(whole: Groups, owner: Backend, name: bytes, what: str) -> None:
     """Implement `Groups.check_name` for the group `owner`."""
-    if name is None or whole.owner_of(name) is not owner:
+    if whole.owner_of(name) is not owner:
         raise SpansGroups(FOREIGN_NAME_ERROR % what, groups=len(whole.backends))

@@ -9,6 +9,7 @@ from typing import Any
 lazy from collections.abc import Awaitable, Callable
 
 from tenure._api import commands
+from tenure._api.groups import Groups
 from tenure._process.server_detection import importing_frame
 from tenure._process.waiting import Flag
 from tenure._services.schedules.jobs import Run, logger
@@ -49,7 +50,7 @@ class DrivenScheduler(Scheduler):
     """
 
     def __init__(self, backend: Backend) -> None:
-        super().__init__(backend, {})
+        super().__init__(Groups((backend,)), {})
         self.declared: dict[str, Declared] = {}
         self.is_in_test = False
         self._token = 0

@@ -43,7 +43,7 @@ class ServiceCalls:
         Args:
             every: a time of day such as "03:00", an interval in seconds or as a `timedelta`, a cron expression, or a
                 name such as "@daily". Cron expressions require the `cron` extra.
-            name: identifies the schedule in the group; 1 to 200 bytes.
+            name: identifies the schedule in the store; 1 to 200 bytes.
             tz: the time zone for a time of day or cron expression.
             catch_up: whether to make up for the most recent missed run.
             retry: whether to restart a run if its process dies, up to a total of five attempts. If False, such a run is
@@ -59,7 +59,6 @@ class ServiceCalls:
         """
         from tenure._services.schedules.plans import Plan
 
-        self._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
         return lambda function: self._services().schedule(plan, function, on_loop=False, take_part=take_part)
 
@@ -88,7 +87,6 @@ class ServiceCalls:
             InvalidArgument: `model` is not supported, or `strict` is true and a value is invalid or missing.
             Timeout: `strict` is true, and the group did not answer.
         """
-        self._groups.check_settings(key_bytes(prefix))
         settings: M = self._services().settings(key_bytes(prefix), model, timeout, strict=strict, copy=copy)
         return settings
 
@@ -136,7 +134,6 @@ class AsyncServiceCalls:
         """
         from tenure._services.schedules.plans import Plan
 
-        self._store._groups.only("every")
         plan = Plan(every, name, tz, catch_up=catch_up, retry=retry, ttl=ttl, time_limit=time_limit)
         return lambda function: self._store._services().schedule(plan, function, on_loop=True, take_part=take_part)
 
@@ -153,7 +150,6 @@ class AsyncServiceCalls:
 
         Reads never wait for the group. In an outage, this call waits in their place. See `KeyValue.settings`.
         """
-        self._store._groups.check_settings(key_bytes(prefix))
         services = self._store._services()
         settings: M = await services.settings_async(key_bytes(prefix), model, timeout, strict=strict, copy=copy)
         return settings

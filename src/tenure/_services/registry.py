@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from functools import partial
 from typing import Any
-lazy from collections.abc import Callable, Coroutine
+lazy from collections.abc import Callable, Collection, Coroutine
 
 from tenure._api import own_writes
 from tenure._process import celery_pool, exit_hooks
@@ -24,6 +24,7 @@ from tenure._process.server_detection import call_in_workers, is_booting
 from tenure._services.limits.limiter import Limiter
 from tenure.config import as_seconds
 from tenure.errors import Closed
+lazy from tenure._api.backend import Backend
 lazy from tenure._api.groups import Groups
 lazy from tenure._services.schedules.plans import Plan
 lazy from tenure._services.schedules.scheduler import Schedule, Scheduler
@@ -74,7 +75,7 @@ class Services:
     def _new_scheduler(self) -> Scheduler:
         from tenure._services.schedules.scheduler import Scheduler
 
-        return Scheduler(self._groups.only("every"), self._for_workers)
+        return Scheduler(self._groups, self._for_workers)
 
     def _new_limiter(self) -> Limiter:
         exit_hooks.install_exit_hooks()
@@ -136,9 +137,8 @@ class Services:
     ) -> tuple[LiveSettings, Callable[[], Coroutine[Any, Any, Stored]]]:
         from tenure._services.settings.live import LiveSettings
 
-        backend = self._groups.only("settings")
-        backend.attach()
-        feed = LiveSettings(backend, prefix, model, register_worker_hook, strict=strict, copy=copy)
+        feed = LiveSettings(self._groups, prefix, model, register_worker_hook, strict=strict, copy=copy)
+        feed.attach()
         default_s = None if strict else OUTAGE_LOAD_TIMEOUT_S if now_s() < self._outage_until else START_S
         timeout_s = default_s if timeout is None else as_seconds("timeout", timeout)
         return feed, partial(feed.read_initial_values, timeout_s, is_final=timeout is not None)
@@ -219,6 +219,12 @@ class Services:
             self.send_counts(timeout_s)
             for feed in dict(self._feeds).values():
                 own_writes.remove(feed)
+
+
+def feeds_over(backends: Collection[Backend]) -> list[LiveSettings]:
+    """Return the feeds of this process that were declared on a store with several groups, given its groups."""
+    routed = [services for services in in_use.copy() if len(services._groups.backends) > 1]
+    return [feed for services in routed if services._groups.backends[0] in backends for feed in services.feeds()]
 
 
 def for_all_services(step: Callable[[Services], object]) -> None:

@@ -156,8 +156,9 @@ class Page:
     def _stores(self) -> Groups:
         if not isinstance(self._report, StoreReport):
             return self._report.stores
-        self._report.backend.attach()
-        return self._report.store._groups
+        groups = self._report.store._groups
+        groups.attach()
+        return groups
 
 
 def is_local_request(headers: Message, own_name: str | None) -> bool:

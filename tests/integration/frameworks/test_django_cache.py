@@ -47,7 +47,7 @@ def forget_stores():
         yield
 
 
-@pytest.fixture(scope="module", params=[one for one in WAYS if one != "groups"])
+@pytest.fixture(scope="module", params=WAYS)
 def store(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("way") / "data") as made:
         yield made

@@ -4,7 +4,6 @@ import asyncio
 import dataclasses
 import json
 import subprocess
-import sys
 import threading
 import urllib.error
 import urllib.request
@@ -24,7 +23,6 @@ from tenure._api.databases import Database
 from tenure.coordinator import KeyValueMachine, ShardedCoordinator
 from tenure.engine import NativeEngine
 from tenure.errors import Closed, InvalidArgument, LockHeld, OutcomeUnknown, SpansGroups, Timeout
-from tenure.prometheus import Collector
 
 
 @dataclasses.dataclass
@@ -48,7 +46,7 @@ def test_keys_are_routed_to_their_groups_and_listed_in_order(shop, store):
         assert await store.aio.get_many(keys) == [value for _, value in pairs]
         assert (await store.aio.get(keys[0]), await store.aio.get("absent", 7)) == (b"0", 7)
         assert [one async for one in store.aio.items("list/", reverse=True, limit=5)] == pairs[:-6:-1]
-        assert [one async for one in store.of(keys[0]).aio.keys("list/")] == list(store.of(keys[0]).keys("list/"))
+        assert [one async for one in store.of(keys[0]).aio.keys("")] == list(store.of(keys[0]).keys())
         assert await store.aio.run(lambda transaction: transaction.get(keys[1])) == b"1"
         with pytest.raises(SpansGroups):
             await store.of(shop.name_in(0)).aio.get(shop.name_in(1, "absent"))
@@ -106,12 +104,9 @@ def test_settings_watches_and_schedules_work_in_one_group(shop, store):
     group.every(0.1, name="tick")(ran.set)
     assert ran.wait(HANG_S)
     where = ["--url", str(shop.file), "--timeout", str(HANG_S)]
-    listed = subprocess.run(
-        [*TENURE, "schedules", *where, "--of", "{flags}"], capture_output=True, text=True, check=True
-    )
-    assert "tick" in listed.stdout
-    refused = subprocess.run([*TENURE, "page", *where], capture_output=True, text=True, check=False)
-    assert (refused.returncode, "add --of KEY" in refused.stderr) == (1, True)
+    for option in ([], ["--of", "tenure:schedule:tick"]):
+        listed = subprocess.run([*TENURE, "schedules", *where, *option], capture_output=True, text=True, check=True)
+        assert "tick" in listed.stdout
 
 
 @pytest.mark.parametrize("is_awaited", [False, True])
@@ -138,26 +133,16 @@ def test_close_lets_a_running_job_keep_its_lock_in_another_group(shop, store, mo
         store.get(name)
 
 
-def test_single_group_operations_fail_with_a_hint_on_a_sharded_store(shop, store):
+def test_group_refuses_to_write_to_another_group_and_suggests_a_tag(shop, store):
     both = dict.fromkeys((shop.name_in(0, "both"), shop.name_in(1, "both")), b"")
     group = store.of(shop.name_in(0))
-    calls = {
-        "{tag}": (lambda: group.set_many(both), lambda: group.run(lambda one: [one.set(key, b"") for key in both])),
-        "of(key)": (store.snapshot, store.watch, lambda: store.settings("a/", Flags), lambda: store.every(1, name="a")),
-        "with one group": (lambda: tenure.admin.serve(store), lambda: Collector(store)),
-    }
-    for remedy, call in ((remedy, call) for remedy, several in calls.items() for call in several):
-        with pytest.raises(SpansGroups) as refusal:
+    for call in (lambda: group.set_many(both), lambda: group.run(lambda one: [one.set(key, b"") for key in both])):
+        with pytest.raises(SpansGroups, match=r"\{tag\}"):
             call()
-        assert remedy in str(refusal.value)
     assert store.get_many(both) == [None, None]
-    project = "from django.conf import settings; settings.configure(TENURE_URL={!r}); from tenure.django import store"
-    program = project.format(f"tenure://{shop.addresses()}") + "; store.get('a')"
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
-    assert "Django needs a store with one group" in done.stderr
 
 
-def test_g3_group_rejects_locks_limits_and_settings_owned_by_another_group(shop, store):
+def test_g3_group_rejects_locks_and_limits_owned_by_another_group(shop, store):
     group, foreign = store.of(shop.name_in(0)), shop.name_in(1)
     calls = [
         *(lambda face=face: face.lock(foreign) for face in (group, group.aio)),
@@ -168,9 +153,6 @@ def test_g3_group_rejects_locks_limits_and_settings_owned_by_another_group(shop,
         lambda: group.reset_limit(foreign, per=1),
         lambda: asyncio.run(group.aio.limit(foreign, 100, per=1)),
         lambda: group.lock(shop.name_in(1, "tenure:")),
-        lambda: group.settings(f"{{{foreign}}}/", Flags),
-        lambda: group.settings(shop.name_in(0), Flags),  # without a tag, its fields are in all groups
-        lambda: asyncio.run(group.aio.settings("flags/", Flags)),
     ]
     assert group.limit(shop.name_in(0), 100, per=1)  # create its limiter
     for call in calls:

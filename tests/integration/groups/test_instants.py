@@ -10,7 +10,7 @@ import pytest
 from tests.integration.groups.layouts import before, fresh_keys, in_one_process, key_in
 
 from tenure._api import instants
-from tenure.errors import Conflict, InvalidArgument, SpansGroups, Timeout
+from tenure.errors import Conflict, InvalidArgument, Timeout
 
 READ_STEPS = ("fence", "fence_async", "query", "query_async")
 
@@ -139,8 +139,6 @@ def test_transaction_lists_all_groups_in_order_with_its_own_writes(stores, rever
         assert list(tx.items(prefix, reverse=reverse)) == sorted(pairs.items(), reverse=reverse)
         tx.delete(pairs.popitem()[0])
         assert list(tx.items(prefix, reverse=reverse, limit=99)) == sorted(pairs.items(), reverse=reverse)[:99]
-        with pytest.raises(SpansGroups, match="no single version"):
-            _ = tx.version
         tx.close()
 
 

@@ -172,8 +172,8 @@ def test_transaction_that_writes_cannot_span_separate_engines(sharded, foreign) 
     for key in ("home", foreign):
         store.run(lambda txn, key=key: txn.set(key, b"1"))
         assert sharded.group_of(key).kv[key] == b"1"
-    with store.transaction() as unused, pytest.raises(SpansGroups, match="no group yet"):
-        _ = unused.version
+    with store.transaction() as unused:
+        assert unused.version == store.snapshot().version
     with pytest.raises(Closed):
         unused.get("home")
     with store.transaction() as closed:
@@ -191,15 +191,6 @@ def test_locks_roles_and_limits_are_routed_to_the_owning_group(sharded, foreign)
         for per, exact in ((100, True), (200, False)):
             assert store.limit(name, 1, per=per, exact=exact)
             assert not store.of(name).limit(name, 1, per=per, exact=exact)
-
-
-def test_snapshot_and_watch_errors_suggest_selecting_a_group(sharded) -> None:
-    async def watch():
-        await anext(sharded.kv.aio.watch())
-
-    for call in (sharded.kv.snapshot, sharded.kv.watch, lambda: asyncio.run(watch())):
-        with pytest.raises(SpansGroups, match=r"has 3: use `of\(key\)`"):
-            call()
 
 
 def test_lease_read_for_keys_returns_one_index_per_group(sharded: ShardedCoordinator) -> None:

@@ -1,11 +1,24 @@
 """Fixtures for all tests of this folder."""
 
 import asyncio
+from pathlib import Path
 
 import pytest
 from tests.harness.product_timeouts import long_grace_for_locks  # noqa: F401 - a fixture
 from tests.integration.store.awaited import Awaited
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import WAYS, shared_groups
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _share_groups(tmp_path_factory):
+    shared_groups.folders = tmp_path_factory
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(nextitem):
+    """Stop the shared members when the run leaves this folder, since even idle ones use processor time."""
+    if nextitem is None or nextitem.path.parent != Path(__file__).parent:
+        shared_groups.close()
 
 
 @pytest.fixture(scope="module", params=WAYS)

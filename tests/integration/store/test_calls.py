@@ -36,15 +36,9 @@ def starts_runs(way):
 
 
 @pytest.fixture
-def needs(way, request):
-    """`with needs("watch"):` expects an error from the block if the backend does not support that call."""
-
-    def expecting(call):
-        is_awaited = request.node.callspec.params.get("store") == "asyncio"
-        error = way.refuses.get(call) or (is_awaited and way.refuses.get(f"aio.{call}"))
-        return pytest.raises(error) if error else contextlib.nullcontext()
-
-    return expecting
+def opens_blocks(way, request):
+    if way.is_connection and request.node.callspec.params.get("store") != "blocking":
+        pytest.skip("does not apply to asyncio over a connection: see test_refused_calls.py")
 
 
 # ---------------------------------------------------------------------------------------------------------------- keys
@@ -68,8 +62,8 @@ def test_get_set_and_delete_multiple_keys(store):
     assert store.get_many(iter(MANY)) == list(MANY.values())
     assert store.get_many([]) == []
     assert store.delete(*MANY, "none") == 20
-    store.set_many({"{tag}a": b"1", "{tag}b": b"2"})
-    assert store.get_many(["{tag}b", "{tag}a"]) == [b"2", b"1"]
+    store.set_many({"some/a": b"1", "some/b": b"2"})
+    assert store.get_many(["some/b", "some/a"]) == [b"2", b"1"]
 
 
 def test_items_and_keys_support_prefix_range_reverse_and_limit(store):
@@ -140,7 +134,7 @@ def test_a_read_with_max_age_sees_the_callers_own_write(store):
         (lambda store: store.get_many("ab"), "keys"),
         (lambda store: list(store.items(limit=-1)), "limit"),
         (lambda store: list(store.json.items(limit=1.5)), "limit"),
-        (lambda store: store.run(lambda transaction: transaction.items("{tag}", limit="1")), "limit"),
+        (lambda store: store.run(lambda transaction: transaction.items("some/", limit="1")), "limit"),
         (lambda store: store.set("a", "text"), "value"),
         (lambda store: store.set(None, b""), "key"),
     ],
@@ -152,10 +146,10 @@ def test_invalid_argument_error_names_the_argument(store, call, field):
 
 def test_json_values_round_trip(store):
     store.json.set("a", {"b": [1, None]})
-    store.json.set_many({"{tag}1": True, "{tag}2": 2})
+    store.json.set_many({"some/1": True, "some/2": 2})
     assert (store.json.get("a"), store.get("a")) == ({"b": [1, None]}, b'{"b":[1,null]}')
-    assert dict(store.json.items("{tag}")) == {b"{tag}1": True, b"{tag}2": 2}
-    assert (store.json.pop("{tag}2"), store.json.pop("{tag}2", 0)) == (2, 0)
+    assert dict(store.json.items("some/")) == {b"some/1": True, b"some/2": 2}
+    assert (store.json.pop("some/2"), store.json.pop("some/2", 0)) == (2, 0)
 
 
 def test_json_view_supports_ttls_counters_and_listings(store):
@@ -193,45 +187,50 @@ def test_json_compare_and_set_rechecks_after_a_concurrent_write(plain, monkeypat
     assert (plain.json.compare_and_set("a", [1], 2), plain["a"]) == (after == b"2", after)
 
 
-def test_store_supports_dict_syntax(plain, needs):
+def test_store_supports_dict_syntax(plain):
     plain["a"] = b"1"
     assert (plain["a"], "a" in plain, "b" in plain, len(plain)) == (b"1", True, False, 1)
     del plain["a"]
     with pytest.raises(KeyError):
         plain["a"]
-    with needs("state_hash"):
-        before = plain.state_hash
-        plain["a"] = b"2"
-        wait_until(lambda: plain.state_hash != before)
+
+
+def test_state_hash_follows_the_local_copy(plain, way):
+    if way.is_connection:
+        pytest.skip("does not apply to a store without a copy: see test_refused_calls.py")
+    before = plain.state_hash
+    plain["a"] = b"2"
+    wait_until(lambda: plain.state_hash != before)
 
 
 # -------------------------------------------------------------------------------------------- snapshots, transactions
 
 
-def test_snapshot_does_not_see_later_writes(store, plain, needs):
-    plain.set_many({"{tag}a": b"1", "{tag}b": b"2"})
-    with needs("snapshot"), store.snapshot() as then:
+@pytest.mark.usefixtures("opens_blocks")
+def test_snapshot_does_not_see_later_writes(store, plain):
+    plain.set_many({"some/a": b"1", "some/b": b"2"})
+    with store.snapshot() as then:
         assert isinstance(then, tenure.Snapshot)
-        assert (then["{tag}a"], then.get("none"), list(then.keys())) == (b"1", None, [b"{tag}a", b"{tag}b"])
+        assert (then["some/a"], then.get("none"), list(then.keys())) == (b"1", None, [b"some/a", b"some/b"])
         version = then.version
-        plain["{tag}a"] = b"3"
+        plain["some/a"] = b"3"
         with contextlib.suppress(Conflict):  # raised by backends without a local replica
-            assert then["{tag}a"] == b"1"
+            assert then["some/a"] == b"1"
         assert plain.snapshot().version > version
 
 
-def test_transaction_commits_or_raises_conflict(store, plain, needs):
-    plain["{tag}a"] = b"1"
-    with needs("transaction"):
-        with store.transaction() as transaction:
-            assert isinstance(transaction, tenure.Transaction)
-            transaction["{tag}b"] = transaction.pop("{tag}a") + b"!"
-            assert list(transaction.items("{tag}")) == [(b"{tag}b", b"1!")]
-        assert transaction.made > 0
-        with pytest.raises(Conflict), store.transaction() as transaction:  # noqa: PT012
-            transaction["{tag}a"] = transaction["{tag}b"]
-            plain["{tag}b"] = b"2"
-        assert list(plain.items()) == [(b"{tag}b", b"2")]
+@pytest.mark.usefixtures("opens_blocks")
+def test_transaction_commits_or_raises_conflict(store, plain):
+    plain["some/a"] = b"1"
+    with store.transaction() as transaction:
+        assert isinstance(transaction, tenure.Transaction)
+        transaction["some/b"] = transaction.pop("some/a") + b"!"
+        assert list(transaction.items("some/")) == [(b"some/b", b"1!")]
+    assert transaction.made > 0
+    with pytest.raises(Conflict), store.transaction() as transaction:  # noqa: PT012
+        transaction["some/a"] = transaction["some/b"]
+        plain["some/b"] = b"2"
+    assert list(plain.items()) == [(b"some/b", b"2")]
 
 
 def test_transaction_function_is_retried_after_a_conflict(store, plain):
@@ -295,15 +294,14 @@ def test_error_for_a_dict_value_suggests_store_json(store):
 # ------------------------------------------------------------------------------------------------------------ services
 
 
-def test_watch_reports_changes_and_resumes_from_a_cursor(store, plain, needs):
-    with needs("watch"):
-        changes = store.watch("a", after=plain.snapshot().version)
-        plain["a1"], plain["b"] = b"1", b"2"
-        del plain["a1"]
-        first, second = next(changes), next(changes)
-        assert isinstance(first, tenure.Change)
-        assert (first[:2], second[:2]) == ((b"a1", b"1"), (b"a1", None))
-        assert next(store.watch("a", after=first.place)) == second
+def test_watch_reports_changes_and_resumes_from_a_cursor(store, plain):
+    changes = store.watch("a", after=plain.snapshot().version)
+    plain["a1"], plain["b"] = b"1", b"2"
+    del plain["a1"]
+    first, second = next(changes), next(changes)
+    assert isinstance(first, tenure.Change)
+    assert (first[:2], second[:2]) == ((b"a1", b"1"), (b"a1", None))
+    assert next(store.watch("a", after=first.place)) == second
 
 
 @pytest.mark.parametrize("take", [lambda store: store.lock, lambda store: store.elected], ids=["lock", "elected"])
@@ -389,30 +387,28 @@ def test_rate_limit_supports_cost_peek_and_reset(store, request, sliding):
     assert store.limit(key, 5, per=per, cost=5, sliding=sliding)
 
 
-def test_settings_reflect_key_changes(store, plain, needs):
+def test_settings_reflect_key_changes(store, plain):
     plain["app/workers"] = b"2"
-    with needs("settings"):
-        settings = store.settings("app/", dataclasses.make_dataclass("Settings", [("workers", int, 1)]))
-        assert settings.workers == 2
-        plain["app/workers"] = b"3"
-        wait_until(lambda: settings.workers == 3)
+    settings = store.settings("app/", dataclasses.make_dataclass("Settings", [("workers", int, 1)]))
+    assert settings.workers == 2
+    plain["app/workers"] = b"3"
+    wait_until(lambda: settings.workers == 3)
 
 
 @pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
-def test_scheduled_job_runs(plain, needs):
+def test_scheduled_job_runs(plain):
     runs = queue.Queue()
-    with needs("every"):
-        schedule = plain.every(timedelta(seconds=0.1), name="blocking")(runs.put)
-        assert isinstance(schedule, tenure.Schedule)
-        assert isinstance(runs.get(timeout=HANG_S), tenure.Run)
-        schedule.stop()
-        assert isinstance(schedule.last_run(), tenure.LastRun)
+    schedule = plain.every(timedelta(seconds=0.1), name="blocking")(runs.put)
+    assert isinstance(schedule, tenure.Schedule)
+    assert isinstance(runs.get(timeout=HANG_S), tenure.Run)
+    schedule.stop()
+    assert isinstance(schedule.last_run(), tenure.LastRun)
 
 
 @pytest.mark.system
 @pytest.mark.usefixtures("starts_runs")
-def test_scheduled_async_job_runs(plain, needs):
+def test_scheduled_async_job_runs(plain):
     async def first_run():
         runs = asyncio.Queue()
         schedule = plain.aio.every(timedelta(seconds=0.1), name="asyncio")(runs.put)
@@ -421,8 +417,7 @@ def test_scheduled_async_job_runs(plain, needs):
         finally:
             await asyncio.to_thread(schedule.stop)
 
-    with needs("every"):
-        assert asyncio.run(first_run()).attempt == 1
+    assert asyncio.run(first_run()).attempt == 1
 
 
 def test_cached_function_recomputes_only_after_invalidation(store, plain):
@@ -533,12 +528,13 @@ def test_ttl_calls_count_as_reads(plain, read):
     plain.set("key", b"1", ex=1000)
     with pytest.raises(Conflict), plain.transaction() as tx:  # noqa: PT012 - the commit raises
         read(tx)
-        tx["{key}/other"] = b""
+        tx["key/other"] = b""
         plain.expire("key", ex=2000)
     assert (plain["key"], plain.ttl("key") > 1000) == (b"1", True)
 
 
-def test_snapshot_keeps_its_ttls_and_works_in_async_with(plain, way):
+@pytest.mark.usefixtures("opens_blocks")
+def test_snapshot_keeps_its_ttls_and_works_in_async_with(plain):
     async def read():
         async with plain.aio.snapshot() as view:
             ttls = view.ttl("key"), view.json.ttl("plain"), view.ttl("missing")
@@ -552,9 +548,7 @@ def test_snapshot_keeps_its_ttls_and_works_in_async_with(plain, way):
 
     plain.set("key", b"", ex=1000)
     plain.set("plain", b"")
-    error = way.refuses.get("snapshot") or way.refuses.get("aio.snapshot")
-    with pytest.raises(error) if error else contextlib.nullcontext():
-        assert asyncio.run(read()) == (pytest.approx(750, abs=250), math.inf, None, math.inf)
+    assert asyncio.run(read()) == (pytest.approx(750, abs=250), math.inf, None, math.inf)
 
 
 # ------------------------------------------------------------------------------------------ require and ephemeral keys
@@ -574,30 +568,32 @@ def test_commit_succeeds_only_while_the_required_lock_is_held(store, plain, kind
     def write(tx, value, meanwhile=lambda: None):
         attempts.append(value)
         tx.require(required)
-        tx["{ledger}/entry"] = tx.get("{ledger}/entry", b"") + value
+        tx["ledger/entry"] = tx.get("ledger/entry", b"") + value
         meanwhile()
 
     def take_over():
-        assert HOLDERS[kind](plain, "{ledger}").revoke(held.token, force=True)
-        plain["{ledger}/entry"] = b"successor"
+        if len(attempts) == 2:  # in another group than the lock's, the changed key may cause a retry first
+            assert HOLDERS[kind](plain, "ledger").revoke(held.token, force=True)
+            plain["ledger/entry"] = b"successor"
 
-    held = HOLDERS[kind](store, "{ledger}").acquire()
+    held = HOLDERS[kind](store, "ledger").acquire()
     required = held._target if isinstance(held, Awaited) else held
     try:
         store.run(lambda tx: write(tx, b"first"))
         store.run(lambda tx: tx.require(required))
-        assert plain["{ledger}/entry"] == b"first"
-        with pytest.raises(LockNotHeld, match=r"\{ledger\}"):
+        assert plain["ledger/entry"] == b"first"
+        with pytest.raises(LockNotHeld, match=r"ledger"):
             store.run(lambda tx: write(tx, b"late", take_over))
-        assert (attempts, plain["{ledger}/entry"], held.lost.is_set()) == ([b"first", b"late"], b"successor", True)
+        assert (plain["ledger/entry"], held.lost.is_set()) == (b"successor", True)
+        assert len(attempts) <= (2 if len(plain._groups.backends) == 1 else 3)
     finally:
         store._finished(held.release()) if store is not plain else held.release()
 
 
 def test_transaction_without_writes_is_refused_after_a_revocation(plain):
-    first, second = (plain.lock(name, ttl=600).acquire() for name in ("{a}1", "{a}2"))
+    first, second = (plain.lock(name, ttl=600).acquire() for name in ("lock/1", "lock/2"))
     second.revoke(second.token)
-    with pytest.raises(LockNotHeld, match=r"\{a\}2"), plain.transaction() as tx:  # noqa: PT012 - the commit raises
+    with pytest.raises(LockNotHeld, match=r"lock/2"), plain.transaction() as tx:  # noqa: PT012 - the commit raises
         tx.require(first)
         tx.require(second)
     assert not first.lost.is_set()
@@ -634,7 +630,7 @@ def test_former_holder_leaves_an_equal_value_of_its_successor_alone(plain):
     successor.release()
 
 
-def test_renewals_of_an_ephemeral_key_cause_no_change_and_no_conflict(plain, needs):
+def test_renewals_of_an_ephemeral_key_cause_no_change_and_no_conflict(plain):
     def renew():
         acquisition = key._own_acquisition()
         acquisition.options.ttl_ms += 100_000
@@ -642,17 +638,17 @@ def test_renewals_of_an_ephemeral_key_cause_no_change_and_no_conflict(plain, nee
 
     def list_and_write(*meanwhile):
         with plain.transaction() as tx:
-            tx["{w}copy"] = tx["{w}/a"] + b"".join(value for _, value in tx.items("{w}/"))
+            tx["copy"] = tx["w/a"] + b"".join(value for _, value in tx.items("w/"))
             for step in meanwhile:
                 step()
 
-    with plain.ephemeral("{w}/a", b"up", ttl=600) as key:
+    with plain.ephemeral("w/a", b"up", ttl=600) as key:
         list_and_write(renew, renew)
-        assert plain.ttl("{w}/a") > 700
+        assert plain.ttl("w/a") > 700
         with pytest.raises(Conflict):
             list_and_write(lambda: key.set(b"draining"), renew, renew)
         list_and_write(renew)
-        with needs("watch"), plain.watch("{w}/") as changes:
+        with plain.watch("w/") as changes:
             renew()
             key.set(b"last")
             assert changes.next(timeout=HANG_S).value == b"last"
@@ -671,13 +667,13 @@ def visit(user):
     return dataclasses.replace(user, visits=user.visits + 1)
 
 
-def test_records_are_stored_listed_updated_and_removed(store, plain, needs):
-    users = store.records("{users}/", User)
+def test_records_are_stored_listed_updated_and_removed(store, plain):
+    users = store.records("users/", User)
     users.set("bob", User("Bob"), ex=1000)
-    plain.json.set("{users}/åsa", {"name": "Åsa", "locale": "sv"}, ex=1000)
+    plain.json.set("users/åsa", {"name": "Åsa", "locale": "sv"}, ex=1000)
     assert users.update("åsa", visit) == users.get("åsa") == User("Åsa", 1)
-    assert plain.json["{users}/åsa"] == {"name": "Åsa", "visits": 1, "locale": "sv"}
-    assert max(plain.ttl("{users}/åsa"), plain.ttl("{users}/bob")) <= 1000
+    assert plain.json["users/åsa"] == {"name": "Åsa", "visits": 1, "locale": "sv"}
+    assert max(plain.ttl("users/åsa"), plain.ttl("users/bob")) <= 1000
     assert list(users.keys()) == ["bob", "åsa"]
     assert list(users.items(reverse=True, limit=1)) == list(users.items(start="c")) == [("åsa", User("Åsa", 1))]
     store.run(lambda tx: users.within(tx).set("rob", users.within(tx).pop("bob")))
@@ -685,7 +681,7 @@ def test_records_are_stored_listed_updated_and_removed(store, plain, needs):
     for missing in (lambda: users.pop("rob"), lambda: users.update("rob", visit)):
         with pytest.raises(KeyError, match="rob"):
             missing()
-    with needs("watch"), (changes := users.watch()):
+    with (changes := users.watch()):
         users.update("åsa", visit)
         assert (users.delete("åsa"), users.delete("åsa")) == (True, False)
         seen = [changes.next(timeout=HANG_S), next(changes)]

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 from tests.harness.product_timeouts import short_turns  # noqa: F401 - a fixture
 from tests.harness.waiting import HANG_S
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import CONNECTED, LOCAL, WAYS
 
 from tenure._api.checked_state import MAX_FULL_FOOTPRINT
 from tenure.errors import Conflict, Timeout
@@ -21,7 +21,7 @@ RUNS = {
 }
 
 
-@pytest.fixture(scope="module", params=["member", "connection"])
+@pytest.fixture(scope="module", params=[*LOCAL, *CONNECTED])
 def store(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("store")) as opened:
         yield opened

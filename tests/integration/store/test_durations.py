@@ -16,7 +16,7 @@ from tests.harness.ports import free_port
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S
 from tests.integration.store.awaited import Awaited
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import CONNECTED, LOCAL, WAYS
 from tests.surface.python_names import WAYS as OVERLOADS
 from tests.surface.python_names import public_names
 
@@ -80,7 +80,7 @@ def test_every_public_duration_parameter_is_annotated_to_accept_timedelta():
     assert only_numbers == []
 
 
-@pytest.fixture(scope="module", params=["member", "connection", "follower", "attached", "groups"])
+@pytest.fixture(scope="module", params=[*LOCAL, *CONNECTED, "follower", "attached"])
 def way(request):
     return WAYS[request.param]
 
@@ -111,7 +111,7 @@ def calls_with(parameter, kind):
 def test_timeout_and_max_age_accept_timedelta_and_infinity(store, plain, way, parameter):
     for target, kind in ((store, tenure.KeyValue), (store.json, type(plain.json))):
         for name, arguments in calls_with(parameter, kind):
-            if name in way.refuses or (store is not plain and f"aio.{name}" in way.refuses):
+            if way.is_connection and store is not plain and name in {"snapshot", "transaction"}:
                 continue
             if name == "delete":
                 arguments = ["a"]

@@ -5,7 +5,7 @@ import contextlib
 import sqlite3
 
 import pytest
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import CONNECTED, LOCAL, WAYS
 
 from tenure.errors import InvalidArgument
 
@@ -19,7 +19,7 @@ FORMS = {
 each_form = pytest.mark.parametrize(("set_many", "one"), FORMS.values(), ids=FORMS)
 
 
-@pytest.fixture(scope="module", params=["member", "connection", "groups"])
+@pytest.fixture(scope="module", params=[*LOCAL, *CONNECTED])
 def opened(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("store")) as store:
         yield store
@@ -28,19 +28,18 @@ def opened(request, tmp_path_factory):
 @pytest.fixture
 def store(opened):
     yield opened
-    for key in list(opened.keys()):
-        opened.delete(key)
+    opened.delete(*opened.keys())
 
 
 @each_form
 def test_lists_generators_and_database_rows_are_written(store, set_many, one):
-    set_many(store, [("{t}a", one), [bytearray(b"{t}b"), one]])
+    set_many(store, [("ta", one), [bytearray(b"tb"), one]])
     set_many(store, ((key + b"2", one) for key in store.keys()))  # noqa: SIM118 - a store is not iterable
     set_many(store, iter(()))
     with contextlib.closing(sqlite3.connect(":memory:")) as database:
         database.row_factory = sqlite3.Row
-        set_many(store, database.execute("SELECT '{t}c', ?", [one]))
-    assert dict(store.items()) == dict.fromkeys([b"{t}a", b"{t}a2", b"{t}b", b"{t}b2", b"{t}c"], b"1")
+        set_many(store, database.execute("SELECT 'tc', ?", [one]))
+    assert dict(store.items()) == dict.fromkeys([b"ta", b"ta2", b"tb", b"tb2", b"tc"], b"1")
 
 
 @each_form
@@ -66,9 +65,9 @@ def test_generator_may_reuse_its_buffer(store):
     def pairs(buffer):
         for digit in b"12":
             buffer[0] = digit
-            yield b"{t}%c" % digit, buffer
+            yield b"t%c" % digit, buffer
 
     store.set_many(pairs(bytearray(1)))
-    assert store.get_many(["{t}1", "{t}2"]) == [b"1", b"2"]
+    assert store.get_many(["t1", "t2"]) == [b"1", b"2"]
     store.json.set_many(pairs([None]))
-    assert store.json.get_many(["{t}1", "{t}2"]) == [[49], [50]]
+    assert store.json.get_many(["t1", "t2"]) == [[49], [50]]

@@ -7,17 +7,17 @@ from unittest import mock
 
 import pytest
 from tests.integration.store.redis_collections import add_collection
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import CONNECTED, LOCAL, WAYS
 
 from tenure._remote.backend import RemoteBackend
 from tenure.errors import Closed, Conflict, InvalidArgument
 
-KEYS = [b"{t}/%03d" % number for number in range(100)]
-MISSING = b"{t}/missing"
+KEYS = [b"t/%03d" % number for number in range(100)]
+MISSING = b"t/missing"
 only = lambda *ways: pytest.mark.parametrize("opened", ways, indirect=True)  # noqa: E731
 
 
-@pytest.fixture(scope="module", params=["member", "connection", "attached without mapping", "memory", "groups"])
+@pytest.fixture(scope="module", params=[*LOCAL, *CONNECTED, "attached without mapping", "memory"])
 def opened(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("store") / "data") as store:
         yield store
@@ -63,11 +63,11 @@ def test_values_come_in_order_and_show_the_transactions_own_writes(store):
 def test_change_to_any_of_the_keys_is_a_conflict(store, read, changed):
     with pytest.raises(Conflict), store.transaction() as transaction:  # noqa: PT012 - the commit raises
         transaction.get_many(read)
-        transaction["{t}/result"] = b""
+        transaction["t/result"] = b""
         store.increment(changed)
 
 
-@only("member", "connection")
+@only(*LOCAL, *CONNECTED)
 def test_collection_is_refused_as_by_get(store):
     add_collection(store, MISSING)
     with store.transaction() as transaction:
@@ -82,12 +82,12 @@ class Stock:
 
 
 def test_json_views_and_records_decode_the_values(store):
-    stocks, ids, expected = store.records("{t}/stock/", Stock), ["a", "none", "a"], [Stock(2), None, Stock(2)]
+    stocks, ids, expected = store.records("t/stock/", Stock), ["a", "none", "a"], [Stock(2), None, Stock(2)]
     stocks["a"] = Stock(2)
     with store.transaction() as transaction:
         assert transaction.json.get_many([KEYS[0], MISSING]) == [1, None]
         assert stocks.within(transaction).get_many(iter(ids)) == expected
-    assert stocks.get_many(ids) == asyncio.run(store.aio.records("{t}/stock/", Stock).get_many(ids)) == expected
+    assert stocks.get_many(ids) == asyncio.run(store.aio.records("t/stock/", Stock).get_many(ids)) == expected
     with pytest.raises(InvalidArgument, match="list of ids"):
         stocks.get_many("a")
 
@@ -100,7 +100,7 @@ def test_reading_takes_three_round_trips(store, keys):
     assert queries.call_count == 3
 
 
-@only("connection")
+@only(*CONNECTED)
 @pytest.mark.parametrize("keys", [KEYS[:9], [*KEYS[:9], MISSING]])
 def test_write_during_the_read_is_not_mixed_with_older_values(store, keys):
     changes = iter([{KEYS[0]: b"2", KEYS[50]: b"2"}])
@@ -108,13 +108,13 @@ def test_write_during_the_read_is_not_mixed_with_older_values(store, keys):
         assert snapshot.get_many(keys)[0] == snapshot[KEYS[50]] == b"2"
 
 
-@only("connection")
+@only(*CONNECTED)
 def test_keys_that_change_during_every_batch_are_read_one_by_one(store):
     with after_each_mget(lambda: store.increment(KEYS[0])), store.snapshot() as snapshot:
         assert snapshot.get_many(KEYS[:9])[0] == store[KEYS[0]]
 
 
-@only("connection")
+@only(*CONNECTED)
 @pytest.mark.parametrize("change", [lambda store: store.delete(KEYS[0]), lambda store: store.increment(KEYS[0])])
 def test_change_to_an_earlier_read_is_never_shown(store, change):
     with store.snapshot() as snapshot:
@@ -125,7 +125,7 @@ def test_change_to_an_earlier_read_is_never_shown(store, change):
             snapshot.get_many(KEYS[:9])
 
 
-@only("connection")
+@only(*CONNECTED)
 def test_keys_that_are_newer_than_a_version_that_was_read_conflict(store):
     with store.snapshot() as snapshot:
         assert snapshot.version

@@ -43,7 +43,7 @@ class Hold:
         return True
 
     def commit(self, ticket):
-        self._store.run(lambda tx: (tx.require(self.blocking(), ticket), tx.increment("{job}commits")))
+        self._store.run(lambda tx: (tx.require(self.blocking(), ticket), tx.increment("commits")))
 
 
 @pytest.fixture(params=KINDS)
@@ -68,7 +68,7 @@ def test_ticket_continues_the_hold_until_it_is_released(hold, plain, caplog):
     with pytest.raises(LockNotHeld, match="nothing was written"):
         hold.commit(ticket)
     hold.commit(successor)
-    assert plain["{job}commits"] == b"2"
+    assert plain["commits"] == b"2"
     assert [record.message for record in caplog.records if record.levelno >= logging.WARNING] == []
 
 
@@ -101,14 +101,14 @@ def test_malformed_and_foreign_tickets_are_refused_even_if_the_error_is_caught(h
     def commit_anyway(tx):
         with pytest.raises(InvalidArgument, match="ticket"):
             tx.require(hold.blocking(), ticket)
-        tx["{job}commits"] = b"1"
+        tx["commits"] = b"1"
 
     for ticket in (None, 7, own.encode(), "", "nonsense", f"{own}\n", own * 1000, damaged, *foreign):
         for call in (hold.new().renew, hold.new().release, lambda _: store.run(commit_anyway)):
             with pytest.raises(InvalidArgument, match=r"^ticket: ") as refusal:
                 call(ticket)
             assert own not in str(refusal.value)
-    assert (hold.is_free(), plain.get("{job}commits")) == (False, None)
+    assert (hold.is_free(), plain.get("commits")) == (False, None)
 
 
 def test_revoked_ticket_fails_at_once_and_can_still_release(plain):

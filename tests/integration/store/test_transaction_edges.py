@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.harness.waiting import HANG_S
-from tests.integration.store.ways import WAYS
+from tests.integration.store.ways import CONNECTED, LOCAL, WAYS
 
 from tenure._api import turns
 from tenure.errors import Closed, Conflict, InvalidArgument
@@ -20,7 +20,7 @@ RUNS = {
 only = lambda *ways: pytest.mark.parametrize("opened", ways, indirect=True)  # noqa: E731
 
 
-@pytest.fixture(scope="module", params=["member", "connection", "memory", "groups"])
+@pytest.fixture(scope="module", params=[*LOCAL, *CONNECTED, "memory"])
 def opened(request, tmp_path_factory):
     with WAYS[request.param].open(tmp_path_factory.mktemp("store")) as store:
         yield store
@@ -40,14 +40,14 @@ def run(request, store):
 
 def test_nested_block_is_refused_and_leaves_the_outer_one_intact(store):
     with store.transaction() as transaction:
-        for key in ("{t}/first", "{t}/second"):
+        for key in ("t/first", "t/second"):
             with pytest.raises(InvalidArgument, match="cannot be nested"), transaction:
                 pass
             transaction[key] = b""
-    assert list(store.keys()) == [b"{t}/first", b"{t}/second"]
+    assert list(store.keys()) == [b"t/first", b"t/second"]
 
 
-@only("member", "groups")
+@only(*LOCAL)
 def test_two_tasks_cannot_enter_one_transaction(store):
     transaction, refused = store.aio.transaction(), asyncio.Event()
 
@@ -81,15 +81,15 @@ def test_function_whose_body_would_run_after_the_commit_is_refused(store, run):
 
 
 def test_function_may_return_a_generator_or_listing_that_needs_no_commit(store, run):
-    store["{t}/a"] = b"1"
-    assert list(run(lambda transaction: transaction.keys("{t}/"))) == [b"{t}/a"]
-    assert list(run(lambda transaction: (value for value in [transaction.pop("{t}/a")]))) == [b"1"]
+    store["t/a"] = b"1"
+    assert list(run(lambda transaction: transaction.keys("t/"))) == [b"t/a"]
+    assert list(run(lambda transaction: (value for value in [transaction.pop("t/a")]))) == [b"1"]
 
 
 def test_listing_raises_after_the_end_of_a_transaction_with_writes(store, run):
     def close_orders(transaction):
-        transaction["{t}/closed"] = b"1"
-        return transaction.json.items("{t}/")
+        transaction["t/closed"] = b"1"
+        return transaction.json.items("t/")
 
     listing = run(close_orders)
     for _ in range(2):
@@ -97,7 +97,7 @@ def test_listing_raises_after_the_end_of_a_transaction_with_writes(store, run):
             next(listing)
 
 
-@only("connection")
+@only(*CONNECTED)
 def test_run_retries_a_function_that_caught_a_conflict(store, run):
     store.set_many({"a": b"1", "b": b"1"})
     updates = [{"a": b"2", "b": b"2"}]
@@ -113,7 +113,7 @@ def test_run_retries_a_function_that_caught_a_conflict(store, run):
     assert run(read_both) == [b"2", b"2"]
 
 
-@only("connection")
+@only(*CONNECTED)
 def test_snapshot_over_a_connection_keeps_the_version_that_was_read(store):
     store.set_many({"same": b"1", "changed": b"1", "deleted": b"1"})
     with store.snapshot() as snapshot:
@@ -142,18 +142,18 @@ def test_function_shares_the_context_variables_of_the_awaiting_task(store):
 
 
 def test_json_listing_continues_after_a_value_that_is_not_json(store):
-    store.set_many({"{t}/a": b"{", "{t}/b": b"2"})
+    store.set_many({"t/a": b"{", "t/b": b"2"})
 
     async def list_async():
-        async with contextlib.aclosing(store.aio.json.items("{t}/")) as listing:
+        async with contextlib.aclosing(store.aio.json.items("t/")) as listing:
             with pytest.raises(InvalidArgument):
                 await anext(listing)
             return [pair async for pair in listing]
 
-    listing = store.json.items("{t}/")
+    listing = store.json.items("t/")
     with pytest.raises(InvalidArgument):
         next(listing)
-    assert list(listing) == asyncio.run(list_async()) == [(b"{t}/b", 2)]
+    assert list(listing) == asyncio.run(list_async()) == [(b"t/b", 2)]
 
 
 def add_after_one_conflict(store):
@@ -168,7 +168,7 @@ def add_after_one_conflict(store):
     return add, attempts
 
 
-@only("member", "connection")
+@only(*LOCAL, *CONNECTED)
 def test_thread_does_not_wait_for_a_turn_whose_holder_waits_for_its_lock(store):
     add, attempts = add_after_one_conflict(store)
     has_turn = threading.Event()
@@ -189,7 +189,7 @@ def test_thread_does_not_wait_for_a_turn_whose_holder_waits_for_its_lock(store):
     assert store["stock"] == b"4"
 
 
-@only("member")
+@only(*LOCAL)
 def test_tasks_do_not_wait_for_a_turn_whose_holder_waits_for_them(store):
     add, attempts = add_after_one_conflict(store)
     has_turn, others_are_done = asyncio.Event(), asyncio.Event()
@@ -211,7 +211,7 @@ def test_tasks_do_not_wait_for_a_turn_whose_holder_waits_for_them(store):
     assert store["stock"] == b"12"
 
 
-@only("member")
+@only(*LOCAL)
 def test_many_tasks_on_one_key_need_at_most_two_attempts_each(store, monkeypatch):
     for name in ("SHORTEST_S", "FIRST_WAIT_S"):  # a slow machine must not make a task lose its turn or leave the queue
         monkeypatch.setattr(turns, name, HANG_S)

@@ -7,10 +7,9 @@ import pytest
 from tests.harness.waiting import HANG_S, wait_until
 
 
-@pytest.fixture(autouse=True)
-def has_watches(way):
-    if "watch" in way.refuses:
-        pytest.skip("a watch needs one group")
+def count_queued(watch):
+    subscription = watch._subscription
+    return sum(len(part.queue) for part in getattr(subscription, "_parts", {0: subscription}).values())
 
 
 def value_after(store, place):
@@ -32,13 +31,13 @@ def test_place_passes_the_changes_of_other_keys(plain):
 def test_place_passes_no_queued_change_even_after_close(plain):
     places = []
     with plain.watch("quiet/") as changes:
-        plain.set_many({"quiet/a": b"first", "quiet/b": b"second"})
-        plain["quiet/c"] = b"third"
-        wait_until(lambda: len(changes._subscription.queue) == 3, "the changes arrive")
+        plain.set_many({"quiet/{tag}a": b"first", "quiet/{tag}b": b"second"})  # the tag keeps their order
+        plain["quiet/{tag}c"] = b"third"
+        wait_until(lambda: count_queued(changes) == 3, "the changes arrive")
         for _ in range(2):
             places.append(changes.place)
             changes.next(timeout=HANG_S)
-    wait_until(lambda: not changes._subscription.queue, "the closed watch drops its queue")
+    wait_until(lambda: not count_queued(changes), "the closed watch drops its queue")
     assert [value_after(plain, place) for place in (*places, changes.place)] == [b"first", b"second", b"third"]
 
 

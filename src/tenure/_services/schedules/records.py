@@ -16,6 +16,8 @@ from tenure._api import reads
 from tenure._api.codec import transaction
 from tenure.errors import InvalidArgument, OutcomeUnknown, StoreFull, TenureError
 lazy from tenure._api.backend import Backend
+lazy from tenure._api.groups import Groups
+lazy from tenure._api.waits import Waits
 
 RECORD_PREFIX = b"tenure:schedule:"
 REQUEST_PREFIX = b"tenure:schedule-request:"
@@ -112,6 +114,21 @@ class Record:
         ):
             raise InvalidArgument(f"the key {key!r} does not contain a valid schedule record: delete it")
         return record
+
+
+async def home_of(waits: Waits, groups: Groups, name: bytes, timeout_s: float | None = None) -> Backend:
+    """Return the group that has a schedule's record, or else the owner of the record's key, which gets a new one.
+
+    Earlier releases created the record in the group that the program chose with `of`. The schedule's lock and its
+    requests for extra runs are in the same group as its record.
+    """
+    key = RECORD_PREFIX + name
+    owner = groups.owner_of(key)
+    if len(groups.backends) > 1:
+        for backend in dict.fromkeys([owner, *groups.backends]):
+            if await waits.query(backend, [b"EXISTS", key], timeout_s):
+                return backend
+    return owner
 
 
 async def read_record(backend: Backend, key: bytes) -> tuple[bytes | None, int]:

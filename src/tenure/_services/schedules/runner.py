@@ -26,6 +26,7 @@ lazy from types import FrameType
 
 from tenure._api import problems, reads
 from tenure._api.codec import locks
+from tenure._api.waits import ASYNCIO
 from tenure._process import celery_pool, exit_hooks
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -41,11 +42,11 @@ from tenure._services.locks.blocks import Block, Entry
 from tenure._services.locks.renewals import renewals
 from tenure._services.locks.restores import GrantsPaused
 from tenure._services.schedules.jobs import Job, Outcome, Run, logger
-from tenure._services.schedules.records import Record, read_record, replace_record
+from tenure._services.schedules.records import RECORD_PREFIX, Record, home_of, read_record, replace_record
 from tenure._services.schedules.reports import MissedRunReporter
 from tenure._services.schedules.timetables import date_of
 from tenure.errors import Closed, LockHeld, TenureError
-lazy from tenure._api.backend import Backend
+lazy from tenure._api.groups import Groups
 lazy from tenure._services.schedules.plans import Plan
 
 # The delay between the first declaration and the first run, so that short-lived processes start no runs.
@@ -75,6 +76,7 @@ class Runner:
     Any thread may create, stop and wait for a runner. All other methods run on the background thread.
 
     Attributes:
+        home: the group that has the schedule's record, as far as the runner knows.
         idle: wakes the waiting threads when `is_busy` may have changed.
         earliest_run_at: the earliest time at which the runner may start a run.
         is_from_import: whether only an import has started the schedule. A pool's worker may leave it to its parent.
@@ -82,7 +84,7 @@ class Runner:
 
     def __init__(
         self,
-        backend: Backend,
+        groups: Groups,
         plan: Plan,
         call: Callable[[Run], Any],
         loop: asyncio.AbstractEventLoop | None,
@@ -97,14 +99,15 @@ class Runner:
         self.plan = plan
         self.idle = Notifier()
         self.is_from_import = False
-        self._backend = backend
+        self._groups = groups
+        self.home = self._reports_to = groups.owner_of(plan.key)
         self._call = call
         self._loop = loop
         self._module = module
         self._declared_at = now_s()
         self.earliest_run_at = first_declaration() + SETTLING_S if earliest_run_at is None else earliest_run_at
         self._is_for_celery_children = loop is None and not celery_pool.has_started()
-        self._reports = MissedRunReporter(backend, plan)
+        self._reports = MissedRunReporter(self._reports_to, plan)
         self._probe: asyncio.Task[None] | None = None
         self._admitted_at = math.inf  # when the runner was first allowed to start runs
         self._joined_ms: int | None = None  # when this process declared the schedule, by the group's clock
@@ -183,11 +186,12 @@ class Runner:
 
     def _identity(self) -> str:
         """Identify the schedule to a pool's workers. They open their stores with the same arguments as their parent."""
-        return repr((self._backend.data_scope, self._backend.given_address, self.plan.name))
+        first = self._groups.backends[0]
+        return repr((first.data_scope, first.given_address, self.plan.name))
 
     async def _take_part(self) -> None:
         with pool_schedules().running(self._identity()):
-            await problems.supervise(self._backend, "keeping a schedule", self._schedule_loop)
+            await problems.supervise(self._reports_to, "keeping a schedule", self._schedule_loop)
 
     async def _schedule_loop(self) -> None:
         is_blocked = False
@@ -196,10 +200,10 @@ class Runner:
             try:
                 pause_s = await self._step()
                 if is_blocked:
-                    problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
+                    problems.resolve(self._reports_to, "schedule_blocked", self.plan.name.encode())
                 is_blocked = False
             except Closed:
-                if self._backend.is_closed():
+                if self.home.is_closed():
                     self._is_stopped = True
                     return
                 pause_s = RETRY_S  # a failed member is being reopened
@@ -209,17 +213,15 @@ class Runner:
                 pause_s, is_blocked = RETRY_S, True
             if pause_s > 0 and not self._was_woken and self.is_wanted():
                 self._sleep = asyncio.get_running_loop().create_future()
-                await asyncio.wait(
-                    [self._sleep], timeout=min(pause_s, self._backend.traits.poll_interval_s or MAX_SLEEP_S)
-                )
+                await asyncio.wait([self._sleep], timeout=min(pause_s, self.home.traits.poll_interval_s or MAX_SLEEP_S))
             else:
                 await asyncio.sleep(0)
-        problems.resolve(self._backend, "schedule_blocked", self.plan.name.encode())
+        problems.resolve(self._reports_to, "schedule_blocked", self.plan.name.encode())
 
     def _report_blocked(self, error: Exception) -> None:
         message = f"schedule {self.plan.name!r} is blocked: {error}"
         problems.log(logger, logging.WARNING, "%s", message, exc_info=None if isinstance(error, TenureError) else error)
-        problems.report(self._backend, "schedule_blocked", self.plan.name.encode(), message, lasting=True)
+        problems.report(self._reports_to, "schedule_blocked", self.plan.name.encode(), message, lasting=True)
 
     def _startup_wait_s(self) -> float:
         """Return the seconds to wait while this process is still starting up, or 0 once it may start runs.
@@ -270,7 +272,7 @@ class Runner:
         return self._lifespan_requests > 0
 
     async def _has_run_request(self) -> bool:
-        return await reads.read_async(self._backend, reads.READ_TTL_MS, [self.plan.request_key], None) is not None
+        return await reads.read_async(self.home, reads.READ_TTL_MS, [self.plan.request_key], None) is not None
 
     async def _await_hub(self) -> None:
         """Wait until gevent's hub (its event loop) runs a greenlet, or raise after `BLOCKED_HUB_S` seconds.
@@ -293,12 +295,15 @@ class Runner:
             return waiting_s
         if self._has_announced and (waiting_s := await self._until_ready_s()):
             return waiting_s
-        value, _ = await read_record(self._backend, plan.key)
-        now_ms = await self._backend.date_ms_async()  # the read above has brought this member up to date
+        value, _ = await read_record(self.home, plan.key)
+        now_ms = await self.home.date_ms_async()  # the read above has brought this member up to date
         self._clock_offset_ms = now_ms - now_s() * 1000
         joined_ms = min(self._joined_ms or math.inf, now_ms - int((now_s() - self._declared_at) * 1000))
         self._joined_ms = joined_ms = int(joined_ms)
         if value is None:
+            if (home := await home_of(ASYNCIO, self._groups, plan.key.removeprefix(RECORD_PREFIX))) is not self.home:
+                self.home = home
+                return 0.0
             await self._replace(None, plan.record(Record(now_ms if self._has_announced else joined_ms, "new")))
             return 0.0
         last = Record.decode(plan.key, value)
@@ -340,7 +345,7 @@ class Runner:
         if due_ms is None and not is_asked:
             pause_s = (plan.timetable(max(after_ms, now_ms)) - now_ms) / 1000
             # If writes are expensive, add jitter. Most processes then find the run already started and do not compete.
-            return pause_s + secrets.randbelow(1000) / 1000 * min(self._backend.traits.write_pause_s / 2, pause_s / 10)
+            return pause_s + secrets.randbelow(1000) / 1000 * min(self.home.traits.write_pause_s / 2, pause_s / 10)
         wanted = last.following(max(now_ms, after_ms + 1) if due_ms is None else due_ms)
         # For a new schedule, runs that were due during this process's startup do not count as skipped.
         skips_from_ms = max(after_ms, admitted_ms) if last.state == "new" else after_ms
@@ -371,7 +376,7 @@ class Runner:
             )
         keeper, acquisition = (
             renewals(),
-            Acquisition(LockOptions(self._backend, self.plan.key, self.plan.ttl), Block(Entry(), reenters=False)),
+            Acquisition(LockOptions(self.home, self.plan.key, self.plan.ttl), Block(Entry(), reenters=False)),
         )
         self._is_competing = True
         try:
@@ -388,7 +393,7 @@ class Runner:
             finally:
                 acquisition.end()
                 with contextlib.suppress(TenureError):  # on failure, `abandon` retries in the background
-                    await self._backend.send_async(acquisition.request(locks.RELEASE), acquisition.release_timeout_s)
+                    await self.home.send_async(acquisition.request(locks.RELEASE), acquisition.release_timeout_s)
                     acquisition.may_be_held = False
         except LockHeld, GrantsPaused:
             return RETRY_S
@@ -415,7 +420,7 @@ class Runner:
         plan = self.plan
         if not self.is_wanted() or may_exit_soon():
             return 0.0
-        written = await replace_record(self._backend, plan.key, seen, record, dropping=request)
+        written = await replace_record(self.home, plan.key, seen, record, dropping=request)
         if written is None or acquisition.is_lost():
             return 0.0
         run = Run(
@@ -469,8 +474,8 @@ class Runner:
         task.add_done_callback(self._overdue.discard)
         message = f"schedule {name!r}: the run due at {job.run.due} failed: {error}"
         problems.log(logger, logging.ERROR, "%s", message)
-        problems.report(self._backend, "job_overdue", name.encode(), message, lasting=False)
+        problems.report(self._reports_to, "job_overdue", name.encode(), message, lasting=False)
         return Outcome("failed", error)
 
     async def _replace(self, expected: bytes | None, record: Record) -> bytes | None:
-        return await replace_record(self._backend, self.plan.key, expected, record)
+        return await replace_record(self.home, self.plan.key, expected, record)

@@ -19,6 +19,7 @@ lazy from collections.abc import Callable
 from tenure._api import commands, problems, reads, tracing
 from tenure._api.pickles import pickled_as_part_of
 from tenure._api.snapshots import span
+from tenure._api.waits import BLOCKING, run_blocking
 from tenure._process import exit_hooks
 from tenure._process.background import background
 from tenure._process.clock import now_s
@@ -37,11 +38,12 @@ from tenure._process.stacks import main_stack
 from tenure._process.supervision import report_to_parent, supervisor
 from tenure._services.schedules.jobs import Run, adapt_job_function, logger
 from tenure._services.schedules.participation import call_wrapped, may_run_schedules
-from tenure._services.schedules.records import REQUEST_PREFIX, Record
+from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX, Record, home_of
 from tenure._services.schedules.runner import Runner
 from tenure._services.schedules.timetables import date_of
 from tenure.errors import InvalidArgument, TenureError
 lazy from tenure._api.backend import Backend
+lazy from tenure._api.groups import Groups
 lazy from tenure._services.schedules.origins import Origin
 lazy from tenure._services.schedules.plans import Plan
 
@@ -158,7 +160,7 @@ class Schedule[**P, R]:
         """
         scheduler = self._scheduler()
         request = commands.set(self._plan.request_key, b"%d" % (time.time() * 1000), None, None)
-        commands.outcome(tracing.send(scheduler.backend, request, None))
+        commands.outcome(tracing.send(self._home(), request, None))
         scheduler.wake(self._plan.name, for_lifespan=lifespans().is_in_startup())
 
     def last_run(self) -> LastRun | None:
@@ -167,7 +169,7 @@ class Schedule[**P, R]:
         Raises:
             Timeout: the store did not answer within its default timeout.
         """
-        record = self._read_record()
+        record = self._read_record(self._home())
         if record is None or record.state == "new":
             return None
         due = date_of(record.due_ms, self._plan.zone)
@@ -181,22 +183,26 @@ class Schedule[**P, R]:
         Raises:
             Timeout: the store did not answer within its default timeout.
         """
-        plan, record = self._plan, self._read_record()
-        now_ms = self._scheduler().backend.date_ms()
+        plan, home = self._plan, self._home()
+        record, now_ms = self._read_record(home), home.date_ms()
         after_ms = max(record.due_ms, record.since_ms) if record is not None and plan.matches(record) else now_ms
         return date_of(plan.due(after_ms, now_ms, (0, 0)) or plan.timetable(max(after_ms, now_ms)), plan.zone)
 
-    def _read_record(self) -> Record | None:
-        value = reads.read(self._scheduler().backend, reads.READ_VALUE, [self._plan.key], None)
+    def _home(self) -> Backend:
+        return run_blocking(home_of(BLOCKING, self._scheduler().groups, self._plan.key.removeprefix(RECORD_PREFIX)))
+
+    def _read_record(self, home: Backend) -> Record | None:
+        value = reads.read(home, reads.READ_VALUE, [self._plan.key], None)
         return None if value is None else Record.decode(self._plan.key, value)
 
 
 class Scheduler:
     """Starts and stops a store's runners in one process. Methods are thread-safe unless noted otherwise."""
 
-    def __init__(self, backend: Backend, for_workers: dict[str, tuple[Plan, Callable[[Run], Any], float]]) -> None:
+    def __init__(self, groups: Groups, for_workers: dict[str, tuple[Plan, Callable[[Run], Any], float]]) -> None:
         """`for_workers` collects the schedules that forked workers should run too. Workers inherit this dictionary."""
-        self.backend = backend
+        self.groups = groups
+        self.backend = groups.backends[0]  # identifies the store
         self._for_workers = for_workers
         self._runners: dict[str, Runner] = {}
         self._stopped: set[Runner] = set()  # stopped runners that may still have a run in progress
@@ -207,11 +213,11 @@ class Scheduler:
 
         Raises `InvalidArgument` if another schedule of this process has the same name.
         """
-        self.backend.attach()
+        self.groups.attach()
         call = partial(call_wrapped, call)
         if (present := self._runners.get(plan.name)) is not None and not present.is_wanted():
             self.stop(present.plan)
-        runner = self._runners.setdefault(plan.name, Runner(self.backend, plan, call, loop, importing_frame()))
+        runner = self._runners.setdefault(plan.name, Runner(self.groups, plan, call, loop, importing_frame()))
         if runner.plan is not plan:
             raise name_in_use(plan)
         runner.is_from_import = importing_frame() is not None or is_spawning(main_stack())
@@ -249,13 +255,13 @@ class Scheduler:
     def add_inherited(self) -> None:
         """In a new worker, create runners for the schedules of the main process. This makes no call to the store."""
         for name, (plan, call, earliest_run_at) in dict(self._for_workers).items():
-            runner = Runner(self.backend, plan, call, None, None, earliest_run_at)
+            runner = Runner(self.groups, plan, call, None, None, earliest_run_at)
             runner.is_from_import = is_from_fork_server()
             self._runners.setdefault(name, runner)
 
     def start_inherited(self) -> None:
         """In a new worker, start the runners that `add_inherited` created, if this process may take part."""
-        self.backend.attach()
+        self.groups.attach()
         for runner in dict(self._runners).values() if may_run_schedules() else ():
             self._enable_runner(runner)
 
@@ -314,8 +320,9 @@ class Scheduler:
         """
         await asyncio.sleep(REQUEST_POLL_S)
         while any(runner.is_wanted() for runner in dict(self._runners).values()):
-            with contextlib.suppress(TenureError):  # the runners already report outages
-                requests, _ = await reads.range_async(self.backend, *span(REQUEST_PREFIX, None, None), REQUEST_POLL_S)
-                for key in requests:
-                    self.wake(key.removeprefix(REQUEST_PREFIX).decode(errors="replace"))
+            for home in dict.fromkeys(runner.home for runner in dict(self._runners).values()):
+                with contextlib.suppress(TenureError):  # the runners already report outages
+                    requests, _ = await reads.range_async(home, *span(REQUEST_PREFIX, None, None), REQUEST_POLL_S)
+                    for key in requests:
+                        self.wake(key.removeprefix(REQUEST_PREFIX).decode(errors="replace"))
             await asyncio.sleep(REQUEST_POLL_S)

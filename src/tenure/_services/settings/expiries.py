@@ -12,7 +12,7 @@ from tenure._api import reads
 from tenure._api.codec import UNDECIDED, pin
 from tenure._process.background import background
 from tenure._process.clock import now_s
-lazy from tenure._api.backend import Backend
+lazy from tenure._api.groups import Groups
 lazy from tenure._process.waiting import Notifier
 
 # How long to wait after a key expires before rereading it. The watch normally reports the removal within this time.
@@ -26,9 +26,9 @@ class ExpiryTracker:
     Without a replica, a separate task fetches the TTLs, so that updates to the settings are not held up.
     """
 
-    def __init__(self, backend: Backend, notifier: Notifier) -> None:
+    def __init__(self, groups: Groups, notifier: Notifier) -> None:
         """`notifier` is used to wake the caller when TTL replies arrive (see `has_news`)."""
-        self._backend, self._notifier = backend, notifier
+        self._groups, self._notifier = groups, notifier
         self._expires_at: dict[bytes, float] = {}
         self._unknown: set[bytes] = set()  # the keys whose TTLs have not been requested yet
         self._ttl_task: asyncio.Task[None] | None = None
@@ -52,11 +52,12 @@ class ExpiryTracker:
         known = shown - changed - overdue
         self._expires_at = {key: due for key, due in self._expires_at.items() if key in known}
         self._unknown |= shown - known
-        if self._unknown and (view := self._backend.view()) is not None:
-            for key in self._unknown:  # if a key is claimed, the watch will report its change
+        for key in list(self._unknown):
+            if (view := self._groups.owner_of(key).view()) is not None:
+                # If the key is claimed, the watch will report its change.
                 answers[key] = pin(view).ttl_ms(key) if (ttl := view.ttl_ms(key, True)) is UNDECIDED else ttl
-            self._unknown.clear()
-        elif self._unknown and (self._ttl_task is None or self._ttl_task.done()):
+                self._unknown.remove(key)
+        if self._unknown and (self._ttl_task is None or self._ttl_task.done()):
             self._ttl_task = background().spawn(self._ask())
         may_have_expired = bool(overdue)
         for key in answers.keys() & shown - self._unknown:
@@ -76,7 +77,7 @@ class ExpiryTracker:
     async def _ask(self) -> None:
         while keys := list(islice(self._unknown, MAX_BATCH_SIZE)):
             self._unknown.difference_update(keys)
-            requests = (reads.read_async(self._backend, reads.READ_TTL_MS, [key], None) for key in keys)
+            requests = (reads.read_async(self._groups.owner_of(key), reads.READ_TTL_MS, [key], None) for key in keys)
             answers = zip(keys, await asyncio.gather(*requests, return_exceptions=True), strict=True)
             self._answers |= {
                 key: answer for key, answer in answers if key not in self._unknown

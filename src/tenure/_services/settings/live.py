@@ -6,6 +6,7 @@ The *local copy* is the store's data in this machine's memory, which is read wit
 date. A *notice* is an entry in the store that reports a problem to operators.
 
 The task rereads the whole prefix instead of applying individual changes, so an instance never reflects half of a write.
+If the prefix has keys in several groups, it reads all of them at one instant, and never falls back to local copies.
 Validators and callbacks are application code, so they run outside the background thread.
 """
 
@@ -17,11 +18,13 @@ from functools import partial
 from typing import Any, NamedTuple
 lazy from collections.abc import Callable, Mapping
 
-from tenure._api import own_writes, problems, reads
-from tenure._api.changes import ALL_CHANGES
+from tenure._api import instants, own_writes, problems, reads
 from tenure._api.codec import SettingsCell, read_from
+from tenure._api.commands import deadline_after
+from tenure._api.groups import Groups
 from tenure._api.snapshots import span
-from tenure._api.watching.watchers import MAX_AGE_IN_POLLS, Subscription
+from tenure._api.watching.watch import subscribe_after
+from tenure._api.watching.watchers import MAX_AGE_IN_POLLS
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
 from tenure._process.fork_gate import delaying_forks, get_logger
@@ -49,6 +52,8 @@ from tenure.errors import (
     Timeout,
 )
 lazy from tenure._api.backend import Backend
+lazy from tenure._api.changes import Change
+lazy from tenure._api.watching.watch import AnySubscription
 lazy from tenure._process.forks import Mark
 lazy from tenure._services.settings.catalog import Field
 
@@ -106,7 +111,8 @@ class UpdateTasks:
         self.task: asyncio.Task[None] | None = None
         self.callback_task: asyncio.Task[None] | None = None
         self.building = asyncio.Lock()
-        self.subscription: Subscription | None = None
+        self.loading = asyncio.Lock()
+        self.subscription: AnySubscription | None = None
         self.read_at = -math.inf  # when the latest linearizable read began
         self.stale_since: float | None = None  # when the outage began; None unless one was reported
 
@@ -124,7 +130,7 @@ class LiveSettings(SettingsCell):
 
     def __init__(
         self,
-        backend: Backend,
+        groups: Groups,
         prefix: bytes,
         model: type,
         register_worker_hook: Callable[[], object],
@@ -132,12 +138,13 @@ class LiveSettings(SettingsCell):
         strict: bool,
         copy: bool,
     ) -> None:
-        self._backend = backend
+        self._groups = Groups(groups.owners_of_range(*span(prefix, None, None)))
+        self._backend = self._groups.owner_of(prefix)  # gets the notices that concern no single key
         self.prefix = prefix
         self._name = prefix.decode(errors="replace")
         self._builder = ModelBuilder(model)
         self._missing_separator = MissingSeparator(self._name, self._builder.keys)
-        self._secret_marks = SecretMarks(backend, prefix, model)
+        self._secret_marks = SecretMarks(self._groups, prefix, model)
         self._model = model
         self._fields: Mapping[str, Field] = {}
         self._strict = strict
@@ -172,7 +179,7 @@ class LiveSettings(SettingsCell):
 
     def wait(self, timeout_s: float) -> bool:
         """Wait until the settings reflect every acknowledged write. Returns False if `timeout_s` seconds pass first."""
-        self._backend.attach()
+        self.attach()
         with contextlib.suppress(Overdue):
             background().run(self._catch_up, timeout_s)
             return True
@@ -180,7 +187,7 @@ class LiveSettings(SettingsCell):
 
     async def wait_async(self, timeout_s: float) -> bool:
         """The asyncio version of `wait`."""
-        self._backend.attach()
+        self.attach()
         with contextlib.suppress(Overdue):
             await background().run_async(self._catch_up, timeout_s)
             return True
@@ -198,6 +205,10 @@ class LiveSettings(SettingsCell):
             self.follow_here()
 
     # --------------------------------------------------------------------------------------------------------- startup
+
+    def attach(self) -> None:
+        """Prepare the groups that have the settings for use in this process."""
+        self._groups.attach()
 
     async def read_initial_values(self, timeout_s: float | None, *, is_final: bool) -> Stored:
         """Read the values for the first instance, waiting up to `timeout_s` seconds.
@@ -331,16 +342,25 @@ class LiveSettings(SettingsCell):
                 problems.supervise(self._backend, "updating settings", lambda: self._follow(tasks))
             )
             is_evictable = self._touch_keys(self._state.stored)
-            listing = background().spawn(
-                maintain_notices(self._backend, self.prefix, self._fields, at_once=is_evictable)
-            )
-            marking = background().spawn(
-                problems.supervise(self._backend, "marking secrets", self._secret_marks.maintain)
-            )
-            tasks.task.add_done_callback(lambda _: (listing.cancel(), marking.cancel()))
+            helpers = [
+                background().spawn(work)
+                for backend in self._groups.backends
+                for work in (
+                    maintain_notices(backend, self.prefix, self._fields_in(backend), at_once=is_evictable),
+                    problems.supervise(backend, "marking secrets", partial(self._secret_marks.maintain, backend)),
+                )
+            ]
+            tasks.task.add_done_callback(lambda _: [helper.cancel() for helper in helpers])
             # Publish earlier errors now, in case they were found by a process that had no background thread.
             for name in self._state.errors:
                 self._report_invalid_setting(name, self._state)
+
+    def _fields_in(self, backend: Backend) -> dict[str, Field]:
+        """Return the fields whose keys a group owns. Only there can their notices prevent eviction."""
+        return {name: field for name, field in self._fields.items() if self._owner_of(name) is backend}
+
+    def _owner_of(self, name: str) -> Backend:
+        return self._groups.owner_of(self.prefix + name.encode(errors="replace"))
 
     async def _follow(self, tasks: UpdateTasks) -> None:
         while True:
@@ -349,7 +369,7 @@ class LiveSettings(SettingsCell):
             except Compacted:
                 pass
             except Exception as error:  # noqa: BLE001 - includes `Closed`, which a watch raises when a member fails
-                if self._backend.is_closed():
+                if self._is_closed():
                     own_writes.remove(self)
                     return
                 if not isinstance(error, Timeout) or not self._is_current(tasks):
@@ -363,12 +383,12 @@ class LiveSettings(SettingsCell):
                 await asyncio.sleep(RETRY_S if isinstance(error, Timeout) else 10 * RETRY_S)
 
     async def _follow_changes(self, tasks: UpdateTasks, version: int) -> None:
-        tasks.subscription = subscription = Subscription(self._backend, self.prefix, (version, ALL_CHANGES))
-        expiries = ExpiryTracker(self._backend, subscription.notifier)
+        tasks.subscription = subscription = subscribe_after(self._groups, self.prefix, version)
+        expiries = ExpiryTracker(self._groups, subscription.notifier)
         try:
-            subscription.catch_up()
+            subscription.start()
             changed, probe_at = self._keys_of(self._state.stored), now_s() + ATTEMPT_TIMEOUT_S
-            while subscription.error is None:
+            while (error := subscription.error) is None:
                 if expiries.review(self._keys_of(self._state.stored), changed):
                     await self._load()
                 elif now_s() >= probe_at:
@@ -377,18 +397,19 @@ class LiveSettings(SettingsCell):
                         await self._load()
                 if not subscription.has_news():
                     await wait_for_updates(subscription, expiries)
-                changes = [subscription.queue.popleft() for _ in range(len(subscription.queue))]
+                changes, known = take_all(subscription), self._state.stored.version
                 changed = {change.key for change in changes}
-                needed = max((change.version for change in changes if self.follows(change.key)), default=0)
-                if needed > self._state.stored.version:
+                if news := [
+                    change.version for change in changes if change.version > known and self.follows(change.key)
+                ]:
                     local = self._read_local_replica()
-                    await (self._publish(local) if local is not None and local.version >= needed else self._load())
+                    await (self._publish(local) if local is not None and local.version >= news[-1] else self._load())
                 self._touch_keys(self._state.stored)
                 if self._is_current(tasks):
                     self._report_current(tasks)
                 else:
                     self._report_stale(tasks, f"no contact with the leader for {STALE_S:.0f} s", for_s=STALE_S)
-            raise subscription.error
+            raise error
         finally:
             tasks.subscription = None
             subscription.close()
@@ -403,10 +424,9 @@ class LiveSettings(SettingsCell):
             return True
         if self._backend.traits.poll_interval_s:  # a store in PostgreSQL has no Redis clients, and may want to be idle
             return False
-        if (view := self._backend.view()) is not None:
-            return any(view.ttl_ms(key, True) is not None for key in absent)
-        with contextlib.suppress(*OUTAGE_ERRORS):  # the watch reports outages
-            return bool(absent and await self._backend.query_async([b"EXISTS", *absent], ATTEMPT_TIMEOUT_S))
+        for part in self._groups.split(absent):
+            if await has_any_key(self._groups.owner_of(part[0]), part):
+                return True
         return False
 
     async def _catch_up(self) -> None:
@@ -419,6 +439,14 @@ class LiveSettings(SettingsCell):
 
     async def _load(self) -> int:
         """Read the values linearizably, and update the settings object. Returns the version that was read."""
+        if self._groups.sole_backend is not None:
+            return await self._load_now()
+        # The versions of overlapping reads from several groups would have no order. Callers that wait share a read.
+        tasks, asked_at = self._update_tasks.get(), now_s()
+        async with tasks.loading:
+            return self._state.stored.version if tasks.read_at > asked_at else await self._load_now()
+
+    async def _load_now(self) -> int:
         began, before = now_s(), self._state
         stored = await self._read(ATTEMPT_TIMEOUT_S if self._state.stored.outage else None)
         await self._publish(stored, is_restored=stored.version < before.stored.version)
@@ -429,9 +457,13 @@ class LiveSettings(SettingsCell):
         return stored.version
 
     async def _read(self, timeout_s: float | None) -> Stored:
-        return self._to_stored_values(
-            *await reads.range_async(self._backend, *span(self.prefix, None, None), timeout_s, self._field_keys)
-        )
+        bounds, keys = span(self.prefix, None, None), self._field_keys
+        if self._groups.sole_backend is not None:
+            return self._to_stored_values(*await reads.range_async(self._backend, *bounds, timeout_s, keys))
+        names = None if self._builder.names is None else {*self._builder.names, *self._missing_separator.names}
+        followed = None if names is None else [self.prefix + name.encode(errors="replace") for name in names]
+        listed = await instants.range_async(self._groups, bounds, deadline_after(timeout_s), keys, followed)
+        return self._to_stored_values(*listed)
 
     def _touch_keys(self, stored: Stored) -> bool:
         """Read the settings' keys, so that eviction regards them as in use. Returns whether the store may evict keys.
@@ -439,13 +471,17 @@ class LiveSettings(SettingsCell):
         `maintain_notices` also protects these keys from eviction, but that is not enough: it does not register every
         field, and a leader on the older version 01a181e4 ignores the registration.
         """
-        with contextlib.suppress(TenureError):
-            if (view := self._backend.view()) is not None and view.is_evictable():
-                view.get_many(list(self._keys_of(stored)))
-                return True
-        return False
+        is_evictable = False
+        for backend in self._groups.backends:
+            with contextlib.suppress(TenureError):
+                if (view := backend.view()) is not None and view.is_evictable():
+                    view.get_many([key for key in self._keys_of(stored) if self._groups.owner_of(key) is backend])
+                    is_evictable = True
+        return is_evictable
 
     def _read_local_replica(self) -> Stored | None:
+        if self._groups.sole_backend is None:  # the groups' copies may hold half of a transaction
+            return None
         # Until a member has caught up after its start, its copy is its last snapshot, which can be of any age.
         if not self._state.stored.is_known and reads.recent_state(self._backend, math.inf, is_read=False) is None:
             return None
@@ -566,13 +602,15 @@ class LiveSettings(SettingsCell):
 
     # ------------------------------------------------------------------------------------------------------- reporting
 
+    def _is_closed(self) -> bool:
+        return any(backend.is_closed() for backend in self._groups.backends)
+
     def _is_current(self, tasks: UpdateTasks) -> bool:
         subscription = tasks.subscription
-        watchers = None if subscription is None else subscription.watchers
-        heard_at = max(tasks.read_at, -math.inf if watchers is None else watchers.confirmed_at)
+        heard_at = max(tasks.read_at, -math.inf if subscription is None else subscription.confirmed_at)
         return (
             now_s() - heard_at < STALE_S + MAX_AGE_IN_POLLS * self._backend.traits.poll_interval_s
-            and not self._backend.is_closed()
+            and not self._is_closed()
         )
 
     def _report_stale(
@@ -582,7 +620,7 @@ class LiveSettings(SettingsCell):
 
         `for_s` is how long the outage has already lasted.
         """
-        if tasks.stale_since is None and not self._backend.is_closed():
+        if tasks.stale_since is None and not self._is_closed():
             tasks.stale_since = now_s() - for_s
             message = f"the settings under {self._name!r} may be out of date: {cause}"
             trace = None if isinstance(unexpected, TenureError) else unexpected
@@ -606,7 +644,7 @@ class LiveSettings(SettingsCell):
         self, before: Mapping[str, str], state: State, values: Mapping[str, bytes] | None = None
     ) -> None:
         for name in before.keys() - state.errors.keys():
-            problems.resolve(self._backend, "setting_invalid", self.prefix + name.encode())
+            problems.resolve(self._owner_of(name), "setting_invalid", self.prefix + name.encode())
         for name, error in state.errors.items():
             if values is None or before.get(name) != error or values.get(name) != state.stored.values.get(name):
                 problems.log(logger, logging.ERROR, "%s", self._report_invalid_setting(name, state))
@@ -617,11 +655,28 @@ class LiveSettings(SettingsCell):
             "cannot be read" if is_withheld else f"keeps its {'last valid value' if name in state.valid else 'default'}"
         )
         message = f"the setting {self._name + name!r} is invalid, and its field {effect}: {state.errors[name]}"
-        problems.report(self._backend, "setting_invalid", self.prefix + name.encode(), message, lasting=True)
+        problems.report(self._owner_of(name), "setting_invalid", self.prefix + name.encode(), message, lasting=True)
         return message
 
 
-async def wait_for_updates(subscription: Subscription, expiries: ExpiryTracker) -> None:
+def take_all(subscription: AnySubscription) -> list[Change]:
+    changes: list[Change] = []
+    with contextlib.suppress(IndexError):
+        while True:
+            changes.append(subscription.take())
+    return changes
+
+
+async def has_any_key(backend: Backend, keys: list[bytes]) -> bool:
+    """Whether one of `keys` exists, with a value of any type. False during an outage, which the watch reports."""
+    if (view := backend.view()) is not None:
+        return any(view.ttl_ms(key, True) is not None for key in keys)
+    with contextlib.suppress(*OUTAGE_ERRORS):
+        return bool(await backend.query_async([b"EXISTS", *keys], ATTEMPT_TIMEOUT_S))
+    return False
+
+
+async def wait_for_updates(subscription: AnySubscription, expiries: ExpiryTracker) -> None:
     """Wait up to `ATTEMPT_TIMEOUT_S` for a watched key to change, the watch to end, or `expiries` to need a review.
 
     This uses `asyncio.timeout`, because passing a timeout to `wait_for_async` would wake the thread twice a second.

@@ -5,6 +5,8 @@ field's notice in `catalog.py`, which any process with another version of the mo
 while it does not exist, because its value may be stored after the program has exited. If the model reads
 secrets from keys that are not its fields, as a `RootModel` can, one mark covers its whole prefix. Keys that may hold
 a URL have marks of their own, with which the page masks only the password.
+
+A member's page sees only the marks in its own group. So a key is marked in its group, and a prefix in all groups.
 """
 
 import asyncio
@@ -20,6 +22,7 @@ from tenure._services.settings.hints import is_pydantic
 from tenure._services.settings.schemas import Schema
 from tenure.errors import TenureError
 lazy from tenure._api.backend import Backend
+lazy from tenure._api.groups import Groups
 
 MARK_PREFIX = b"\0secret:"
 # Precedes the prefix in a prefix's mark. These marks sort together, since no key that a model reads has this byte.
@@ -39,15 +42,15 @@ def mark_name(key: bytes) -> bytes:
 class SecretMarks:
     """Writes the marks for one settings object. The methods must run on the background thread."""
 
-    def __init__(self, backend: Backend, prefix: bytes, model: type) -> None:
-        self._backend = backend
+    def __init__(self, groups: Groups, prefix: bytes, model: type) -> None:
         schema = Schema(model) if is_pydantic(model) else None
-        self._names = sorted(
-            mark_name(kind + (WHOLE_PREFIX + prefix if key is None else prefix + key.encode(errors="replace")))
-            for kind, keys in (() if schema is None else ((b"", schema.secret_keys), (URL_PREFIX, schema.url_keys)))
-            for key in keys
-        )
-        self._are_written = False
+        self._names: dict[Backend, list[bytes]] = {}
+        for kind, names in () if schema is None else ((b"", schema.secret_keys), (URL_PREFIX, schema.url_keys)):
+            for name in names:
+                key = WHOLE_PREFIX + prefix if name is None else prefix + name.encode(errors="replace")
+                for backend in groups.backends if name is None else [groups.owner_of(key)]:
+                    self._names.setdefault(backend, []).append(mark_name(kind + key))
+        self._written_in: set[Backend] = set()
 
     async def write_after[T](self, read: Awaitable[T], timeout_s: float | None) -> T:
         """Await a declaration's first `read`, then write the missing marks in what is left of `timeout_s`.
@@ -59,25 +62,24 @@ class SecretMarks:
         if self._names:
             with contextlib.suppress(Exception):  # a declaration must not fail because of a mark
                 async with asyncio.timeout(min(DECLARATION_WAIT_S, deadline - now_s())):
-                    await self._write_missing()
+                    await asyncio.gather(*map(self._write_missing, self._names), return_exceptions=True)
         return result
 
-    async def maintain(self) -> None:
-        """Write any missing marks until this task is cancelled. Restoring a backup can remove marks."""
-        review_s = max(catalog.REVIEW_S, self._backend.traits.poll_interval_s)
-        pause_s = review_s if self._are_written else 0.0
-        while self._names:
+    async def maintain(self, backend: Backend) -> None:
+        """Write a group's missing marks until this task is cancelled. Restoring a backup can remove marks."""
+        review_s = max(catalog.REVIEW_S, backend.traits.poll_interval_s)
+        pause_s = review_s if backend in self._written_in else 0.0
+        while backend in self._names:
             await asyncio.sleep(pause_s)
             try:
-                await self._write_missing()
+                await self._write_missing(backend)
                 pause_s = review_s
             except TenureError as error:
                 pause_s = RETRY_S if error.retryable else review_s
 
-    async def _write_missing(self) -> None:
-        reply = await self._backend.query_async(holders_command(self._names[0], self._names[-1] + b"\0"), None)
-        marked = {held_from(row).name for row in reply}
-        for name in self._names:
-            if name not in marked:
-                await self._backend.send_async(notice_request(locks.ACQUIRE, name, MARK_TTL_S), None)
-        self._are_written = True
+    async def _write_missing(self, backend: Backend) -> None:
+        names = self._names[backend]
+        reply = await backend.query_async(holders_command(min(names), max(names) + b"\0"), None)
+        for name in sorted(set(names) - {held_from(row).name for row in reply}):
+            await backend.send_async(notice_request(locks.ACQUIRE, name, MARK_TTL_S), None)
+        self._written_in.add(backend)

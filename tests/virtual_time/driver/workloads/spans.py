@@ -24,14 +24,14 @@ def key_in(group: int, stem: str) -> bytes:
     return next(key for key in keys if slot_of(key) * GROUPS // SLOTS == group)
 
 
-async def listing(client, api, prefix: bytes):
+async def listing(client, api, prefix: bytes, **bounds):
     """Return a call whose value is a dictionary of the keys with `prefix`."""
 
     async def fetch(**options):
-        return {key: value async for key, value in api.items(prefix, **options)}
+        return {key: value async for key, value in api.items(prefix, **bounds, **options)}
 
     def fetch_blocking(**options):
-        return dict(api.items(prefix, **options))
+        return dict(api.items(prefix, **bounds, **options))
 
     return await client.perform(client.new_call("items"), fetch if client.is_async else fetch_blocking)
 
@@ -196,7 +196,7 @@ class Twins(SpanningWorkload):
                 with client.new_call("snapshot") as call:
                     call.value = group.snapshot(timeout=call.timeout).get(key)
             case 1:
-                call = await listing(client, group, b"twins/")
+                call = await listing(client, group, b"", start=b"twins/")
             case 2:
                 call = await client.perform(client.new_call("run"), group.run, lambda transaction: transaction.get(key))
             case _:
