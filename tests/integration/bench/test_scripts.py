@@ -30,7 +30,7 @@ ENDS = {
     "checker": r"very high: .* \d",
     "codec": r"append, 100 entries of 64 B +\d",
     "connect": r"against redis.asyncio +\d",
-    "contention": r"10 ms: +\d+ commits",
+    "contention": r"debits on three groups: .* \d+ timed out",
     "django_cache": r"a URL of members +\d",
     "dynamodb": r"GetItem, one client +[1-9]",
     "failover": r"leading keeper killed +pause +1 +\d",
