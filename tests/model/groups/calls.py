@@ -11,10 +11,10 @@ from typing import NamedTuple
 lazy from collections.abc import Callable
 
 from .data import group_of, is_range, select
-from .group import CONFLICT, DONE, Footprint, Part, Turn
+from .group import BUSY, CONFLICT, DONE, Footprint, Part, Turn
 from .rules import holds
 
-NO_ANSWER, NO_EFFECT, UNKNOWN = "no answer", "no effect", "unknown"
+NO_ANSWER, REFUSED, NO_EFFECT, UNKNOWN = "no answer", "refused", "no effect", "unknown"
 MAX_ROUNDS = 2
 CHOOSE = "choose"  # takes the place of a group; the search answers with each of the arguments
 
@@ -24,8 +24,10 @@ class Attempt(NamedTuple):
 
     number: int = 0
     cover: frozenset = frozenset()  # empty if it takes no turns
-    conflict: str = ""  # the key after which a turn within one group is named
+    conflict: str = ""  # the key after which the turn in its group is named; the others use their first key
     held: frozenset = frozenset()  # the groups in which it holds a turn
+    is_exclusive: bool = True
+    decider: int | None = None  # kept, since the search would take a lucky change of the decider for progress
 
 
 @dataclass(frozen=True, eq=False)
@@ -80,10 +82,11 @@ def expire(key):
 # --------------------------------------------------------------------------------------------------------- transactions
 
 
-def transaction(name, reads, function=lambda seen: {}, *, attempts=1, **options):
+def transaction(name, reads, function=lambda seen: {}, *, attempts=1, follows_busy=False, **options):
     """Read the keys and ranges in order, and write what `function` returns for the items that were found.
 
-    If `attempts` is None, retry until it commits, and take turns after the first failure.
+    If `attempts` is None, retry until it commits, and take turns after the first failure. Any written group may decide
+    at first. With `follows_busy`, a written group that answers BUSY decides from then on.
     """
 
     def meaning(store):
@@ -92,15 +95,21 @@ def transaction(name, reads, function=lambda seen: {}, *, attempts=1, **options)
     def program(client, attempt):
         attempt = yield from take_turns(client, attempt)
         seen, footprints, outcome = yield from read_at_one_instant(reads)
-        writes = function(seen) if outcome == DONE else {}
+        writes, busy_groups = function(seen) if outcome == DONE else {}, []
         if writes:
             id = client, name, attempt.number if holds("new_id") else 0
-            outcome = yield from commit(client, id, footprints, writes)
+            written = sorted({group_of(key) for key in writes})
+            decider = attempt.decider if attempt.decider in written else (yield CHOOSE, *written)
+            outcome = yield from commit(client, id, footprints, writes, decider, busy_groups)
+            if attempts is None:
+                attempt = attempt._replace(decider=min(busy_groups) if busy_groups and follows_busy else decider)
         if outcome in {DONE, UNKNOWN} or attempt.number + 1 == attempts:
             yield from release_turns(client, attempt)
             return {DONE: seen, UNKNOWN: UNKNOWN}.get(outcome, NO_EFFECT)
         if attempts is not None:
             return attempt._replace(number=attempt.number + 1)
+        if busy_groups and holds("gives_way"):
+            attempt = yield from release_turns(client, attempt, above=min(busy_groups))
         cover = attempt.cover | cover_of(reads, writes)
         if cover != attempt.cover and holds("retake_all"):
             attempt = yield from release_turns(client, attempt)
@@ -117,10 +126,14 @@ def cover_of(reads, writes):
 def turns_of(client, attempt):
     """Return the turns that an attempt needs by group, in the order in which it takes them."""
     groups = sorted({group_of(read) for read in attempt.cover})
-    name = "groups" if len(groups) > 1 and holds("one_name") else attempt.conflict
     if not holds("ascending"):
         groups.sort(key=lambda group: group != group_of(attempt.conflict))
-    return {g: Turn(name, client, tuple(sorted(r for r in attempt.cover if group_of(r) == g))) for g in groups}
+    turns = {}
+    for group in groups:
+        cover = tuple(sorted(read for read in attempt.cover if group_of(read) == group))
+        name = attempt.conflict if attempt.conflict in cover else cover[0]
+        turns[group] = Turn(name if holds("own_names") else "groups", client, cover, attempt.is_exclusive)
+    return turns
 
 
 def take_turns(client, attempt):
@@ -131,10 +144,11 @@ def take_turns(client, attempt):
     return attempt._replace(held=frozenset(turns))
 
 
-def release_turns(client, attempt):
-    for group in sorted(attempt.held):
+def release_turns(client, attempt, above=-1):
+    released = sorted(group for group in attempt.held if group > above)
+    for group in released:
         yield group, "release_turn", client
-    return attempt._replace(held=frozenset())
+    return attempt._replace(held=attempt.held.difference(released))
 
 
 def find_instant(footprints, newest=None, own=None):
@@ -199,23 +213,26 @@ def unclaimed_reads(footprints, writes):
     return {group: footprint for group, footprint in left.items() if footprint.counts}
 
 
-def commit(client, id, footprints, writes):
-    """Return DONE, UNKNOWN, or the reason why the transaction had no effect."""
+def commit(client, id, footprints, writes, decider, busy_groups):
+    """Return DONE, UNKNOWN, or the reason why the transaction had no effect.
+
+    Adds the groups whose PREPARE or DECIDE has answered BUSY to `busy_groups`.
+    """
     written = sorted({group_of(key) for key in writes})
-    decider = written[-1]
     shares = {group: (footprints.get(group, Footprint()), select(writes, str(group))) for group in written}
     if {*written, *footprints} == {decider}:
         return (yield decider, "commit", client, *shares[decider])
 
     unclaimed = unclaimed_reads(footprints, writes)
     is_short = unclaimed.keys() <= {decider} or not holds("short_form")
-    preparing = written[:-1] if is_short else written
+    preparing = [group for group in written if group != decider or not is_short]
     ticket = footprints[decider].since if decider in footprints else (yield decider, "get", "version")
     looks = {} if is_short else unclaimed
 
     outcome = DONE if holds("looks_follow_prepares") else (yield from find_instant(looks, own=id))
     for group in (yield CHOOSE, *permutations(preparing)) if len(preparing) > 1 else preparing:  # all are sent at once
         answer = yield group, "prepare", client, id, shares[group][0], Part(decider, ticket, shares[group][1])
+        busy_groups += [group] * (answer == BUSY)
         if outcome == DONE and (answer != NO_ANSWER or holds("all_prepared")):
             outcome = answer
     if outcome == DONE and holds("looks_follow_prepares"):
@@ -224,6 +241,7 @@ def commit(client, id, footprints, writes):
     if outcome == DONE:
         carried = shares[decider] if is_short else (Footprint(), frozendict())
         outcome = yield decider, "decide", client, id, ticket, len(written) > 1, *carried
+        busy_groups += [decider] * (outcome == BUSY)
         commits = outcome == DONE
         if outcome == NO_ANSWER:
             commits = holds("unknown_is_resolved") and (yield decider, "resolve", id, ticket)
@@ -267,13 +285,13 @@ def resolver(group):
     return Call(f"resolver {group}", None, program)
 
 
-def forgetter(group):
-    """The resolver's other job, which drops the decisions that no part needs."""
+def forgetter(group, *others):
+    """The resolver's other job, which drops the decisions that no part in the `others` needs."""
 
     def program(client, attempt):
         decisions = (yield group, "get", "decisions") if holds("decisions_first") else None
         needed = set()
-        for other in range(group) if holds("decision_is_kept") else ():
+        for other in others if holds("decision_is_kept") else ():
             needed.update((yield other, "get", "parts"))
         if decisions is None:
             decisions = yield group, "get", "decisions"
@@ -287,6 +305,15 @@ def backup_lock_expires(group):
         yield group, "unlock_for_backup"
 
     return Call("the backup lock expires", None, program)
+
+
+def stall_in_turn(**options):
+    """A client that holds its turns, and neither commits nor releases them."""
+
+    def program(client, attempt):
+        yield 0, "get", "version"
+
+    return Call("a stalled transaction", None, program, options["first_attempt"])
 
 
 def turns_expire(holder, *groups):

@@ -28,6 +28,7 @@ class Turn(NamedTuple):
     name: str
     holder: int
     cover: tuple[str, ...]
+    is_exclusive: bool
 
 
 class Group(NamedTuple):
@@ -67,12 +68,13 @@ class Group(NamedTuple):
             for read, count in footprint.counts.items()
         )
 
-    def _meets_turn(self, keys, client):
-        """Whether a turn covers any of the keys, and is older than the client's own."""
+    def _meets_turn(self, keys, client, has_read=False):
+        """Whether a turn that the request must obey covers any of the keys, and is older than the client's own."""
         for turn in self.turns:
             if turn.holder == client:
                 break
-            if any(key.startswith(turn.cover) for key in keys):
+            is_obeyed = turn.is_exclusive or (has_read and holds("readers_obey_turns"))
+            if is_obeyed and any(key.startswith(turn.cover) for key in keys):
                 return True
         return False
 
@@ -97,7 +99,7 @@ class Group(NamedTuple):
             return self, WAIT
         if self._has_changed(footprint):
             return self, CONFLICT
-        return (self, WAIT) if self._meets_turn(writes, client) else (self._write(writes), DONE)
+        return (self, WAIT) if self._meets_turn(writes, client, footprint.counts) else (self._write(writes), DONE)
 
     def flush(self):
         """Stands for every command that needs a group without claims."""
@@ -130,7 +132,7 @@ class Group(NamedTuple):
             self.is_braking
             or (self.has_backup_lock and holds("backup_refuses"))
             or (self._claims([*footprint.counts, *part.writes]) and holds("prepare_sees_claims"))
-            or (self._meets_turn(part.writes, client) and holds("prepare_obeys_turns"))
+            or (self._meets_turn(part.writes, client, footprint.counts) and holds("prepare_obeys_turns"))
         ):
             return self, BUSY
         if self._has_changed(footprint) and holds("prepare_checks"):
@@ -143,7 +145,7 @@ class Group(NamedTuple):
             return self, TOO_OLD
         if self._claims([*footprint.counts, *writes]) and holds("decide_sees_claims"):
             return self, BUSY
-        if self._meets_turn(writes, client) and holds("decide_obeys_turns"):
+        if self._meets_turn(writes, client, footprint.counts) and holds("decide_obeys_turns"):
             return self, BUSY if holds("decide_never_waits") else WAIT
         if self._has_changed(footprint):
             return self, CONFLICT

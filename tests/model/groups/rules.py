@@ -58,9 +58,13 @@ RULES = {
     "decide_obeys_turns": Rule("A DECIDE that carries writes is refused at an older turn.", "holder_wins", "lost"),
     "cover_has_writes": Rule("A turn also covers the keys that are only written.", "blind_holder_wins", "lost"),
     "prepare_keeps_turn": Rule("PREPARE does not release its turn.", "looking_holder_wins", "lost"),
-    "one_name": Rule("All turns of transactions over groups have the same name.", "rival_turns", "stuck"),
+    "readers_obey_turns": Rule("A part with reads obeys an ordinary turn too.", "ordinary_holder_wins", "lost"),
+    "own_names": Rule("Each turn is named after one of its keys.", "independent_turns", "stuck"),
+    "gives_way": Rule("After BUSY in a group, the turns in higher groups are taken again.", "crossed_turns", "stuck"),
     "ascending": Rule("Turns are taken in the order of their groups.", "rival_turns", "stuck"),
-    "written_groups": Rule("A turn is also taken in a group that is only written.", "written_group", "stuck"),
+    "written_groups": Rule(
+        "A turn is also taken in a group that is only written.", "holder_of_a_written_group", "lost"
+    ),
     "retake_all": Rule("Turns are released before the turn of another group is added.", "growing_turns", "stuck"),
     "decide_never_waits": Rule("DECIDE is refused at a turn, and does not wait.", "holder_and_rival", "stuck"),
     "look_never_waits": Rule("A commit's look fails at a claim, and does not wait.", "persistent_skew", "stuck"),

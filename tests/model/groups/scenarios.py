@@ -13,6 +13,7 @@ from .calls import (
     get,
     put,
     resolver,
+    stall_in_turn,
     transaction,
     turns_expire,
 )
@@ -55,15 +56,16 @@ def audit_of(*reads, **options):
     return transaction("audit", reads, **options)
 
 
-def after_conflict(key, reads, writes=()):
+def after_conflict(key, reads, writes=(), *, is_exclusive=True):
     """The options of a transaction that has already lost once, and begins by queuing for its turns."""
-    return {"attempts": None, "first_attempt": Attempt(cover=cover_of(reads, writes), conflict=key)}
+    return {"attempts": None, "first_attempt": Attempt(0, cover_of(reads, writes), key, is_exclusive=is_exclusive)}
 
 
-def in_turn(reads, writes):
+def in_turn(reads, writes, *, is_exclusive=True):
     """The options of a transaction that holds its turns before any other call begins."""
     cover = cover_of(reads, writes)
-    return {"must_succeed": True, "first_attempt": Attempt(0, cover, min(cover), frozenset(map(group_of, cover)))}
+    held = frozenset(map(group_of, cover))
+    return {"must_succeed": True, "first_attempt": Attempt(0, cover, min(cover), held, is_exclusive)}
 
 
 # ---------------------------------------------------------------------------------------------------------------- keys
@@ -71,13 +73,20 @@ def in_turn(reads, writes):
 
 @scenario
 def single_reads():
-    clients = [[transfer()], [get("1b"), get("0a")], [get("0a"), get("1b")], [resolver(0)], [forgetter(1)]]
+    clients = [[transfer()], [get("1b"), get("0a")], [get("0a"), get("1b")], [resolver(0)], [forgetter(1, 0)]]
     return Scenario(clients, delays=2)
 
 
 @scenario
+def resolvers_in_both_groups():
+    """Each group may decide, and a follower may resolve a part at the same time as its leader."""
+    resolvers = [[resolver(0)], [resolver(1)], [resolver(1)], [forgetter(0, 1)]]
+    return Scenario([[transfer()], [get("0a"), get("1b")], *resolvers], delays=1)
+
+
+@scenario
 def single_writes():
-    return Scenario([[transfer()], [put("0a", 9)], [put("1b", None)], [resolver(0)], [forgetter(1)]], delays=2)
+    return Scenario([[transfer()], [put("0a", 9)], [put("1b", None)], [resolver(0)], [forgetter(1, 0)]], delays=2)
 
 
 @scenario
@@ -88,12 +97,12 @@ def local_transaction():
 @scenario
 def blind_write():
     reader = [put("0a", 9), get("1b"), get("0a")]
-    return Scenario([[set_many(7, "0a", "1b")], reader, [resolver(0), resolver(0)], [forgetter(1)]], delays=2)
+    return Scenario([[set_many(7, "0a", "1b")], reader, [resolver(0), resolver(0)], [forgetter(1, 0)]], delays=2)
 
 
 @scenario
 def rivals():
-    return Scenario([[transfer()], [transfer("1b", "0a", 2)], [resolver(0)], [forgetter(1)]], delays=1)
+    return Scenario([[transfer()], [transfer("1b", "0a", 2)], [resolver(0)], [forgetter(1, 0)]], delays=1)
 
 
 @scenario
@@ -103,7 +112,7 @@ def blind_rivals():
 
 @scenario
 def second_attempt():
-    return Scenario([[set_many(7, "0a", "1b", attempts=2)], [resolver(0)], [resolver(0)], [forgetter(1)]], delays=2)
+    return Scenario([[set_many(7, "0a", "1b", attempts=2)], [resolver(0)], [resolver(0)], [forgetter(1, 0)]], delays=2)
 
 
 @scenario
@@ -124,7 +133,9 @@ def overtaken():
 @scenario
 def three_groups():
     reader = [get("2c"), get("0a"), get("1b")]
-    return Scenario([[set_many(7, "0a", "1b", "2c")], reader, [resolver(0)], [resolver(1)], [forgetter(2)]], delays=1)
+    return Scenario(
+        [[set_many(7, "0a", "1b", "2c")], reader, [resolver(0)], [resolver(1)], [forgetter(2, 0, 1)]], delays=1
+    )
 
 
 @scenario
@@ -202,7 +213,7 @@ def expiry_of_a_read():
 
 @scenario
 def backup_beside_a_transfer():
-    return Scenario([[transfer()], [backup(0, 1)], [resolver(0)], [backup_lock_expires(0)]], delays=2)
+    return Scenario([[transfer()], [backup(0, 1)], [resolver(0), resolver(1)], [backup_lock_expires(0)]], delays=2)
 
 
 # --------------------------------------------------------------------------------------------------------------- turns
@@ -217,9 +228,21 @@ def holder_wins():
 
 
 @scenario
+def ordinary_holder_wins():
+    rivals = [[transfer("0a", "1c")], [transfer("0c", "1b")], [copy("0a", "0a")]]
+    return Scenario([[transfer(**in_turn(BOTH, BOTH, is_exclusive=False))], *rivals], must_finish=True)
+
+
+@scenario
 def blind_holder_wins():
     holder = transaction("holder", BOTH, lambda seen: {"0c": 1, "1b": 1}, **in_turn(BOTH, ["0c", "1b"]))
     return Scenario([[holder], [set_many(7, "0c", "1c")]], must_finish=True)
+
+
+@scenario
+def holder_of_a_written_group():
+    holder = transaction("holder", ["1b"], lambda seen: dict.fromkeys(BOTH, 1), **in_turn(["1b"], BOTH))
+    return Scenario([[holder], [set_many(7, "0a", "1c")]], must_finish=True)
 
 
 @scenario
@@ -242,6 +265,51 @@ def rival_turns():
 
 
 @scenario
+def independent_turns():
+    """A transaction on other keys and a blind write both finish, although the first client keeps its ordinary turns."""
+    stalled = stall_in_turn(**in_turn(BOTH, BOTH, is_exclusive=False))
+    other = transfer("0c", "1d", **after_conflict("0c", ["0c", "1d"]))
+    return Scenario([[stalled], [other], [set_many(7, *BOTH, attempts=None)]], must_finish=True)
+
+
+def overlapping_transfer(own_keys, **options):
+    """A transfer whose turns are named after other keys, in each group in which `own_keys` has one."""
+    return transfer(**after_conflict(own_keys[0], [*BOTH, *own_keys], **options))
+
+
+@scenario
+def crossed_turns():
+    """No two turns have the same name, so each transaction can hold the older turn in one group."""
+    return Scenario([[transfer(**after_conflict("0a", BOTH))], [overlapping_transfer(["00", "10"])]], must_finish=True)
+
+
+@scenario
+def crossed_turns_and_changing_deciders():
+    first = transfer(follows_busy=True, **after_conflict("0a", BOTH))
+    second = transfer(follows_busy=True, **after_conflict("00", [*BOTH, "00", "10"]))
+    return Scenario([[first], [second], [set_many(7, *BOTH)]], must_finish=True)
+
+
+@scenario
+def overtaken_in_a_queue():
+    """The transaction with the older turn in the first group queues behind the other one in the second."""
+    ordinary = {"is_exclusive": False}
+    clients = [[transfer(**after_conflict("0a", BOTH, **ordinary))], [overlapping_transfer(["00"], **ordinary)]]
+    return Scenario(clients, must_finish=True)
+
+
+@scenario
+def ring_of_turns():
+    """Three transactions each share one key with the next, and all their turns have different names."""
+    pairs = [("0a", "1b"), ("1b", "2c"), ("0a", "2c")]
+    clients = [
+        [set_many(number, *pair, **after_conflict("", [*pair, *(f"{key[0]}{number}" for key in pair)]))]
+        for number, pair in enumerate(pairs)
+    ]
+    return Scenario(clients, must_finish=True)
+
+
+@scenario
 def written_group():
     reads = ("1b", "2c")
     writer = transaction("writer", reads, lambda seen: {"0a": 1, "1b": 1}, **after_conflict("1b", reads, BOTH))
@@ -251,8 +319,8 @@ def written_group():
 @scenario
 def growing_turns():
     """The second transaction finds out only in its turn that it needs the first group too."""
-    grower = set_many(7, "0a", "1b", "2c", **after_conflict("1b", ["1b", "2c"]))
-    return Scenario([[transfer(**after_conflict("0a", BOTH))], [grower]], must_finish=True)
+    grower = transfer("1b", "0a", **after_conflict("1b", ["1b", "2c"]))
+    return Scenario([[transfer(**after_conflict("0a", BOTH))], [grower], [put("0a", 9)]], must_finish=True)
 
 
 @scenario

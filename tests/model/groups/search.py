@@ -10,7 +10,7 @@ from functools import cache
 from typing import NamedTuple
 
 from . import rules
-from .calls import CHOOSE, NO_ANSWER, NO_EFFECT, Attempt, resolver, turns_of
+from .calls import CHOOSE, NO_ANSWER, NO_EFFECT, REFUSED, Attempt, resolver, turns_of
 from .data import select
 from .group import WAIT, Group
 from .orders import Orders, after_return, after_start, first_orders
@@ -91,6 +91,8 @@ def outcomes(world, request):
     if world.delays_left and request[1] in MAY_BE_DELAYED and request[2] is not None:
         delayed = world._replace(delays_left=world.delays_left - 1, in_flight=world.in_flight | {request})
         yield delayed, NO_ANSWER
+        if request[1] == "decide":  # the client knows that it has never reached a leader
+            yield world._replace(delays_left=world.delays_left - 1), REFUSED
         if not rules.holds("once"):
             yield delayed._replace(groups=groups), answer
 
