@@ -1,4 +1,4 @@
-"""Flags a request as a retry, or as one that must not wait. Each flag is encoded by padding one of its varints.
+"""Flags a request as a retry, or says whether it may wait. A write is flagged by padding one of its varints.
 
 A request is flagged as a retry when the outcome of the original is unknown. Because the original may still arrive, the
 leader stores its answer to every retry, even one that changed nothing, and replays that answer for any duplicate.
@@ -6,6 +6,7 @@ See `_store/deduplication.pxd` and `_store/locks.pxd` for the formats.
 """
 
 import re
+lazy from collections.abc import Sequence
 
 from tenure._api.codec import locks
 from tenure._wire.varints import VARINT_PATTERN, pad_varint
@@ -19,6 +20,11 @@ PADDED_BYTES = [pad_varint(bytes([byte])) for byte in range(0x80)]
 def mark_as_impatient(numbered: bytes) -> bytes:
     """Ask the leader to refuse a request of a `Session` if it would have to wait for a turn or a claim."""
     return numbered[:LAST_NUMBER_BYTE] + PADDED_BYTES[numbered[LAST_NUMBER_BYTE]] + numbered[LAST_NUMBER_BYTE + 1 :]
+
+
+def mark_as_patient(read: Sequence[bytes]) -> list[bytes]:
+    """Let a read wait at the leader while a claim is young. The flag is a lowercase first letter, as in mGET."""
+    return [read[0][:1].lower() + read[0][1:], *read[1:]]
 
 
 def mark_as_retry(request: bytes) -> bytes:

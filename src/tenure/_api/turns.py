@@ -32,9 +32,6 @@ MAX_ORDINARY_LOSSES = 2  # the first loss may be due to a transaction that was a
 FIRST_WAIT_S = LONGEST_S  # the time in the queue after which a caller makes an attempt without a turn
 WAIT_PER_CALLER_S, MAX_FIRST_WAIT_S = 0.05, 10.0  # that time is longer if many callers in this process are waiting
 MIN_ATTEMPT_S = 0.001
-# With different names, each of two transactions could hold the older turn in one group, and block the other there. So
-# one that keeps losing in its turns changes to a name that all share.
-SPANNING_TURN_NAME = turn_name(b"\0groups")
 SHORTAGES = (MemoryError, OSError)  # raised when the process has run out of memory or file descriptors
 
 queued_turns: PerProcess[set[Turn]] = PerProcess(set)
@@ -85,7 +82,6 @@ class Turn:
 
     Attributes:
         proof: the lock's name, token and holder while it is held, for the commit; otherwise None.
-        spans_groups: whether to queue with all other transactions over groups.
         losses: the attempts that have conflicted before their turn had run out.
     """
 
@@ -93,7 +89,6 @@ class Turn:
         """`is_exclusive` is for readers, which compete with plain writes, and limit their attempts themselves."""
         self.backend = backend
         self.losses = 0
-        self.spans_groups = False
         self.proof: tuple[bytes, int, int] | None = None
         self._is_exclusive = self._is_reader = is_exclusive
         self._ration = Ration()
@@ -124,7 +119,8 @@ class Turn:
             elif not has_grown and self._is_worth_keeping():
                 return  # an older turn or write came first, and there are fewer of those with each attempt
         self.end()
-        self._name = turn_name(key if key is not None else min(self._reads.bounds, default=b""))
+        if key is not None or not self._name:
+            self._name = turn_name(key if key is not None else min(self._reads.bounds, default=b""))
 
     @property
     def _cover(self) -> Cover:
@@ -198,8 +194,6 @@ class Turn:
             self._is_too_large = True
             note = self._cover.encode(is_exclusive=self._is_exclusive)
         self._holder = secrets.randbits(64) | 1
-        if self.spans_groups:
-            self._name = SPANNING_TURN_NAME
         return encode_lock(
             locks.ACQUIRE, self._name, self._holder, int(self._length_s * 1000), int(wait_s * 1000), note
         )
@@ -235,7 +229,9 @@ class Turn:
 class Turns:
     """The turns of one transaction or read: one in each group that its attempts have used.
 
-    They are taken in the order of the groups, and kept or released together, so two callers never wait for each other.
+    Each is named after the key that has conflicted in its group, or else after its first key there. They are taken in
+    the order of the groups, and a caller that is held up in one group keeps no older turn in a higher one. So two
+    callers never wait for each other.
 
     Attributes:
         by_group: the turns, in that order.
@@ -259,12 +255,24 @@ class Turns:
                 for backend in order
                 if backend in reads or backend in kept
             }
-        is_spanning = len(self.by_group) > 1  # BUSY names no key, so each turn is then named after its first key
         for backend, turn in self.by_group.items():
-            turn.record_conflict(backend, reads.get(backend, Reads(0, ())), None if is_spanning else key, is_loss)
-            turn.spans_groups = is_spanning and turn.losses > 1
+            own = reads.get(backend, Reads(0, ()))
+            is_elsewhere = len(self.by_group) > 1 and key is not None and not own.include(key)
+            turn.record_conflict(backend, own, None if is_elsewhere else key, is_loss)
         if any(turn.proof is None for turn in self.by_group.values()):
             self.end()
+
+    def are_held(self) -> bool:
+        """Whether the caller has any of its turns."""
+        return any(turn.proof is not None for turn in self.by_group.values())
+
+    def give_way(self, busy_group: Backend | None) -> None:
+        """Release the turns above a group that has answered BUSY. The holder of an older turn there may need them."""
+        is_above = False
+        for backend, turn in self.by_group.items():
+            if is_above:
+                turn.end()
+            is_above |= backend is busy_group
 
     def take(self, deadline: float | None) -> None:
         """Wait for all turns. See `Turn.take`."""

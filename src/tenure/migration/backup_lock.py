@@ -21,7 +21,6 @@ lazy from tenure._api.backend import Backend
 
 TTL_S = 3.0  # how long transactions wait after a backup was killed
 RENEWAL_INTERVAL_S = 0.5
-PAUSE_AFTER_RESTORE_S = 13.0  # a restored group grants no lock for 12 s
 LOCK_POLL_S, PARTS_POLL_S = 0.2, 0.005
 MAX_CONCURRENT = 16
 ATTEMPTS = 3
@@ -39,8 +38,8 @@ def with_retries[T](attempt: Callable[[bool], T]) -> T:
     """Call `attempt` until it does not raise `CutMissed`.
 
     Its argument says whether to keep the locks until the snapshots are on disk. That delays transactions for longer,
-    but also works while a member is busy with an earlier snapshot. It is the last resort: a member that was busy has
-    finished its snapshots by the time that an attempt fails.
+    but also works while a member is busy with an earlier snapshot. It is the last resort, because an attempt fails only
+    once its snapshots are written, and so the next one usually finds the members idle.
     """
     reason = ""
     for number in range(ATTEMPTS):
@@ -86,7 +85,7 @@ class BackupLock:
 
     def acquire(self) -> None:
         """Take all locks. None is held while waiting for another, so backups cannot deadlock."""
-        deadline = monotonic_s() + self._timeout_s + PAUSE_AFTER_RESTORE_S
+        deadline = monotonic_s() + self._timeout_s + TTL_S  # outlasts the locks of a backup that was killed
         while True:
             self._holder = secrets.randbits(64) | 1
             if self.ask_all(locks.ACQUIRE):

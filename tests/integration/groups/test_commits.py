@@ -14,6 +14,7 @@ from tests.harness.served_groups import ServedGroups
 from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.groups.layouts import GROUPS, fresh_keys, in_one_process
+from tests.integration.groups.steps import at_step, dying, intercepting, parts_in, transfer
 
 from tenure import Config
 from tenure._api.codec import locks, pin
@@ -32,74 +33,6 @@ from tenure.errors import (
     Timeout,
     TooLarge,
 )
-
-
-@contextlib.contextmanager
-def intercepting(store, handle):
-    """Pass each step of `store` to `await handle(group, step, send)`. Yields a list of the (group, step) pairs."""
-    steps = []
-    store._groups.tickets.clear()  # an earlier test may have made them too old, which would cost a second attempt
-
-    def replacements(group, original, original_async):
-        async def send_async(request, timeout_s):
-            if request[0] != spans.LANGUAGE or request == spans.PROBE_REQUEST:
-                return await original_async(request, timeout_s)
-            steps.append((group, request[1]))
-            return await handle(group, request[1], lambda: original_async(request, timeout_s))
-
-        def send(request, timeout_s):
-            return (
-                asyncio.run(send_async(request, timeout_s))
-                if request[0] == spans.LANGUAGE
-                else original(request, timeout_s)
-            )
-
-        return {"send": send, "send_async": send_async}
-
-    with contextlib.ExitStack() as stack:
-        for group, backend in enumerate(store._groups.backends):
-            stack.enter_context(mock.patch.multiple(backend, **replacements(group, backend.send, backend.send_async)))
-        yield steps
-
-
-def at_step(store, step, action, *, after=False):
-    """Call `action` in a thread, once, just before or after a step."""
-    actions = [action]
-
-    async def handle(group, current, send):
-        is_due = current == step and actions
-        if is_due and not after:
-            await asyncio.to_thread(actions.pop())
-        answer = await send()
-        if is_due and after and actions:
-            await asyncio.to_thread(actions.pop())
-        return answer
-
-    return intercepting(store, handle)
-
-
-def dying(store, last_step):
-    """Let `last_step` be the last one that reaches a group, and lose its answer."""
-    has_died = False
-
-    async def handle(group, step, send):
-        nonlocal has_died
-        if not has_died:
-            answer = await send()
-            if not (has_died := step == last_step):
-                return answer
-        raise OutcomeUnknown("lost")
-
-    return intercepting(store, handle)
-
-
-def parts_in(store):
-    return [spans.decode_list(backend.send(spans.LIST_REQUEST, None)) for backend in store._groups.backends]
-
-
-def transfer(source, target):
-    return lambda tx: (tx.increment(source, -1), tx.increment(target))
-
 
 WRITES = {
     "set_many": lambda store, keys: store.set_many(dict.fromkeys(keys, b"new")),
@@ -310,7 +243,8 @@ def test_decision_is_kept_while_a_group_with_a_part_is_silent(tmp_path, monkeypa
         assert other.get_many([first, last]) == [b"new"] * 2
 
 
-def test_paused_client_cannot_commit_what_was_resolved_and_tries_again(stores):
+def test_paused_client_cannot_commit_what_was_resolved_and_tries_again(stores, monkeypatch):
+    monkeypatch.setattr("tenure._api.spans.PROBE_AFTER_S", 0)  # on a slow link, the new ticket is old by the retry
     (store, other), (_, first, _, last) = stores, fresh_keys()
     with at_step(store, DECIDE, lambda: seen.append(other.get(first))) as steps:
         seen = []

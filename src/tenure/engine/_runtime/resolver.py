@@ -1,8 +1,9 @@
 """`Resolver`: ends the transactions over groups that their clients have left unfinished.
 
 The leader of a group with an overdue part asks that part's decider for the outcome, and applies or drops the part. The
-leader of a decider forgets the decisions that no part needs any more. Every step is safe to repeat, and safe for a
-former leader. See docs/internals/design/0031-transactions-over-groups.md.
+followers do the same a little later. The leader of a decider forgets the decisions that no part needs any more. Every
+step is safe to repeat, and safe for a member with an outdated state.
+See docs/internals/design/0031-transactions-over-groups.md.
 """
 
 import asyncio
@@ -28,7 +29,7 @@ INTERNAL_DATABASE = 16
 ROUND_S = 0.25
 ROUNDS_PER_SWEEP = 4
 STEP_TIMEOUT_S = 2.0
-FOLLOWER_DELAY_MS = 500  # a follower steps in too, since the leader's Python may be busy
+FOLLOWER_DELAY_MS = 500  # followers resolve parts too, because another thread may hold the leader's GIL
 IN_DOUBT_MS = 5000  # the age at which a part causes a notice
 MAX_NAMED_IDS = 5
 IDS_PER_FORGET = 500
@@ -43,7 +44,7 @@ class LocalGroup(NamedTuple):
 
 
 class Resolver:
-    """Works on the background thread, and only while a group that this host leads has parts or decisions.
+    """Works on the background thread, and only while a local group has parts, or its leader here has decisions.
 
     Attributes:
         send_elsewhere: reaches the groups that have no member in this process; None until they are known.
@@ -86,7 +87,7 @@ class Resolver:
 
     def _states_with_work(self) -> Iterator[tuple[int, Snapshot]]:
         for number, group in self._groups.items():
-            if not self._lifecycle.closing.is_set():
+            if not self._lifecycle.closing.is_set() and group.calls.leader:  # no part can end without a leader
                 state, prefixes = Snapshot(group.machine.view), PREFIXES if self._leads(number) else PREFIXES[:1]
                 if any(state.count(*bounds_of(prefix), INTERNAL_DATABASE) for prefix in prefixes):
                     yield number, state
