@@ -42,6 +42,7 @@ def parse_arguments() -> argparse.Namespace:
     deployments.set_defaults(only="", faults="all")
     for name, description, choices in [
         ("commits", "one fault at one step of a commit over groups", "deployments or workloads"),
+        ("bystanders", "the latency of calls beside contenders", "deployments or scenarios"),
     ]:
         search = searches.add_parser(name, parents=[common], help=description)
         search.add_argument("seeds", type=parse_seeds, help="SEED, or FIRST:END without END")
@@ -61,7 +62,7 @@ def run_search(arguments: argparse.Namespace, simulations: list[Simulation]) -> 
     if arguments.search == "all":
         yield from run_steps(simulations, Case("steps", arguments.first_seed), "*")
         seeds = range(arguments.first_seed, arguments.first_seed + FULL_SEED_COUNT)
-        for search in ("deployments", "commits", "replacements", "random"):
+        for search in ("deployments", "bystanders", "commits", "replacements", "random"):
             yield from run_cases(simulations, [Case(search, seed) for seed in seeds])
     elif arguments.search == "steps":
         template = Case("steps", arguments.seed, plant=arguments.plant)

@@ -23,6 +23,10 @@ def procedure(scenario, fault="kill", step=0):
     return Case("steps", series=f"{scenario}/{fault}", step=step)
 
 
+def scene(names):
+    return Case("bystanders", only=names)
+
+
 def episode(name):
     return Case("replacements", only=name, faults="none")
 
@@ -56,6 +60,15 @@ PLANTED_BUGS = [
     ("a transaction starves", "cover_no_reads", calm("Turns")),
     ("a transaction starves", "keep_turns_short", calm("Turns")),
     ("a transaction starves", "commit_without_the_turn", calm("Turns")),
+    ("a bystander waits", "make_every_turn_exclusive", scene("plain_write")),
+    ("a bystander waits", "make_every_turn_exclusive", scene("compare_and_set")),
+    ("a bystander waits", "wait_on_the_shared_link", scene("limit_on_the_same_link")),
+    ("a bystander waits", "inherit_every_turn", scene("block_after_a_conflict")),
+    ("a bystander waits", "share_one_turn", scene("served,transaction_on_other_keys")),
+    ("a bystander waits", "ignore_where_commits_meet", scene("popular_key")),
+    ("a bystander waits", "trust_silent_groups", scene("group_that_is_down")),
+    ("a call fails because of contention", "poll_at_claims", scene("served,read_of_many_keys")),
+    ("a transaction that cannot win holds back writers", "never_rest", scene("run_that_cannot_win")),
     ("transactions over groups are not serializable", "check_only_written_groups", calm("Duties", "groups")),
     (
         "a read misses a transaction over groups",

@@ -50,6 +50,13 @@ def test_bank_over_connections_survives_a_fault_at_a_step_of_its_commit(simulati
     assert counts["faults"] >= len(seeds) < counts["transfers over groups"]
 
 
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("seeds", [range(1), range(1, 20), range(20, 40)], ids=str)
+def test_bystanders_are_as_fast_beside_contenders_as_alone(simulation, seeds):
+    counts = expect_no_failure(run_cases([simulation], [Case("bystanders", seed) for seed in seeds])).counts
+    assert counts["bystanders timed"] > len(seeds) / 2
+
+
 def test_undone_deployment_keeps_what_callers_were_told(simulation):
     assert expect_no_failure(run_cases([simulation], [Case("deployments", 1)])).counts["calls that succeeded"] >= 5
 

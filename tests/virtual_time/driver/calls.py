@@ -102,7 +102,6 @@ class Call:
             return
         error.__traceback__ = error.__cause__ = error.__context__ = None  # the frames would keep the engine alive
         was_cut_short = self.attempts > 1 and isinstance(error, errors.OutcomeUnknown)  # in the commit of a retry
-        was_cut_short |= "the commit had waited" in str(error)  # a commit over groups retries by itself
         is_contention = isinstance(error, CONTENTION_ERRORS) or "conflicted" in str(error) or was_cut_short
         if (lacked_level or isinstance(error, UNAVAILABILITY_ERRORS)) and not is_contention and self.is_local:
             self.machine.cluster.check_failed_call(self)

@@ -1,9 +1,10 @@
 """Bugs that each remove one rule of transactions over groups."""
 
-from tests.virtual_time.driver.planted.planting import instead_of
+from tests.virtual_time.driver.planted.planting import at_start, instead_of
 
 from tenure._api import spans
 from tenure._api.spanning_state import GroupReads
+from tenure._remote import attempts
 from tenure.engine._runtime.resolver import Resolver
 
 
@@ -20,3 +21,19 @@ def read_past_claims(first_claimed, group, keys, ranges):
 @instead_of(Resolver, "_sweep")
 async def keep_decisions(sweep, resolver, number, decisions):
     pass
+
+
+@instead_of(spans.Attempt, "__init__")
+def ignore_where_commits_meet(initialize, attempt, groups, *rest):
+    groups.contended = None
+    initialize(attempt, groups, *rest)
+
+
+@instead_of(attempts, "mark_as_patient")
+def poll_at_claims(mark_as_patient, read):
+    return read
+
+
+@at_start
+def trust_silent_groups():
+    spans.PROBE_AFTER_S = 1000

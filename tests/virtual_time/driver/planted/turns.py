@@ -2,8 +2,11 @@
 
 from tests.virtual_time.driver.planted.planting import instead_of
 
-from tenure._api import commits
-from tenure._api.turns import SHORTEST_S, Turn
+from tenure._api import commits, turns
+from tenure._api.covers import Cover
+from tenure._api.inheritance import Inheritance
+from tenure._api.turns import SHORTEST_S, Ration, Turn
+from tenure._remote import backend
 
 
 @instead_of(Turn, "take")
@@ -25,3 +28,28 @@ def keep_turns_short(take, turn, deadline):
 @instead_of(commits, "proofs")
 def commit_without_the_turn(proofs, required, turn):
     return proofs(required, None)
+
+
+@instead_of(Cover, "encode")
+def make_every_turn_exclusive(encode, cover, *, is_exclusive):
+    return encode(cover, is_exclusive=True)
+
+
+@instead_of(Ration, "charge")
+def never_rest(charge, ration, lost_s):
+    pass
+
+
+@instead_of(backend, "mark_as_impatient")
+def wait_on_the_shared_link(mark_as_impatient, numbered):
+    return numbered
+
+
+@instead_of(Inheritance, "is_for_reader")
+def inherit_every_turn(is_for_reader, inheritance, is_read):
+    return True
+
+
+@instead_of(turns, "turn_name")
+def share_one_turn(turn_name, key):
+    return turn_name(b"")

@@ -1,6 +1,5 @@
 """A workload for the turns that transactions take after conflicts."""
 
-import statistics
 import time
 
 from tests.virtual_time.driver.calls import Call
@@ -69,32 +68,3 @@ class Turns(Workload):
     def check(self, api) -> None:
         stored = b"".join(value or b"" for value in api.get_many(list(self.KEYS)))
         check_effects("turns", self.writes, split_tokens(stored))
-
-
-class Bystanders(Workload):
-    """A plain write takes as long beside an ordinary turn as without one. Medians ignore faults and stalls."""
-
-    needs_thread = True
-
-    def __init__(self, cluster) -> None:
-        super().__init__(cluster)
-        self.durations = {1: [], 2: []}  # by the attempt during which the write was made
-
-    async def step(self, client) -> None:
-        key, call = b"{bystanders}/" + client.new_token(), client.new_call("run", 10)
-
-        def lose_twice(transaction) -> None:
-            call.attempts += 1
-            transaction[key] = transaction.get(key, b"")
-            if call.attempts in self.durations:
-                with client.new_call("append", 10) as write:
-                    client.api.append(key, b"x", timeout=write.timeout)
-                self.durations[call.attempts].append(write.elapsed_s())
-
-        await client.perform(call, client.api.run, lose_twice)
-
-    def check(self, api) -> None:
-        if len(self.durations[2]) >= 9:
-            alone_s, beside_s = map(statistics.median, self.durations.values())
-            if beside_s > 1.5 * alone_s + 0.05:
-                violation("a bystander waits", f"{beside_s:.3f} s beside a turn, and {alone_s:.3f} s alone")

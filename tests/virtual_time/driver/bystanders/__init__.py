@@ -1,0 +1,1 @@
+"""The search "bystanders": contention must cost only those who contend."""
