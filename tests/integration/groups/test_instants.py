@@ -10,6 +10,7 @@ import pytest
 from tests.integration.groups.layouts import before, fresh_keys, in_one_process, key_in
 
 from tenure._api import instants
+from tenure._api.codec import UNDECIDED
 from tenure.errors import Conflict, InvalidArgument, Timeout
 
 READ_STEPS = ("fence", "fence_async", "query", "query_async")
@@ -23,9 +24,19 @@ def pick(pairs, keys):
     return list(map(dict(pairs).get, map(str.encode, keys)))
 
 
-READS = {  # an iterator of keys avoids the compiled fast path, which has no steps to intercept
-    "get_many": lambda store, prefix, keys: store.get_many(iter(keys)),
-    "aio.get_many": lambda store, prefix, keys: asyncio.run(store.aio.get_many(iter(keys))),
+def on_slow_path(read):
+    """The compiled fast path of `get_many` has no steps to intercept."""
+
+    def call(store, prefix, keys):
+        with mock.patch.object(type(store), "_get_many_now", return_value=UNDECIDED):
+            return read(store, keys)
+
+    return call
+
+
+READS = {
+    "get_many": on_slow_path(lambda store, keys: store.get_many(keys)),
+    "aio.get_many": on_slow_path(lambda store, keys: asyncio.run(store.aio.get_many(keys))),
     "items": lambda store, prefix, keys: pick(store.items(prefix), keys),
     "items backwards": lambda store, prefix, keys: pick(store.items(prefix, reverse=True, limit=9), keys),
     "aio.items": lambda store, prefix, keys: pick(asyncio.run(listed(store.aio.items(prefix))), keys),
@@ -213,7 +224,7 @@ def test_read_that_no_turn_can_help_raises_timeout(stores):
         before(store, 2, READ_STEPS, lambda: other.increment(first), times=1000),
         pytest.raises(Timeout, match="read fewer keys"),
     ):
-        store.get_many(iter([first, last]))
+        READS["get_many"](store, None, [first, last])
 
 
 def test_collection_reads_as_in_a_single_group(shop):
