@@ -1,4 +1,4 @@
-# Runs the three searches of docs/internals/virtual-time.md at full length every week, with new seeds.
+# Runs the searches of docs/internals/virtual-time.md at full length every week, with new seeds.
 name: virtual time
 
 on:

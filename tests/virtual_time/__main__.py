@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.virtual_time.cases import Case, Result
 from tests.virtual_time.requirements import unmet_need
-from tests.virtual_time.searches import FULL_SEED_COUNT, run_cases, run_steps
+from tests.virtual_time.searches import CYCLIC_SEARCHES, CYCLIC_SEED_COUNT, FULL_SEED_COUNT, run_cases, run_steps
 from tests.virtual_time.simulation import Simulation
 from tests.virtual_time.summary import Summary
 
@@ -63,7 +63,8 @@ def run_search(arguments: argparse.Namespace, simulations: list[Simulation]) -> 
         yield from run_steps(simulations, Case("steps", arguments.first_seed), "*")
         seeds = range(arguments.first_seed, arguments.first_seed + FULL_SEED_COUNT)
         for search in ("deployments", "bystanders", "commits", "replacements", "random"):
-            yield from run_cases(simulations, [Case(search, seed) for seed in seeds])
+            count = CYCLIC_SEED_COUNT if search in CYCLIC_SEARCHES else FULL_SEED_COUNT
+            yield from run_cases(simulations, [Case(search, seed) for seed in seeds[:count]])
     elif arguments.search == "steps":
         template = Case("steps", arguments.seed, plant=arguments.plant)
         for pattern in arguments.patterns:

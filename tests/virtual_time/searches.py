@@ -10,6 +10,8 @@ from tests.virtual_time.cases import Case, Result
 from tests.virtual_time.simulation import Simulation
 
 FULL_SEED_COUNT = 2000  # for each of the searches that take seeds
+# In these searches, consecutive seeds go through all cases, so fewer are enough.
+CYCLIC_SEARCHES, CYCLIC_SEED_COUNT = ("bystanders", "commits"), 300
 
 
 def run_cases(simulations: Sequence[Simulation], cases: Iterable[Case]) -> Iterator[Result]:
