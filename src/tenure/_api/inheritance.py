@@ -41,9 +41,13 @@ class Inheritance:
         """Return what this task's last block has left, if a block that begins now on `backends` may be its retry."""
         with contextlib.suppress(IndexError):
             left = (left_inheritance.get() or []).pop()
-            if left.turns.by_group.keys() <= set(backends) and now_s() < left._left_at + RETRY_WITHIN_S:
+            if left.turns.by_group.keys() <= set(backends) and not left.has_expired():
                 return left
         return None
+
+    def has_expired(self) -> bool:
+        """Whether a block that begins now comes too late to be a retry."""
+        return now_s() >= self._left_at + RETRY_WITHIN_S
 
     def leave(self, key: bytes | None) -> None:
         """Offer the turns to this task's next block, after a conflict on `key`."""
@@ -71,3 +75,9 @@ class Inheritance:
         """
         is_due, self._has_read_version = self._has_read_version, True
         return is_due
+
+
+def drop_expired_inheritance() -> None:
+    """Forget what this task's last block has left, if it has expired. The task may never open another block."""
+    if any(left.has_expired() for left in left_inheritance.get() or ()):
+        left_inheritance.set(None)

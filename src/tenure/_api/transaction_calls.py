@@ -35,8 +35,9 @@ class TransactionCalls:
         """Run `function` as a transaction, retry it after conflicts, and return its result.
 
         The function may be called several times, so it must have no side effects outside the transaction. If it raises
-        an exception, nothing is written, and the exception propagates to the caller. After a conflict, other writes to
-        the keys that it has read wait for the next attempt, for up to two seconds.
+        an exception, nothing is written, and the exception propagates to the caller. After a conflict, other
+        transactions that change the keys that it has read wait for the next attempt, for up to two seconds. If it keeps
+        conflicting, so do all other writes to those keys.
 
         Args:
             function: takes the `Transaction`, and reads and writes through it.

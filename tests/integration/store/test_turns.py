@@ -259,6 +259,16 @@ def test_run_inherits_no_turn(store, covers):
     assert covers == []
 
 
+@only("member")
+def test_run_forgets_the_turns_that_a_block_has_left_once_they_have_expired(store, monkeypatch):
+    lose(store)
+    store.run(repr)
+    assert inheritance.left_inheritance.get()
+    monkeypatch.setattr(inheritance, "RETRY_WITHIN_S", 0)
+    store.run(repr)
+    assert not inheritance.left_inheritance.get()
+
+
 @only("member", "attached", "connection", "postgresql", "groups")
 def test_retried_block_takes_its_turn_at_the_conflicting_key_and_continues_on_the_newest_state(store, covers):
     lose(store, read_config_and_key)
