@@ -4,9 +4,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.harness.turns import KEY, stalled_turn, take_turn
+from tests.harness.turns import KEY, held_turns, stalled_turn, take_turn
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.postgresql.sites import statements
+
+from tenure._api import commits, reads
+from tenure._api.turns import LONGEST_S
+from tenure._api.views import WriteBuffer
 
 pytest.importorskip("psycopg", exc_type=ImportError)
 
@@ -25,6 +29,7 @@ def has_held_post(site):
 
 def start_held_write(pool, store):
     """Increment `KEY` in a thread. Returns its future once the write has polled for the turn's end, or has ended."""
+    store.get(KEY)  # a copy that lacks the turn would lose its append, and post the write for that reason
     written, before = pool.submit(store.increment, KEY, timeout=HANG_S), statements(store)
     wait_until(lambda: written.done() or statements(store) > before + 5)
     return written
@@ -39,7 +44,6 @@ def is_posted_after_another_row(site, holder, written):
 def test_write_that_waits_for_its_first_turn_is_not_posted_and_polls_at_intervals(site, pool):
     def waits_quietly():
         with stalled_turn(holder) as is_young:
-            writer.get(KEY)
             written = start_held_write(pool, writer)
             before, began = statements(writer), time.monotonic()
             wait_until(lambda: written.done() or statements(writer) > before + 20)
@@ -51,14 +55,26 @@ def test_write_that_waits_for_its_first_turn_is_not_posted_and_polls_at_interval
     wait_until(waits_quietly)
 
 
-def test_write_that_may_have_been_passed_over_is_executed_by_the_instance_that_ends_the_turn(site, pool, monkeypatch):
+def release(store, turn):
+    turn.end()
+    wait_until(lambda: not held_turns(store))
+
+
+def commit(store, turn):
+    buffer = WriteBuffer(reads.newest_state(store._backend, None))
+    buffer.delete(b"noise")
+    commits.commit(store._backend, buffer, (), None, turn)
+
+
+@pytest.mark.parametrize("end", [release, commit])
+def test_posted_write_is_executed_by_the_instance_that_ends_the_turn(site, pool, monkeypatch, end):
     def is_executed_by_holder():
-        before = holder.get(KEY)
-        with stalled_turn(holder) as is_young:
-            written = start_held_write(pool, writer)
-            is_posted = is_posted_after_another_row(site, holder, written)
-            network.fault = lambda query: "lose"
-            is_in_time = is_young()
+        before, began, turn = holder.get(KEY), time.monotonic(), take_turn(holder, LONGEST_S)
+        written = start_held_write(pool, writer)
+        is_posted = is_posted_after_another_row(site, holder, written)
+        network.fault = lambda query: "lose"
+        is_in_time = time.monotonic() < began + LONGEST_S / 2
+        end(holder, turn)
         is_executed = holder.get(KEY) != before
         network.fault = lambda query: None
         assert written.result() == int(before or 0) + 1
