@@ -60,7 +60,7 @@ class Call:
         is_in_doubt: whether the request's outcome may be in log rows that are no longer available.
         due_at: when the next statement should be sent for this call.
         abandoned_at: when the caller stopped waiting.
-        held_since_row: the log's last row when the write first had to wait for a turn; None if it never had to.
+        held_since_row: the number of the row at which the write began to wait for a turn; None if it never has.
     """
 
     __slots__ = (

@@ -55,6 +55,31 @@ def test_write_that_waits_for_its_first_turn_is_not_posted_and_polls_at_interval
     wait_until(waits_quietly)
 
 
+def test_write_is_not_posted_because_of_the_row_that_grants_the_turn(site, pool, monkeypatch):
+    """The writer's own draft grants a posted request for a turn, and holds the write."""
+
+    def waits_quietly():
+        network.fault = lambda query: "lose" if site.count("posts") else None
+        site.sql("DELETE FROM @.posts")
+        writer.increment("noise")  # the holder's copy is now stale, so its request loses, and is posted
+        taken = takers.submit(take_turn, holder, LONGEST_S)
+        wait_until(lambda: taken.done() or site.count("posts"))
+        site.sql("UPDATE @.posts SET until_ms = @.clock_ms() + 1400, arrived_ms = 0")  # too old to be overlooked
+        began, written = time.monotonic(), start_held_write(pool, writer)
+        is_quiet = not written.done() and not has_held_post(site) and time.monotonic() < began + LONGEST_S / 2
+        network.fault = lambda query: None
+        release(holder, taken.result())
+        written.result()
+        return is_quiet
+
+    network = site.network()
+    holder, writer = site.open(network), site.open()
+    site.prolong_posts(monkeypatch)
+    with ThreadPoolExecutor(1) as takers:
+        holder.get(KEY)
+        wait_until(waits_quietly)
+
+
 def release(store, turn):
     turn.end()
     wait_until(lambda: not held_turns(store))
