@@ -1,5 +1,6 @@
 """A write that waits for a turn is posted, so that it does not starve, but only when it needs to be."""
 
+import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -75,7 +76,8 @@ def test_write_is_not_posted_because_of_the_row_that_grants_the_turn(site, pool,
     network = site.network()
     holder, writer = site.open(network), site.open()
     site.prolong_posts(monkeypatch)
-    with ThreadPoolExecutor(1) as takers:
+    with ThreadPoolExecutor(1) as takers, contextlib.ExitStack() as stack:
+        stack.callback(setattr, network, "fault", lambda query: None)  # or a failure would leave the taker waiting
         holder.get(KEY)
         wait_until(waits_quietly)
 
