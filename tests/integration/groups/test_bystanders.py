@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.harness.local_cluster import LocalCluster
 from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.wire import encode
 from tests.integration.groups.layouts import GROUPS, fresh_keys, key_in
 from tests.integration.groups.steps import at_step, dying, intercepting, parts_in, transfer
 
@@ -216,13 +217,18 @@ def test_follower_resolves_a_part_if_the_leader_s_python_does_not(tmp_path, monk
 
 
 @pytest.mark.usefixtures("lasting_parts")
-def test_read_that_waits_at_the_leader_is_refused_once_the_claim_is_stuck(shop):
-    _, first, _, last = fresh_keys()
-    with shop.connect() as store, shop.wire(shop.leader_of(0)) as wire:
-        replies = []
-        with at_step(store, DECIDE, lambda: replies.append(wire.call("mGET", first, f"{{{first}}}other"))):
+def test_only_a_marked_read_is_refused_once_the_claim_is_stuck(shop):
+    (_, first, _, last), leader, refusals = fresh_keys(), shop.leader_of(0), []
+
+    def read():
+        redis_client.send(encode("mGet", first, first))
+        refusals.append(own_client.call("mGET", first, first))
+
+    with shop.connect() as store, shop.wire(leader) as own_client, shop.wire(leader) as redis_client:
+        with at_step(store, DECIDE, read):
             store.set_many({first: b"new", last: b"new"})
-    assert "TRYAGAIN a transaction over groups" in str(replies[0])
+        assert redis_client.reply() == [b"new"] * 2
+    assert "TRYAGAIN a transaction over groups" in str(refusals[0])
 
 
 @pytest.mark.usefixtures("lasting_parts")
