@@ -15,8 +15,7 @@ from tenure._api.commands import refusal, seconds_until
 from tenure._api.covers import range_of_key
 from tenure._api.footprints import NO_FOOTPRINT, Footprint
 from tenure._api.looks import CHANGED_ERROR, find_instant, wait_for_claims
-from tenure._api.pages import Pages, merge_pages, pairs_of
-from tenure._api.spanning_state import SpanningState
+from tenure._api.pages import merge_pages
 from tenure._api.turns import Reads, Turns
 from tenure._api.versions import store_version
 from tenure._api.waits import ASYNCIO, BLOCKING, run_blocking
@@ -198,23 +197,6 @@ def count_keys(groups: Groups) -> int:
         return count, Footprint(state.version, {}, [(*reads.ALL_KEYS, count)])
 
     return sum(run_blocking(read_together(BLOCKING, groups, in_all_groups(groups, reads.ALL_KEYS), read, None)))
-
-
-def list_remotely(
-    groups: Groups, bounds: Bounds, reverse: bool, limit: int | None, values: bool, deadline: float | None
-) -> Pairs:
-    """Begin a listing over connections. Only its first page is retried."""
-
-    async def attempt(is_lenient: bool) -> Pairs:
-        state = SpanningState(groups, deadline)
-        state.is_lenient = is_lenient
-        pages = Pages(state, bounds, reverse, limit, values, eager=True)
-        first_page = next(pages, [])
-        state.time_each_read(timeout_s)
-        return pairs_of(pages, first_page)
-
-    timeout_s = seconds_until(deadline)
-    return run_blocking(retry_in_turns(BLOCKING, groups, lambda _: [bounds], attempt, deadline))
 
 
 async def list_remotely_async(

@@ -91,6 +91,10 @@ class Pages:
     def __iter__(self) -> Self:
         return self
 
+    def has_ended(self) -> bool:
+        """Whether there is no further page."""
+        return self._rest is None or self._limit == 0
+
     def __next__(self) -> Page:
         if self._rest is None or (limit := self._limit) == 0:
             raise StopIteration

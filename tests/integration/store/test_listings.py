@@ -19,10 +19,10 @@ import tenure
 from tenure._api.checked_state import CheckedState
 from tenure._api.pages import Pages
 from tenure._api.reads import PinningBackend
-from tenure.errors import Conflict, Timeout
+from tenure.errors import Timeout
 from tenure.testing import Sandbox
 
-TAG = b"{a}"  # keeps a transaction in one group
+TAG = b"{a}"  # of the keys that are all in one group
 VALUE_BYTES = 2000
 
 
@@ -173,7 +173,7 @@ def test_listing_continues_after_a_first_page_that_large_values_cut_short(filled
     assert [key for key, _ in filled.items("large/", reverse=True)] == [b"large/2", b"large/1", b"large/0"]
 
 
-@pytest.mark.parametrize("way", ["member", "groups", "connection", "snapshot"])
+@pytest.mark.parametrize("way", ["member", "groups", "connection", "connected groups", "snapshot"])
 def test_listing_runs_python_code_for_each_page_and_not_for_each_key(tmp_path, way):
     events = []
     with WAYS["member" if way == "snapshot" else way].open(tmp_path) as store:
@@ -264,9 +264,9 @@ def page_sizes(call):
 
 
 LISTINGS = {
-    "first key": (lambda store: next(store.keys("session/")), [32], 0),
-    "keys": (lambda store: list(store.keys("session/")), [32, 4968], 0),
-    "items": (lambda store: list(store.items("session/", reverse=True)), [32, 4968], 15_000),
+    "first key": (lambda store: next(store.items("session/", limit=1)), [1], 3),
+    "keys": (lambda store: list(store.keys("session/")), [5000], 0),
+    "items": (lambda store: list(store.items("session/", reverse=True)), [5000], 15_000),
     "small limit": (lambda store: list(store.items("session/", limit=100)), [100], 300),
     "large limit": (lambda store: list(store.items("session/", limit=1 << 40)), [5000], 15_000),
     "awaited keys": (lambda store: asyncio.run(collect(store.aio.keys("session/"))), [5000], 0),
@@ -277,18 +277,6 @@ LISTINGS = {
 @pytest.mark.parametrize(("call", "sizes", "value_bytes"), LISTINGS.values(), ids=LISTINGS)
 def test_listing_without_a_replica_takes_few_pages(without_replica, call, sizes, value_bytes):
     assert page_sizes(lambda: call(without_replica)) == (sizes, value_bytes)
-
-
-def test_listing_without_a_replica_conflicts_only_with_writes_to_earlier_pages(without_replica):
-    def overwrite_while_listing(keys, changed):
-        for key in keys:
-            if key == changed:
-                without_replica[key] = b"new"
-            yield key
-
-    assert list(overwrite_while_listing(without_replica.keys("session/"), SESSIONS[100])) == SESSIONS
-    with pytest.raises(Conflict, match=r"call `list\(\.\.\.\)` on the listing first"):
-        list(overwrite_while_listing(without_replica.keys("session/"), SESSIONS[0]))
 
 
 @pytest.mark.parametrize("reverse", [False, True])
