@@ -22,6 +22,7 @@ INSTALLED_TOO_LATE_ERROR = (
 made: list[Sandbox] = []
 creation_lock = threading.RLock()
 is_isolated = has_real_store = is_in_test = False
+imitates_connection = False  # whether the sandbox refuses what a store from `tenure.connect` refuses
 
 
 def isolate() -> None:
@@ -63,7 +64,9 @@ def sandbox() -> Sandbox:
             isolate()
             from tenure._sandbox.sandbox import Sandbox
 
-            made.append(Sandbox())
+            created = Sandbox()
+            created._store._imitates_connection = imitates_connection
+            made.append(created)
             if is_in_test:
                 begin_test()
     return made[0]

@@ -36,6 +36,29 @@ def test_with_the_fixtures(number, tenure_sandbox, tenure_store):
     tenure_sandbox.advance(120)
     assert tenure_store["runs"] == b"2"
 """
+REFUSALS = """
+import asyncio
+import pytest
+from app import store
+from tenure.errors import InvalidArgument
+
+async def snapshot():
+    await store.aio.snapshot()
+
+async def transaction():
+    store.aio.transaction()
+
+async def async_function():
+    await store.aio.run(lambda transaction: asyncio.sleep(0))
+
+@pytest.mark.parametrize("call", [snapshot, transaction, async_function])
+def test_refused(call):
+    with pytest.raises(InvalidArgument):
+        asyncio.run(call())
+
+def test_plain_function():
+    assert asyncio.run(store.aio.run(lambda transaction: transaction.increment("visits"))) == 1
+"""
 CHILDREN = """
 import multiprocessing, os, subprocess, sys
 import pytest
@@ -92,6 +115,23 @@ pytestmark = pytest.mark.uninstrumented
 
 def test_ini_setting_takes_effect_before_conftest_imports_the_application(run):
     assert "6 passed" in run(settings="tenure_sandbox = true")
+
+
+def test_connect_makes_the_sandbox_refuse_what_a_connection_refuses(run, tmp_path):
+    (tmp_path / "test_refusals.py").write_text(REFUSALS)
+    assert "10 passed" in run(settings="tenure_sandbox = connect")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("table", ["tool.pytest", "tool.pytest.ini_options"])
+@pytest.mark.parametrize(
+    ("value", "outcome"),
+    [("true", "3 failed, 1 passed"), ('"connect"', "4 passed"), ('"conect"', "expected true, false or connect")],
+)
+def test_pyproject_accepts_a_boolean_or_connect(run, tmp_path, table, value, outcome):
+    (tmp_path / "test_refusals.py").write_text(REFUSALS)
+    (tmp_path / "pyproject.toml").write_text(f"[{table}]\ntenure_sandbox = {value}")
+    assert outcome in run("-c", "pyproject.toml", "test_refusals.py")
 
 
 @pytest.mark.long
