@@ -4,8 +4,10 @@ Redis Cluster clients see each group's leader as the master of its slots, and th
 """
 
 import hashlib
+import re
 from typing import Any, NamedTuple
-lazy from collections.abc import Sequence
+from urllib.parse import parse_qsl, urlencode
+lazy from collections.abc import Mapping, Sequence
 
 from tenure._api.groups import SLOTS, slots_of
 from tenure._remote.identities import encode_replaced
@@ -13,6 +15,36 @@ from tenure._wire.varints import encode_varint
 lazy from tenure.engine._directory.replaced_file import Replaced
 
 type Address = tuple[str, int]
+
+ROSTER_LINE = re.compile(r"^tenure_group_[0-9]+:(\S*)", re.MULTILINE)
+
+
+class Roster(NamedTuple):
+    """What a client's admin page shows of one group. CLUSTER INFO has a line for each.
+
+    Attributes:
+        leader: the id of the member that leads the group, or None.
+        pages: the URLs of the members' admin pages, by id.
+    """
+
+    leader: int | None
+    pages: Mapping[int, str | None]
+
+    def encode(self) -> str:
+        """Return the line's value. It is percent-encoded, because redis-py fails if it contains a colon."""
+        return urlencode({"leader": self.leader or 0, **{str(id): page for id, page in self.pages.items()}}, safe="/")
+
+
+def parse_rosters(info: bytes) -> list[Roster]:
+    """Return the rosters in a reply to CLUSTER INFO."""
+    lines = [dict(parse_qsl(line)) for line in ROSTER_LINE.findall(info.decode())]
+    return [
+        Roster(
+            int(fields.pop("leader")) or None,
+            {int(id): page for id, page in fields.items() if page.startswith(("http://", "https://"))},
+        )
+        for fields in lines
+    ]
 
 
 class Listing(NamedTuple):
@@ -23,12 +55,14 @@ class Listing(NamedTuple):
         master_leads: whether the master was observed to be the leader.
         is_silent: whether all of the members are unresponsive.
         has_failed: whether the group's keys are unavailable.
+        roster: the group's leader and admin pages.
     """
 
     members: Sequence[Address]
     master_leads: bool
     is_silent: bool
     has_failed: bool
+    roster: Roster
 
 
 class Viewer(NamedTuple):
@@ -79,13 +113,15 @@ def encode_map(store: str, addresses: str, listings: Sequence[Listing], viewer: 
     # Always report "ok". Otherwise ioredis would also reject keys in the healthy groups.
     info = {"state": "ok", "slots_assigned": SLOTS, "slots_ok": SLOTS - failed, "slots_pfail": 0, "slots_fail": failed}
     info |= {"known_nodes": len(nodes), "size": len(listings), "current_epoch": len(listings)}
+    lines = [f"cluster_{name}:{value}\r\n" for name, value in info.items()]
+    lines += [f"tenure_group_{group}:{listing.roster.encode()}\r\n" for group, listing in enumerate(listings)]
     ours = listings[viewer.group]
     parts = [
         store.encode(),
         addresses.encode(),
         encode_map_reply(slots, 2),
         b"".join(nodes),
-        "".join(f"cluster_{name}:{value}\r\n" for name, value in info.items()).encode(),
+        "".join(lines).encode(),
         node_id(own, viewer.group),
         encode_map_reply(shards, 2),
         encode_map_reply(shards, 3),

@@ -13,6 +13,7 @@ lazy from collections.abc import Callable
 from tenure._process.clock import monotonic_s
 from tenure._process.threads import daemon_thread
 from tenure.admin.client import ask_status
+from tenure.admin.group_rows import rows_of_member
 from tenure.admin.messages import format_headline, job_lines, notice_lines, problem_lines, unreachable_lines
 from tenure.admin.report import status_for
 from tenure.admin.tls import client_tls
@@ -95,9 +96,9 @@ class GroupView:
         members[own_id]["report"] = own
         others = [member for id, member in members.items() if id != own_id]
         remotes = self._refresh({member["admin"] for member in others if member["admin"]})
-        silent = []
+        silent, scheme = [], "https" if self._https else "http"
         for member in others:
-            member["page"] = member["admin"] and f"{'https' if self._https else 'http'}://{member['admin']}/"
+            member["page"] = member["admin"] and f"{scheme}://{member['admin']}/"
             answer = remotes[member["admin"]].latest() if member["admin"] else None
             if answer is None:
                 member["missing"] = NO_ADDRESS_HINT
@@ -121,6 +122,7 @@ class GroupView:
         return {
             "member_id": own_id,
             "members": [members[id] for id in sorted(members)],
+            "groups": rows_of_member(own, {id: member.get("page") for id, member in members.items()}, scheme),
             "headline": format_headline(own),
             "problems": [
                 *job_lines([own]),

@@ -72,7 +72,9 @@ class ServedGroup:
         answer_s = max(MIN_ANSWER_TIMEOUT_S, settings.config.election_timeout_s)
         has_tls = settings.config.certificate_file is not None
         contact = Contact(layout.store, settings.redis_password, self._peer_tls_context, answer_s, has_tls)
-        self.map = GroupMap(self._addresses("redis"), settings.member_id, contact, settings.directory)
+        admins = {id: member.admin for group in layout.members for id, member in group.items() if member.admin}
+        pages = {id: f"{'https' if has_tls else 'http'}://{admin}/" for id, admin in admins.items()}
+        self.map = GroupMap(self._addresses("redis"), settings.member_id, contact, settings.directory, pages)
         self.map.start()
         preferred = [id for id, member in layout.members[layout.share.group].items() if member.preferred_leader]
         self._preferred = PreferredLeader(preferred[0]) if preferred else None

@@ -52,6 +52,8 @@ function update(target, wanted) {
   });
 }
 
+export const linkTo = (href, text) => Object.assign(element("a", text), { href });
+
 export function styled(node, style) {
   Object.assign(node.style, style);
   return node;

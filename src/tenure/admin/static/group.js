@@ -1,6 +1,6 @@
 // The summary, the members and the lease. The report of a member of an older release lacks some fields.
 
-import { bars, bytes, counted, duration, element, meter, show } from "./elements.js";
+import { bars, bytes, counted, duration, element, linkTo, meter, show } from "./elements.js";
 
 const LEASE_SAMPLES = 60;
 const CERTIFICATE_WARNING_S = 30 * 86400;
@@ -18,7 +18,6 @@ const countLed = (report) => groupsOf(report).filter(({ state }) => state === "l
 let committedBefore = [];
 
 const ownReport = (group) => group.members.find((member) => member.id === group.member_id).report;
-const linkTo = ({ page }, text) => Object.assign(element("a", text), { href: page });
 
 function countVoters(own, members) {
   const voters = members.filter((member) => member.voter);
@@ -39,7 +38,7 @@ export function showSilence(group, time, witness) {
   const age = time ? `The numbers below are from ${time.toLocaleTimeString()}. ` : "";
   const leads = group?.members ? describeLeader(ownReport(group), witness) : "";
   const advice = others.length ? "The other members may still be working:" : "The page of another process may tell you more.";
-  const links = others.map((member) => linkTo(member, `Member ${member.id} at ${member.admin}`));
+  const links = others.map((member) => linkTo(member.page, `Member ${member.id} at ${member.admin}`));
   showSummary("bad", `${group?.members ? `Member ${group.member_id}` : "This endpoint"} does not answer`, `${leads}${age}This page keeps trying. ${advice}`, links);
   if (!group?.members) return;
   const role = ({ id }) => (id === group.member_id ? ["bad", "does not answer"] : id === witness?.leader ? ROLES.leader : ["", "role unknown"]);
@@ -74,12 +73,13 @@ export function showSummary(tone, headline, detail, problems = []) {
   show("summary", element(`div.card.${tone}`, element("h2", headline), element("p", detail), list));
 }
 
-function summarize(own, { members, headline, problems }) {
+function summarize(own, { members, groups = [], headline, problems }) {
   const { voters, reached, majority } = countVoters(own, members);
   const now = reached < voters ? `, and only ${reached} can be reached from here` : "";
   const needs = voters > 1 ? ` The group needs ${majority} of its ${voters} voting members${now}.` : "";
   const leaderless = groupsOf(own).filter(({ leader }) => !leader).length;
-  const leads = own.groups ? `All ${own.groups.length} groups have a leader.${needs}` : `Member ${own.leader} is the leader.${needs}`;
+  const leads = own.groups ? `All ${own.groups.length} groups have a leader.${needs}` : `Member ${own.leader} is the leader${own.layout ? ` of group ${own.layout.group}` : ""}.${needs}`;
+  const unled = own.layout ? groups.filter(({ is_own, leader }) => !is_own && !leader).map(({ id }) => id) : [];
   if (!(own.state in ROLES)) {
     showSummary("bad", `Member ${own.member_id} has stopped`, `Cause: ${own.failure ?? own.state}. Its log says more.`, problems);
   } else if (leaderless) {
@@ -87,16 +87,19 @@ function summarize(own, { members, headline, problems }) {
     showSummary("bad", `Member ${own.member_id} knows no leader${where}`, `Its reads and writes wait until there is one.${needs}`, problems);
   } else if (headline) {
     showSummary("bad", headline, own.groups ? leads : `The group has a leader, member ${own.leader}.${needs}`, problems);
+  } else if (unled.length) {
+    const which = unled.length > 1 ? `Groups ${unled.join(", ")} have` : `Group ${unled[0]} has`;
+    showSummary("warn", `${which} no leader`, `Calls on the keys there wait until there is one. This member’s group is working. ${leads}`, problems);
   } else if (problems.length) {
     showSummary("warn", "The group has a leader, but needs attention", leads, problems);
   } else {
-    showSummary("good", "The group is working", leads);
+    showSummary("good", own.layout ? `All ${groups.length} groups are working` : "The group is working", leads);
   }
 }
 
 function memberCard(member, own, [tone, role] = roleOf(member, own)) {
   const title = `Member ${member.id}`;
-  const name = element("h2", member.page ? linkTo(member, title) : title, member.id === own.member_id && element("span.note", " (this one)"));
+  const name = element("h2", member.page ? linkTo(member.page, title) : title, member.id === own.member_id && element("span.note", " (this one)"));
   const facts = [["Address", member.address ?? "unknown"], ...(member.report ? factsOf(member.report) : [])];
   return element(
     "article.card",

@@ -3,6 +3,7 @@
 import { byId, show } from "./elements.js";
 import { refreshContents } from "./gate.js";
 import { isWorking, showGroup, showSilence } from "./group.js";
+import { showGroups } from "./groups.js";
 import { showLatencies } from "./latency.js";
 import { askForLeader } from "./leader.js";
 import { noteHealth, review } from "./messages.js";
@@ -21,7 +22,7 @@ async function refresh() {
     .then((response) => (response.ok ? response.json() : null))
     .catch(() => null);
   if (used !== token()) return refresh(); // the answer may have names that only the former token could see
-  for (const id of ["service", "group", "store", "keys"]) byId(id).classList.toggle("stale", !group);
+  for (const id of ["groups", "service", "group", "store", "keys"]) byId(id).classList.toggle("stale", !group);
   noteHealth(group && (group.store ? !group.store.error : isWorking(group)));
   byId("summary").classList.toggle("pinned", !group);
   if (!group) {
@@ -31,6 +32,7 @@ async function refresh() {
   }
   isSilent = false;
   last = { group, time: new Date() };
+  showGroups(group);
   byId("group").hidden = Boolean(group.store);
   if (group.store) {
     showStore(group);
