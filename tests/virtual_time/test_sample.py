@@ -57,6 +57,13 @@ def test_bystanders_are_as_fast_beside_contenders_as_alone(simulation, seeds):
     assert counts["bystanders timed"] > len(seeds) / 2
 
 
+@pytest.mark.long(keep=1)
+@pytest.mark.parametrize("seeds", [range(3, 4), range(4, 12), range(12, 20)], ids=str)
+def test_mirrors_and_settings_follow_groups_through_failovers_and_restores(simulation, seeds):
+    counts = expect_no_failure(run_cases([simulation], [Case("mirrors", seed) for seed in seeds])).counts
+    assert min(counts["restores"], counts["changes mirrored"], counts["mirrors compared"]) > 0
+
+
 def test_undone_deployment_keeps_what_callers_were_told(simulation):
     assert expect_no_failure(run_cases([simulation], [Case("deployments", 1)])).counts["calls that succeeded"] >= 5
 

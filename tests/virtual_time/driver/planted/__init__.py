@@ -4,6 +4,7 @@ from tests.virtual_time.driver.planted import (  # noqa: F401
     data,
     lifecycle,
     membership,
+    mirrors,
     services,
     spans,
     turns,

@@ -1,0 +1,187 @@
+"""Settings, schedules, metrics and Django on a store with several groups, declared as on one group."""
+
+import contextlib
+import dataclasses
+import gc
+import os
+import queue
+import subprocess
+import sys
+import weakref
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.admin.endpoints import ask
+from tests.integration.groups.conftest import ADMIN_TOKEN
+from tests.integration.groups.layouts import GROUPS, fresh_keys, key_in
+
+import tenure
+import tenure.admin
+from tenure._api import instants
+from tenure._services.schedules.records import Record
+from tenure._services.settings.live import LiveSettings
+from tenure.prometheus import Collector
+
+BEARER = {"Authorization": f"Bearer {ADMIN_TOKEN}"}
+
+
+def model_of(prefix, keys, seen):
+    """Return a model with one number for each key. It adds the values of each instance to `seen`."""
+    record = {"__post_init__": lambda instance: seen.append(dataclasses.astuple(instance))}
+    return dataclasses.make_dataclass("Flags", [(key.removeprefix(prefix), int, 0) for key in keys], namespace=record)
+
+
+def setting_keys():
+    """Return an unused prefix, and a key in each group whose rest can name a field."""
+    prefix, *_ = fresh_keys()
+    return prefix, [key_in(group, f"{prefix}field_{group}_") for group in range(GROUPS)]
+
+
+@contextlib.contextmanager
+def before_last_group(store, write):
+    """Await `write` once, after a read at one instant has read all groups but the last. Yields the groups read."""
+    read_together, groups_read = instants.read_together, []
+
+    def intercept(waits, groups, covered, read, deadline):
+        async def write_and_read(backend):
+            if groups.backends == store._groups.backends:
+                groups_read.append(backend)
+                if len(groups_read) == GROUPS:
+                    await write()
+            return await read(backend)
+
+        return read_together(waits, groups, covered, write_and_read, deadline)
+
+    with mock.patch.object(instants, "read_together", intercept):
+        yield groups_read
+
+
+def test_settings_never_show_half_of_a_write_that_lands_between_their_reads(stores):
+    (store, other), (prefix, keys), seen = stores, setting_keys(), []
+    with before_last_group(store, lambda: other.aio.set_many(dict.fromkeys(keys, b"1"))):
+        flags = store.settings(prefix, model_of(prefix, keys, seen), timeout=HANG_S)
+    assert getattr(flags, keys[0].removeprefix(prefix)) == 1
+    other.set_many(dict.fromkeys(keys, b"2"))
+    wait_until(lambda: (2, 2, 2) in seen)
+    assert set(seen) <= {(0, 0, 0), (1, 1, 1), (2, 2, 2)}
+
+
+def test_write_to_another_key_under_the_prefix_does_not_make_settings_read_again(stores):
+    (store, other), (prefix, keys) = stores, setting_keys()
+    busy = key_in(0, f"{prefix}counter")
+    with (
+        mock.patch.object(LiveSettings, "start"),  # which would read again
+        before_last_group(store, lambda: other.aio.increment(busy)) as groups_read,
+    ):
+        store.settings(prefix, model_of(prefix, keys, []), timeout=HANG_S)
+    assert (len(groups_read), store[busy]) == (GROUPS, b"1")
+
+
+def test_collector_counts_the_keys_and_the_invalid_settings_of_all_groups(stores):
+    store, _ = stores
+    prefix, keys = setting_keys()
+    store.set_many(dict.fromkeys(keys, b"wrong"))
+    assert store.of("{any}").settings(prefix, model := model_of(prefix, keys, [])) is store.settings(prefix, model)
+    samples = {
+        (sample.name, sample.labels.get("prefix")): sample.value
+        for family in Collector(store).collect()
+        for sample in family.samples
+    }
+    assert samples["tenure_keys", None] == len(store)
+    assert (samples["tenure_settings_invalid", prefix], samples["tenure_reachable", None]) == (3, 1)
+
+
+def test_every_members_page_hides_the_secrets_of_its_group_and_the_services_page_edits_them(shop, monkeypatch):
+    pydantic = pytest.importorskip("pydantic")
+    monkeypatch.setattr("tenure._services.settings.catalog.SETTLING_S", 0)
+    with shop.connect() as store, tenure.admin.serve(store, token=ADMIN_TOKEN) as endpoint:
+        (prefix, keys), (whole, others) = setting_keys(), setting_keys()
+        store.set_many(dict.fromkeys(keys + others, b"hunter2"))
+        fields = {key.removeprefix(prefix): (pydantic.SecretStr, ...) for key in keys}
+        mail = store.settings(prefix, pydantic.create_model("Mail", **fields), timeout=HANG_S)
+        store.settings(whole, pydantic.RootModel[dict[str, pydantic.SecretStr]], timeout=HANG_S)
+
+        def values_on_page(group, stem):
+            member = SimpleNamespace(port=shop.port(shop.groups[group][0], "admin"))
+            return [row["value"] for row in ask(member, "/page/keys", {"prefix": stem}, BEARER)[1]["keys"]]
+
+        for group, stem in ((group, stem) for group in range(3) for stem in (prefix, whole)):
+            wait_until(lambda: values_on_page(group, stem) == ["**********"])  # noqa: B023
+
+        def settings_on_page():
+            return ask(endpoint, "/page/service", {"settings": {"prefix": prefix}}, BEARER)[1]["settings"]
+
+        wait_until(lambda: len(settings_on_page()) == 3)
+        for row in settings_on_page():
+            edit = {"id": row["id"], "digest": row["digest"], "value": "correct horse"}
+            assert ask(endpoint, "/page/setting", edit, BEARER)[0] == 200
+        wait_until(lambda: all(getattr(mail, name).get_secret_value() == "correct horse" for name in fields))
+
+
+@pytest.mark.parametrize("has_record", [False, True], ids=["new", "declared through `of` by an earlier release"])
+def test_schedule_has_one_record_and_runs_once_with_and_without_of(stores, monkeypatch, has_record):
+    monkeypatch.setattr("tenure._services.schedules.runner.SETTLING_S", 0)
+    (store, other), (name, *keys), dues = stores, fresh_keys(), queue.Queue()
+    record = f"tenure:schedule:{name}"
+    groups = [store.of(key) for key in keys]
+    elsewhere = next(group for group in groups if group is not store.of(record))
+    if has_record:
+        elsewhere[record] = Record(store._groups.backends[0].date_ms(), "new").encode()
+    jobs = [one.every(0.1, name=name)(lambda run: dues.put(run.due)) for one in (elsewhere, other)]
+    runs = [dues.get(timeout=HANG_S) for _ in range(4)]
+    for job in jobs:
+        job.stop()
+    assert len(set(runs)) == 4
+    assert min(job.last_run().due for job in jobs) >= max(runs)
+    assert [group for group in groups if record in group] == [elsewhere if has_record else store.of(record)]
+
+
+def test_abandoned_store_and_its_views_are_freed_without_a_garbage_collection(shop):
+    gc.disable()
+    try:
+        store = shop.connect()
+        references = [weakref.ref(store), weakref.ref(store.of("{a}"))]
+        del store
+        assert [reference() for reference in references] == [None, None]
+    finally:
+        gc.enable()
+
+
+COMMAND = """
+from django.core.cache import cache
+from django.core.management import BaseCommand
+from tenure.django import store
+
+locks = [store.lock(f"django-{number}") for number in range(8)]
+
+class Command(BaseCommand):
+    def handle(self, **_):
+        cache.set_many({f"page/{number}": number for number in range(8)})
+        print([lock.owner() is not None for lock in locks], cache.incr("page/7"))
+"""
+
+
+@pytest.mark.long
+def test_django_command_shares_the_locks_that_it_declares_at_import_and_has_a_cache(shop, tmp_path):
+    pytest.importorskip("django")
+    (commands := tmp_path / "app/management/commands").mkdir(parents=True)
+    (commands / "report.py").write_text(COMMAND)
+    (tmp_path / "project.py").write_text(
+        'INSTALLED_APPS = ["tenure.django", "app"]\n'
+        'CACHES = {"default": {"BACKEND": "tenure.django.cache.TenureCache"}}\n'
+    )
+
+    def manage(url, *arguments):
+        variables = os.environ | {"DJANGO_SETTINGS_MODULE": "project", "TENURE_URL": str(url)}
+        variables |= {"TENURE_MEMBER_ID": "1"} if url is shop.file else {}
+        command = [sys.executable, "-m", "django", *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    with shop.connect() as store:
+        for number in range(8):
+            store.lock(f"django-{number}", ttl=600).acquire()
+        assert manage(f"tenure://{shop.addresses()}", "report") == f"{[True] * 8} 8\n"
+    assert "run it with `tenure serve`" in manage(shop.file, "check")

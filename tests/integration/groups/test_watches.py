@@ -1,0 +1,178 @@
+"""Watches and snapshots of a store with several groups, in both layouts."""
+
+import asyncio
+import contextlib
+import copy
+import json
+import pickle
+from dataclasses import dataclass
+from itertools import islice
+
+import pytest
+from tests.harness.served_groups import ServedGroups
+from tests.harness.waiting import HANG_S, wait_until
+from tests.integration.groups.layouts import fresh_keys
+
+import tenure
+from tenure.errors import Compacted, Conflict, SpansGroups, Timeout
+
+
+def take(watch, count):
+    return [watch.next(timeout=HANG_S) for _ in range(count)]
+
+
+def wait_for_queues(watch, *sizes):
+    parts = watch._subscription._parts.values()
+    wait_until(lambda: tuple(len(part.queue) for part in parts) == sizes, "the changes arrive")
+
+
+def test_watch_has_the_changes_of_all_groups_in_order_for_each_key(stores):
+    (store, other), (prefix, *keys) = stores, fresh_keys()
+
+    async def awaited():
+        async with store.aio.watch(prefix) as watch:
+            for _ in range(3):
+                for key in keys:
+                    other.increment(key)
+            return [await watch.next(timeout=HANG_S) for _ in range(9)]
+
+    with store.watch(prefix) as watch:
+        results = [asyncio.run(awaited()), take(watch, 9)]
+    for changes in results:
+        for key in keys:
+            assert [change.value for change in changes if change.key == key.encode()] == [b"1", b"2", b"3"]
+    assert set(results[0]) == set(results[1])  # with their versions
+
+
+def test_every_cursor_resumes_without_a_gap_or_a_repeat_even_within_a_write(stores):
+    (store, other), (prefix, *keys) = stores, fresh_keys()
+    wanted = {f"{prefix}{{{key}}}{number}".encode(): b"" for key in keys for number in range(2)}
+    with store.watch(prefix) as watch:
+        other.set_many(wanted)
+        wait_for_queues(watch, 2, 2, 2)
+        seen = []
+        for change in islice(watch, 5):
+            seen.append(change)
+            for place in (watch.place, pickle.loads(pickle.dumps(copy.copy(change))).place):
+                with store.watch(prefix, after=json.loads(json.dumps(place))) as resumed:
+                    assert sorted(one.key for one in seen + take(resumed, 6 - len(seen))) == sorted(wanted)
+
+
+def test_busy_group_hides_neither_the_changes_nor_the_error_of_another(stores):
+    (store, other), (prefix, busy, quiet, _) = stores, fresh_keys()
+    with store.watch(prefix) as watch:
+        for key in (*[busy] * 5, quiet):
+            other.increment(key)
+        wait_for_queues(watch, 5, 1, 0)
+        assert [change.key.decode() for change in take(watch, 2)] == [busy, quiet]
+        watch._subscription._parts[2].fail(Compacted("injected"))
+        with pytest.raises(Compacted):
+            watch.next(timeout=HANG_S)
+
+
+def test_cursor_of_a_change_advances_in_a_group_whose_watched_keys_are_quiet(stores):
+    (store, other), (prefix, watched, _, _), (_, _, unwatched, _) = stores, fresh_keys(), fresh_keys()
+    with store.watch(prefix) as watch:
+        other[unwatched] = b""
+        version = store.snapshot().version
+        wait_until(lambda: watch.place[0] >= version, "the cursor passes the other key")
+        other[watched] = b""
+        assert watch.next(timeout=HANG_S).place[0] >= version
+
+
+def test_snapshot_has_exactly_the_changes_that_its_version_covers(stores):
+    (store, other), (prefix, *keys) = stores, fresh_keys()
+    with store.watch(prefix) as watch:
+        other.set_many(dict.fromkeys(keys, b"old"))
+        with store.snapshot(max_age=60) as then:
+            pairs, version = dict(then.items(prefix)), then.version
+            other.set_many(dict.fromkeys(keys, b"new"))
+            with contextlib.suppress(Conflict):  # over a connection
+                assert then.get_many(keys) == [b"old"] * 3
+        changes = take(watch, 6)
+    assert {change.key: change.value for change in changes if change.version <= version} == pairs
+    assert set(pairs.values()) == {b"old"}
+    with store.watch(prefix, after=version) as whole, store.of(keys[1]).watch(after=version) as share:
+        assert [change.value for change in take(whole, 3)] == [b"new"] * 3
+        assert share.next(timeout=HANG_S)[:2] == (keys[1].encode(), b"new")
+
+
+def test_transaction_never_reads_past_the_version_that_it_has_given_out(stores):
+    (store, other), (_, *keys) = stores, fresh_keys()
+    with store.transaction() as transaction:
+        version = transaction.version
+        other.set_many(dict.fromkeys(keys, b"new"))
+        with contextlib.suppress(Conflict):  # over a connection
+            assert (transaction.get_many(keys), transaction.version) == ([None] * 3, version)
+        transaction.close()
+
+
+def test_cursor_that_lacks_a_groups_position_raises_compacted(stores):
+    (store, other), (prefix, *keys) = stores, fresh_keys()
+    with store.watch(prefix) as watch, store.watch(f"{{{keys[0]}}}") as tagged:
+        other.set_many(dict.fromkeys(keys, b""))
+        change = watch.next(timeout=HANG_S)
+    of_one_group, rounded = store.of(keys[0]).snapshot().version, int(float(change.place[0]))
+    for cursor in (0, of_one_group, change.version, tagged.place, rounded, (change.place[0], 0)):
+        with store.watch(prefix, after=cursor) as resumed, pytest.raises(Compacted):
+            resumed.next(timeout=HANG_S)
+    with tenure.open("memory://") as single, single.watch(after=change.place) as resumed, pytest.raises(Compacted):
+        resumed.next(timeout=HANG_S)
+
+
+@pytest.mark.long
+def test_group_that_is_down_delays_only_its_own_keys(tmp_path):
+    with ServedGroups(tmp_path, (1, 1)) as shop, shop.connect() as store:
+        up, down = shop.name_in(0), shop.name_in(1)
+        version = store.snapshot().version
+        store[down] = b"before"
+        shop.kill(2)
+        with store.watch("key", after=version) as watch, store.watch(f"{{{up}}}"):
+            store[up] = b"meanwhile"
+            assert watch.next(timeout=HANG_S).value == b"meanwhile"
+            with pytest.raises(Timeout):
+                watch.next(timeout=0.1)
+
+
+@dataclass
+class Note:
+    text: str
+
+
+async def list_async(source, prefix, **bounds):
+    return [pair async for pair in source.aio.items(prefix, **bounds)]
+
+
+LISTINGS = {
+    "items": lambda group, prefix, **bounds: list(group.items(prefix, **bounds)),
+    "aio.items": lambda group, prefix, **bounds: asyncio.run(list_async(group, prefix, **bounds)),
+    "snapshot": lambda group, prefix, **bounds: list(group.snapshot().items(prefix, **bounds)),
+    "transaction": lambda group, prefix, **bounds: group.run(lambda tx: list(tx.items(prefix, **bounds))),
+}
+
+
+@pytest.mark.parametrize("listing", LISTINGS.values(), ids=LISTINGS)
+def test_group_lists_only_its_tags_and_its_whole_share(stores, listing):
+    (store, _), (prefix, own, foreign, _) = stores, fresh_keys()
+    store.set_many({own: b"", foreign: b"", f"{{{own}}}/a": b""})
+    group = store.of(own)
+    assert listing(group, f"{{{own}}}/") == [(f"{{{own}}}/a".encode(), b"")]
+    for share in (listing(group, ""), listing(group, "", start=prefix), listing(group, "", stop=prefix + "~")):
+        assert {own.encode(), foreign.encode()} & dict(share).keys() == {own.encode()}
+    for partial, bounds in ((prefix, {}), (f"{{{foreign}}}/", {}), ("", {"start": prefix, "stop": prefix + "~"})):
+        with pytest.raises(SpansGroups, match="without `of`"):
+            listing(group, partial, **bounds)
+
+
+def test_group_refuses_watches_and_records_that_other_groups_may_own(stores):
+    group = stores[0].of("notes/")
+    notes = group.records("notes/", Note)
+    for call in (
+        lambda: group.watch("notes/"),
+        lambda: group.aio.watch("notes/"),
+        lambda: group.snapshot().keys("notes/"),
+        lambda: list(notes.items()),
+        notes.watch,
+    ):
+        with pytest.raises(SpansGroups, match="without `of`"):
+            call()
