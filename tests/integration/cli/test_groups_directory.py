@@ -58,8 +58,7 @@ def test_key_commands_cover_every_group(tmp_path):
     assert run("get", key.decode(), *where) == "new\n"
     assert run("delete", *map(bytes.decode, KEYS), *where) == "30\n"
     assert run("locks", *where) == "No lock is held.\n"
-    for command in ("watch", "schedules"):
-        assert "works on one group, but the store has 3" in run(command, *where, exit_code=1)
+    assert run("schedules", *where) == "No schedule has been declared.\n"
 
 
 @pytest.mark.parametrize("members", ["4", "4,5"])

@@ -5,10 +5,12 @@ import contextlib
 import copy
 import json
 import pickle
+import subprocess
 from dataclasses import dataclass
 from itertools import islice
 
 import pytest
+from tests.harness.processes import TENURE, Process
 from tests.harness.served_groups import ServedGroups
 from tests.harness.waiting import HANG_S, wait_until
 from tests.integration.groups.layouts import fresh_keys
@@ -132,6 +134,21 @@ def test_group_that_is_down_delays_only_its_own_keys(tmp_path):
             assert watch.next(timeout=HANG_S).value == b"meanwhile"
             with pytest.raises(Timeout):
                 watch.next(timeout=0.1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_option", [False, True])
+def test_command_watches_all_groups_or_says_that_it_watches_one(shop, has_option):
+    prefix, *keys = fresh_keys()
+    wanted, option = (keys[1:2], ["--of", keys[1]]) if has_option else (keys, [])
+    command = [*TENURE, "watch", prefix, "--url", shop.file, "--count", len(wanted), *option]
+    with (
+        Process(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watch,
+        shop.connect() as store,
+    ):
+        assert ("in one group only" in watch.read_line()) == has_option
+        store.set_many(dict.fromkeys(keys, b"1"))
+        assert sorted(watch.read_line().split()[1] for _ in wanted) == wanted
 
 
 @dataclass

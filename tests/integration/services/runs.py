@@ -35,7 +35,7 @@ async def awaited(result: Awaitable[Any]) -> Any:
 
 @contextmanager
 def recorded_run(schedule: Schedule[Any, Any]) -> Iterator[Run]:
-    plan, backend = schedule._plan, schedule._scheduler().backend
+    plan, backend = schedule._plan, schedule._home()
 
     def write(expected: bytes | None, record: Record) -> bytes | None:
         return background().run(partial(replace_record, backend, plan.key, expected, record))
