@@ -93,11 +93,11 @@ def parse_cursor(after: object) -> list[Position]:
     A list is accepted, since JSON turns tuples into lists.
     """
     place = (after, ALL_CHANGES) if isinstance(after, int) else tuple(after) if isinstance(after, tuple | list) else ()
-    if len(place) != 2 or not all(isinstance(part, int) and part >= 0 for part in place):
+    version, number = place if len(place) == 2 else (None, None)
+    if not (isinstance(version, int) and isinstance(number, int) and version >= 0 and number >= 0):
         raise InvalidArgument(
             "after: expected the `version` of a snapshot or the `place` of a change or a watch", field="after"
         )
-    version, number = place
     if version < FIRST_PACKED and number < FIRST_PACKED:
         return [(version, number)]
     versions = group_versions(version)

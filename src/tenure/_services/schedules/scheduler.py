@@ -189,7 +189,10 @@ class Schedule[**P, R]:
         return date_of(plan.due(after_ms, now_ms, (0, 0)) or plan.timetable(max(after_ms, now_ms)), plan.zone)
 
     def _home(self) -> Backend:
-        return run_blocking(home_of(BLOCKING, self._scheduler().groups, self._plan.key.removeprefix(RECORD_PREFIX)))
+        groups = self._scheduler().groups
+        return groups.sole_backend or run_blocking(
+            home_of(BLOCKING, groups, self._plan.key.removeprefix(RECORD_PREFIX))
+        )
 
     def _read_record(self, home: Backend) -> Record | None:
         value = reads.read(home, reads.READ_VALUE, [self._plan.key], None)

@@ -23,7 +23,7 @@ from tenure._api.codec import SettingsCell, read_from
 from tenure._api.commands import deadline_after
 from tenure._api.groups import Groups
 from tenure._api.snapshots import span
-from tenure._api.watching.watch import subscribe_after
+from tenure._api.watching.watch import new_subscription
 from tenure._api.watching.watchers import MAX_AGE_IN_POLLS
 from tenure._process.background import Overdue, background
 from tenure._process.clock import now_s
@@ -383,7 +383,7 @@ class LiveSettings(SettingsCell):
                 await asyncio.sleep(RETRY_S if isinstance(error, Timeout) else 10 * RETRY_S)
 
     async def _follow_changes(self, tasks: UpdateTasks, version: int) -> None:
-        tasks.subscription = subscription = subscribe_after(self._groups, self.prefix, version)
+        tasks.subscription = subscription = new_subscription(self._groups, self.prefix, version)
         expiries = ExpiryTracker(self._groups, subscription.notifier)
         try:
             subscription.start()

@@ -28,10 +28,10 @@ def forget_first_group(store_cursor, positions):
     return store_cursor([versions.NOWHERE, *positions[1:]])
 
 
-@instead_of(watch, "subscribe_after")
-def resume_at_any_cursor(subscribe_after, groups, prefix, after):
+@instead_of(watch, "new_subscription")
+def resume_at_any_cursor(new_subscription, *arguments):
     """After a restore, continue from the present."""
-    subscription = subscribe_after(groups, prefix, after)
+    subscription = new_subscription(*arguments)
     for part in subscription._parts.values():
         if (view := part.backend.view()) is not None and abs(view.version - part.position[0]) > 10**6:
             part.position = (view.version, part.position[1])
