@@ -17,6 +17,7 @@ from tests.virtual_time.driver.workloads.spans import key_in
 from tests.virtual_time.driver.world import MILLISECOND
 
 from tenure import errors
+from tenure.engine import State
 
 ATTEMPT_S = 0.15  # of a contender. It is far longer than any call, so a bystander that waits for a turn stands out
 MAX_HELD_SHARE = 0.35
@@ -223,6 +224,8 @@ def group_that_is_down(scene: Scene) -> None:
     scene.call(writer, writer.api.set_many, values)
     for machine in scene.random.sample(scene.members, scene.random.choice([2, 3])):
         scene.call(machine, machine.engine.groups[down].close)
+    # A leader without followers answers probes until its lease ends. A commit that it accepts then must stay in doubt.
+    world.wait_until(lambda: all(one.engine.groups[down].state is not State.LEADER for one in scene.members), 10)
     scene.pause(0.2)
     scene.repeat(writer, lambda: writer.api.set_many(values, timeout=2))
     compare("set", alone_s, scene.median_s(reader, lambda: reader.api.set(key, b""), lambda: scene.pause(0.3)))

@@ -77,7 +77,8 @@ class Scene(Cluster):
                 try:
                     function(*arguments)
                     counts["calls of contenders"] += 1
-                except errors.Timeout, errors.OutcomeUnknown:
+                except (errors.Timeout, errors.OutcomeUnknown) as error:
+                    note(f"a contender gets {error!r:.200}")
                     counts["calls of contenders that timed out"] += 1
 
         threads.spawn(machine.number, loop)
