@@ -15,8 +15,7 @@ from statistics import median
 from typing import Any
 lazy from collections.abc import Iterator, Sequence
 
-from tenure._bench.plots import format_duration
-from tenure._bench.results import GET_HEADLINE, HEADLINE, format_ratio, number, times
+from tenure._bench.results import GET_HEADLINE, HEADLINE
 
 from .documents import ROOT
 
@@ -41,7 +40,11 @@ FAILOVERS = {  # keyed by kind and metric in `benchmarks/failover.py`
 REFERENCES = {
     "skeleton": "the same messages and disk syncs without Raft",
     "time.monotonic_ns()": "`time.monotonic_ns()`",
+    "ReadIndex, unpinned": "ReadIndex",
 }
+# ReadIndex's time depends on whether the members are pinned to cores, so its rows say that.
+UNPINNED = {"ReadIndex": "ReadIndex, unpinned"}
+PINNED_ROWS = ("ReadIndex p50", "ReadIndex p99")
 # These references time the leader's `get` again, in other rounds. The pages give only the headline's time.
 LEADERS_GET = dict.fromkeys(("kv.get()", "on its leader"), "the leader's `get`")
 ROUNDS = re.compile(r"\(rounds: ([\d.]+) to ([\d.]+)\)")
@@ -89,9 +92,8 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         ours, theirs, ratio = found[name]
         rounds = ROUNDS.search(ratio)
         spread = (float(rounds[1]), float(rounds[2])) if rounds else None
-        if theirs in LEADERS_GET.values():
-            return meaning, rounded(ours), theirs, describe_ratio(float(ratio.split()[0]), parsed(ours)[1], spread)
-        return compared(meaning, ours, theirs, spread)
+        reference = theirs if theirs in LEADERS_GET.values() else rounded(theirs)
+        return meaning, rounded(ours), reference, describe_ratio(parse_ratio(ratio), parsed(ours)[1], spread)
 
     script, by_read_index, *_ = found["Lua script, 1 ms"]
     yield with_reference("`get` on the leader, under a lease", GET_HEADLINE)
@@ -104,6 +106,7 @@ def headline_rows() -> Iterator[tuple[str, ...]]:
         f"{by_read_index} (ReadIndex)",
     )
     yield with_reference("Redis `GET` by 50 clients", "Redis GET, 50 clients")
+    yield with_reference("Redis `SET` by 50 clients", "Redis SET, 50 clients")
     peer_rows = cells_of(PEERS_PART.search(page)[0])
     for name, peers in PEER_HEADLINES:
         candidates = [row for row in peer_rows if row[0] == name and parsed(row[2])[2] in peers]
@@ -124,12 +127,28 @@ def two_digits(value: float) -> str:
     return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
 
 
+def format_figure(value: float, unit: str) -> str:
+    """Round a figure to two digits. A time gets the largest unit that it fills."""
+    if unit in SECONDS:
+        seconds = float(f"{value * SECONDS[unit]:.2g}")
+        unit = max((one for one in SECONDS if seconds >= SECONDS[one]), key=SECONDS.__getitem__, default="ns")
+        value = seconds / SECONDS[unit]
+    return f"{two_digits(value)} {unit}"
+
+
 def rounded(cell: str) -> str:
     value, unit, name = parsed(cell)
-    if unit in SECONDS:
-        unit = max((one for one in SECONDS if float(f"{value:.2g}") >= SECONDS[one]), key=SECONDS.__getitem__)
-        value /= SECONDS[unit]
-    return f"{two_digits(value)} {unit}" + (f" ({REFERENCES.get(name, name)})" if name else "")
+    return format_figure(value / SECONDS.get(unit, 1), unit) + (f" ({REFERENCES.get(name, name)})" if name else "")
+
+
+def format_ratio(ratio: float) -> str:
+    """Round a ratio to two digits. A very small one becomes a fraction, such as 1/650."""
+    return f"1/{two_digits(1 / ratio)}" if 0 < ratio < 0.02 else two_digits(ratio)
+
+
+def parse_ratio(cell: str) -> float:
+    dividend, _, divisor = cell.split(maxsplit=1)[0].replace(",", "").partition("/")
+    return float(dividend) / float(divisor or 1)
 
 
 def describe_ratio(ratio: float, unit: str, spread: tuple[float, float] | None) -> str:
@@ -156,10 +175,11 @@ def compared(meaning: str, ours: str, theirs: str, spread: tuple[float, float] |
 def of_bench(findings: list[dict[str, Any]]) -> Rows:
     def cells(one: dict[str, Any]) -> list[str]:
         unit = "µs" if one["unit"] == "us" else one["unit"]
-        value = f"{number(one['value'])} {unit}"
+        value = format_figure(one["value"], unit) + (" (pinned)" if one["name"] in PINNED_ROWS else "")
         if one["reference"] is None:
             return [value, "", ""]
-        reference = f"{number(one['reference'])} {unit} ({one['reference_name']})"
+        label = UNPINNED.get(one["reference_name"], one["reference_name"])
+        reference = f"{format_figure(one['reference'], unit)} ({label})"
         ratio = format_ratio(one["value"] / one["reference"])
         if spread := disagreement(one["turns"]):
             ratio += f" (rounds: {spread[0]:.2f} to {spread[1]:.2f})"
@@ -169,14 +189,14 @@ def of_bench(findings: list[dict[str, Any]]) -> Rows:
 
 
 def duration(nanoseconds: float | None) -> str:
-    return "" if nanoseconds is None else format_duration(nanoseconds)
+    return "" if nanoseconds is None else format_figure(nanoseconds, "ns")
 
 
 def of_leases(found: dict[str, Any]) -> Rows:
     rows = {
         f"{CALLS[row['call']]}, 1 ms": [
             *(duration(row[side]["p50_ns"]) for side in ("lease", "read_index")),
-            times(row["read_index"]["p50_ns"] / row["lease"]["p50_ns"]),
+            two_digits(row["read_index"]["p50_ns"] / row["lease"]["p50_ns"]),
             *(duration(row[side]["p99_ns"]) for side in ("lease", "read_index")),
         ]
         for row in found["rows"]
@@ -197,11 +217,8 @@ def of_leases(found: dict[str, Any]) -> Rows:
 
 
 def of_failover(found: dict[str, Any]) -> Rows:
-    def pause(milliseconds: float) -> str:
-        return f"{milliseconds / 1e3:.2f} s" if milliseconds >= 500 else f"{milliseconds:.0f} ms"
-
     rows = ((FAILOVERS.get((row["kind"], row["what"])), row) for row in found["rows"])
-    return {name: [pause(row["p50"]), pause(row["max"])] for name, row in rows if name}
+    return {name: [format_figure(row[column], "ms") for column in ("p50", "max")] for name, row in rows if name}
 
 
 def of_peers(rows: list[dict[str, Any]]) -> Iterator[tuple[str, ...]]:

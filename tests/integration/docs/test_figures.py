@@ -23,7 +23,9 @@ def bounds(cell: str) -> tuple[float, float]:
     found = FIGURE.match(cell)
     assert found, f"{cell!r} is no figure"
     is_inverse, digits, decimals, unit = found.groups()
-    number, error = float(digits.replace(",", "")), 0.5 / 10 ** len(decimals or "")
+    number = float(digits.replace(",", ""))
+    rounded_digits = 0 if decimals else max(len(str(int(number))) - 2, 0)  # figures have two significant digits
+    error = 0.5 * 10 ** (rounded_digits - len(decimals or ""))
     low, high = (number - error) * SECONDS[unit], (number + error) * SECONDS[unit]
     return (1 / high, 1 / low) if is_inverse else (low, high)
 
@@ -53,11 +55,11 @@ def test_each_ratio_is_the_quotient_of_its_values() -> None:
 
 
 def test_is_quotient_tolerates_only_rounding_errors() -> None:
-    assert is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.89")
-    assert not is_quotient("47,556 requests/s", "53,333 requests/s (Redis 8.8.0)", "0.90")
-    assert is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,596")
-    assert not is_quotient("623 ns", "2.86 ms (ReadIndex)", "1/4,620")
-    assert not is_quotient("623 ns", "2.86 µs (ReadIndex)", "1/4,596")
+    assert is_quotient("48,000 requests/s", "53,000 requests/s (Redis 8.8.0)", "0.89")
+    assert not is_quotient("48,000 requests/s", "53,000 requests/s (Redis 8.8.0)", "0.87")
+    assert is_quotient("620 ns", "2.9 ms (ReadIndex)", "1/4,600")
+    assert not is_quotient("620 ns", "2.9 ms (ReadIndex)", "1/4,900")
+    assert not is_quotient("620 ns", "2.9 µs (ReadIndex)", "1/4,600")
 
 
 @pytest.mark.parametrize(
@@ -79,9 +81,9 @@ def test_new_results_replace_their_rows_and_unmeasured_rows_are_reported() -> No
     results = figures.of_bench([finding, finding | {"name": "durable write p50", "value": 7, "reference": None}])
     pauses = [{"kind": kind, "what": what, "p50": 4.2, "max": 1234} for kind, what in figures.FAILOVERS]
     text, kept = figures.with_rows(page, results | figures.of_failover({"rows": pauses}))
-    assert f"| --- |\n| {HEADLINE} | 100 ns | 65,000 ns (ReadIndex) | 1/650 |\n" in text
-    assert "\n| durable write p50 | 7 ns |  |  |\n" in text
-    assert text.count(" | 4 ms | 1.23 s |\n") == len(pauses)
+    assert f"| --- |\n| {HEADLINE} | 100 ns | 65 µs (ReadIndex, unpinned) | 1/650 |\n" in text
+    assert "\n| durable write p50 | 7.0 ns |  |  |\n" in text
+    assert text.count(" | 4.2 ms | 1.2 s |\n") == len(pauses)
     assert "ReadIndex p50" in kept
     assert not {"ReadIndex by 64 tasks", *figures.FAILOVERS.values()} & set(kept)
     assert figures.with_rows(text, results)[0] == text
@@ -157,7 +159,7 @@ def test_follower_is_compared_with_the_leader_without_a_second_timing(copied_pag
     finding = finding_from_rounds("kv.get(), follower with a grant", "ns", rounds, "on its leader")
     text, _ = figures.with_rows(copied_page.read_text("utf-8"), figures.of_bench([finding.as_dict()]))
     copied_page.write_text(text, "utf-8")
-    assert "| 200 ns | the leader's `get` | 1.00 (rounds: 0.80 to 1.25) |" in text
+    assert "| 200 ns | the leader's `get` | 1.0 (rounds: 0.80 to 1.25) |" in text
     shown = [row[1:] for row in figures.headline_rows()]
     assert ("200 ns", "the leader's `get`", "0.80 to 1.25 times as fast") in shown
 
