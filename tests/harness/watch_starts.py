@@ -18,7 +18,7 @@ def delayed_start():
             await asyncio.sleep(0.001)
         return await find_version(backend)
 
-    with mock.patch.multiple(watch, find_version=find_late, version_without_waiting=lambda backend: None):
+    with mock.patch.multiple(watch, find_version=find_late, version_without_waiting=lambda *_: None):
         try:
             yield may_ask
         finally:

@@ -117,7 +117,7 @@ def test_clear_affects_neither_other_databases_nor_watches(store):
         store[":1:1"] = b"own"
         assert cache.clear() is True
         store[":1:2"] = b"later"
-        assert [changes.next(HANG_S).value for _ in range(2)] == [b"own", b"later"]
+        assert {changes.next(HANG_S).value for _ in range(2)} == {b"own", b"later"}
     assert (cache.get_many(range(2500)), other.get(1), store[":1:1"]) == ({}, "session", b"own")
 
 

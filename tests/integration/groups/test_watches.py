@@ -13,6 +13,7 @@ import pytest
 from tests.harness.processes import TENURE, Process
 from tests.harness.served_groups import ServedGroups
 from tests.harness.waiting import HANG_S, wait_until
+from tests.harness.watch_starts import delayed_start
 from tests.integration.groups.layouts import fresh_keys
 
 import tenure
@@ -44,6 +45,22 @@ def test_watch_has_the_changes_of_all_groups_in_order_for_each_key(stores):
         for key in keys:
             assert [change.value for change in changes if change.key == key.encode()] == [b"1", b"2", b"3"]
     assert set(results[0]) == set(results[1])  # with their versions
+
+
+def test_asyncio_watch_has_no_cursor_until_all_groups_have_answered_and_misses_no_own_write(stores):
+    (store, _), (prefix, *keys) = stores, fresh_keys()
+
+    async def main():
+        with delayed_start() as answer:
+            watch = store.aio.watch(prefix)
+            assert watch.place is None
+            write = asyncio.create_task(store.aio.set_many(dict.fromkeys(keys, b"")))
+            answer.set()
+            await write
+        async with watch:
+            return sorted([(await watch.next(timeout=HANG_S)).key.decode() for _ in keys])
+
+    assert asyncio.run(main()) == keys
 
 
 def test_every_cursor_resumes_without_a_gap_or_a_repeat_even_within_a_write(stores):

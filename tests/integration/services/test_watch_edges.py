@@ -59,7 +59,7 @@ def test_calls_wait_for_the_start_of_a_watch_but_keep_their_timeouts(store):
 def test_watch_that_could_not_start_does_not_start_later(store, first_use):
     async def main():
         outage = mock.AsyncMock(side_effect=Timeout("no leader"))
-        with mock.patch.multiple(watch, find_version=outage, version_without_waiting=lambda backend: None):
+        with mock.patch.multiple(watch, find_version=outage, version_without_waiting=lambda *_: None):
             changes = store.aio.watch("failed/")
         await store.aio.set("failed/missed", b"")
         with pytest.raises(Timeout, match="no leader"):
