@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 lazy from pathlib import Path
 
+import pytest
 from tests.harness.process_cluster import ProcessCluster
 from tests.harness.timing import FAILOVER
 from tests.harness.waiting import wait_until
@@ -135,6 +136,7 @@ def work(number: int, ports: list[int], over: threading.Event, history: list[Ask
         client.close()
 
 
+@pytest.mark.long
 def test_collections_and_scripts_are_linearizable_across_failovers(tmp_path: Path) -> None:
     history: list[Asked] = []
     over = threading.Event()

@@ -190,6 +190,7 @@ MIXES = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_checker_agrees_with_wing_gong_on_longer_histories() -> None:
     told = {True: 0, False: 0}

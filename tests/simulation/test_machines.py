@@ -40,6 +40,7 @@ def test_a_correct_machine_passes(profile: str, workload: Workload) -> None:
         assert total["restarts"] > 0
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.system(keep=1)
 @pytest.mark.parametrize(
     ("machine", "profile", "found"),
@@ -72,6 +73,7 @@ def test_same_seed_gives_identical_run() -> None:
     assert another.fingerprint != one.fingerprint
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_user_model_detects_a_stale_read() -> None:
     """Runs with a lease guard and the invariant checks disabled."""

@@ -74,6 +74,7 @@ def test_h63_extending_a_lease_on_partial_frames_is_detected(planted):
 THROTTLED = Fault(kind="slow_link", at_ns=BEGIN_NS, member=1, direction="out", until_ns=1000 * S, value=2 * S)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.system
 @pytest.mark.parametrize("leases", [True, False])
 def test_leader_with_a_slow_uplink_is_replaced_once_and_commits_resume(leases):

@@ -37,6 +37,7 @@ def test_same_seed_gives_identical_run() -> None:
     assert one.history == other.history
 
 
+@pytest.mark.long
 @pytest.mark.system
 def test_members_agree_on_key_expiry_over_a_simulated_day() -> None:
     """Requests are infrequent, TTLs are up to a minute, and the members' clocks differ."""

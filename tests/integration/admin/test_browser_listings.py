@@ -40,6 +40,7 @@ def test_last_of_sixty_locks_can_be_found_and_revoked(page, member, member_page)
     expect(page.locator("#lock-message")).to_have_text("import:59 was revoked, and that holder no longer has it.")
 
 
+@pytest.mark.long
 def test_revocation_is_confirmed_if_the_next_holder_has_the_lock_at_once(page, store, with_token):
     def hand_over(request):
         response = request.fetch()

@@ -94,6 +94,7 @@ def test_password_in_a_url_is_masked_and_the_mask_is_never_saved(page, bodies, s
     assert SECRET not in bodies()
 
 
+@pytest.mark.long
 def test_nested_secret_is_dropped_only_after_a_question_and_never_carried_over(page, store, with_token):
     store.json["nested/mail"] = stored = {"host": "old", "password": SECRET}
     store.settings("nested/", Shop)
@@ -109,6 +110,7 @@ def test_nested_secret_is_dropped_only_after_a_question_and_never_carried_over(p
     assert store.json["nested/mail"] == {"host": "new"}
 
 
+@pytest.mark.long
 def test_secret_of_the_wrong_type_is_refused(page, store, with_token):
     shop = store.settings("typed/", Shop)
     unlock(page, with_token)
@@ -122,6 +124,7 @@ def test_secret_of_the_wrong_type_is_refused(page, store, with_token):
     assert shop.pin.get_secret_value() == 1234
 
 
+@pytest.mark.long
 def test_secret_that_another_operator_has_replaced_causes_a_conflict(page, store, with_token):
     store["both/token"] = b"first"
     store.settings("both/", Shop)
@@ -138,6 +141,7 @@ def test_secret_that_another_operator_has_replaced_causes_a_conflict(page, store
     assert store["both/token"] == b"mine"
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize(
     ("field", "arrives", "closes"), [("token", True, True), ("token", False, False), ("size", False, True)]
 )
@@ -157,6 +161,7 @@ def test_save_without_an_answer_warns_until_its_outcome_is_known(page, store, wi
     assert store[name] == (b"30" if arrives else b"10")
 
 
+@pytest.mark.long
 def test_secret_can_be_saved_again_after_its_answer_was_lost(page, store, with_token):
     store["again/token"] = b"first"
     store.settings("again/", Shop)

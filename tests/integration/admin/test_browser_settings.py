@@ -119,6 +119,7 @@ def test_rejected_value_is_reported_in_view_and_can_be_restored(page, member, me
     wait_until(lambda: not tenure.feed_of(shop).errors)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("hint", "text", "reason"),
     [(Annotated[int, pydantic.Field(le=100)], "999", "at most 100"), (pydantic.PositiveInt, "-1", "more than 0")],

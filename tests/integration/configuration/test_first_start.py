@@ -105,6 +105,7 @@ def test_shared_store_accepts_numpy_integers_as_ids():
         assert store.engine.status().member_id == 7
 
 
+@pytest.mark.long
 @own_names
 def test_name_that_resolves_to_loopback_needs_no_credentials_except_for_the_check(names):
     names.set({"alpha": "127.0.1.1"})

@@ -95,6 +95,7 @@ def test_flask_rate_limit_spans_all_machines_and_sets_retry_after(machines):
     ] * 2
 
 
+@pytest.mark.long
 def test_websocket_receives_remote_changes_and_stops_watching_on_disconnect(machines, processes):
     first, *others = machines("A websocket", "fastapi", "websockets", change=lambda text: text + COUNT_TASKS)
     from websockets.sync.client import connect

@@ -36,6 +36,7 @@ def build_german_locale(folder):
     subprocess.run([installed("localedef"), "-i", "de_DE", "-f", "ISO-8859-1", folder / "de_DE"], check=True)
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.parametrize("change", CHANGES)
 def test_workload_is_unaffected_by_a_change_to_the_process(tmp_path, monkeypatch, change):
     pytest.importorskip("botocore")

@@ -149,6 +149,7 @@ print(failing, *errors)
 """
 
 
+@pytest.mark.long(keep=2)
 @pytest.mark.parametrize("call", ["write", "transact"])
 @pytest.mark.parametrize("client", ["local", "remote", "worker"])
 def test_request_that_lacks_memory_says_so_and_does_not_claim_that_the_store_is_full(tmp_path, client, call):

@@ -103,6 +103,7 @@ def test_p18_steady_writes_leave_the_tables_bounded(site, monkeypatch, broken):
     assert site.count("snapshots") < 10
 
 
+@pytest.mark.long
 def test_p18_long_lock_wait_leaves_the_tables_bounded(site, monkeypatch, broken):
     """Simulates an hour's wait by reposting 1,000 times as fast."""
     monkeypatch.setattr(author, "REPOST_S", 0.0005)

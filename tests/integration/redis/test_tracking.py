@@ -158,6 +158,7 @@ def test_invalidations_are_redirected(member: Member, redis_server: int, protoco
             assert " flags=tR " in str(client.call("CLIENT", "INFO"))
 
 
+@pytest.mark.long(keep=1)
 def test_redis_py_cache_converges_after_concurrent_writes(
     member: Member, shared: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -69,6 +69,7 @@ def test_recycled_workers_get_no_extra_allowance_in_a_full_window(addresses):
     assert printed_by(addresses, body) == 1000
 
 
+@pytest.mark.long
 @pytest.mark.speed
 @pytest.mark.parametrize("sliding", [False, True])
 def test_steady_traffic_gets_at_least_90_percent_of_its_allowance(addresses, sliding):

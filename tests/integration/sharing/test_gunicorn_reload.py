@@ -41,6 +41,7 @@ def app(environment, respond):
 """
 
 
+@pytest.mark.long
 def test_a_reload_with_a_changed_setting_loses_no_request(tmp_path):
     pytest.importorskip("gunicorn")
     (tmp_path / "shop.py").write_text(APPLICATION)

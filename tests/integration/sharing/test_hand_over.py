@@ -49,6 +49,7 @@ def installed_copy(folder):
     return ["env", f"PYTHONPATH={folder}"]
 
 
+@pytest.mark.long
 def test_new_settings_apply_after_the_last_old_process_exits(worker, directory, caplog):
     old = [worker(), worker()]
     given = "config=tenure.Config(call_timeout_s=HANG_S), redis='127.0.0.1:0', redis_password='sesame'"

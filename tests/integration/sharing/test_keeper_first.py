@@ -122,6 +122,7 @@ def test_replacement_keeper_also_outlives_its_workers(worker, directory):
     assert keepers(directory) == [second]
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.parametrize("reason", ["vars(os).pop('pidfd_open', None)", "os.getppid = lambda: 0"])
 def test_keeper_exits_with_the_last_worker_if_pidfd_is_unavailable(worker, directory, reason):
     one = worker(SERVER)
@@ -151,6 +152,7 @@ def test_h52_idle_keeper_gives_up_leadership_and_read_grants(worker, tmp_path, d
         assert (status.state, status.grant_remaining_ns) == (State.FOLLOWER, 0)
 
 
+@pytest.mark.long(keep=1)
 @pytest.mark.uninstrumented
 @pytest.mark.parametrize(
     ("server", "options"),

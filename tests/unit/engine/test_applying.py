@@ -207,6 +207,7 @@ def test_unserializable_detail_does_not_affect_other_details(detail, text):
     assert refusal_from_bytes(*answer).details == {"odd": text, "left": [1]}
 
 
+@pytest.mark.long
 def test_unprintable_refusal_can_still_be_serialized():
     class Bare(Unprintable, Refused):
         def __init__(self):

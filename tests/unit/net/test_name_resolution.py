@@ -35,6 +35,7 @@ def test_hostname_is_resolved_again_on_reconnect(names: Names) -> None:
     pump_until(lambda: connected(one, two), one, two)
 
 
+@pytest.mark.long
 @pytest.mark.system
 @own_names
 def test_last_known_address_is_used_if_dns_lookup_fails(names: Names) -> None:

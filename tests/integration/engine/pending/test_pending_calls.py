@@ -65,6 +65,7 @@ def delay_messages(scene, moment):
         time.sleep(PAUSE_S)
 
 
+@pytest.mark.long(keep=10)
 @pytest.mark.parametrize(("kind", "victim", "change", "moment"), list(cases()))
 def test_pending_calls_end_promptly_and_truthfully(tmp_path, kind, victim, change, moment):
     disk = mounted_tmpfs(tmp_path / str(victim), 16 << 20) if change is changes.full_disk else contextlib.nullcontext()
