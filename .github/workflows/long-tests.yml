@@ -12,9 +12,9 @@ permissions:
 
 jobs:
   long:
-    name: make test-long
+    name: make test-long and make mixed
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
     container:
       image: python:3.15-bookworm # `.ci/install` needs Debian and root
       options: --init --privileged # the tests create network namespaces, and mount small disks
@@ -37,3 +37,4 @@ jobs:
           git -C "$TENURE_CONFORMANCE/etcd-raft" checkout --quiet cdfbeed3149e6dd1c7881853d8ed5993ffcd6be2
       - run: .ci/install --long
       - run: make test-long
+      - run: make mixed
