@@ -66,8 +66,8 @@ class MirrorRun(RandomRun):
             self._restore(files)
             time.sleep(3)
 
-    def _back_up(self) -> list[Path]:
-        """Save one file for each engine of a machine. They are of one instant, because the clients are resting."""
+    def _back_up(self) -> list[bytes]:
+        """Return a backup of each engine of a machine. They are of one instant, because the clients are resting."""
         steps = [workload.step for workload in self.workloads]
         for workload in self.workloads:
             workload.step = lambda client: client.sleep(1)
@@ -75,19 +75,17 @@ class MirrorRun(RandomRun):
         time.sleep(3)  # for a commit whose client has given up
         machine = self.random.choice(self.members)
         engines = machine.engine.groups if self.deployment == "served" else [machine.engine]
-        files = [Path(f"/dev/shm/{number}.backup") for number in range(len(engines))]
 
-        def save() -> None:
-            for engine, file in zip(engines, files, strict=True):
-                backup.take_backup(engine, 10).write(content := io.BytesIO())
-                file.write_bytes(content.getvalue())
+        def save(engine) -> bytes:
+            backup.take_backup(engine, 10).write(content := io.BytesIO())
+            return content.getvalue()
 
-        threads.run_on(machine.number, save)
+        files = [threads.run_on(machine.number, save, engine) for engine in engines]
         for workload, step in zip(self.workloads, steps, strict=True):
             workload.step = step
         return files
 
-    def _restore(self, files: list[Path]) -> None:
+    def _restore(self, files: list[bytes]) -> None:
         note("RESTORES ALL GROUPS")
         for machine in self.members:
             machine.kill()
@@ -96,8 +94,9 @@ class MirrorRun(RandomRun):
         self.start_all()
         counts["restores"] += 1
 
-    def _restore_on(self, machine, files: list[Path]) -> None:
-        for group, file in enumerate(files):
+    def _restore_on(self, machine, files: list[bytes]) -> None:
+        for group, content in enumerate(files):
+            (file := Path(f"/dev/shm/{machine.number}-{group}.backup")).write_bytes(content)
             is_served = len(files) == GROUPS
             directory = settings_of(machine, group).directory if is_served else Path(machine.directory)
             ids = {node: member_id_of(group, node) if is_served else node for node in self.member_nodes}
