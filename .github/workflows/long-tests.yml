@@ -36,5 +36,5 @@ jobs:
           git clone --quiet https://github.com/etcd-io/raft "$TENURE_CONFORMANCE/etcd-raft"
           git -C "$TENURE_CONFORMANCE/etcd-raft" checkout --quiet cdfbeed3149e6dd1c7881853d8ed5993ffcd6be2
       - run: .ci/install --long
-      - run: make test-long
       - run: make mixed
+      - run: make test-long
