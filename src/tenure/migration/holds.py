@@ -17,7 +17,7 @@ lazy from tenure._api.holders import Held
 lazy from tenure.migration.report import Progress, Report
 lazy from tenure.migration.server import Server
 
-__all__ = ["ephemeral_keys", "list_holds", "reserve_holds"]
+__all__ = ["acquire_all", "ephemeral_keys", "list_holds", "reserve_holds"]
 
 HOLDS_LABEL = "the locks that are held"
 
@@ -43,20 +43,29 @@ def ephemeral_keys(holds: list[Held]) -> list[bytes]:
 def reserve_holds(holds: list[Held], target: Server, progress: Progress, report: Report) -> None:
     """Take each hold in the target for the rest of its TTL. Safe to repeat."""
     note = own_note() + b"\nimported"
-    pending = [
-        (split_stored_name(held.name)[1], notice_request(locks.ACQUIRE, held.name, held.left_s + 0.001, note))
+    requests = [
+        (
+            target.owner_of(split_stored_name(held.name)[1]),
+            notice_request(locks.ACQUIRE, held.name, held.left_s + 0.001, note),
+        )
         for held in holds
     ]
-    while pending:
-        answers = target.call_by_name(pending)
-        if error := next((answer for answer in answers if isinstance(answer, ErrorReply)), None):
-            report.refused[HOLDS_LABEL] = f"{target.name} rejected TENURE.CALL: {error}"
-            return
-        # A target that was created by a restore grants nothing for its first seconds.
-        if pending := [one for one, answer in zip(pending, answers, strict=True) if answer == PAUSED_ANSWER]:
-            time.sleep(RETRY_DELAY_S)
-    if holds:
+    if error := acquire_all(target, requests):
+        report.refused[HOLDS_LABEL] = f"{target.name} rejected TENURE.CALL: {error}"
+    elif holds:
         progress.note(
             f"held locks, permits and ephemeral keys: {len(holds)}. They stay taken until their TTLs end, for up to "
             f"{math.ceil(max(held.left_s for held in holds))} s, but their tickets are not valid in {target.name}"
         )
+
+
+def acquire_all(target: Server, requests: list[tuple[int, bytes]]) -> ErrorReply | None:
+    """Send each lock request to the group with its number. Returns the first error reply, if there is one."""
+    while requests:
+        answers = target.call_in_groups(requests)
+        if error := next((answer for answer in answers if isinstance(answer, ErrorReply)), None):
+            return error
+        # A target that was created by a restore grants nothing for its first seconds.
+        if requests := [one for one, answer in zip(requests, answers, strict=True) if answer == PAUSED_ANSWER]:
+            time.sleep(RETRY_DELAY_S)
+    return None

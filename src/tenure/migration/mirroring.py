@@ -12,7 +12,7 @@ import contextlib
 import itertools
 import math
 import time
-lazy from collections.abc import Callable, Iterable, Iterator
+lazy from collections.abc import Callable, Collection, Iterable, Iterator
 
 from tenure._services.caching.keys import PREFIX as CACHED
 from tenure.migration.changed_keys import ReplicatedKeys, TrackedKeys
@@ -21,6 +21,7 @@ from tenure.migration.copying import LOWER_VERSIONS_HINT, inspect_source, is_exp
 from tenure.migration.holds import ephemeral_keys, list_holds, reserve_holds
 from tenure.migration.parts import PART_BYTES, batches_by_database, split_into_parts
 from tenure.migration.report import MigrationError, NothingFound, Report
+from tenure.migration.secret_marks import list_marks, write_marks
 from tenure.migration.skipped_keys import LeftOut
 from tenure.migration.unfinished import CHECKPOINT_KEY, STILL_WRITING_MESSAGE, UNFINISHED_IMPORT_MESSAGE
 from tenure.migration.values import key_label, size_bytes
@@ -64,10 +65,13 @@ class Mirror:
         may_restart: bool,
         check: bool,
         allow_empty: bool,
+        skip_databases: Collection[int],
     ) -> None:
         self._source, self._target, self._copier = source, copier.target, copier
         self._progress, self._switch_requested = progress, switch_requested
         self._may_restart, self._check, self._allow_empty = may_restart, check, allow_empty
+        self._skipped = skip_databases
+        self._secret_marks: set[bytes] = set()  # those that the target has
         self._checkpoint: bytes | None = None
         self._databases = {0}  # those that have ever had keys
         self._changed: dict[bytes, float] = {}  # when each key last changed in the source, until it is copied
@@ -152,7 +156,7 @@ class Mirror:
             raise MigrationError(f"{source.name} and {target.name} are the same store")
         self._checkpoint, self._may_restart, self._needs_sweep = checkpoint, False, True
         self._target_changes = TrackedKeys(target, resources) if self._check else None
-        self._left_out = LeftOut(self._copier.report, (), source.has_groups or target.has_groups)
+        self._left_out = LeftOut(self._copier.report, self._skipped, source.has_groups or target.has_groups)
         self._copier.left_out = source.left_out = self._left_out
         self._follows_tenure, self._is_interrupted, self._source_lost_at = source.is_tenure, False, None
         source.retry_s = SOURCE_RETRY_S if source.is_tenure else None
@@ -240,7 +244,7 @@ class Mirror:
         self._written_at = time.monotonic()
 
     def _batches(self, names: Iterable[bytes]) -> Iterator[tuple[int, list[bytes]]]:
-        for batch in batches_by_database(itertools.product(self._databases, names)):
+        for batch in batches_by_database(itertools.product(self._databases.difference(self._skipped), names)):
             yield batch
             self._note_changes()
 
@@ -268,12 +272,18 @@ class Mirror:
                 copier.report.refused.pop(label, None)
             entries = list(copier.supported(entry for _, entry in part if entry))
             self._large.update(entry.key for entry in entries if size_bytes(entry.value) > PART_BYTES)
+            self._copy_secret_marks()
             copier.write(entries)
             copied = {entry.key for entry in entries if labels[entry.key] not in copier.report.refused}
             if (gone := labels.keys() - copied) and self._target.has_database(database):
                 self._target.require(database, [(b"DEL", key) for key in gone])
             stored += labels
         return stored
+
+    def _copy_secret_marks(self) -> None:
+        marks = list_marks(self._source)
+        write_marks(marks - self._secret_marks, self._target)
+        self._secret_marks = marks
 
     # -------------------------------------------------------------------------------------------------------- switching
 
@@ -299,6 +309,7 @@ class Mirror:
         self._left_out.announce(self._progress)
         if problem := self._skip_versions():
             raise MigrationError(f"{problem}; then run the command again")
+        self._copy_secret_marks()  # also those of keys that have no value yet
         holds = list_holds(self._source, self._target, report)
         self._store(0, self._differing(0, ephemeral_keys(holds)))  # their renewals are not reported as changes
         reserve_holds(holds, self._target, self._progress, report)

@@ -42,7 +42,7 @@ class LeftOut:
     def databases_to_scan(self, counts: dict[int, int], *, source_has_groups: bool) -> dict[int, int]:
         """Filter a server's key counts down to the databases that must be scanned.
 
-        In a multi-group store, only database 0 can be scanned. The other databases hold only `cached` results.
+        In a multi-group store, only database 0 can be scanned. The other databases hold only caches.
         """
         self.databases |= {database: count for database, count in counts.items() if self._is_excluded(database)}
         return {

@@ -1,11 +1,14 @@
-"""An import into another number of groups keeps what limits, schedules and locks remember."""
+"""An import into another number of groups keeps what limits, schedules and locks remember, and hides secrets."""
 
 import itertools
+import json
+from types import SimpleNamespace
 
 import pytest
 from tests.harness.group_commands import follow
 from tests.harness.progress_notes import Notes
 from tests.harness.served_groups import ServedGroups
+from tests.integration.admin.endpoints import ask
 
 from tenure._api.codec import encode
 from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
@@ -130,3 +133,66 @@ def test_detached_holds_stay_taken_and_the_import_says_that_their_tickets_end(on
                 hold(new).renew(ticket)
         with new.lock(f"{name}/released", timeout=0):
             pass
+
+
+def values_on_pages(store, prefix):
+    """Return what the members' own pages show for the keys with a prefix."""
+    pages = [SimpleNamespace(port=int(store.address(id, "admin").rpartition(":")[2])) for id in store.members]
+    return [key["value"] for page in pages for key in ask(page, "/page/keys", {"prefix": prefix})[1]["keys"]]
+
+
+def declare_secrets(store):
+    """Store secrets of every kind for both groups, and return their prefix."""
+    pydantic = pytest.importorskip("pydantic")
+    prefix, names = f"mail-{next(numbers)}/", ["x" * length for length in range(1, 7)]
+    models = {
+        "field/": pydantic.create_model("Fields", **dict.fromkeys(names, (pydantic.SecretStr, ""))),
+        "url/": pydantic.create_model("Urls", **dict.fromkeys(names, (pydantic.AnyUrl | None, None))),
+        "root/": pydantic.RootModel[dict[str, pydantic.SecretStr]],
+    }
+    models["long" * 250] = models["field/"]
+    with store.connect() as connected:
+        for stem, model in models.items():
+            connected.settings(prefix + stem, model)
+        connected.set_many({prefix + stem + name: b"smtp://me:private@host" for stem in models for name in names})
+        connected[prefix + "plain"] = b"public"
+    return prefix
+
+
+def assert_only_secrets_are_hidden(store, prefix):
+    values = values_on_pages(store, prefix)
+    assert (len(values), "public" in values, "private" in json.dumps(values)) == (25, True, False)
+
+
+@pytest.mark.parametrize("grows", [True, False])
+def test_copied_secrets_are_hidden_before_a_program_declares_them(one, two, grows):
+    source, target = (one, two) if grows else (two, one)
+    prefix = declare_secrets(source)
+    copy(source, target)
+    assert_only_secrets_are_hidden(target, prefix)
+
+
+def test_secrets_stay_hidden_through_an_exported_file(one, two, tmp_path):
+    prefix = declare_secrets(one)
+    copy_to_file(one.url(1), file := tmp_path / "keys.rdb", Notes(), replace=False, check=True)
+    copy_to_server(str(file), two.url(1), Notes(), replace=False, check=True)
+    assert_only_secrets_are_hidden(two, prefix)
+
+
+def test_secrets_are_hidden_while_the_import_follows_even_if_they_are_declared_meanwhile(one, two):
+    prefixes = [declare_secrets(one)]
+
+    def check():
+        if len(values_on_pages(two, prefixes[-1])) < 25:
+            return False
+        return assert_only_secrets_are_hidden(two, prefixes[-1])
+
+    follow(one.url(1), two, check, lambda: prefixes.append(declare_secrets(one)), check)
+
+
+def test_cache_in_another_database_is_reported_unless_the_follower_skips_it(one, two):
+    with one.wire(1) as wire:
+        wire.run("SET colour green; SELECT 1; SET :1:early page")
+        assert list(follow(one.url(1), two).refused) == ["b':1:early' in database 1"]
+        report = follow(one.url(1), two.emptied(), lambda: wire.run("SET :1:late page"), skip_databases=[1])
+    assert (report.copied, report.refused, report.different) == (1, {}, [])

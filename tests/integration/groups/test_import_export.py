@@ -47,42 +47,42 @@ def source(tmp_path, request):
 
 def test_g9_import_reports_uncopied_databases_unless_skipped(source, target):
     said = run("import", source, target.url(1), exit_code=1)
-    assert "2 keys copied, 4 not copied, 0 different" in said
+    assert "5 keys copied, 4 not copied, 0 different" in said
     assert "not copied: b'a' in database 1" in said
     assert "--skip-database 1" in said
     said = run("import", source, target.url(1), "--skip-database", 1, exit_code=1)
-    assert "2 keys copied, 1 not copied" in said
+    assert "5 keys copied, 1 not copied" in said
     assert "--skip-database 2" in said
     said = run("import", source, target.url(1), "--skip-database", 1, "--skip-database", 2)
-    assert "2 keys copied, 0 not copied, 0 different" in said
+    assert "5 keys copied, 0 not copied, 0 different" in said
     with target.connect() as store:
-        assert dict(store.items()) == {b"colour": b"green", b"tenure:years": b"7"}
+        assert (store.get_many(["colour", "tenure:years"]), len(store)) == ([b"green", b"7"], 5)
     assert "0 keys copied, 4 not copied" in run("import", source, target.url(1), "--skip-database", 0, exit_code=1)
 
 
 def test_skip_database_works_with_an_unsharded_target(source, tmp_path):
     with RedisServer(tmp_path / "small", "--databases", 2) as small:
         url = f"redis://127.0.0.1:{small.port}"
+        assert "leave out --skip-database" in run("import", "--follow", url, url, "--skip-database", 2, exit_code=2)
         assert "--skip-database 2" in run("import", source, url, exit_code=1)
         skipping = ("--skip-database", 2, "--skip-database", 15)
         assert "8 keys copied, 0 not copied, 0 different" in run("import", source, url, *skipping)
         assert "5 keys copied, 0 not copied, 0 diff" in run("export", url, tmp_path / "0.rdb", "--skip-database", 1)
-        assert "combined with --skip-database" in run("import", "--follow", url, url, *skipping, exit_code=2)
         said = run("import", source, url, *skipping, "--skip-database", 0, "--skip-database", 1, exit_code=2)
         assert "no keys outside the skipped databases" in said
         tables = url.replace("redis:", "http:")
         assert "--table" in run("export", tables, tables, *skipping, exit_code=2)
 
 
-def test_g9_export_reports_misplaced_keys_but_ignores_internal_ones(target, tmp_path):
+def test_g9_export_reports_misplaced_keys_but_copies_the_counts_of_limits(target, tmp_path):
     with target.connect() as store:
         store["tenure:years"] = b"7"
         assert store.cached(ttl=3600, name="double")(lambda n: 2 * n)(1) == 2
         assert store.limit("logins", 5, per=3600)
-        assert "1 keys copied, 0 not copied, 0 different" in run("export", target.url(1), tmp_path / "whole.rdb")
+        assert "2 keys copied, 0 not copied, 0 different" in run("export", target.url(1), tmp_path / "whole.rdb")
         store.of(target.name_in(0))[target.name_in(1, "tenure:mine")] = b""
     said = run("export", target.url(1), tmp_path / "part.rdb", exit_code=1)
-    assert "1 keys copied, 1 not copied" in said
+    assert "2 keys copied, 1 not copied" in said
     assert "a group that does not own its slot" in said
 
 

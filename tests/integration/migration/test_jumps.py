@@ -177,7 +177,7 @@ def test_import_makes_the_target_skip_the_versions_of_the_source(source, tmp_pat
     if way != "server":
         if not ahead:
             encode = dump_file.records
-            monkeypatch.setattr(dump_file, "records", lambda libraries, entries, _: encode(libraries, entries, None))
+            monkeypatch.setattr(dump_file, "records", lambda libraries, entries, _: encode(libraries, entries, {}))
         run("export", origin, origin := tmp_path / "dump.rdb")
     with LocalCluster(3, redis=True) as cluster:
         url = f"redis://{cluster.followers[0].engine.redis_address}"

@@ -39,6 +39,13 @@ def mark_name(key: bytes) -> bytes:
     return MARK_PREFIX + key[:MAX_KEY_BYTES]
 
 
+def marked_key(mark: bytes) -> bytes | None:
+    """Return the key that a mark applies to, or None if it applies to all keys with a certain beginning."""
+    marked = mark.removeprefix(MARK_PREFIX)
+    key = marked.removeprefix(URL_PREFIX)
+    return None if key.startswith(WHOLE_PREFIX) or len(marked) >= MAX_KEY_BYTES else key
+
+
 class SecretMarks:
     """Writes the marks for one settings object. The methods must run on the background thread."""
 
