@@ -17,11 +17,11 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
-from tenure._services.caching.keys import PREFIX as CACHED
+from tenure._services.limits.windows import COUNTER_PREFIX
+from tenure._services.schedules.records import RECORD_PREFIX, REQUEST_PREFIX
 from tenure.adapters import dynamodb
 from tenure.coordinator import ShardedCoordinator
 from tenure.errors import Closed, InvalidArgument
-from tenure.migration.skipped_keys import OWN_PREFIXES
 from tenure.testing import Cluster
 
 
@@ -103,7 +103,7 @@ def test_export_fails_if_other_groups_contain_user_keys(engine, tmp_path):
     export = ("export", f"redis://{engine.redis_address}?client_name=first-group", tmp_path / "keys.rdb", "--replace")
     coordinator.groups[0].kv["near"] = b""
     for group in coordinator.groups[1:]:
-        group.kv.set_many({prefix + b"a": b"" for prefix in set(OWN_PREFIXES) - {CACHED}})
+        group.kv.set_many({prefix + b"a": b"" for prefix in (COUNTER_PREFIX, RECORD_PREFIX, REQUEST_PREFIX)})
         assert group.kv.cached(ttl=3600, name="double")(lambda n: 2 * n)(1) == 2
     assert "1 keys copied, 0 not copied" in run(*export)
     coordinator.groups[1].kv["far"] = coordinator.groups[4].kv["tenure:limit;"] = b""
