@@ -1,5 +1,7 @@
 """The steps of a transaction over groups in one group's store, and what other requests do at its claims."""
 
+import time
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,7 +12,7 @@ from tenure._api.footprints import Footprint, claim_wait_command
 from tenure._api.looks import look_locally
 from tenure._redis.codec import encode
 from tenure._sandbox.native_store import CompiledMachine
-from tenure._store import locks, transaction
+from tenure._store import deduplication, locks, transaction
 from tenure._wire import spans
 from tenure._wire.spans import Status
 from tenure.errors import InvalidArgument
@@ -292,3 +294,34 @@ def test_malformed_step_leaves_no_claim_without_a_part(step, tail, has_id):
         assert not group.parts()
     group.finish()
     assert not pin(group.view).has_claims()
+
+
+def forwarded_increment(number: int, lane: int) -> bytes:
+    return deduplication.encode(7, deduplication.in_lane(number, lane), 0, encode([b"INCR", b"k"]))
+
+
+def test_forwarded_commands_of_many_connections_leave_a_claim_as_cheaply_as_those_of_one():
+    def seconds_to_leave(lanes: int) -> float:
+        group = Group()
+        group.prepare()
+        tickets = [group.offer(forwarded_increment(number, number % lanes)) for number in range(1, 10_001)]
+        began = time.thread_time()
+        group.finish(commits=False)
+        took_s = time.thread_time() - began
+        assert {group.answers[ticket] for ticket in tickets} == {b":%d\r\n" % count for count in range(1, 10_001)}
+        return took_s
+
+    assert seconds_to_leave(lanes=10) < 4 * seconds_to_leave(lanes=1)
+
+
+def test_forwarded_command_that_was_overtaken_while_it_waited_is_refused():
+    group = Group()
+    group.prepare()
+    for number in (1, 5, 2, 3, 4):
+        group.offer(forwarded_increment(number, lane=1))
+    with pytest.raises(ValueError, match="evaluating"):
+        group.finish(commits=False)
+    for _ in range(2):
+        with pytest.raises(ValueError, match="evaluating"):
+            group.advance(0)
+    assert group.reply("GET k") == b"$1\r\n2\r\n"
