@@ -64,6 +64,7 @@ cdef struct Evaluator:
     # a long request, such as a script, that continues in the next loop iteration; `paused_request.request` is null if none
     Request paused_request
     Treap blocked_requests          # a `ParkedRequest` for each request that is blocked until some event, as BLPOP is
+    bint has_woken                  # some of those may be due for a retry, so new requests must wait in `queue`
     Vec[char] answer                # the buffer for the current request's answer; keeps a paused request's partial answer
     Vec[char] pause_answer          # a second answer buffer, for requests answered while `paused_request` occupies `answer`
     # when to check next whether a request in `queue` can be answered without waiting for `paused_request` to finish
