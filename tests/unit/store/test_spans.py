@@ -5,6 +5,7 @@ import time
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.harness.speed import fast_enough
 from tests.unit.store.offering_leader import Leader
 
 from tenure._api.codec import UNDECIDED, pin
@@ -300,6 +301,7 @@ def forwarded_increment(number: int, lane: int) -> bytes:
     return deduplication.encode(7, deduplication.in_lane(number, lane), 0, encode([b"INCR", b"k"]))
 
 
+@pytest.mark.speed
 def test_forwarded_commands_of_many_connections_leave_a_claim_as_cheaply_as_those_of_one():
     def seconds_to_leave(lanes: int) -> float:
         group = Group()
@@ -311,7 +313,8 @@ def test_forwarded_commands_of_many_connections_leave_a_claim_as_cheaply_as_thos
         assert {group.answers[ticket] for ticket in tickets} == {b":%d\r\n" % count for count in range(1, 10_001)}
         return took_s
 
-    assert seconds_to_leave(lanes=10) < 4 * seconds_to_leave(lanes=1)
+    ratio = seconds_to_leave(lanes=10) / seconds_to_leave(lanes=1)
+    fast_enough(ratio < 4, f"ten connections take {ratio:.1f} times as long")
 
 
 def test_forwarded_command_that_was_overtaken_while_it_waited_is_refused():

@@ -233,6 +233,24 @@ def test_next_leader_enforces_an_inherited_turn():
     assert author.evaluate(1, encode([b"SET", b"k", b"v"]), 1000)[0] == driver.BLOCKED
 
 
+def test_reelected_leader_refuses_a_command_that_was_overtaken_under_another_leader():
+    def forwarded(number):
+        return deduplication.encode(7, deduplication.in_lane(number, 1), 0, encode([b"INCR", b"j"]))
+
+    first, second = leaders = [driver.Driver(KeyValueMachine(), 1 << 20) for _ in range(2)]
+    for leader, number in ((first, 1), (second, 3)):
+        leader.begin(driver.KINDS)
+        assert leader.evaluate(1, forwarded(number), 1000)[0] == driver.DONE
+        entry = leader.take_entry()
+        for member in leaders:
+            member.apply(entry)
+    first.begin(driver.KINDS)
+    cover = Cover(0).extended([range_of_key(b"k")]).encode()
+    first.evaluate(1, encode_lock(locks.ACQUIRE, turn_name(b"k"), 1, 250, 0, cover), 1000)
+    assert first.evaluate(2, encode([b"SET", b"k", b"v"]), 1000)[0] == driver.BLOCKED
+    assert first.evaluate(3, forwarded(2), 1000)[0] == driver.MALFORMED
+
+
 @compiled_only
 def test_only_a_turn_may_have_a_long_note(leader):
     leader.take(note=bytes(MAX_COVER_BYTES))
