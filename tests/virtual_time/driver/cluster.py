@@ -39,6 +39,7 @@ class Cluster:
     def __init__(self, choices: random.Random, deployment: str, voter_count: int) -> None:
         self.random = choices
         self.deployment = deployment
+        self.sufficient_timeout_s = 2.0  # without faults, a call with this timeout must not fail
         self.voter_count = voter_count
         self.machines: list[Machine] = []
         self.members: list[Machine] = []
@@ -133,7 +134,7 @@ class Cluster:
 
     def check_failed_call(self, call: Call) -> None:
         """Called when a call has failed because the store was unavailable."""
-        if call.machine.is_up and call.began > self.calm_at and call.timeout >= 2:
+        if call.machine.is_up and call.began > self.calm_at and call.timeout >= self.sufficient_timeout_s:
             violation("a call fails long after the faults", call.error, subject=type(call.error).__name__)
 
     def check_failed_member(self, machine: Machine) -> None:

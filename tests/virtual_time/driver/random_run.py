@@ -94,6 +94,9 @@ class RandomRun(Cluster):
         link_ns = pick([30, 500, 15_000]) * MICROSECOND
         sync_ns = pick([100, 3000, 40_000]) * MICROSECOND
         world.set_latencies(link_ns=link_ns, sync_ns=sync_ns)
+        if self.deployment == "served":
+            # Over connections, one transfer between groups takes dozens of messages, and a few may queue before it.
+            self.sufficient_timeout_s = max(self.sufficient_timeout_s, 200 * link_ns / SECOND)
         drift = pick([0, 0, 0.1])
         for node in world.nodes[1:]:
             node.clock_rate = 1 + pick([-drift, 0, drift])
