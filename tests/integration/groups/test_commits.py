@@ -291,7 +291,7 @@ def test_commit_waits_for_a_backup_until_its_timeout(stores):
     for backend in other._groups.backends:
         backend.send(locks.encode(locks.ACQUIRE, spans.BACKUP_LOCK, 1, 600_000), None)
     try:
-        with pytest.raises(Timeout, match="nothing was written"):
+        with pytest.raises(Timeout, match="a backup"):
             store.set_many({first: b"", last: b""}, timeout=0.3)
     finally:
         for backend in other._groups.backends:

@@ -160,7 +160,8 @@ def test_transaction_with_a_tagged_listing_needs_no_other_group(stores):
     assert (store[first], middle, last) == (b"0", [], [])
 
 
-def test_later_page_over_connect_conflicts_instead_of_mixing_instants(shop):
+def test_later_page_over_connect_conflicts_instead_of_mixing_instants(shop, monkeypatch):
+    monkeypatch.setattr("tenure._api.read_ahead.READ_AHEAD_BYTES", 0)
     prefix, first, _, last = fresh_keys()
     with shop.connect() as store:
         store[first] = b"old"

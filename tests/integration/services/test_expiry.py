@@ -10,8 +10,8 @@ from tests.harness.timing import STABLE
 from tests.harness.waiting import HANG_S, wait_until
 
 import tenure
+from tenure._api.watching import watch
 from tenure._memory.state import State
-from tenure._services.settings import live
 from tenure.errors import InvalidArgument, Timeout
 
 
@@ -24,13 +24,13 @@ class Site:
 def test_settings_drop_an_expired_flag_without_a_deletion_event(store, monkeypatch, is_set_first):
     """Simulates an expiry backlog by dropping the event. A real backlog would depend on the machine's speed."""
 
-    class WithoutRemovals(live.Subscription):
+    class WithoutRemovals(watch.Subscription):
         def has_news(self):
             while self.queue and self.queue[0].value is None:
                 self.queue.popleft()
             return super().has_news()
 
-    monkeypatch.setattr(live, "Subscription", WithoutRemovals)
+    monkeypatch.setattr(watch, "Subscription", WithoutRemovals)
     if is_set_first:
         store.set("site/maintenance", b"true", ex=3600)
     site = store.settings("site/", Site)

@@ -57,7 +57,7 @@ def commit_over_groups(trial: Trial) -> None:
     trial.arm(victim)
     for _ in range(3):
         if victim.api is client.api:
-            threads.run_on(victim.number, run_blocking, bank.transfer(client))
+            threads.run_on(victim.number, run_blocking, bank.transfer(client, bank.ACCOUNTS))
     time.sleep(3.3)  # the decisions are forgotten meanwhile
 
 
