@@ -24,6 +24,7 @@ from fence import interleaved
 
 import tenure
 from tenure._bench.timing import call_ns
+from tenure.engine._network.ports import reserved_ports
 from tenure.engine._opening import free_addresses
 
 QUICK = "--quick" in sys.argv  # read at import time, since spawned processes need the same keys
@@ -168,8 +169,9 @@ def takeover(folder: Path) -> None:
 
 def failover_s(folder: Path, *, on_leader: bool) -> float:
     """Kill the leader and return the outage seen on its machine, or on a follower's."""
-    members = free_addresses([1, 2, 3])
     with contextlib.ExitStack() as stack:
+        ports = stack.enter_context(reserved_ports(3))
+        members = {id: f"127.0.0.1:{port}" for id, port in enumerate(ports, 1)}
         pids = {
             id: stack.enter_context(other_process(folder / str(id), cluster="bench", member_id=id, members=members))
             for id in members

@@ -103,7 +103,7 @@ def test_results_and_stored_data_match_redis_cache(store, theirs, calls):
     for call in [("clear",), *calls]:
         name = "incr" if call[0] == "aincr" else call[0]  # `RedisCache.aincr` reads and then writes, with a new TTL
         assert repr(outcome(ours, *call)) == repr(outcome(theirs, name, *call[1:])), call
-    data = Database(store._backend, 1)
+    data = Database(store._groups.backends[0], 1)
     for key in (f":{version}:{key}".encode() for version in (1, 2, 3) for key in ("a", "b", "é", 7)):
         assert data.get(key, None) == client.get(key)
         assert abs((data.ttl_ms(key) or -2) - client.pttl(key)) < 100_000
