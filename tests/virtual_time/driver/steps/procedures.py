@@ -58,6 +58,7 @@ def commit_over_groups(trial: Trial) -> None:
     for _ in range(3):
         if victim.api is client.api:
             threads.run_on(victim.number, run_blocking, bank.transfer(client, bank.ACCOUNTS))
+    del client  # it would keep the engine of a member that closes meanwhile
     time.sleep(3.3)  # the decisions are forgotten meanwhile
 
 
